@@ -1,4 +1,4 @@
-//! Ranges of keys, and keys and values as text.
+//! Key ranges, and the formatting of keys and values for display.
 
 use std::fmt;
 use std::ops::Bound;
@@ -6,19 +6,19 @@ use std::ops::Bound;
 use bytes::Bytes;
 use coracle_api::go::quote;
 
-/// Longer keys and values are cut in a report, at these numbers of bytes.
-const SHOWN_KEY: usize = 120;
-const SHOWN_VALUE: usize = 24;
+/// Reports truncate keys and values to these lengths, in bytes.
+const MAX_KEY_DISPLAY_BYTES: usize = 120;
+const MAX_VALUE_DISPLAY_BYTES: usize = 24;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyRange {
     pub start: Bytes,
-    /// Exclusive; `None` if there is no end.
+    /// The exclusive end; `None` if the range is unbounded.
     pub end: Option<Bytes>,
 }
 
 impl KeyRange {
-    /// The range that a request means by these fields.
+    /// The range that a request's `key` and `range_end` specify.
     pub fn new(key: &Bytes, range_end: &Bytes) -> KeyRange {
         match &range_end[..] {
             [] => KeyRange::single(key),
@@ -58,25 +58,25 @@ impl KeyRange {
         (Bound::Included(&self.start), self.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded))
     }
 
-    /// The range in a sentence.
+    /// A short name for the range, for use in a sentence.
     pub fn name(&self) -> String {
         match self.start[..] == [0] && self.end.is_none() {
             true => "all keys".to_owned(),
-            false => shown_key(&self.start),
+            false => format_key(&self.start),
         }
     }
 }
 
-/// As the arguments of `etcdctl get`.
+/// Formats the range as the arguments of `etcdctl get`.
 impl fmt::Display for KeyRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let start = shown_key(&self.start);
+        let start = format_key(&self.start);
         match &self.end {
             _ if self.is_single() => write!(f, "{start}"),
             None if self.start[..] == [0] => write!(f, "\"\" --prefix"),
             _ if *self == KeyRange::prefix(&self.start) => write!(f, "{start} --prefix"),
             None => write!(f, "{start} --from-key"),
-            Some(end) => write!(f, "{start} {}", shown_key(end)),
+            Some(end) => write!(f, "{start} {}", format_key(end)),
         }
     }
 }
@@ -86,16 +86,17 @@ pub(crate) fn directory(key: &[u8]) -> &[u8] {
     key.iter().rposition(|byte| *byte == b'/').map_or(key, |slash| &key[..=slash])
 }
 
-pub(crate) fn shown_key(key: &[u8]) -> String {
-    shown(key, SHOWN_KEY)
+pub(crate) fn format_key(key: &[u8]) -> String {
+    format_bytes(key, MAX_KEY_DISPLAY_BYTES)
 }
 
-pub(crate) fn shown_value(value: &[u8]) -> String {
-    shown(value, SHOWN_VALUE)
+pub(crate) fn format_value(value: &[u8]) -> String {
+    format_bytes(value, MAX_VALUE_DISPLAY_BYTES)
 }
 
-/// Quotes and escapes everything but a plain word, so that no key can control a terminal.
-fn shown(bytes: &[u8], limit: usize) -> String {
+/// Truncates to `limit`, and quotes and escapes everything but a plain word, so that a key cannot
+/// inject terminal commands.
+fn format_bytes(bytes: &[u8], limit: usize) -> String {
     let is_continuation = |index: &usize| bytes.get(*index).is_some_and(|it| it & 0xc0 == 0x80);
     let end = (limit..limit + 3).find(|index| !is_continuation(index)).unwrap_or(limit);
     let quoted = quote(&bytes[..bytes.len().min(end)]);
@@ -109,14 +110,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_shown_as_in_etcdctl_and_keys_stay_text() {
+    fn ranges_are_formatted_as_in_etcdctl_and_keys_are_escaped() {
         let range =
             |key: &'static [u8], end: &'static [u8]| KeyRange::new(&key.into(), &end.into());
         assert_eq!(range(b"a/", b"a0").to_string(), "a/ --prefix");
         assert_eq!(range(b"\0", b"\0").to_string(), "\"\" --prefix");
         assert_eq!(range(b"a b", b"").to_string(), "\"a b\"");
         assert_eq!(range(b"\x1b[2J\xff", b"z").to_string(), "\"\\x1b[2J\\xff\" z");
-        assert_eq!(shown_value("ä".repeat(13).as_bytes()), "ä".repeat(12) + "…");
+        assert_eq!(format_value("ä".repeat(13).as_bytes()), "ä".repeat(12) + "…");
         assert!(range(b"a", b"c").covers(&range(b"b", b"")) && !range(b"b", b"a").contains(b"b"));
     }
 }

@@ -1,12 +1,13 @@
-//! Judges a program by its requests during `coracle test --faults`.
+//! Finds bugs in a client program by analysing the requests that it made during `coracle test
+//! --faults`.
 //!
 //! ```text
 //! Event ──► History ──► rules ──► Report ──► terminal, JSON, HTML
 //! ```
 //!
 //! Requests prove effects, not intent. Only a missed change and a lost update are therefore errors;
-//! whatever depends on a deadline is a warning. Nothing here reads a clock or waits, so the rules
-//! are tested on recorded runs.
+//! anything that depends on a deadline is a warning. This crate never reads a clock or waits, so
+//! the rules can be tested on recorded runs.
 
 #![forbid(unsafe_code)]
 
@@ -17,7 +18,7 @@ pub mod record;
 pub mod report;
 pub mod rules;
 
-/// `number` with the right form of its noun.
-pub fn count(number: usize, one: &str, several: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { several })
+/// Formats `number` followed by the singular or plural noun.
+pub fn pluralize(number: usize, singular: &str, plural: &str) -> String {
+    format!("{number} {}", if number == 1 { singular } else { plural })
 }

@@ -14,19 +14,19 @@ pub fn decode<M: Message + Default>(bytes: &Bytes) -> Option<M> {
     M::decode(bytes.clone()).ok()
 }
 
-/// What a call has done.
+/// A KV operation that a call executed.
 pub enum Operation {
     Read {
         request: RangeRequest,
         response: RangeResponse,
     },
     Put(PutRequest),
-    /// Only a deletion that has found a key.
+    /// A delete that removed at least one key.
     Delete(KeyRange),
 }
 
 /// The operations that a call of `method` has executed. Other services' calls have none.
-pub fn executed(method: &str, request: &Bytes, response: &Bytes) -> Vec<Operation> {
+pub fn executed_operations(method: &str, request: &Bytes, response: &Bytes) -> Vec<Operation> {
     let response = match method {
         "Range" => decode(response).map(Response::ResponseRange),
         "Put" => decode(response).map(Response::ResponsePut),
@@ -75,20 +75,20 @@ fn flatten(request: Request, response: Response, operations: &mut Vec<Operation>
     }
 }
 
-/// What a call asks for, in all branches of its transactions.
+/// The operations that a call requests, across all branches of its transactions.
 #[derive(Default)]
-pub(crate) struct Intent {
+pub(crate) struct RequestedOps {
     pub(crate) comparisons: Vec<Compare>,
     pub(crate) reads: Vec<RangeRequest>,
     pub(crate) puts: Vec<PutRequest>,
     pub(crate) deletions: Vec<KeyRange>,
 }
 
-impl Intent {
-    pub(crate) fn of(method: &str, request: &Bytes) -> Intent {
-        let mut intent = Intent::default();
-        as_operation(method, request).into_iter().for_each(|request| intent.add(request));
-        intent
+impl RequestedOps {
+    pub(crate) fn from_request(method: &str, request: &Bytes) -> RequestedOps {
+        let mut requested = RequestedOps::default();
+        as_operation(method, request).into_iter().for_each(|request| requested.add(request));
+        requested
     }
 
     fn add(&mut self, request: Request) {

@@ -1,4 +1,5 @@
-//! What the supervisor of a run observes. Copies and members are indexes from 0.
+//! The events that the supervisor of a fault test records. Copies of the program and members are
+//! identified by 0-based indexes.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,22 +10,22 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub type Micros = u64;
 pub const SECOND: Micros = 1_000_000;
 
-/// Calls are numbered from 0 in the order of their [`Kind::Begin`].
+/// Calls are numbered from 0 in the order of their [`EventKind::Begin`].
 pub type CallId = usize;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Event {
     pub at: Micros,
-    pub kind: Kind,
+    pub kind: EventKind,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum EventKind {
     Started {
         copy: usize,
     },
-    /// `output` has the last lines.
+    /// A copy of the program exited. `output` contains its last lines.
     Exited {
         copy: usize,
         status: String,
@@ -33,18 +34,19 @@ pub enum Kind {
     Begin {
         copy: usize,
         member: usize,
-        /// Such as `Put`.
+        /// The RPC's name, such as `Put`.
         method: String,
         /// The client's `grpc-timeout`.
         timeout: Option<Micros>,
-        /// When the call's connection first sent something to the member since its last freeze.
+        /// When the call's connection first sent data to the member since the member was last
+        /// frozen.
         sent: Option<Micros>,
     },
     Request {
         call: CallId,
         message: Blob,
     },
-    /// A lost response was replaced by an error.
+    /// A response message. With `is_lost`, the client received an error instead.
     Response {
         call: CallId,
         message: Blob,
@@ -52,9 +54,9 @@ pub enum Kind {
     },
     End {
         call: CallId,
-        ending: Ending,
+        ending: CallOutcome,
     },
-    /// A copy has sent bytes to the frozen member, which cannot report them as a call.
+    /// A copy sent bytes to the frozen member, which cannot report them as a call.
     Sent {
         copy: usize,
     },
@@ -62,11 +64,11 @@ pub enum Kind {
     Changes {
         message: Blob,
     },
-    /// The supervisor has written a key with its own value, to provoke a race.
+    /// The supervisor rewrote a key with its existing value, to provoke a race.
     Rewritten {
         revision: i64,
     },
-    /// The supervisor holds a lock holder's write, and releases it.
+    /// The supervisor started to delay a lock holder's write, until `Released`.
     Held {
         call: CallId,
     },
@@ -77,7 +79,7 @@ pub enum Kind {
     Expiring {
         leases: Vec<i64>,
     },
-    /// `verb` and `object` label the fault on the timeline.
+    /// A fault injection step began. `verb` and `object` label the fault on the timeline.
     StepBegan {
         name: String,
         verb: String,
@@ -92,12 +94,12 @@ pub enum Kind {
     },
     /// The members that are not impaired have a leader.
     MajorityServes,
-    /// All impairments have ended.
+    /// All faults have been healed.
     Healed,
     Leader {
         member: Option<usize>,
     },
-    /// The run ends. The record must have all changes up to this revision.
+    /// The run ended. The record must contain all changes up to this revision.
     Stopped {
         revision: i64,
     },
@@ -105,12 +107,12 @@ pub enum Kind {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ending {
+pub enum CallOutcome {
     Finished,
-    /// By the client, or by its deadline.
+    /// Cancelled by the client, or by its deadline.
     Cancelled,
     Failed(String),
-    /// A fault has closed its connection.
+    /// A fault closed the call's connection.
     Severed,
 }
 

@@ -1,6 +1,7 @@
 //! Recognises locks by the requests that use them, and finds their holders.
 //!
-//! Keys like `NAME/LEASE` do not suffice, because registrations of services look the same.
+//! A key of the form `NAME/LEASE` is not enough evidence, because service registrations look the
+//! same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use coracle_api::v3lockpb::LockRequest;
 
 use super::{Change, History, RunId};
 use crate::keys::{KeyRange, directory};
-use crate::operations::{Intent, decode};
+use crate::operations::{RequestedOps, decode};
 
 #[derive(Default)]
 pub(crate) struct Locks {
@@ -21,26 +22,26 @@ pub(crate) struct Locks {
     claims: BTreeMap<Bytes, BTreeSet<usize>>,
 }
 
-/// The time for which one key has held a lock.
-pub(crate) struct Tenure<'a> {
+/// The period during which one key held a lock.
+pub(crate) struct LockTenure<'a> {
     pub(crate) lock: KeyRange,
     pub(crate) run: RunId,
-    /// The put of that key.
+    /// The put of the holder's lock key.
     pub(crate) key: &'a Change,
-    /// The changes that have begun and ended it.
+    /// The changes that began and ended the tenure.
     pub(crate) from: &'a Change,
     pub(crate) until: Option<&'a Change>,
 }
 
-impl Tenure<'_> {
+impl LockTenure<'_> {
     pub(crate) fn includes(&self, revision: i64) -> bool {
         self.from.revision <= revision && self.until.is_none_or(|end| revision < end.revision)
     }
 }
 
 impl Locks {
-    pub(super) fn note_call(&mut self, method: &str, request: &Bytes) {
-        // Both requests begin with the same fields.
+    pub(super) fn record_call(&mut self, method: &str, request: &Bytes) {
+        // `LockRequest` and `CampaignRequest` begin with the same fields.
         if let Some(LockRequest { name, .. }) =
             matches!(method, "Lock" | "Campaign").then(|| decode(request)).flatten()
         {
@@ -48,20 +49,21 @@ impl Locks {
         }
     }
 
-    /// `is_lease` says whether a lease with an ID exists.
-    pub(super) fn note_intent(
+    /// Detects locks from the operations of a KV request. `is_lease` says whether a lease ID
+    /// exists.
+    pub(super) fn record_operations(
         &mut self,
         copy: usize,
-        intent: &Intent,
+        requested: &RequestedOps,
         is_lease: impl Fn(i64) -> bool,
     ) {
-        for read in intent.reads.iter().filter(|it| it.sort_target() == SortTarget::Create) {
+        for read in requested.reads.iter().filter(|it| it.sort_target() == SortTarget::Create) {
             let range = KeyRange::new(&read.key, &read.range_end);
             self.queues.extend(Some(range).filter(|it| !it.is_single() && it.end.is_some()));
         }
-        for comparison in &intent.comparisons {
+        for comparison in &requested.comparisons {
             let key = &comparison.key;
-            if intent.puts.iter().any(|put| put.key == key && put.lease != 0) {
+            if requested.puts.iter().any(|put| put.key == key && put.lease != 0) {
                 self.claims.entry(key.clone()).or_default().insert(copy);
             }
             // A guard compares the create revision of a key that is named after its lease.
@@ -74,7 +76,8 @@ impl Locks {
         }
     }
 
-    /// The locks, counting a key that at least `claimants` copies have tried to create.
+    /// The key ranges of all locks. A single key counts if at least `claimants` copies have tried
+    /// to create it.
     pub(super) fn all(&self, claimants: usize) -> impl Iterator<Item = KeyRange> {
         let keys = self.claims.iter().filter(move |(key, copies)| {
             copies.len() >= claimants && !self.queues.iter().any(|queue| queue.contains(key))
@@ -83,19 +86,19 @@ impl Locks {
     }
 
     /// Whether all of `range` belongs to a lock.
-    pub(crate) fn cover(&self, range: &KeyRange) -> bool {
+    pub(crate) fn covers(&self, range: &KeyRange) -> bool {
         let is_contested = || self.claims.get(&range.start).is_some_and(|copies| copies.len() > 1);
         self.queues.iter().any(|queue| queue.covers(range)) || (range.is_single() && is_contested())
     }
 }
 
 impl History {
-    /// All tenures, by lock and then by time.
-    pub(crate) fn tenures(&self) -> Vec<Tenure<'_>> {
+    /// All lock tenures, sorted by lock and then by time.
+    pub(crate) fn tenures(&self) -> Vec<LockTenure<'_>> {
         let mut tenures = Vec::new();
         for lock in self.locks.all(2) {
             let mut queue: BTreeMap<(i64, &Bytes), &Change> = BTreeMap::new();
-            let mut current: Option<Tenure<'_>> = None;
+            let mut current: Option<LockTenure<'_>> = None;
             for change in self.store.within(&lock) {
                 if let Some(before) = self.store.at(&change.key, change.revision - 1) {
                     queue.remove(&(before.create_revision, &before.key));
@@ -108,10 +111,10 @@ impl History {
                 if first.map(identity) == current.as_ref().map(|it| identity(it.key)) {
                     continue;
                 }
-                tenures.extend(current.take().map(|it| Tenure { until: Some(change), ..it }));
+                tenures.extend(current.take().map(|it| LockTenure { until: Some(change), ..it }));
                 current = first.and_then(|key| {
                     let run = self.leases.get(&key.lease)?.run;
-                    Some(Tenure { lock: lock.clone(), run, key, from: change, until: None })
+                    Some(LockTenure { lock: lock.clone(), run, key, from: change, until: None })
                 });
             }
             tenures.extend(current);
@@ -119,17 +122,17 @@ impl History {
         tenures
     }
 
-    /// Whether copies write `key` without `lock` before they lose it. A copy's first write may be
-    /// an initialisation.
+    /// Whether `key` is a heartbeat: a copy writes it repeatedly without holding `lock`, and
+    /// without having lost it to an expiry. A single such write may be an initialisation.
     pub(crate) fn is_heartbeat(
         &self,
-        tenures: &[Tenure<'_>],
+        tenures: &[LockTenure<'_>],
         lock: &KeyRange,
         key: &Bytes,
     ) -> bool {
         let mut writers = Vec::new();
-        self.store.of_key(key, 0).any(|change| {
-            let Some(run) = self.author(change).map(|call| call.run) else { return false };
+        self.store.key_changes(key, 0).any(|change| {
+            let Some(run) = self.writer_of(change).map(|call| call.run) else { return false };
             let mut own = tenures.iter().filter(|it| it.run == run && it.lock == *lock);
             let latest = own.rfind(|tenure| tenure.from.revision <= change.revision);
             let is_outside = latest.is_none_or(|tenure| {
@@ -142,8 +145,8 @@ impl History {
         })
     }
 
-    /// The keys that hold locks now, with their runs. The first claimant of a key counts, because
-    /// the others may try only when it is free.
+    /// The keys that currently hold locks, with their runs. A single claimant is enough here,
+    /// because other copies may try to create the key only once it is free.
     pub(crate) fn holders(&self) -> impl Iterator<Item = (RunId, &Change)> {
         self.locks.all(1).filter_map(|lock| {
             let leased = self.store.live(&lock).filter(|key| key.lease != 0);

@@ -1,9 +1,9 @@
 //! The decoded record of a run, which grows with each event.
 
-mod aim;
-mod knowledge;
 mod locks;
+mod observations;
 mod store;
+mod targeting;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -13,30 +13,31 @@ use coracle_api::etcdserverpb::{self as pb, LeaseKeepAliveRequest, RangeResponse
 use coracle_api::v3electionpb::ResignRequest;
 use coracle_api::v3lockpb::UnlockRequest;
 
-pub use self::aim::{Aim, HeldWrite};
-use self::knowledge::Knowledge;
-pub(crate) use self::knowledge::Sighting;
+pub(crate) use self::locks::LockTenure;
 use self::locks::Locks;
-pub(crate) use self::locks::Tenure;
+pub(crate) use self::observations::Observation;
+use self::observations::Observations;
 pub(crate) use self::store::Change;
 use self::store::Store;
-pub(crate) use self::watches::{Cause, Watch};
+pub use self::targeting::{ProtectedWrite, WriteFilter};
+pub(crate) use self::watches::{EndCause, Watch};
 use crate::keys::KeyRange;
-use crate::operations::{Intent, Operation, decode, executed};
-use crate::record::{CallId, Ending, Event, Impairment, Kind, Micros, Target};
+use crate::operations::{Operation, RequestedOps, decode, executed_operations};
+use crate::record::{CallId, CallOutcome, Event, EventKind, Impairment, Micros, Target};
 
-/// The record's bound: the size of its messages, plus [`EVENT_BYTES`] for each event.
+/// Maximum size of the record, counted as the size of its messages plus [`EVENT_BYTES`] per event.
 pub const MAX_BYTES: usize = 512 << 20;
 const EVENT_BYTES: usize = 200;
 
-/// An index into [`History::runs`]. Each run of a copy is judged separately.
+/// An index into [`History::runs`]. Each run of a copy, from its start to its exit, is checked
+/// separately.
 pub(crate) type RunId = usize;
 
 pub(crate) struct Run {
     pub(crate) copy: usize,
     pub(crate) exit: Option<Exit>,
-    pub(crate) knowledge: Knowledge,
-    /// The index of its latest watch of each range.
+    pub(crate) observations: Observations,
+    /// The index of the run's latest watch on each range.
     pub(crate) latest_watches: BTreeMap<KeyRange, usize>,
 }
 
@@ -52,31 +53,31 @@ pub(crate) struct Call {
     pub(crate) method: String,
     pub(crate) began: Micros,
     pub(crate) timeout: Option<Micros>,
-    /// See [`Kind::Begin`].
+    /// See [`EventKind::Begin`].
     pub(crate) sent: Option<Micros>,
     /// The first request, and the first response.
     pub(crate) request: Bytes,
-    pub(crate) response: Option<Answer>,
-    pub(crate) end: Option<(Micros, Ending)>,
+    pub(crate) response: Option<CallResponse>,
+    pub(crate) end: Option<(Micros, CallOutcome)>,
 }
 
-pub(crate) struct Answer {
+pub(crate) struct CallResponse {
     pub(crate) at: Micros,
     pub(crate) revision: i64,
     pub(crate) is_lost: bool,
 }
 
 pub(crate) struct Lease {
-    /// The run that has last granted or renewed it.
+    /// The run that last granted or renewed the lease.
     pub(crate) run: RunId,
     pub(crate) ttl: i64,
     pub(crate) renewed: Option<Micros>,
     /// The longest time between two renewals.
     pub(crate) interval: Option<Micros>,
-    /// When its client has asked to revoke it.
+    /// When the client requested the lease's revocation.
     revoked: Option<Micros>,
-    /// Whether the supervisor has let it expire.
-    is_starved: bool,
+    /// Whether the supervisor has deliberately let the lease expire.
+    is_expiry_forced: bool,
 }
 
 pub(crate) struct Renewal {
@@ -84,13 +85,13 @@ pub(crate) struct Renewal {
     pub(crate) call: CallId,
 }
 
-/// A write that the supervisor has held.
-pub(crate) struct Hold {
+/// A write that the supervisor delayed.
+pub(crate) struct WriteDelay {
     pub(crate) call: CallId,
     pub(crate) released: Option<Micros>,
 }
 
-pub(crate) struct Step {
+pub(crate) struct FaultStep {
     pub(crate) name: String,
     pub(crate) verb: String,
     pub(crate) object: String,
@@ -98,14 +99,14 @@ pub(crate) struct Step {
     pub(crate) skipped: Option<String>,
 }
 
-/// The time for which a fault has impaired a copy or a member.
+/// The period during which a fault impaired a copy or a member.
 pub(crate) struct Outage {
     pub(crate) target: Target,
     pub(crate) impairment: Impairment,
     pub(crate) from: Micros,
     pub(crate) majority_serves: Option<Micros>,
     pub(crate) until: Option<Micros>,
-    /// When each copy has sent something to a frozen member.
+    /// For each copy, the times at which it sent data to the frozen member.
     pub(crate) attempts: BTreeMap<usize, Vec<Micros>>,
 }
 
@@ -125,63 +126,63 @@ pub struct History {
     pub(crate) leases: HashMap<i64, Lease>,
     pub(crate) store: Store,
     pub(crate) locks: Locks,
-    /// The call that has written each revision, if it got its response.
-    pub(crate) authors: HashMap<i64, CallId>,
+    /// The call that wrote each revision, if it received a response.
+    pub(crate) writers: HashMap<i64, CallId>,
     pub(crate) rewrites: BTreeSet<i64>,
-    pub(crate) holds: Vec<Hold>,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) delays: Vec<WriteDelay>,
+    pub(crate) steps: Vec<FaultStep>,
     pub(crate) outages: Vec<Outage>,
     pub(crate) leaderships: Vec<Leadership>,
     pub(crate) is_stopped: bool,
-    /// When a client has last asked to delete each single key.
+    /// For each key, the times at which clients requested its deletion as a single key.
     deletions: HashMap<Bytes, Vec<Micros>>,
-    streams: HashMap<CallId, watches::Stream>,
-    /// The merged responses of the open calls of `RangeStream`.
-    listings: HashMap<CallId, RangeResponse>,
+    streams: HashMap<CallId, watches::WatchStream>,
+    /// The merged responses of each `RangeStream` call in progress.
+    range_streams: HashMap<CallId, RangeResponse>,
     bytes: usize,
 }
 
-/// Any response, as far as its header.
+/// Decodes only the header of any response message.
 #[derive(prost::Message)]
-struct WithHeader {
+struct HeaderOnly {
     #[prost(message, optional, tag = "1")]
     header: Option<pb::ResponseHeader>,
 }
 
 impl History {
-    /// Events must be in the order of their times.
+    /// Applies an event. Events must be applied in chronological order.
     pub fn apply(&mut self, Event { at, kind }: Event) {
         if self.is_stopped {
             return;
         }
         self.advance(at);
         let size = match &kind {
-            Kind::Request { message, .. }
-            | Kind::Response { message, .. }
-            | Kind::Changes { message } => message.0.len(),
-            Kind::Begin { .. } | Kind::End { .. } => 0,
-            _ => return self.apply_to_run(at, kind),
+            EventKind::Request { message, .. }
+            | EventKind::Response { message, .. }
+            | EventKind::Changes { message } => message.0.len(),
+            EventKind::Begin { .. } | EventKind::End { .. } => 0,
+            _ => return self.apply_run_event(at, kind),
         };
         self.bytes += size + EVENT_BYTES;
         if self.bytes <= MAX_BYTES {
-            self.apply_to_calls(at, kind);
+            self.apply_call_event(at, kind);
         }
     }
 
-    /// Lets time pass without an event.
+    /// Advances the time without an event.
     pub fn advance(&mut self, now: Micros) {
         if !self.is_stopped {
             self.now = now;
         }
     }
 
-    /// The latest revision that the record has.
+    /// The latest revision in the record.
     pub fn revision(&self) -> i64 {
         self.store.revision
     }
 
-    /// Why the requests cannot be judged, if that is so.
-    pub fn gap(&self) -> Option<String> {
+    /// Why the record is too incomplete to be checked, or `None` if it is complete.
+    pub fn incomplete_reason(&self) -> Option<String> {
         if self.bytes > MAX_BYTES {
             let limit = MAX_BYTES >> 20;
             return Some(format!("the record exceeded {limit} MiB; run fewer faults at a time"));
@@ -190,38 +191,38 @@ impl History {
         self.store.has_gap.then(|| text.to_owned())
     }
 
-    fn apply_to_run(&mut self, at: Micros, kind: Kind) {
+    fn apply_run_event(&mut self, at: Micros, kind: EventKind) {
         let open = self.outages.iter_mut().filter(|outage| outage.until.is_none());
         match kind {
-            Kind::Started { copy } => self.runs.push(Run {
+            EventKind::Started { copy } => self.runs.push(Run {
                 copy,
                 exit: None,
-                knowledge: Knowledge::default(),
+                observations: Observations::default(),
                 latest_watches: BTreeMap::new(),
             }),
-            Kind::Exited { copy, status, output } => {
+            EventKind::Exited { copy, status, output } => {
                 if let Some(run) = self.runs.iter_mut().rfind(|run| run.copy == copy) {
                     run.exit = Some(Exit { at, status, output });
                 }
             }
-            Kind::Rewritten { revision } => _ = self.rewrites.insert(revision),
-            Kind::Held { call } => self.holds.push(Hold { call, released: None }),
-            Kind::Released { call } => {
-                let hold = self.holds.iter_mut().find(|hold| hold.call == call);
-                hold.into_iter().for_each(|hold| hold.released = Some(at));
+            EventKind::Rewritten { revision } => _ = self.rewrites.insert(revision),
+            EventKind::Held { call } => self.delays.push(WriteDelay { call, released: None }),
+            EventKind::Released { call } => {
+                let delay = self.delays.iter_mut().find(|delay| delay.call == call);
+                delay.into_iter().for_each(|delay| delay.released = Some(at));
             }
-            Kind::Expiring { leases } => {
+            EventKind::Expiring { leases } => {
                 for id in leases {
-                    self.leases.entry(id).and_modify(|lease| lease.is_starved = true);
+                    self.leases.entry(id).and_modify(|lease| lease.is_expiry_forced = true);
                 }
             }
-            Kind::StepBegan { name, verb, object } => {
-                self.steps.push(Step { name, verb, object, began: at, skipped: None });
+            EventKind::StepBegan { name, verb, object } => {
+                self.steps.push(FaultStep { name, verb, object, began: at, skipped: None });
             }
-            Kind::StepEnded { skipped } => {
+            EventKind::StepEnded { skipped } => {
                 self.steps.last_mut().into_iter().for_each(|step| step.skipped = skipped.clone());
             }
-            Kind::Impaired { target, impairment } => {
+            EventKind::Impaired { target, impairment } => {
                 let (majority_serves, until, attempts) = Default::default();
                 self.outages.push(Outage {
                     target,
@@ -232,13 +233,13 @@ impl History {
                     attempts,
                 });
             }
-            Kind::Sent { copy } => {
+            EventKind::Sent { copy } => {
                 open.for_each(|it| it.attempts.entry(copy).or_default().push(at))
             }
-            Kind::MajorityServes => open.for_each(|outage| outage.majority_serves = Some(at)),
-            Kind::Healed => open.for_each(|outage| outage.until = Some(at)),
-            Kind::Leader { member } => self.leaderships.push(Leadership { from: at, member }),
-            Kind::Stopped { revision } => {
+            EventKind::MajorityServes => open.for_each(|outage| outage.majority_serves = Some(at)),
+            EventKind::Healed => open.for_each(|outage| outage.until = Some(at)),
+            EventKind::Leader { member } => self.leaderships.push(Leadership { from: at, member }),
+            EventKind::Stopped { revision } => {
                 self.store.has_gap |= self.store.revision < revision;
                 self.is_stopped = true;
             }
@@ -246,9 +247,9 @@ impl History {
         }
     }
 
-    fn apply_to_calls(&mut self, at: Micros, kind: Kind) {
+    fn apply_call_event(&mut self, at: Micros, kind: EventKind) {
         match kind {
-            Kind::Begin { copy, member, method, timeout, sent } => {
+            EventKind::Begin { copy, member, method, timeout, sent } => {
                 let run = self.runs.iter().rposition(|run| run.copy == copy).unwrap_or_default();
                 let (request, response, end) = Default::default();
                 let began = at;
@@ -256,20 +257,21 @@ impl History {
                     Call { run, member, method, began, timeout, sent, request, response, end };
                 self.calls.push(call);
             }
-            Kind::Request { call, message } => self.request(at, call, message.0),
-            Kind::Response { call, message, is_lost } => {
-                self.response(at, call, &message.0, is_lost);
+            EventKind::Request { call, message } => self.record_request(at, call, message.0),
+            EventKind::Response { call, message, is_lost } => {
+                self.record_response(at, call, &message.0, is_lost);
             }
-            Kind::End { call, ending } => {
-                self.end_stream(at, call, &ending);
-                let listing = self.listings.remove(&call).filter(|_| ending == Ending::Finished);
+            EventKind::End { call, ending: outcome } => {
+                self.end_stream(at, call, &outcome);
+                let listing =
+                    self.range_streams.remove(&call).filter(|_| outcome == CallOutcome::Finished);
                 if let Some((request, response)) = decode(&self.calls[call].request).zip(listing) {
                     let revision = response.header.unwrap_or_default().revision;
-                    self.read(at, call, revision, &request, &response);
+                    self.record_read(at, call, revision, &request, &response);
                 }
-                self.calls[call].end = Some((at, ending));
+                self.calls[call].end = Some((at, outcome));
             }
-            Kind::Changes { message } => {
+            EventKind::Changes { message } => {
                 let response = decode::<pb::WatchResponse>(&message.0).unwrap_or_default();
                 self.store.apply(at, response.events);
             }
@@ -277,16 +279,16 @@ impl History {
         }
     }
 
-    fn request(&mut self, at: Micros, id: CallId, message: Bytes) {
+    fn record_request(&mut self, at: Micros, id: CallId, message: Bytes) {
         let call = &mut self.calls[id];
         if call.request.is_empty() {
             call.request = message.clone();
         }
         let (run, copy) = (call.run, self.runs[call.run].copy);
-        let intent = Intent::of(&call.method, &message);
-        self.locks.note_call(&call.method, &message);
-        self.locks.note_intent(copy, &intent, |lease| self.leases.contains_key(&lease));
-        let single = intent.deletions.into_iter().filter(KeyRange::is_single);
+        let requested = RequestedOps::from_request(&call.method, &message);
+        self.locks.record_call(&call.method, &message);
+        self.locks.record_operations(copy, &requested, |lease| self.leases.contains_key(&lease));
+        let single = requested.deletions.into_iter().filter(KeyRange::is_single);
         let mut deleted = Vec::from_iter(single.map(|range| range.start));
         match call.method.as_str() {
             "Watch" => self.watch_request(at, id, &message),
@@ -312,11 +314,11 @@ impl History {
         deleted.into_iter().for_each(|key| self.deletions.entry(key).or_default().push(at));
     }
 
-    fn response(&mut self, at: Micros, id: CallId, message: &Bytes, is_lost: bool) {
-        let header = decode::<WithHeader>(message).and_then(|response| response.header);
+    fn record_response(&mut self, at: Micros, id: CallId, message: &Bytes, is_lost: bool) {
+        let header = decode::<HeaderOnly>(message).and_then(|response| response.header);
         let revision = header.unwrap_or_default().revision;
         let call = &mut self.calls[id];
-        call.response.get_or_insert(Answer { at, revision, is_lost });
+        call.response.get_or_insert(CallResponse { at, revision, is_lost });
         match call.method.as_str() {
             "Watch" => self.watch_response(at, id, message),
             "LeaseGrant" => {
@@ -328,26 +330,26 @@ impl History {
                     renewed: None,
                     interval: None,
                     revoked: None,
-                    is_starved: false,
+                    is_expiry_forced: false,
                 };
                 self.leases.insert(id, lease);
             }
             "RangeStream" => {
                 let part = decode::<pb::RangeStreamResponse>(message);
                 let part = part.and_then(|part| part.range_response).unwrap_or_default();
-                let listing = self.listings.entry(id).or_default();
+                let listing = self.range_streams.entry(id).or_default();
                 (listing.header, listing.more) = (part.header.or(listing.header), part.more);
                 listing.kvs.extend(part.kvs);
             }
             method => {
-                for operation in executed(method, &call.request, message) {
+                for operation in executed_operations(method, &call.request, message) {
                     match operation {
                         Operation::Read { .. } if is_lost => {}
                         Operation::Read { request, response } => {
-                            self.read(at, id, revision, &request, &response);
+                            self.record_read(at, id, revision, &request, &response);
                         }
                         Operation::Put(_) | Operation::Delete(_) => {
-                            self.authors.insert(revision, id);
+                            self.writers.insert(revision, id);
                         }
                     }
                 }
@@ -355,8 +357,8 @@ impl History {
         }
     }
 
-    /// `current` is the store's revision.
-    fn read(
+    /// Records a completed read. `current` is the store's revision.
+    fn record_read(
         &mut self,
         at: Micros,
         call: CallId,
@@ -366,38 +368,45 @@ impl History {
     ) {
         let revision = if request.revision > 0 { request.revision } else { current };
         let Call { run, member, .. } = self.calls[call];
-        self.runs[run].knowledge.read(request, response, member, Sighting { at, revision, call });
+        self.runs[run].observations.record_read(
+            request,
+            response,
+            member,
+            Observation { at, revision, call },
+        );
     }
 
-    /// The call that has made `change`.
-    pub(crate) fn author(&self, change: &Change) -> Option<&Call> {
-        self.authors.get(&change.revision).map(|call| &self.calls[*call])
+    /// The call that made `change`.
+    pub(crate) fn writer_of(&self, change: &Change) -> Option<&Call> {
+        self.writers.get(&change.revision).map(|call| &self.calls[*call])
     }
 
-    /// If `deletion` is the expiry of a lease, and not its client's wish: the key's last put.
+    /// The key's last put, if `deletion` was caused by a lease expiry rather than by a client
+    /// request.
     pub(crate) fn expired_put(&self, deletion: &Change) -> Option<&Change> {
         let put = self.store.at(&deletion.key, deletion.revision - 1)?;
         let lease = self.leases.get(&put.lease).filter(|_| deletion.value.is_none())?;
         let mut requests = self.deletions.get(&deletion.key).into_iter().flatten();
-        let is_wished = lease.revoked.is_some_and(|at| at <= deletion.at)
+        let is_requested = lease.revoked.is_some_and(|at| at <= deletion.at)
             || requests.any(|at| (put.at..=deletion.at).contains(at))
-            || self.author(deletion).is_some();
-        // A client that has given up on its renewals may revoke just before the expiry.
-        (lease.is_starved || !is_wished).then_some(put)
+            || self.writer_of(deletion).is_some();
+        // A client that has given up on its keep-alives may revoke the lease just before it
+        // expires.
+        (lease.is_expiry_forced || !is_requested).then_some(put)
     }
 
     /// The step that was running at `time`; `None` before the first one.
-    pub(crate) fn step_at(&self, time: Micros) -> Option<&Step> {
+    pub(crate) fn step_at(&self, time: Micros) -> Option<&FaultStep> {
         self.steps.iter().rfind(|step| step.began <= time)
     }
 
-    /// When the faults of `time` had ended; `None` while they last.
+    /// When all faults that had begun by `time` were healed; `None` while any is still active.
     pub(crate) fn healed_after(&self, time: Micros) -> Option<Micros> {
         let during = self.outages.iter().filter(|outage| outage.from <= time);
         during.map(|outage| outage.until).try_fold(time, |latest, until| Some(latest.max(until?)))
     }
 
-    /// When a run has exited, or else the present.
+    /// When a run exited, or the current time if it is still running.
     pub(crate) fn end_of(&self, run: RunId) -> Micros {
         self.runs[run].exit.as_ref().map_or(self.now, |exit| exit.at)
     }

@@ -1,4 +1,4 @@
-//! Every change of the store, from the supervisor's own watch.
+//! All changes to the store, as seen by the supervisor's own watch.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ pub(crate) struct Change {
     pub(crate) at: Micros,
     pub(crate) revision: i64,
     pub(crate) key: Bytes,
-    /// `None` for a deletion.
+    /// The new value; `None` for a deletion.
     pub(crate) value: Option<Bytes>,
     pub(crate) lease: i64,
     pub(crate) create_revision: i64,
 }
 
 pub(crate) struct Store {
-    /// By revision. The maps have indexes into it.
+    /// All changes, sorted by revision. The maps below hold indexes into this list.
     changes: Vec<Change>,
     by_key: BTreeMap<Bytes, Vec<usize>>,
     live: BTreeMap<Bytes, usize>,
@@ -37,7 +37,7 @@ impl Default for Store {
 }
 
 impl Store {
-    /// Every member reports each revision, so known ones are skipped.
+    /// Records watch events. Every member reports each revision, so duplicates are skipped.
     pub(super) fn apply(&mut self, at: Micros, events: Vec<Event>) {
         let known = self.revision;
         for event in events {
@@ -74,7 +74,7 @@ impl Store {
     }
 
     /// The changes of `key` from `revision` on.
-    pub(crate) fn of_key(&self, key: &[u8], revision: i64) -> impl Iterator<Item = &Change> {
+    pub(crate) fn key_changes(&self, key: &[u8], revision: i64) -> impl Iterator<Item = &Change> {
         let indexes = self.by_key.get(key).map_or(&[][..], Vec::as_slice);
         let first = indexes.partition_point(|index| self.changes[*index].revision < revision);
         indexes[first..].iter().map(|index| &self.changes[*index])

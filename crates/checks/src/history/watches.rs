@@ -1,4 +1,4 @@
-//! Follows the watchers of each watch stream.
+//! Tracks the watchers of each watch stream.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,10 +7,10 @@ use coracle_api::etcdserverpb::watch_create_request::FilterType;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
 use coracle_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 
-use super::{History, RunId, Sighting};
+use super::{History, Observation, RunId};
 use crate::keys::KeyRange;
 use crate::operations::decode;
-use crate::record::{CallId, Ending, Micros};
+use crate::record::{CallId, CallOutcome, Micros};
 
 pub(crate) struct Watch {
     pub(crate) call: CallId,
@@ -20,10 +20,10 @@ pub(crate) struct Watch {
     pub(crate) request: WatchCreateRequest,
     pub(crate) requested: Micros,
     pub(crate) created: Micros,
-    /// The first revision that it reports.
+    /// The first revision that the watch reports.
     pub(crate) start: i64,
-    /// The read of the whole range that preceded its request.
-    pub(crate) baseline: Option<Sighting>,
+    /// The read of the whole range that preceded the watch request.
+    pub(crate) baseline: Option<Observation>,
     /// The index of the run's previous watch of the same range.
     pub(crate) previous: Option<usize>,
     pub(crate) last_events: Option<Micros>,
@@ -33,11 +33,11 @@ pub(crate) struct Watch {
 #[derive(Clone)]
 pub(crate) struct WatchEnd {
     pub(crate) at: Micros,
-    pub(crate) cause: Cause,
+    pub(crate) cause: EndCause,
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum EndCause {
     Client,
     Compacted,
     Severed,
@@ -50,9 +50,9 @@ impl Watch {
         !self.request.filters.contains(&filter.into())
     }
 
-    /// Its end, unless it is open or the client has cancelled it.
+    /// How the watch ended, unless it is still open or the client cancelled it.
     pub(crate) fn failure(&self) -> Option<&WatchEnd> {
-        self.end.as_ref().filter(|end| end.cause != Cause::Client)
+        self.end.as_ref().filter(|end| end.cause != EndCause::Client)
     }
 
     pub(crate) fn is_open_at(&self, time: Micros) -> bool {
@@ -60,16 +60,16 @@ impl Watch {
     }
 }
 
-struct Creation {
+struct PendingCreate {
     at: Micros,
     request: WatchCreateRequest,
-    baseline: Option<Sighting>,
+    baseline: Option<Observation>,
 }
 
 #[derive(Default)]
-pub(super) struct Stream {
-    /// A member responds to them in their order.
-    creations: VecDeque<Creation>,
+pub(super) struct WatchStream {
+    /// Pending create requests. A member responds to them in order.
+    pending_creates: VecDeque<PendingCreate>,
     /// The index of each open watch, by its ID.
     open: BTreeMap<i64, usize>,
 }
@@ -80,12 +80,12 @@ impl History {
         match decode::<WatchRequest>(message).and_then(|request| request.request_union) {
             Some(RequestUnion::CreateRequest(request)) => {
                 let range = KeyRange::new(&request.key, &request.range_end);
-                let baseline = self.runs[self.calls[call].run].knowledge.whole_read(&range);
-                stream.creations.push_back(Creation { at, request, baseline });
+                let baseline = self.runs[self.calls[call].run].observations.covering_read(&range);
+                stream.pending_creates.push_back(PendingCreate { at, request, baseline });
             }
             Some(RequestUnion::CancelRequest(request)) => {
                 if let Some(index) = stream.open.remove(&request.watch_id) {
-                    self.watches[index].end = Some(WatchEnd { at, cause: Cause::Client });
+                    self.watches[index].end = Some(WatchEnd { at, cause: EndCause::Client });
                 }
             }
             _ => {}
@@ -98,10 +98,11 @@ impl History {
         let (run_id, member) = (self.calls[call].run, self.calls[call].member);
         let run = &mut self.runs[run_id];
         // A watch that was rejected, for example for its permissions, never existed.
-        if let Some(creation) = response.created.then(|| stream.creations.pop_front()).flatten()
+        if let Some(creation) =
+            response.created.then(|| stream.pending_creates.pop_front()).flatten()
             && !response.canceled
         {
-            let Creation { at: requested, request, baseline } = creation;
+            let PendingCreate { at: requested, request, baseline } = creation;
             let range = KeyRange::new(&request.key, &request.range_end);
             let now = response.header.unwrap_or_default().revision + 1;
             stream.open.insert(response.watch_id, self.watches.len());
@@ -124,23 +125,24 @@ impl History {
         let Some(&index) = stream.open.get(&response.watch_id) else { return };
         for kv in response.events.into_iter().filter_map(|event| event.kv) {
             self.watches[index].last_events = Some(at);
-            run.knowledge.event(kv.key, Sighting { at, revision: kv.mod_revision, call });
+            run.observations
+                .record_event(kv.key, Observation { at, revision: kv.mod_revision, call });
         }
         if response.canceled && !response.created {
             stream.open.remove(&response.watch_id);
             let cause = match response.compact_revision {
-                0 => Cause::Failed(response.cancel_reason),
-                _ => Cause::Compacted,
+                0 => EndCause::Failed(response.cancel_reason),
+                _ => EndCause::Compacted,
             };
             self.watches[index].end = Some(WatchEnd { at, cause });
         }
     }
 
-    pub(super) fn end_stream(&mut self, at: Micros, call: CallId, ending: &Ending) {
-        let cause = match ending {
-            Ending::Finished | Ending::Cancelled => Cause::Client,
-            Ending::Severed => Cause::Severed,
-            Ending::Failed(error) => Cause::Failed(error.clone()),
+    pub(super) fn end_stream(&mut self, at: Micros, call: CallId, outcome: &CallOutcome) {
+        let cause = match outcome {
+            CallOutcome::Finished | CallOutcome::Cancelled => EndCause::Client,
+            CallOutcome::Severed => EndCause::Severed,
+            CallOutcome::Failed(error) => EndCause::Failed(error.clone()),
         };
         for index in self.streams.remove(&call).into_iter().flat_map(|it| it.open.into_values()) {
             self.watches[index].end = Some(WatchEnd { at, cause: cause.clone() });

@@ -1,18 +1,19 @@
-//! The report as one HTML file that loads nothing. Every text passes [`escape`].
+//! Renders the report as one self-contained HTML file. All text goes through [`escape`].
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 
-use super::{Checked, Report, Reported, Status, precise};
-use crate::count;
+use super::{CheckResult, Report, ReportedFinding, Status, format_time};
+use crate::pluralize;
 use crate::record::SECOND;
 use crate::rules::{Row, Severity};
 
 const STYLES: &str = include_str!("report.css");
-/// The page has no script, so even a mistake in escaping could run none.
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; font-src data:";
+/// The content security policy. The report needs no scripts, so even an escaping bug cannot run
+/// one.
+const CSP: &str = "default-src 'none'; style-src 'unsafe-inline'; font-src data:";
 const LOGO: &str = "<svg viewBox=\"0 0 32 32\" aria-hidden=\"true\"><path fill=\"var(--accent)\" \
     d=\"M3 11h26a13 12 0 0 1-26 0z\"/><path fill=\"none\" stroke=\"var(--panel)\" \
     stroke-width=\"1.6\" d=\"M11 11q1 7 5 11.5M21 11q-1 7-5 11.5\"/><path fill=\"none\" \
@@ -21,7 +22,7 @@ const LOGO: &str = "<svg viewBox=\"0 0 32 32\" aria-hidden=\"true\"><path fill=\
 const TICK: &str = "<span class=\"mark done\"><svg viewBox=\"0 0 16 16\" aria-hidden=\"true\">\
     <path d=\"M3 8.5l3.2 3L13 4.5\"/></svg></span>";
 
-/// A font to embed, in the format WOFF2.
+/// A font to embed, in WOFF2 format.
 pub struct Font {
     pub family: &'static str,
     pub file: Bytes,
@@ -39,12 +40,12 @@ impl Font {
 }
 
 pub(super) fn escape(text: &str) -> String {
-    let text = visible(text).replace('&', "&amp;");
+    let text = escape_hidden(text).replace('&', "&amp;");
     text.replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// `text` with a capital letter.
-fn capital(text: &str) -> String {
+/// Capitalises and HTML-escapes `text`.
+fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     escape(&String::from_iter(
         letters.next().map(|it| it.to_ascii_uppercase()).into_iter().chain(letters),
@@ -57,7 +58,7 @@ fn lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 }
 
 fn item(mark: &str, title: &str, detail: &str) -> String {
-    format!("<li>{mark}<p><b>{title}</b><span>{}</span></p></li>", capital(detail))
+    format!("<li>{mark}<p><b>{title}</b><span>{}</span></p></li>", capitalize(detail))
 }
 
 fn column(class: &str, heading: &str, items: String) -> String {
@@ -65,7 +66,7 @@ fn column(class: &str, heading: &str, items: String) -> String {
 }
 
 impl Report {
-    /// Without `fonts`, the page uses those of the system.
+    /// Renders the report as HTML. With empty `fonts`, it uses the system's fonts.
     pub fn html(&self, fonts: &[Font]) -> String {
         let (verdict, class) = if self.passed { ("Passed", "good") } else { ("Failed", "bad") };
         let tally =
@@ -73,15 +74,15 @@ impl Report {
         let injected = self.faults.iter().filter(|fault| fault.skipped.is_none()).count();
         let extent = format!(
             "{}, {}, {} and {} in {} s",
-            count(self.copies, "copy", "copies"),
-            count(self.members, "member", "members"),
-            count(injected, "fault", "faults"),
-            count(self.requests, "request", "requests"),
+            pluralize(self.copies, "copy", "copies"),
+            pluralize(self.members, "member", "members"),
+            pluralize(injected, "fault", "faults"),
+            pluralize(self.requests, "request", "requests"),
             (self.duration + SECOND / 2) / SECOND
         );
         let summary = match &self.problem {
             Some(problem) => {
-                format!("<section class=\"card problem\">{}.</section>", capital(problem))
+                format!("<section class=\"card problem\">{}.</section>", capitalize(problem))
             }
             None => self.summary(),
         };
@@ -89,7 +90,7 @@ impl Report {
         format!(
             "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
              <meta name=\"viewport\" content=\"width=device-width\">\n\
-             <meta http-equiv=\"Content-Security-Policy\" content=\"{POLICY}\">\n\
+             <meta http-equiv=\"Content-Security-Policy\" content=\"{CSP}\">\n\
              <title>{verdict}: {tally}</title>\n<style>\n{STYLES}{fonts}</style>\n\
              <header class=\"top\"><span class=\"brand\">{LOGO}Coracle</span>\
              <span>Test report</span><span class=\"small end\">{date}</span></header>\n<main>\n\
@@ -111,7 +112,7 @@ impl Report {
     fn summary(&self) -> String {
         let found = self.findings.iter().enumerate().map(|(index, finding)| {
             let number = index + 1;
-            let title = format!("<a href=\"#finding-{number}\">{}</a>", capital(&finding.title));
+            let title = format!("<a href=\"#finding-{number}\">{}</a>", capitalize(&finding.title));
             item(
                 &finding.badge(number),
                 &title,
@@ -121,17 +122,19 @@ impl Report {
                 },
             )
         });
-        let idle =
-            |it: &Checked| item("<span class=\"mark\"></span>", &capital(it.subject), &it.detail);
+        let idle = |it: &CheckResult| {
+            item("<span class=\"mark\"></span>", &capitalize(it.subject), &it.detail)
+        };
         let found = found.chain(self.checks_with(Status::Ignored).map(idle));
-        let passed =
-            self.checks_with(Status::Passed).map(|it| item(TICK, &capital(it.claim), &it.detail));
+        let passed = self
+            .checks_with(Status::Passed)
+            .map(|it| item(TICK, &capitalize(it.claim), &it.detail));
         let number = |status| self.checks_with(status).count();
         let problems = match self.findings.len() {
             0 => "No findings".to_owned(),
-            findings => count(findings, "finding", "findings"),
+            findings => pluralize(findings, "finding", "findings"),
         };
-        let passes = format!("{} passed", count(number(Status::Passed), "check", "checks"));
+        let passes = format!("{} passed", pluralize(number(Status::Passed), "check", "checks"));
         let unchecked = format!("{} had nothing to check", number(Status::NotChecked));
         format!(
             "<section class=\"card tested\">{}{}{}</section>",
@@ -159,7 +162,7 @@ impl Report {
         )
     }
 
-    /// What few readers need, folded.
+    /// Renders the rarely needed details as collapsed sections.
     fn details(&self) -> String {
         let fold = |summary: String, content: Vec<String>| {
             (!content.is_empty()).then(|| {
@@ -172,11 +175,11 @@ impl Report {
             .filter_map(|it| Some(format!("{}: {}", it.name, it.skipped.as_ref()?)));
         let skipped = Vec::from_iter(skipped);
         let rewrites = self.rewrites.iter();
-        let rewrites =
-            rewrites.map(|it| format!("{:>10}  rev {}  {}", precise(it.at), it.revision, it.key));
+        let rewrites = rewrites
+            .map(|it| format!("{:>10}  rev {}  {}", format_time(it.at), it.revision, it.key));
         let output = self.output.iter().enumerate();
         let folds = [
-            fold(count(skipped.len(), "skipped fault", "skipped faults"), skipped),
+            fold(pluralize(skipped.len(), "skipped fault", "skipped faults"), skipped),
             fold("Keys that the test rewrote with their own values".to_owned(), rewrites.collect()),
         ];
         let output =
@@ -190,7 +193,7 @@ impl Report {
     }
 }
 
-impl Reported {
+impl ReportedFinding {
     fn class(&self) -> &'static str {
         if self.severity == Severity::Error { "error" } else { "warning" }
     }
@@ -224,12 +227,12 @@ impl Reported {
              </dl></section>\n",
             class = self.class(),
             badge = self.badge(number),
-            title = capital(&self.title),
+            title = capitalize(&self.title),
             kind = self.kind.name(),
-            severity = capital(self.class()),
-            summary = Vec::from_iter(self.summary.iter().map(|it| capital(it) + ".")).join(" "),
+            severity = capitalize(self.class()),
+            summary = Vec::from_iter(self.summary.iter().map(|it| capitalize(it) + ".")).join(" "),
             rows = String::from_iter(self.evidence.iter().map(row)),
-            fix = capital(self.fix),
+            fix = capitalize(self.fix),
             repeat = escape(&self.repeat),
             recipe = self.recipe.title(),
             examples = String::from_iter(examples),
@@ -238,7 +241,7 @@ impl Reported {
 }
 
 fn row(row: &Row) -> String {
-    let result = if row.result == "ok" { "OK".to_owned() } else { capital(&row.result) };
+    let result = if row.result == "ok" { "OK".to_owned() } else { capitalize(&row.result) };
     let (class, result) = match row {
         Row { is_proof: true, .. } => (" class=\"proof\"", format!("<b>{result}</b>")),
         Row { is_injected: true, .. } => ("", format!("<i class=\"rewrite\"></i>{result}")),
@@ -247,8 +250,8 @@ fn row(row: &Row) -> String {
     format!(
         "<tr{class}><td class=\"mono\">{}</td><td>{}</td><td>{}</td><td class=\"mono\">{}</td>\
          <td class=\"mono\">{}</td><td>{result}</td></tr>\n",
-        precise(row.at),
-        capital(&row.from),
+        format_time(row.at),
+        capitalize(&row.from),
         row.member.map_or("–".to_owned(), |member| format!("Member {member}")),
         escape(&row.request),
         row.revision.map_or("–".to_owned(), |revision| revision.to_string()),

@@ -1,4 +1,5 @@
-//! The result of a run, and its three forms. The JSON is this module's types.
+//! The report of a run, rendered for the terminal, as JSON or as HTML. This module's types define
+//! the JSON schema.
 
 mod html;
 mod recipes;
@@ -9,18 +10,18 @@ use serde::{Serialize, Serializer};
 
 pub use self::html::Font;
 use self::timeline::Timeline;
-use crate::count;
-use crate::history::{Change, History, Step};
-use crate::keys::{directory, shown_key};
+use crate::history::{Change, FaultStep, History};
+use crate::keys::{directory, format_key};
+use crate::pluralize;
 use crate::record::{Micros, SECOND};
-use crate::rules::{Coverage, Finding, Ignore, Kind, Recipe, Row, Severity, judge};
+use crate::rules::{Coverage, Finding, FindingKind, IgnoreRule, Recipe, Row, Severity, run_checks};
 
-/// The number of the JSON's format.
-const FORMAT: u32 = 1;
-/// Further findings and rewrites are only counted.
+/// The version of the JSON format.
+const FORMAT_VERSION: u32 = 1;
+/// Findings and rewrites beyond these limits are counted but not listed.
 const MAX_FINDINGS: usize = 50;
 const MAX_REWRITES: usize = 1_000;
-/// What `--faults` takes to repeat a finding from before the first fault.
+/// The `--faults` value that reproduces a finding from before the first fault.
 pub const NO_FAULT: &str = "none";
 
 /// How the run was started.
@@ -33,7 +34,7 @@ pub struct Setup {
     pub copies: usize,
     pub members: usize,
     pub is_strict: bool,
-    pub ignores: Vec<Ignore>,
+    pub ignores: Vec<IgnoreRule>,
     pub unix_seconds: i64,
 }
 
@@ -48,10 +49,10 @@ impl Setup {
 pub struct Report {
     format: u32,
     pub passed: bool,
-    /// Why the run proves nothing.
+    /// Why the run is inconclusive, if it is.
     pub problem: Option<String>,
     command: String,
-    /// In RFC 3339.
+    /// The start time, in RFC 3339 format.
     started: String,
     #[serde(rename = "duration_s", serialize_with = "as_seconds")]
     duration: Micros,
@@ -61,12 +62,12 @@ pub struct Report {
     errors: usize,
     warnings: usize,
     ignored: usize,
-    pub findings: Vec<Reported>,
-    pub checks: Vec<Checked>,
-    pub faults: Vec<Injected>,
-    /// The writes with which the test has provoked races.
+    pub findings: Vec<ReportedFinding>,
+    pub checks: Vec<CheckResult>,
+    pub faults: Vec<InjectedFault>,
+    /// The writes that the test made to provoke races.
     rewrites: Vec<Rewrite>,
-    /// The last lines of each copy.
+    /// The last lines of each copy's output.
     output: Vec<Vec<String>>,
     #[serde(skip)]
     timeline: Timeline,
@@ -75,18 +76,18 @@ pub struct Report {
 }
 
 #[derive(Serialize)]
-pub struct Reported {
-    pub kind: Kind,
+pub struct ReportedFinding {
+    pub kind: FindingKind,
     pub severity: Severity,
     pub title: String,
-    /// From 1. The evidence is that of the first one.
+    /// The affected copies, numbered from 1. The evidence is from the first one.
     pub copies: Vec<usize>,
     key: Option<String>,
-    /// The fault that led to it, or [`NO_FAULT`].
+    /// The fault that triggered the finding, or [`NO_FAULT`].
     pub fault: String,
     #[serde(rename = "time_s", serialize_with = "as_seconds")]
     at: Micros,
-    /// Sentences without their capitals and full stops.
+    /// The explanation, as sentences without initial capitals and full stops.
     summary: Vec<String>,
     pub evidence: Vec<Row>,
     output: Vec<String>,
@@ -106,8 +107,8 @@ pub enum Status {
 }
 
 #[derive(Serialize)]
-pub struct Checked {
-    pub kind: Kind,
+pub struct CheckResult {
+    pub kind: FindingKind,
     pub subject: &'static str,
     pub status: Status,
     #[serde(skip)]
@@ -116,11 +117,11 @@ pub struct Checked {
 }
 
 #[derive(Serialize)]
-pub struct Injected {
+pub struct InjectedFault {
     pub name: String,
     #[serde(rename = "time_s", serialize_with = "as_seconds")]
     at: Micros,
-    /// Why it was not injected.
+    /// Why the fault was not injected, if it was skipped.
     pub skipped: Option<String>,
 }
 
@@ -137,7 +138,8 @@ pub(crate) fn as_seconds<S: Serializer>(time: &Micros, serializer: S) -> Result<
 }
 
 impl Report {
-    /// `problem` is why the program could not be tested, and `output` the end of each copy's.
+    /// Builds the report. `problem` is why the program could not be tested, and `output` holds the
+    /// last lines of each copy's output.
     pub fn new(
         history: &History,
         setup: &Setup,
@@ -145,7 +147,7 @@ impl Report {
         output: Vec<Vec<String>>,
     ) -> Report {
         let (mut findings, mut checks, mut ignored) = (Vec::new(), Vec::new(), 0);
-        for check in judge(history).into_iter().filter(|_| problem.is_none()) {
+        for check in run_checks(history).into_iter().filter(|_| problem.is_none()) {
             let is_ignored = |it: &Finding| setup.ignores.iter().any(|ignore| ignore.matches(it));
             let (hidden, found): (Vec<_>, Vec<_>) =
                 check.findings.into_iter().partition(is_ignored);
@@ -153,10 +155,10 @@ impl Report {
                 _ if !found.is_empty() => (Status::Found, String::new()),
                 _ if !hidden.is_empty() => (Status::Ignored, "--ignore hides its findings".into()),
                 Coverage::Checked(detail) => (Status::Passed, detail),
-                Coverage::Idle(reason) => (Status::NotChecked, reason),
+                Coverage::NotChecked(reason) => (Status::NotChecked, reason),
             };
             let (kind, subject, claim) = (check.kind, check.subject, check.claim);
-            checks.push(Checked { kind, subject, status, claim, detail });
+            checks.push(CheckResult { kind, subject, status, claim, detail });
             ignored += merge(history, hidden).len();
             findings.extend(merge(history, found));
         }
@@ -164,19 +166,20 @@ impl Report {
         let errors = findings.iter().filter(|it| it.severity == Severity::Error).count();
         let warnings = findings.len() - errors;
         findings.truncate(MAX_FINDINGS);
-        let problem = problem.or_else(|| history.gap().map(|gap| format!("not checked: {gap}")));
+        let problem = problem
+            .or_else(|| history.incomplete_reason().map(|gap| format!("not checked: {gap}")));
         let started = jiff::Timestamp::from_second(setup.unix_seconds).unwrap_or_default();
         let rewritten =
             history.rewrites.iter().filter_map(|it| history.store.after(it - 1).first());
         let rewrite =
-            |it: &Change| Rewrite { at: it.at, key: shown_key(&it.key), revision: it.revision };
-        let injected = |step: &Step| Injected {
+            |it: &Change| Rewrite { at: it.at, key: format_key(&it.key), revision: it.revision };
+        let injected = |step: &FaultStep| InjectedFault {
             name: step.name.clone(),
             at: step.began,
             skipped: step.skipped.clone(),
         };
         Report {
-            format: FORMAT,
+            format: FORMAT_VERSION,
             passed: problem.is_none() && errors == 0 && !(setup.is_strict && warnings > 0),
             problem,
             command: setup.command(setup.selection.as_deref()),
@@ -190,7 +193,10 @@ impl Report {
             warnings,
             ignored,
             timeline: Timeline::new(history, setup, &findings),
-            findings: findings.into_iter().map(|it| Reported::new(history, setup, it)).collect(),
+            findings: findings
+                .into_iter()
+                .map(|it| ReportedFinding::new(history, setup, it))
+                .collect(),
             checks,
             faults: history.steps.iter().map(injected).collect(),
             rewrites: rewritten.take(MAX_REWRITES).map(rewrite).collect(),
@@ -202,15 +208,15 @@ impl Report {
         serde_json::to_string_pretty(self).expect("it has no map") + "\n"
     }
 
-    fn checks_with(&self, status: Status) -> impl Iterator<Item = &Checked> {
+    fn checks_with(&self, status: Status) -> impl Iterator<Item = &CheckResult> {
         self.checks.iter().filter(move |check| check.status == status)
     }
 
-    /// Such as "1 error, 2 warnings".
+    /// Summarises the counts, such as "1 error, 2 warnings".
     fn tally(&self) -> String {
         let parts = [
-            (self.errors > 0).then(|| count(self.errors, "error", "errors")),
-            (self.warnings > 0).then(|| count(self.warnings, "warning", "warnings")),
+            (self.errors > 0).then(|| pluralize(self.errors, "error", "errors")),
+            (self.warnings > 0).then(|| pluralize(self.warnings, "warning", "warnings")),
             (self.errors + self.warnings == 0).then(|| "no findings".to_owned()),
             (self.ignored > 0).then(|| format!("{} ignored", self.ignored)),
         ];
@@ -218,11 +224,11 @@ impl Report {
     }
 }
 
-/// Joins the findings that have the same cause and the same fault.
+/// Merges the findings that have the same cause and the same fault.
 fn merge(history: &History, mut findings: Vec<Finding>) -> Vec<Finding> {
     let cause = |it: &Finding| {
-        let (step, place) = (history.step_at(it.at), it.key.as_deref().map(directory));
-        (it.severity, it.fix, step.map(|step| step.began), place.map(<[u8]>::to_vec))
+        let (step, key_prefix) = (history.step_at(it.at), it.key.as_deref().map(directory));
+        (it.severity, it.fix, step.map(|step| step.began), key_prefix.map(<[u8]>::to_vec))
     };
     findings.sort_by_cached_key(|finding| (cause(finding), finding.at));
     findings.dedup_by(|later, first| {
@@ -235,24 +241,24 @@ fn merge(history: &History, mut findings: Vec<Finding>) -> Vec<Finding> {
     findings
 }
 
-impl Reported {
-    fn new(history: &History, setup: &Setup, finding: Finding) -> Reported {
+impl ReportedFinding {
+    fn new(history: &History, setup: &Setup, finding: Finding) -> ReportedFinding {
         let fault = history.step_at(finding.at).map_or(NO_FAULT, |step| &step.name);
         let copies = Vec::from_iter(finding.copies.iter().map(|copy| copy + 1));
         let mut others = copies[1..].to_vec();
         others.sort_unstable();
         let others = Vec::from_iter(others.iter().map(usize::to_string));
-        let mut summary = finding.story;
+        let mut summary = finding.explanation;
         summary.extend(others.split_last().map(|(last, rest)| match rest {
             [] => format!("copy {last} did the same"),
             _ => format!("copies {} and {last} did the same", rest.join(", ")),
         }));
-        Reported {
+        ReportedFinding {
             kind: finding.kind,
             severity: finding.severity,
-            title: format!("copy {} {}", copies[0], finding.deed),
+            title: format!("copy {} {}", copies[0], finding.action),
             copies,
-            key: finding.key.as_deref().map(shown_key),
+            key: finding.key.as_deref().map(format_key),
             fault: fault.to_owned(),
             at: finding.at,
             summary,
@@ -267,6 +273,6 @@ impl Reported {
     }
 }
 
-fn precise(time: Micros) -> String {
+fn format_time(time: Micros) -> String {
     format!("{:.3} s", time as f64 / SECOND as f64)
 }

@@ -1,11 +1,12 @@
-//! The manual's recipes, which a report contains so that it needs no other file.
+//! The manual's client recipes, embedded so that a report is self-contained.
 
 use serde::Serializer;
 
 use crate::rules::Recipe;
 
-/// A link to `docs/clients.md`, because `cargo package` copies only what is in a crate's directory.
-const PAGE: &str = include_str!("../../recipes.md");
+/// `recipes.md` is a symlink to `docs/clients.md`, because `cargo package` copies only what is in a
+/// crate's directory.
+const CLIENTS_DOC: &str = include_str!("../../recipes.md");
 
 pub(super) struct Example {
     pub(super) language: &'static str,
@@ -27,7 +28,7 @@ impl Recipe {
     }
 
     pub(super) fn examples(self) -> Vec<Example> {
-        let section = PAGE.split("\n## ").find(|it| it.lines().next() == Some(self.title()));
+        let section = CLIENTS_DOC.split("\n## ").find(|it| it.lines().next() == Some(self.title()));
         let blocks = section.unwrap_or_default().split("```").skip(1).step_by(2);
         let example = |block: &'static str| {
             let (tag, code) = block.split_once('\n')?;

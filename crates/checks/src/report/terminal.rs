@@ -1,15 +1,16 @@
 //! The report for a terminal, in the style of a compiler's diagnostics.
 
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 
-use super::{Report, Reported, Status, precise};
+use super::{Report, ReportedFinding, Status, format_time};
 use crate::record::SECOND;
 use crate::rules::{Row, Severity};
 
 impl Report {
-    /// `files` says where the other forms were written.
+    /// Renders the report for a terminal. `files` says where the HTML and JSON reports were
+    /// written.
     pub fn terminal(&self, files: Option<&str>) -> String {
-        let mut lines = Vec::from_iter(self.findings.iter().flat_map(Reported::lines));
+        let mut lines = Vec::from_iter(self.findings.iter().flat_map(ReportedFinding::lines));
         let mut list = |label: &str, items: Vec<String>| {
             for (index, item) in items.into_iter().enumerate() {
                 lines.push(format!("{:<19}{item}", if index == 0 { label } else { "" }));
@@ -40,11 +41,11 @@ impl Report {
                 (self.duration + SECOND / 2) / SECOND
             ),
         });
-        lines.iter().map(|line| visible(line.trim_end()) + "\n").collect()
+        lines.iter().map(|line| escape_hidden(line.trim_end()) + "\n").collect()
     }
 }
 
-impl Reported {
+impl ReportedFinding {
     fn lines(&self) -> Vec<String> {
         let severity = if self.severity == Severity::Error { "error" } else { "warning" };
         let mut lines = vec![
@@ -55,11 +56,11 @@ impl Reported {
         let widest = |text: &dyn Fn(&Row) -> String| {
             self.evidence.iter().map(|row| text(row).chars().count()).max().unwrap_or(0)
         };
-        let (time, from) = (widest(&|row| precise(row.at)), widest(&|row| row.from.clone()));
+        let (time, from) = (widest(&|row| format_time(row.at)), widest(&|row| row.from.clone()));
         let (request, revisions) = (widest(&|row| row.request.clone()), widest(&revision));
         for row in &self.evidence {
             let to = row.member.map(|member| format!("member {member}")).unwrap_or_default();
-            let start = format!("{:>time$}  {:<from$}  {to:<8}  ", precise(row.at), row.from);
+            let start = format!("{:>time$}  {:<from$}  {to:<8}  ", format_time(row.at), row.from);
             let result = if row.is_proof { "" } else { &row.result };
             let end = format!("{:<request$}  {:<revisions$}  {result}", row.request, revision(row));
             lines.push(format!("   | {start}{end}"));

@@ -1,41 +1,43 @@
-//! The picture of a run: a lane for each copy and member, under the faults.
+//! Draws a run's timeline as SVG: one lane for each copy and member, below the labels of the
+//! faults.
 
 use std::fmt::Write;
 
 use super::Setup;
 use super::html::escape;
-use crate::history::{History, Step, Tenure};
-use crate::keys::shown_key;
+use crate::history::{FaultStep, History, LockTenure};
+use crate::keys::format_key;
 use crate::record::{Micros, SECOND, Target};
-use crate::rules::{Finding, Kind, Severity};
+use crate::rules::{Finding, FindingKind, Severity};
 
 const WIDTH: f64 = 1168.0;
 const LEFT: f64 = 96.0;
-/// Where the lanes begin, below the names of the faults.
+/// The y coordinate at which the lanes begin, below the fault labels.
 const TOP: f64 = 46.0;
 const COPY_PITCH: f64 = 42.0;
 const MEMBER_PITCH: f64 = 32.0;
 /// The width of an average character of a label.
-const CHARACTER: f64 = 6.6;
-/// A narrower fault is named below the axis, so that the others are named right above their bands.
-const BRIEF: f64 = 16.0;
+const CHAR_WIDTH: f64 = 6.6;
+/// A fault narrower than this is labelled below the axis, so that the other labels fit right above
+/// their bands.
+const NARROW_BAND_WIDTH: f64 = 16.0;
 
 #[derive(Default)]
 pub(super) struct Timeline {
     pub(super) svg: String,
-    /// The name of the lock, or a plural if there are several.
+    /// The lock's name, or a generic label if there are several locks.
     pub(super) lock: Option<String>,
 }
 
 /// The horizontal extent of a fault.
-struct Band<'a> {
-    step: &'a Step,
+struct FaultBand<'a> {
+    step: &'a FaultStep,
     left: f64,
     right: f64,
 }
 
-/// The horizontal extent of one or more tenures on a copy's lane.
-struct Span {
+/// The horizontal extent of one or more lock tenures on a copy's lane.
+struct TenureSpan {
     copy: usize,
     from: f64,
     to: f64,
@@ -45,8 +47,8 @@ struct Canvas<'a> {
     history: &'a History,
     copies: usize,
     members: usize,
-    /// When the faults began that have led to findings. Only they are drawn in red.
-    blamed: Vec<Micros>,
+    /// The start times of the faults that led to findings. Only those faults are drawn in red.
+    faults_with_findings: Vec<Micros>,
     svg: String,
 }
 
@@ -60,28 +62,30 @@ macro_rules! draw {
 impl Timeline {
     pub(super) fn new(history: &History, setup: &Setup, findings: &[Finding]) -> Timeline {
         let (copies, members) = (setup.copies, setup.members);
-        let blamed = findings.iter().filter_map(|it| Some(history.step_at(it.at)?.began)).collect();
-        let mut canvas = Canvas { history, copies, members, blamed, svg: String::new() };
-        let (brief, long): (Vec<_>, Vec<_>) =
-            canvas.bands().into_iter().partition(|band| band.right - band.left < BRIEF);
+        let faults_with_findings =
+            findings.iter().filter_map(|it| Some(history.step_at(it.at)?.began)).collect();
+        let mut canvas =
+            Canvas { history, copies, members, faults_with_findings, svg: String::new() };
+        let (narrow, long): (Vec<_>, Vec<_>) =
+            canvas.bands().into_iter().partition(|band| band.right - band.left < NARROW_BAND_WIDTH);
         let bottom = canvas.bottom();
-        let height = bottom + if brief.is_empty() { 30.0 } else { 70.0 };
+        let height = bottom + if narrow.is_empty() { 30.0 } else { 70.0 };
         draw!(
             canvas,
             "<svg class=\"lanes\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"The \
              faults, locks and leaders over time. The findings below give their times.\">"
         );
-        canvas.faults(&long, 12.0, TOP);
-        canvas.faults(&brief, bottom + 44.0, bottom);
-        canvas.lanes();
-        canvas.outages();
-        canvas.waits(findings);
+        canvas.draw_faults(&long, 12.0, TOP);
+        canvas.draw_faults(&narrow, bottom + 44.0, bottom);
+        canvas.draw_lanes();
+        canvas.draw_outages();
+        canvas.draw_waits(findings);
         let spans = canvas.spans();
-        let lock = canvas.tenures(&spans, findings);
-        canvas.leaders();
-        canvas.rewrites();
-        canvas.axis(&brief);
-        canvas.findings(&spans, findings);
+        let lock = canvas.draw_tenures(&spans, findings);
+        canvas.draw_leaders();
+        canvas.draw_rewrites();
+        canvas.draw_axis(&narrow);
+        canvas.draw_findings(&spans, findings);
         Timeline { svg: canvas.svg + "</svg>", lock }
     }
 }
@@ -105,10 +109,12 @@ impl<'a> Canvas<'a> {
         self.y(Target::Member(self.members)) - 10.0
     }
 
-    /// The class of the fault at `time`.
-    fn tone(&self, time: Micros) -> &'static str {
-        let is_blamed =
-            self.history.step_at(time).is_some_and(|it| self.blamed.contains(&it.began));
+    /// The CSS class of the fault at `time`.
+    fn fault_class(&self, time: Micros) -> &'static str {
+        let is_blamed = self
+            .history
+            .step_at(time)
+            .is_some_and(|it| self.faults_with_findings.contains(&it.began));
         if is_blamed { "blamed" } else { "survived" }
     }
 
@@ -116,7 +122,7 @@ impl<'a> Canvas<'a> {
         draw!(self, "<text class=\"{class}\" x=\"{x:.1}\" y=\"{y}\">{}</text>", escape(text));
     }
 
-    /// A box on the lane at `y`, with `label` as its tooltip.
+    /// Draws a bar on the lane at `y`, with `label` as its tooltip.
     fn bar(&mut self, class: &str, (from, to): (f64, f64), y: f64, height: f64, label: &str) {
         let (width, top) = ((to - from).max(3.0), y - height / 2.0);
         draw!(
@@ -128,7 +134,7 @@ impl<'a> Canvas<'a> {
         );
     }
 
-    fn bands(&self) -> Vec<Band<'a>> {
+    fn bands(&self) -> Vec<FaultBand<'a>> {
         let history = self.history;
         let steps = history.steps.iter().enumerate().filter(|(_, step)| step.skipped.is_none());
         let bands = steps.map(|(index, step)| {
@@ -136,26 +142,27 @@ impl<'a> Canvas<'a> {
             let own = history.outages.iter().filter(|it| (step.began..next).contains(&it.from));
             let from = own.clone().map(|outage| outage.from).min().unwrap_or(step.began);
             let until = own.map(|outage| outage.until.unwrap_or(history.now)).max().unwrap_or(from);
-            Band { step, left: self.x(from), right: self.x(until).max(self.x(from) + 3.0) }
+            FaultBand { step, left: self.x(from), right: self.x(until).max(self.x(from) + 3.0) }
         });
         bands.collect()
     }
 
-    /// Draws `bands` with a mark at their `edge`, and their names at `y`.
-    fn faults(&mut self, bands: &[Band<'_>], y: f64, edge: f64) {
+    /// Draws the fault `bands`, with a cap line at the y coordinate `edge` and their labels at `y`.
+    fn draw_faults(&mut self, bands: &[FaultBand<'_>], y: f64, edge: f64) {
         let (height, mut free) = (self.bottom() - TOP, 0.0);
-        let half = |Band { step, .. }: &Band<'_>| {
-            (step.verb.len() as f64 * 1.15).max(step.object.len() as f64) * CHARACTER / 2.0 + 7.0
+        let half = |FaultBand { step, .. }: &FaultBand<'_>| {
+            (step.verb.len() as f64 * 1.15).max(step.object.len() as f64) * CHAR_WIDTH / 2.0 + 7.0
         };
-        for (index, band @ &Band { step, left, right }) in bands.iter().enumerate() {
+        for (index, band @ &FaultBand { step, left, right }) in bands.iter().enumerate() {
             let (width, middle) = (right - left, (left + right) / 2.0);
-            let tone = self.tone(step.began);
+            let tone = self.fault_class(step.began);
             draw!(
                 self,
                 "<rect class=\"band {tone}\" x=\"{left}\" y=\"{TOP}\" width=\"{width:.1}\" \
                  height=\"{height}\"/><path class=\"cap {tone}\" d=\"M{left} {edge}H{right:.1}\"/>"
             );
-            // A label moves right of the previous one, and leaves room for those that follow.
+            // Shift each label to the right of the previous one, leaving room for those that
+            // follow.
             let later = bands[index + 1..].iter().map(|band| 2.0 * half(band)).sum::<f64>();
             let x = middle.min(WIDTH - half(band) - later).max(free + half(band));
             free = x + half(band);
@@ -176,7 +183,7 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    fn lanes(&mut self) {
+    fn draw_lanes(&mut self) {
         let copies = (0..self.copies).map(|it| (Target::Copy(it), format!("Copy {}", it + 1)));
         let members =
             (0..self.members).map(|it| (Target::Member(it), format!("Member {}", it + 1)));
@@ -187,20 +194,20 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    fn outages(&mut self) {
+    fn draw_outages(&mut self) {
         for outage in &self.history.outages {
             let (from, to) = (self.x(outage.from), self.x(outage.until.unwrap_or(Micros::MAX)));
             let (y, name) = (self.y(outage.target), outage.impairment.name());
             let is_member = matches!(outage.target, Target::Member(_));
-            let class = format!("struck {}", self.tone(outage.from));
+            let class = format!("struck {}", self.fault_class(outage.from));
             self.bar(&class, (from, to), y, if is_member { 22.0 } else { 30.0 }, name);
-            if is_member && to - from > name.len() as f64 * CHARACTER + 22.0 {
+            if is_member && to - from > name.len() as f64 * CHAR_WIDTH + 22.0 {
                 self.text("end word", to - 6.0, y, name);
             }
         }
     }
 
-    fn waits(&mut self, findings: &[Finding]) {
+    fn draw_waits(&mut self, findings: &[Finding]) {
         for finding in findings {
             let (x, y) = (self.x(finding.at), self.y(Target::Copy(finding.copies[0])));
             if let Some(to) = finding.until.map(|until| self.x(until)) {
@@ -209,14 +216,14 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    fn spans(&self) -> Vec<Span> {
-        let mut spans = Vec::from_iter(self.history.tenures().iter().map(|tenure| Span {
+    fn spans(&self) -> Vec<TenureSpan> {
+        let mut spans = Vec::from_iter(self.history.tenures().iter().map(|tenure| TenureSpan {
             copy: self.history.runs[tenure.run].copy,
             from: self.x(tenure.from.at),
             to: self.x(tenure.until.map_or(Micros::MAX, |end| end.at)) - 2.0,
         }));
         spans.sort_by(|one, other| one.copy.cmp(&other.copy).then(one.from.total_cmp(&other.from)));
-        // A lock can change hands thousands of times.
+        // Merge adjacent narrow spans, because a lock can change holders thousands of times.
         spans.dedup_by(|later, first| {
             let is_merged = later.copy == first.copy
                 && later.from < first.to.max(first.from + 3.0) + 3.0
@@ -227,20 +234,20 @@ impl<'a> Canvas<'a> {
         spans
     }
 
-    /// Returns the name of the locks.
-    fn tenures(&mut self, spans: &[Span], findings: &[Finding]) -> Option<String> {
+    /// Draws the lock tenures, and returns the lock's name for the legend.
+    fn draw_tenures(&mut self, spans: &[TenureSpan], findings: &[Finding]) -> Option<String> {
         let tenures = self.history.tenures();
-        for &Span { copy, from, to } in spans {
+        for &TenureSpan { copy, from, to } in spans {
             self.bar("held", (from, to), self.y(Target::Copy(copy)), 18.0, "holds the lock");
         }
         let (history, mut is_named) = (self.history, false);
         let has_expired =
-            |it: &Tenure<'_>| it.until.and_then(|it| history.expired_put(it)).is_some();
+            |it: &LockTenure<'_>| it.until.and_then(|it| history.expired_put(it)).is_some();
         for (index, tenure) in tenures.iter().enumerate() {
             let before = index.checked_sub(1).map(|before| &tenures[before]);
             let takes_over = before.is_some_and(|before| {
                 let is_overwriter = |finding: &Finding| {
-                    finding.kind == Kind::UnguardedWrite
+                    finding.kind == FindingKind::UnguardedWrite
                         && finding.copies[0] == history.runs[before.run].copy
                         && finding.at >= tenure.from.at
                         && tenure.until.is_none_or(|end| finding.at <= end.at)
@@ -251,7 +258,7 @@ impl<'a> Canvas<'a> {
             let until = tenure.until.map_or(Micros::MAX, |end| end.at);
             let (from, mut to) = (self.x(tenure.from.at), self.x(until));
             let y = self.y(Target::Copy(copy));
-            let width = |label: &str| label.len() as f64 * CHARACTER * 0.9 + 10.0;
+            let width = |label: &str| label.len() as f64 * CHAR_WIDTH * 0.9 + 10.0;
             let marks = findings.iter().filter(|finding| finding.copies[0] == copy);
             let marks = Vec::from_iter(
                 marks.map(|it| self.x(it.at) - 8.0..self.x(it.until.unwrap_or(it.at)) + 12.0),
@@ -275,12 +282,12 @@ impl<'a> Canvas<'a> {
         }
         let lock = &tenures.first()?.lock;
         Some(match tenures.iter().all(|tenure| tenure.lock == *lock) {
-            true => shown_key(lock.start.strip_suffix(b"/").unwrap_or(&lock.start)),
+            true => format_key(lock.start.strip_suffix(b"/").unwrap_or(&lock.start)),
             false => "a lock".to_owned(),
         })
     }
 
-    fn leaders(&mut self) {
+    fn draw_leaders(&mut self) {
         let leaderships = &self.history.leaderships;
         for (index, leadership) in leaderships.iter().enumerate() {
             let Some(member) = leadership.member else { continue };
@@ -291,18 +298,18 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    fn rewrites(&mut self) {
+    fn draw_rewrites(&mut self) {
         let history = self.history;
         let changes = history.rewrites.iter().filter_map(|it| history.store.after(it - 1).first());
-        let mut places = Vec::from_iter(changes.map(|change| self.x(change.at).round()));
-        places.dedup();
+        let mut positions = Vec::from_iter(changes.map(|change| self.x(change.at).round()));
+        positions.dedup();
         let y = self.y(Target::Member(0)) - 31.0;
-        for x in places {
+        for x in positions {
             draw!(self, "<path class=\"rewrite\" d=\"M{x} {y}l4 4-4 4-4-4z\"/>");
         }
     }
 
-    fn axis(&mut self, brief: &[Band<'_>]) {
+    fn draw_axis(&mut self, narrow: &[FaultBand<'_>]) {
         let (y, seconds) = (self.bottom() + 0.5, self.history.now / SECOND);
         draw!(self, "<path class=\"rule\" d=\"M{LEFT} {y}H{WIDTH}\"/>");
         let steps = [1, 2, 5, 10, 20, 30, 60, 120, 300].into_iter();
@@ -311,26 +318,26 @@ impl<'a> Canvas<'a> {
             let x = self.x(second * SECOND);
             draw!(self, "<path class=\"rule\" d=\"M{x} {y}v5\"/>");
             let x = x.min(WIDTH - 16.0);
-            // The label steps aside for the line to a brief fault's name.
+            // Shift the tick label so that it avoids the pointer line to a narrow fault's label.
             let line =
-                brief.iter().map(|it| (it.left + it.right) / 2.0).find(|it| (it - x).abs() < 18.0);
+                narrow.iter().map(|it| (it.left + it.right) / 2.0).find(|it| (it - x).abs() < 18.0);
             let x = line.map_or(x, |line| line + 19.0_f64.copysign(x - line));
             self.text("mid", x, y + 17.0, &format!("{second} s"));
         }
     }
 
-    fn findings(&mut self, spans: &[Span], findings: &[Finding]) {
+    fn draw_findings(&mut self, spans: &[TenureSpan], findings: &[Finding]) {
         let mut taken: Vec<(usize, f64)> = Vec::new();
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for finding in findings {
             let (copy, mut x) = (finding.copies[0], self.x(finding.at));
             while taken.iter().any(|it| it.0 == copy && (it.1 - x).abs() < 26.0) {
                 x += 26.0;
             }
             taken.push((copy, x));
-            places.push(x.min(WIDTH - 13.0));
+            positions.push(x.min(WIDTH - 13.0));
         }
-        for (index, (finding, &x)) in findings.iter().zip(&places).enumerate() {
+        for (index, (finding, &x)) in findings.iter().zip(&positions).enumerate() {
             let (copy, number) = (finding.copies[0], index + 1);
             let (y, is_error) = (self.y(Target::Copy(copy)), finding.severity == Severity::Error);
             draw!(
@@ -340,7 +347,7 @@ impl<'a> Canvas<'a> {
                  <circle r=\"12\"/><text>{number}</text></g></a>",
                 if is_error { " error" } else { "" }
             );
-            let end = x + 18.0 + finding.label.len() as f64 * CHARACTER * 1.1;
+            let end = x + 18.0 + finding.label.len() as f64 * CHAR_WIDTH * 1.1;
             let is_free = !taken.iter().any(|it| it.0 == copy && it.1 > x && it.1 < end + 14.0);
             if is_free && end < WIDTH {
                 let class = if is_error { "bad big halo" } else { "strong big halo" };

@@ -1,20 +1,22 @@
-//! A copy has waited for a frozen or isolated member, while a majority served.
+//! Detects a copy that waited for a frozen or isolated member while a majority was serving.
 //!
-//! A frozen member reports its calls only when it continues. Whether a client had already given up
-//! on a call is therefore judged from what happens right then.
+//! A frozen member reports its calls only when it resumes. Whether a client had already abandoned a
+//! call is therefore inferred from what happens right after that.
 
-use super::{Check, Coverage, Finding, Kind, Recipe, Row, Severity, copy_name, seconds};
-use crate::count;
+use super::{
+    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
+};
 use crate::history::{Call, History, Outage, RunId, Watch};
-use crate::record::{Ending, Impairment, Micros, SECOND, Target};
+use crate::pluralize;
+use crate::record::{CallOutcome, Impairment, Micros, SECOND, Target};
 
 /// How long a copy may wait. gRPC's shortest keepalive takes 10 s, plus its timeout.
-pub const PATIENCE: Micros = 15 * SECOND;
-/// How soon a member that continues reports what it has received while it was frozen.
-const THAW: Micros = SECOND;
+pub const MAX_MEMBER_WAIT: Micros = 15 * SECOND;
+/// The time within which a resumed member reports the calls that it received while frozen.
+const RESUME_WINDOW: Micros = SECOND;
 
-/// The time for which one member was bad, while the others served.
-struct Episode<'a> {
+/// A period in which one member was frozen or isolated while the others were serving.
+struct OutageEpisode<'a> {
     history: &'a History,
     outage: &'a Outage,
     member: usize,
@@ -28,57 +30,58 @@ struct Wait {
     until: Micros,
     row: Row,
     key: Option<bytes::Bytes>,
-    kind: Waiter,
+    kind: WaitKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Waiter {
+enum WaitKind {
     Stream,
     Call,
-    /// It has retried, but only there.
-    Everything,
+    /// The copy retried, but only on the bad member.
+    Retries,
 }
 
-fn episodes(history: &History) -> impl Iterator<Item = Episode<'_>> {
+fn outage_episodes(history: &History) -> impl Iterator<Item = OutageEpisode<'_>> {
     history.outages.iter().filter_map(|outage| {
         let Target::Member(member) = outage.target else { return None };
         matches!(outage.impairment, Impairment::Frozen | Impairment::Isolated).then_some(())?;
         let (from, until) = (outage.majority_serves?, outage.until.unwrap_or(history.now));
-        Some(Episode { history, outage, member, from, until })
+        Some(OutageEpisode { history, outage, member, from, until })
     })
 }
 
-/// Whether a copy is waiting for an isolated member now, so that the fault should last.
+/// Whether a copy is currently waiting for an isolated member, so that the fault should be kept
+/// active.
 pub fn is_any_copy_waiting(history: &History) -> bool {
-    let mut current = episodes(history).filter(|episode| episode.outage.until.is_none());
+    let mut current = outage_episodes(history).filter(|episode| episode.outage.until.is_none());
     current.any(|episode| episode.waits().iter().any(|wait| wait.until == history.now))
 }
 
 pub(super) fn check(history: &History) -> Check {
     let (mut findings, mut used) = (Vec::new(), 0);
-    for episode in episodes(history).filter(|episode| episode.outage.until.is_some()) {
+    for episode in outage_episodes(history).filter(|episode| episode.outage.until.is_some()) {
         let mut waits = episode.waits();
         let has_call = episode.calls().any(|call| call.member == episode.member);
         used += usize::from(has_call || !episode.outage.attempts.is_empty());
-        waits.retain(|wait| wait.until >= wait.since + PATIENCE);
+        waits.retain(|wait| wait.until >= wait.since + MAX_MEMBER_WAIT);
         waits.sort_by_key(|wait| {
-            (wait.run, episode.is_frozen() == (wait.kind == Waiter::Everything), wait.since)
+            (wait.run, episode.is_frozen() == (wait.kind == WaitKind::Retries), wait.since)
         });
         waits.dedup_by_key(|wait| wait.run);
         findings.extend(waits.into_iter().map(|wait| episode.finding(wait)));
     }
     let coverage = match used {
-        0 if episodes(history).next().is_none() => {
-            Coverage::Idle("no member was frozen or isolated alone".to_owned())
+        0 if outage_episodes(history).next().is_none() => {
+            Coverage::NotChecked("no member was frozen or isolated alone".to_owned())
         }
-        0 => Coverage::Idle("no copy used the frozen or isolated member".to_owned()),
+        0 => Coverage::NotChecked("no copy used the frozen or isolated member".to_owned()),
         used => Coverage::Checked(format!(
             "{} frozen or isolated",
-            count(used, "member was", "members were")
+            pluralize(used, "member was", "members were")
         )),
     };
     Check {
-        kind: Kind::BadMember,
+        kind: FindingKind::BadMember,
         subject: "bad members",
         claim: "no copy stayed on a bad member",
         coverage,
@@ -87,7 +90,7 @@ pub(super) fn check(history: &History) -> Check {
     }
 }
 
-fn ended(call: &Call) -> Option<Micros> {
+fn end_time(call: &Call) -> Option<Micros> {
     call.end.as_ref().map(|(at, _)| *at)
 }
 
@@ -95,20 +98,21 @@ fn is_stream(call: &Call) -> bool {
     matches!(call.method.as_str(), "Watch" | "LeaseKeepAlive" | "Observe")
 }
 
-impl Episode<'_> {
+impl OutageEpisode<'_> {
     fn is_frozen(&self) -> bool {
         self.outage.impairment == Impairment::Frozen
     }
 
-    fn is_at_thaw(&self, time: Micros) -> bool {
-        self.is_frozen() && (self.until..self.until + THAW).contains(&time)
+    fn is_in_resume_window(&self, time: Micros) -> bool {
+        self.is_frozen() && (self.until..self.until + RESUME_WINDOW).contains(&time)
     }
 
     /// The calls that were open during the fault, or were reported right after it.
     fn calls(&self) -> impl Iterator<Item = &Call> {
         self.history.calls.iter().filter(|call| {
-            (call.began < self.until || (self.is_at_thaw(call.began) && call.sent.is_some()))
-                && ended(call).is_none_or(|end| end > self.outage.from)
+            (call.began < self.until
+                || (self.is_in_resume_window(call.began) && call.sent.is_some()))
+                && end_time(call).is_none_or(|end| end > self.outage.from)
         })
     }
 
@@ -116,10 +120,10 @@ impl Episode<'_> {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             self.calls().partition(|call| call.member == self.member);
         let watches = self.history.watches.iter().filter(|watch| watch.member == self.member);
-        let mut waits = Vec::from_iter(watches.filter_map(|watch| self.wait_of_watch(watch)));
-        waits.extend(here.iter().filter_map(|call| self.wait_of_call(call, &elsewhere)));
+        let mut waits = Vec::from_iter(watches.filter_map(|watch| self.watch_wait(watch)));
+        waits.extend(here.iter().filter_map(|call| self.call_wait(call, &elsewhere)));
         let runs = 0..self.history.runs.len();
-        waits.extend(runs.filter_map(|run| self.wait_of_run(run, &here, &elsewhere)));
+        waits.extend(runs.filter_map(|run| self.retry_wait(run, &here, &elsewhere)));
         for wait in &mut waits {
             wait.until = wait.until.min(self.history.end_of(wait.run));
         }
@@ -127,11 +131,12 @@ impl Episode<'_> {
         waits
     }
 
-    fn wait_of_watch(&self, watch: &Watch) -> Option<Wait> {
+    fn watch_wait(&self, watch: &Watch) -> Option<Wait> {
         let (history, start) = (self.history, self.outage.from);
         let end = watch.end.as_ref().map_or(Micros::MAX, |end| end.at);
         let is_served = watch.last_events.is_some_and(|at| at >= self.until);
-        let was_abandoned = self.is_at_thaw(end) && watch.failure().is_none() && !is_served;
+        let was_abandoned =
+            self.is_in_resume_window(end) && watch.failure().is_none() && !is_served;
         (watch.created < self.until && end > start && !was_abandoned).then_some(())?;
         let others = history.watches.iter().filter(|other| {
             other.run == watch.run
@@ -139,37 +144,37 @@ impl Episode<'_> {
                 && other.range.overlaps(&watch.range)
         });
         let others = others.filter(|other| other.end.as_ref().is_none_or(|end| end.at > start));
-        let reads = history.runs[watch.run].knowledge.reads_since(start.max(watch.created)).iter();
+        let reads =
+            history.runs[watch.run].observations.reads_since(start.max(watch.created)).iter();
         let reads = reads.filter(|it| it.member != self.member && it.range.covers(&watch.range));
-        let moved = others.map(|it| it.requested).chain(reads.map(|it| it.sighting.at)).min();
+        let moved = others.map(|it| it.requested).chain(reads.map(|it| it.observation.at)).min();
         Some(Wait {
             run: watch.run,
             since: self.from.max(watch.created),
             until: self.until.min(end).min(moved.unwrap_or(Micros::MAX)),
-            row: Row::of_watch(history, watch),
+            row: Row::for_watch(history, watch),
             key: Some(watch.range.start.clone()),
-            kind: Waiter::Stream,
+            kind: WaitKind::Stream,
         })
     }
 
-    fn wait_of_call(&self, call: &Call, elsewhere: &[&Call]) -> Option<Wait> {
+    fn call_wait(&self, call: &Call, elsewhere: &[&Call]) -> Option<Wait> {
         let history = self.history;
-        let answered = call.response.as_ref().filter(|_| !is_stream(call)).map(|it| it.at);
-        let was_abandoned = answered.is_none()
-            && call
-                .end
-                .as_ref()
-                .is_some_and(|(at, it)| self.is_at_thaw(*at) && *it == Ending::Cancelled);
-        let has_short_deadline = call.timeout.is_some_and(|timeout| timeout < PATIENCE);
+        let responded = call.response.as_ref().filter(|_| !is_stream(call)).map(|it| it.at);
+        let was_abandoned = responded.is_none()
+            && call.end.as_ref().is_some_and(|(at, it)| {
+                self.is_in_resume_window(*at) && *it == CallOutcome::Cancelled
+            });
+        let has_short_deadline = call.timeout.is_some_and(|timeout| timeout < MAX_MEMBER_WAIT);
         (call.method != "Watch" && !was_abandoned && !has_short_deadline).then_some(())?;
         let sent = if call.began < self.until { call.began } else { call.sent? };
         let renewals = history.renewals.iter().filter(|it| it.at > self.outage.from);
         let renewals = renewals.map(|it| (it.at, &history.calls[it.call]));
         let mut renewals = renewals.filter(|(_, other)| other.run == call.run);
         let moved = if call.method == "LeaseKeepAlive" {
-            // A stream stays open without leases, and then nothing waits.
+            // A keep-alive stream can stay open without leases, in which case nothing waits on it.
             let is_own = |(at, other): &(Micros, &Call)| {
-                std::ptr::eq(*other, call) && *at < self.until + THAW
+                std::ptr::eq(*other, call) && *at < self.until + RESUME_WINDOW
             };
             renewals.clone().any(|renewal| is_own(&renewal)).then_some(())?;
             renewals.find(|(_, other)| other.member != self.member).map(|(at, _)| at)
@@ -178,25 +183,25 @@ impl Episode<'_> {
                 elsewhere.iter().filter(|it| it.run == call.run && it.method == call.method);
             alike.map(|other| other.began).find(|began| *began > sent)
         };
-        let limits = [answered, ended(call), moved].into_iter().flatten();
+        let limits = [responded, end_time(call), moved].into_iter().flatten();
         Some(Wait {
             run: call.run,
             since: self.from.max(sent),
             until: limits.fold(self.until, Micros::min),
-            row: Row { revision: None, ..Row::of_call(history, call) },
+            row: Row { revision: None, ..Row::for_call(history, call) },
             key: None,
-            kind: if is_stream(call) { Waiter::Stream } else { Waiter::Call },
+            kind: if is_stream(call) { WaitKind::Stream } else { WaitKind::Call },
         })
     }
 
-    /// A run that has retried there, and has tried no other member.
-    fn wait_of_run(&self, run: RunId, here: &[&Call], elsewhere: &[&Call]) -> Option<Wait> {
+    /// The wait of a run that retried on the bad member and tried no other member.
+    fn retry_wait(&self, run: RunId, here: &[&Call], elsewhere: &[&Call]) -> Option<Wait> {
         let own = here.iter().filter(|call| call.run == run);
         let others = elsewhere.iter().filter(|call| call.run == run);
         let (example, attempts) = if self.is_frozen() {
-            // The bytes may be pings of a client that works with the other members.
+            // The bytes may be just keepalive pings from a client that is using the other members.
             let is_open_elsewhere = |call: &&&Call| {
-                call.began < self.from && ended(call).is_none_or(|end| end > self.until)
+                call.began < self.from && end_time(call).is_none_or(|end| end > self.until)
             };
             others.clone().find(is_open_elsewhere).is_none().then_some(())?;
             let waiting = own.filter(|call| call.began > self.outage.from || is_stream(call));
@@ -208,31 +213,31 @@ impl Episode<'_> {
             let failed =
                 own.filter(|call| call.began > self.outage.from && call.response.is_none());
             let failed = Vec::from_iter(failed);
-            let last_end = ended(failed.last()?).unwrap_or(self.until).min(self.until);
+            let last_end = end_time(failed.last()?).unwrap_or(self.until).min(self.until);
             let began = failed.iter().map(|call| call.began);
             (failed[0], began.chain((failed.len() > 1).then_some(last_end)).collect())
         };
         let since = self.from.max(*attempts.first()?);
-        // While the fault lasts, the next attempt may still come.
+        // While the fault is active, the next attempt may still come.
         let persists = self.outage.until.is_none() || *attempts.last()? > (since + self.until) / 2;
         let moved = others.map(|call| call.began).filter(|began| *began > since).min();
         persists.then(|| Wait {
             run,
             since,
             until: self.until.min(moved.unwrap_or(Micros::MAX)),
-            row: Row { revision: None, ..Row::of_call(self.history, example) },
+            row: Row { revision: None, ..Row::for_call(self.history, example) },
             key: None,
-            kind: Waiter::Everything,
+            kind: WaitKind::Retries,
         })
     }
 
     fn finding(&self, wait: Wait) -> Finding {
         let (history, member) = (self.history, self.member + 1);
         let (copy, state) = (copy_name(history, wait.run), self.outage.impairment.name());
-        let (from, until) = (seconds(self.outage.from), seconds(self.until));
+        let (from, until) = (format_seconds(self.outage.from), format_seconds(self.until));
         let waited = format!("{:.1} s", (wait.until - wait.since) as f64 / SECOND as f64);
-        let proof = Row { at: wait.since, ..wait.row }.proving(match wait.kind {
-            Waiter::Everything => format!("not served for {waited}; no other member was tried"),
+        let proof = Row { at: wait.since, ..wait.row }.into_proof(match wait.kind {
+            WaitKind::Retries => format!("not served for {waited}; no other member was tried"),
             _ => format!("no response for {waited}, but not sent to another member"),
         });
         let served = Vec::from_iter(self.calls().filter(|call| {
@@ -244,31 +249,36 @@ impl Episode<'_> {
                     .is_some_and(|it| (wait.since..wait.until).contains(&it.at))
         }));
         let samples = served.first().into_iter().chain(served.last().filter(|_| served.len() > 1));
-        let evidence = [proof].into_iter().chain(samples.map(|call| Row::of_call(history, call)));
+        let evidence = [proof].into_iter().chain(samples.map(|call| Row::for_call(history, call)));
         Finding {
-            kind: Kind::BadMember,
+            kind: FindingKind::BadMember,
             severity: Severity::Warning,
             copies: vec![history.runs[wait.run].copy],
             key: wait.key,
             at: wait.since,
             until: Some(wait.until),
-            deed: format!("stayed on {} {state} member", if self.is_frozen() { "a" } else { "an" }),
+            action: format!(
+                "stayed on {} {state} member",
+                if self.is_frozen() { "a" } else { "an" }
+            ),
             label: format!("waits for member {member}"),
-            story: vec![
+            explanation: vec![
                 format!("member {member} was {state} from {from} to {until}"),
                 format!("the others kept serving, but {copy} waited for {waited}"),
             ],
             evidence: evidence.collect(),
             fix: match (wait.kind, self.is_frozen()) {
-                (Waiter::Everything, _) => {
+                (WaitKind::Retries, _) => {
                     "give the client all endpoints, and retry a failed request on another member"
                 }
-                (Waiter::Call, _) => "give each request a deadline, and retry it on another member",
-                (Waiter::Stream, true) => {
+                (WaitKind::Call, _) => {
+                    "give each request a deadline, and retry it on another member"
+                }
+                (WaitKind::Stream, true) => {
                     "give the client all endpoints and short gRPC keepalive pings (every 10 s, \
                      with a 3 s timeout), so that it drops a silent connection"
                 }
-                (Waiter::Stream, false) => {
+                (WaitKind::Stream, false) => {
                     "require a leader (WithRequireLeader in Go, or the metadata hasleader: true), \
                      and open the stream on another member when it fails"
                 }

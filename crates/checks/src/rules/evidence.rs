@@ -1,18 +1,18 @@
-//! Describes requests as the rows that prove a finding.
+//! Formats requests as the rows of a finding's evidence table.
 
 use coracle_api::etcdserverpb::{LeaseGrantRequest, RangeRequest};
 use coracle_api::v3lockpb::LockRequest;
 use serde::Serialize;
 
 use super::copy_name;
-use crate::history::{Call, Cause, Change, History, Watch};
-use crate::keys::{KeyRange, shown_key, shown_value};
-use crate::operations::{Intent, decode};
-use crate::record::{Ending, Micros};
+use crate::history::{Call, Change, EndCause, History, Watch};
+use crate::keys::{KeyRange, format_key, format_value};
+use crate::operations::{RequestedOps, decode};
+use crate::record::{CallOutcome, Micros};
 
-/// The sender of the writes that provoke races, and of expiries.
-const TEST: &str = "the test";
-const STORE: &str = "the store";
+/// The names shown as the sender of writes that provoke races, and of lease expiries.
+const FROM_TEST: &str = "the test";
+const FROM_STORE: &str = "the store";
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
@@ -24,49 +24,49 @@ pub struct Row {
     pub request: String,
     pub revision: Option<i64>,
     pub result: String,
-    /// Whether this request is the mistake.
+    /// Whether this is the offending request.
     pub is_proof: bool,
-    /// Whether the test has made this write to provoke the race.
+    /// Whether the test made this write to provoke the race.
     pub is_injected: bool,
 }
 
 impl Row {
-    pub(super) fn of_call(history: &History, call: &Call) -> Row {
+    pub(super) fn for_call(history: &History, call: &Call) -> Row {
         let result = match (&call.response, &call.end) {
-            (Some(answer), _) if answer.is_lost => "applied, but the test lost the response",
+            (Some(response), _) if response.is_lost => "applied, but the test lost the response",
             (Some(_), _) => "ok",
-            (None, Some((_, Ending::Failed(error)))) => error,
-            (None, Some((_, Ending::Cancelled))) => "cancelled or timed out",
-            (None, Some((_, Ending::Severed))) => "its connection was closed",
+            (None, Some((_, CallOutcome::Failed(error)))) => error,
+            (None, Some((_, CallOutcome::Cancelled))) => "cancelled or timed out",
+            (None, Some((_, CallOutcome::Severed))) => "its connection was closed",
             (None, _) => "no response",
         };
         Row {
-            at: call.response.as_ref().map_or(call.began, |answer| answer.at),
+            at: call.response.as_ref().map_or(call.began, |response| response.at),
             from: copy_name(history, call.run),
             member: Some(call.member + 1),
             request: describe(call),
-            revision: call.response.as_ref().map(|answer| answer.revision).filter(|it| *it > 0),
+            revision: call.response.as_ref().map(|response| response.revision).filter(|it| *it > 0),
             result: result.to_owned(),
             is_proof: false,
             is_injected: false,
         }
     }
 
-    pub(super) fn of_change(history: &History, change: &Change) -> Row {
-        let key = shown_key(&change.key);
+    pub(super) fn for_change(history: &History, change: &Change) -> Row {
+        let key = format_key(&change.key);
         let is_injected = history.rewrites.contains(&change.revision);
         let (from, result) = match (is_injected, history.expired_put(change)) {
-            (true, _) => (TEST, "rewritten with its own value, to provoke the race"),
-            (false, Some(_)) => (STORE, "its lease expired"),
+            (true, _) => (FROM_TEST, "rewritten with its own value, to provoke the race"),
+            (false, Some(_)) => (FROM_STORE, "its lease expired"),
             (false, None) => ("a client", "ok"),
         };
-        let author = history.author(change).map(|call| Row::of_call(history, call));
-        author.unwrap_or_else(|| Row {
+        let writer = history.writer_of(change).map(|call| Row::for_call(history, call));
+        writer.unwrap_or_else(|| Row {
             at: change.at,
             from: from.to_owned(),
             member: None,
             request: match &change.value {
-                Some(value) => format!("put {key} {}", shown_value(value)),
+                Some(value) => format!("put {key} {}", format_value(value)),
                 None => format!("del {key}"),
             },
             revision: Some(change.revision),
@@ -76,7 +76,7 @@ impl Row {
         })
     }
 
-    pub(super) fn of_watch(history: &History, watch: &Watch) -> Row {
+    pub(super) fn for_watch(history: &History, watch: &Watch) -> Row {
         let from = match watch.request.start_revision {
             0 => String::new(),
             revision => format!(" --rev={revision}"),
@@ -86,47 +86,48 @@ impl Row {
             request: format!("watch {}{from}", watch.range),
             revision: Some(watch.start),
             result: "started".to_owned(),
-            ..Row::of_call(history, &history.calls[watch.call])
+            ..Row::for_call(history, &history.calls[watch.call])
         }
     }
 
-    /// The end of a watch that its client has not cancelled.
-    pub(super) fn of_failure(history: &History, watch: &Watch) -> Option<Row> {
+    /// The row for a watch's failure; `None` if the watch is open or its client cancelled it.
+    pub(super) fn for_failure(history: &History, watch: &Watch) -> Option<Row> {
         let end = watch.failure()?;
         let result = match &end.cause {
-            Cause::Compacted => "cancelled: the revision has been compacted".to_owned(),
-            Cause::Failed(error) => format!("failed: {error}"),
-            Cause::Severed | Cause::Client => "its connection was closed".to_owned(),
+            EndCause::Compacted => "cancelled: the revision has been compacted".to_owned(),
+            EndCause::Failed(error) => format!("failed: {error}"),
+            EndCause::Severed | EndCause::Client => "its connection was closed".to_owned(),
         };
-        Some(Row { at: end.at, revision: None, result, ..Row::of_watch(history, watch) })
+        Some(Row { at: end.at, revision: None, result, ..Row::for_watch(history, watch) })
     }
 
-    pub(super) fn saying(self, result: impl Into<String>) -> Row {
+    pub(super) fn with_result(self, result: impl Into<String>) -> Row {
         Row { result: result.into(), ..self }
     }
 
-    pub(super) fn proving(self, result: impl Into<String>) -> Row {
-        Row { is_proof: true, ..self.saying(result) }
+    pub(super) fn into_proof(self, result: impl Into<String>) -> Row {
+        Row { is_proof: true, ..self.with_result(result) }
     }
 }
 
-/// A call in the style of `etcdctl`.
+/// Formats a call as an `etcdctl` command.
 fn describe(call: &Call) -> String {
-    let lock = || decode::<LockRequest>(&call.request).map(|request| shown_key(&request.name));
+    let lock = || decode::<LockRequest>(&call.request).map(|request| format_key(&request.name));
     let get = |it: &RangeRequest| format!("get {}", KeyRange::new(&it.key, &it.range_end));
-    let Intent { comparisons, reads, puts, deletions } = Intent::of(&call.method, &call.request);
+    let RequestedOps { comparisons, reads, puts, deletions } =
+        RequestedOps::from_request(&call.method, &call.request);
     let written = puts.first().map(|put| &put.key);
     let puts = puts.iter().map(|it| match it.lease != 0 && !comparisons.is_empty() {
         // The value of a lock's key only identifies its holder.
-        true => format!("put {}", shown_key(&it.key)),
-        false => format!("put {} {}", shown_key(&it.key), shown_value(&it.value)),
+        true => format!("put {}", format_key(&it.key)),
+        false => format!("put {} {}", format_key(&it.key), format_value(&it.value)),
     });
     let deletions = deletions.iter().map(|range| format!("del {range}"));
     let first = puts.chain(deletions).chain(reads.iter().map(get)).next();
     let described = match call.method.as_str() {
         "Txn" => Some(match (comparisons.first(), first) {
             (Some(it), Some(first)) if written == Some(&it.key) => format!("txn if …: {first}"),
-            (Some(it), Some(first)) => format!("txn if {}: {first}", shown_key(&it.key)),
+            (Some(it), Some(first)) => format!("txn if {}: {first}", format_key(&it.key)),
             (None, Some(first)) => format!("txn: {first}"),
             (_, None) => "txn".to_owned(),
         }),

@@ -1,10 +1,13 @@
-//! A copy has exited. That is only a warning, because an exit after a lost lease is correct.
+//! Detects a copy that exited. This is only a warning, because exiting after losing a lease is
+//! correct.
 
-use super::{Check, Coverage, Finding, Kind, Recipe, Row, Severity, copy_name, seconds};
-use crate::count;
+use super::{
+    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
+};
 use crate::history::History;
+use crate::pluralize;
 
-/// The last requests that the evidence has.
+/// How many of the copy's last calls the evidence includes.
 const LAST_CALLS: usize = 3;
 
 pub(super) fn check(history: &History) -> Check {
@@ -12,25 +15,29 @@ pub(super) fn check(history: &History) -> Check {
         let exit = run.exit.as_ref()?;
         let calls = history.calls.iter().rev().filter(|it| it.run == index && it.began <= exit.at);
         let mut evidence =
-            Vec::from_iter(calls.take(LAST_CALLS).map(|it| Row::of_call(history, it)));
+            Vec::from_iter(calls.take(LAST_CALLS).map(|it| Row::for_call(history, it)));
         let watches = history.watches.iter().rev().filter(|watch| watch.run == index).take(1);
-        evidence.extend(watches.filter_map(|watch| Row::of_failure(history, watch)));
+        evidence.extend(watches.filter_map(|watch| Row::for_failure(history, watch)));
         evidence.sort_by_key(|row| row.at);
         let when = match history.step_at(exit.at) {
             Some(step) => format!("during or after {}", step.name),
             None => "before the first fault".to_owned(),
         };
         Some(Finding {
-            kind: Kind::Exit,
+            kind: FindingKind::Exit,
             severity: Severity::Warning,
             copies: vec![run.copy],
             key: None,
             at: exit.at,
             until: None,
-            deed: format!("exited ({})", exit.status),
+            action: format!("exited ({})", exit.status),
             label: "exits".to_owned(),
-            story: vec![
-                format!("{} exited at {}, {when}", copy_name(history, index), seconds(exit.at)),
+            explanation: vec![
+                format!(
+                    "{} exited at {}, {when}",
+                    copy_name(history, index),
+                    format_seconds(exit.at)
+                ),
                 "it was restarted, and may have exited on purpose".to_owned(),
             ],
             evidence,
@@ -43,10 +50,13 @@ pub(super) fn check(history: &History) -> Check {
     });
     let copies = history.runs.iter().map(|run| run.copy + 1).max().unwrap_or(0);
     Check {
-        kind: Kind::Exit,
+        kind: FindingKind::Exit,
         subject: "exits",
         claim: "no copy exited",
-        coverage: Coverage::Checked(format!("{} ran to the end", count(copies, "copy", "copies"))),
+        coverage: Coverage::Checked(format!(
+            "{} ran to the end",
+            pluralize(copies, "copy", "copies")
+        )),
         findings: findings.collect(),
         is_pending: false,
     }

@@ -1,39 +1,42 @@
-//! A copy has read a range and watched it, but the watch started beyond a change.
+//! Detects a copy that read a range and then watched it from too late a revision, skipping a
+//! change.
 //!
-//! Without the read it is only a warning about a resumed watch, because the program may want no
-//! more than notifications.
+//! Without the read, only a resumed watch is reported, and only as a warning, because the program
+//! may want nothing but notifications.
 
 use std::collections::BTreeSet;
 
-use super::{Check, Coverage, Finding, Kind, Recipe, Row, Severity, copy_name, seconds};
-use crate::count;
-use crate::history::{Cause, Change, History, Watch};
-use crate::keys::{KeyRange, shown_key};
+use super::{
+    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
+};
+use crate::history::{Change, EndCause, History, Watch};
+use crate::keys::{KeyRange, format_key};
+use crate::pluralize;
 use crate::record::{Micros, SECOND};
 
-/// How long a copy gets to learn of a change that its open watch has skipped.
-const GRACE: Micros = 10 * SECOND;
-/// A read that comes so long after its watch has started is periodic.
-const SETTLED: Micros = SECOND;
+/// How long a copy has to learn of a change that its open watch skipped.
+const GRACE_PERIOD: Micros = 10 * SECOND;
+/// A read at least this long after the start of a watch counts as polling.
+const POLL_THRESHOLD: Micros = SECOND;
 
 pub(super) fn check(history: &History) -> Check {
     let (mut findings, mut is_pending) = (Vec::<Finding>::new(), false);
-    let mut accused: BTreeSet<(usize, &KeyRange)> = BTreeSet::new();
+    let mut reported: BTreeSet<(usize, &KeyRange)> = BTreeSet::new();
     for watch in &history.watches {
         let copy = history.runs[watch.run].copy;
-        if accused.contains(&(copy, &watch.range)) {
+        if reported.contains(&(copy, &watch.range)) {
             continue;
         }
-        let Some(change) = missed(history, watch) else { continue };
+        let Some(change) = find_missed_change(history, watch) else { continue };
         if history.now < deadline(watch, change) {
             is_pending |= watch.end.is_none() && history.runs[watch.run].exit.is_none();
         } else if watch.is_open_at(deadline(watch, change)) {
-            accused.insert((copy, &watch.range));
+            reported.insert((copy, &watch.range));
             findings.push(finding(history, watch, change));
         }
     }
     Check {
-        kind: Kind::MissedChange,
+        kind: FindingKind::MissedChange,
         subject: "missed changes",
         claim: "no change was missed",
         coverage: coverage(history),
@@ -43,7 +46,7 @@ pub(super) fn check(history: &History) -> Check {
 }
 
 fn deadline(watch: &Watch, change: &Change) -> Micros {
-    watch.created.max(change.at) + GRACE
+    watch.created.max(change.at) + GRACE_PERIOD
 }
 
 /// The revision up to which the copy believes that it knows the range.
@@ -52,15 +55,15 @@ fn known_revision(history: &History, watch: &Watch) -> Option<i64> {
         return Some(read.revision);
     }
     let previous = &history.watches[watch.previous?];
-    let reads = history.runs[watch.run].knowledge.reads_since(previous.failure()?.at);
+    let reads = history.runs[watch.run].observations.reads_since(previous.failure()?.at);
     (!reads.iter().any(|read| read.range.overlaps(&watch.range))).then_some(previous.start - 1)
 }
 
-/// A change that `watch` has skipped, and of which its copy has not learned otherwise.
-fn missed<'a>(history: &'a History, watch: &Watch) -> Option<&'a Change> {
+/// A change that `watch` skipped, and that its copy did not learn of in another way.
+fn find_missed_change<'a>(history: &'a History, watch: &Watch) -> Option<&'a Change> {
     let (store, known) = (&history.store, known_revision(history, watch)?);
-    // A watch that was over immediately cannot have left a copy unaware for long.
-    watch.end.as_ref().is_none_or(|end| end.at >= watch.created + GRACE).then_some(())?;
+    // A watch that ended quickly cannot have left the copy stale for long.
+    watch.end.as_ref().is_none_or(|end| end.at >= watch.created + GRACE_PERIOD).then_some(())?;
     let exists = |key, revision| store.at(key, revision).is_some_and(|it| it.value.is_some());
     let skipped = store.after(known).iter().take_while(|change| change.revision < watch.start);
     let mut skipped = skipped.filter(|change| {
@@ -75,15 +78,16 @@ fn missed<'a>(history: &'a History, watch: &Watch) -> Option<&'a Change> {
 }
 
 fn has_learned(history: &History, watch: &Watch, change: &Change) -> bool {
-    let (knowledge, deadline) = (&history.runs[watch.run].knowledge, deadline(watch, change));
-    // A read that a later fault has forced on the copy is no excuse, nor is a later rewrite.
+    let (observations, deadline) = (&history.runs[watch.run].observations, deadline(watch, change));
+    // A read that a later fault forced does not excuse the missed change, and neither does a later
+    // rewrite.
     let own_reads_end = match &watch.end {
         None => Micros::MAX,
-        Some(end) if end.cause == Cause::Client => end.at + GRACE,
+        Some(end) if end.cause == EndCause::Client => end.at + GRACE_PERIOD,
         Some(end) => end.at,
     };
-    let is_read = knowledge.reads_of(&change.key).any(|read| {
-        // The program did not have to wait for a watch that the test was holding.
+    let is_read = observations.reads_of(&change.key).any(|read| {
+        // The program need not have waited for a watch whose creation the test was delaying.
         let is_concurrent = (watch.requested..=watch.created).contains(&read.at);
         is_concurrent
             || (read.revision >= change.revision && read.at <= own_reads_end.max(deadline))
@@ -92,80 +96,82 @@ fn has_learned(history: &History, watch: &Watch, change: &Change) -> bool {
         revision == change.revision
             || (revision > change.revision && !history.rewrites.contains(&revision))
     };
-    let mut later = history.store.of_key(&change.key, change.revision);
+    let mut later = history.store.key_changes(&change.key, change.revision);
     is_read
-        || knowledge.events_of(&change.key).any(|it| is_news(it.revision) && it.at <= deadline)
+        || observations.events_of(&change.key).any(|it| is_news(it.revision) && it.at <= deadline)
         || later.any(|it| {
-            it.at <= deadline && history.author(it).is_some_and(|call| call.run == watch.run)
+            it.at <= deadline && history.writer_of(it).is_some_and(|call| call.run == watch.run)
         })
 }
 
-/// Whether the copy also reads the range while its watch works, or when it has waited long enough
-/// for an event, and so corrects itself in time.
+/// Whether the copy polls: it also reads the range while its watch is healthy, or after timing out
+/// on an event, and so eventually corrects itself.
 fn polls(history: &History, watch: &Watch) -> bool {
-    let alike = history.watches.iter().filter(|it| it.run == watch.run && it.range == watch.range);
-    let knowledge = &history.runs[watch.run].knowledge;
-    alike.into_iter().any(|watch| {
-        let reads = knowledge.reads_since(watch.created + SETTLED).iter();
+    let same_range =
+        history.watches.iter().filter(|it| it.run == watch.run && it.range == watch.range);
+    let observations = &history.runs[watch.run].observations;
+    same_range.into_iter().any(|watch| {
+        let reads = observations.reads_since(watch.created + POLL_THRESHOLD).iter();
         let timeout = watch.end.as_ref().filter(|end| {
-            end.cause == Cause::Client
+            end.cause == EndCause::Client
                 && watch.last_events.is_none()
-                && end.at > watch.created + SETTLED
+                && end.at > watch.created + POLL_THRESHOLD
         });
         let mut reads = reads.take_while(|read| match timeout {
-            Some(end) => read.sighting.at < end.at + SETTLED,
-            None => watch.is_open_at(read.sighting.at + SETTLED),
+            Some(end) => read.observation.at < end.at + POLL_THRESHOLD,
+            None => watch.is_open_at(read.observation.at + POLL_THRESHOLD),
         });
         // A frozen member reports the end of a watch late.
-        let is_calm = |at: Micros| history.healed_after(at) == Some(at);
-        reads.any(|read| read.range.covers(&watch.range) && is_calm(read.sighting.at))
+        let is_fault_free = |at: Micros| history.healed_after(at) == Some(at);
+        reads.any(|read| read.range.covers(&watch.range) && is_fault_free(read.observation.at))
     })
 }
 
 fn finding(history: &History, watch: &Watch, change: &Change) -> Finding {
     let (copy, key, range) =
-        (copy_name(history, watch.run), shown_key(&change.key), watch.range.name());
+        (copy_name(history, watch.run), format_key(&change.key), watch.range.name());
     let previous = watch.previous.map(|index| &history.watches[index]);
-    // A watch that has failed since the read is the one that was resumed wrongly.
+    // If the previous watch failed after the read, it is the one that was resumed incorrectly.
     let failed = previous.filter(|it| {
         it.failure().is_some_and(|end| watch.baseline.is_none_or(|read| read.at < end.at))
     });
     let read = watch.baseline.map(|read| Row {
         revision: Some(read.revision),
-        ..Row::of_call(history, &history.calls[read.call])
+        ..Row::for_call(history, &history.calls[read.call])
     });
     let skip = format!("skipped revision {}, which changed {key}", change.revision);
-    let proof = Row::of_watch(history, watch).proving(match watch.request.start_revision {
+    let proof = Row::for_watch(history, watch).into_proof(match watch.request.start_revision {
         0 => format!("started from now, and so {skip}"),
         _ => skip,
     });
     let mut evidence = Vec::from_iter(read);
-    evidence.extend(failed.and_then(|failed| Row::of_failure(history, failed)));
-    evidence.push(Row::of_change(history, change));
+    evidence.extend(failed.and_then(|failed| Row::for_failure(history, failed)));
+    evidence.push(Row::for_change(history, change));
     evidence.sort_by_key(|row| row.at);
     evidence.push(proof);
     let before = match watch.baseline {
         Some(read) => format!("read {range} at revision {}", read.revision),
         None => format!("watched {range} until that watch failed"),
     };
-    let stale = seconds(watch.end.as_ref().map_or(history.now, |end| end.at) - watch.created);
+    let stale =
+        format_seconds(watch.end.as_ref().map_or(history.now, |end| end.at) - watch.created);
     Finding {
-        kind: Kind::MissedChange,
+        kind: FindingKind::MissedChange,
         severity: if watch.baseline.is_some() { Severity::Error } else { Severity::Warning },
         copies: vec![history.runs[watch.run].copy],
         key: Some(change.key.clone()),
         at: watch.created,
         until: None,
-        deed: format!("missed a change of {key}"),
+        action: format!("missed a change of {key}"),
         label: "misses a change".to_owned(),
-        story: vec![
+        explanation: vec![
             format!("{copy} {before}, but then watched from revision {}", watch.start),
             format!("for {stale}, nothing told it of revision {}", change.revision),
         ],
         evidence,
         fix: match failed.and_then(Watch::failure).map(|end| &end.cause) {
             None => "start the watch at the revision in the read's response header, plus one",
-            Some(Cause::Compacted) => {
+            Some(EndCause::Compacted) => {
                 "after a compaction error, read the range again, and watch from that read's \
                  revision plus one"
             }
@@ -182,23 +188,24 @@ fn finding(history: &History, watch: &Watch, change: &Change) -> Finding {
 
 fn coverage(history: &History) -> Coverage {
     let watches = Vec::from_iter(history.watches.iter().filter(|watch| {
-        let mut reads = history.runs[watch.run].knowledge.reads_since(watch.requested).iter();
+        let mut reads = history.runs[watch.run].observations.reads_since(watch.requested).iter();
         let is_read = known_revision(history, watch).is_some()
             || reads.any(|it| it.range.covers(&watch.range));
-        is_read && !history.locks.cover(&watch.range)
+        is_read && !history.locks.covers(&watch.range)
     }));
     let rewritten = history.rewrites.iter().filter_map(|it| history.store.after(it - 1).first());
     let races = rewritten.filter(|change| {
         watches.iter().filter(|watch| watch.range.contains(&change.key)).any(|watch| {
-            let knowledge = &history.runs[watch.run].knowledge;
-            let mut seen = knowledge.events_of(&change.key).chain(knowledge.reads_of(&change.key));
-            seen.any(|sighting| sighting.revision >= change.revision)
+            let observations = &history.runs[watch.run].observations;
+            let mut seen =
+                observations.events_of(&change.key).chain(observations.reads_of(&change.key));
+            seen.any(|observation| observation.revision >= change.revision)
         })
     });
-    let idle = |reason: &str| Coverage::Idle(reason.to_owned());
+    let idle = |reason: &str| Coverage::NotChecked(reason.to_owned());
     match races.count() {
         _ if history.watches.is_empty() => idle("no copy opened a watch"),
-        _ if history.watches.iter().all(|it| history.locks.cover(&it.range)) => {
+        _ if history.watches.iter().all(|it| history.locks.covers(&it.range)) => {
             idle("the copies watched only locks")
         }
         _ if watches.is_empty() => idle("no copy read a whole range that it watched"),
@@ -206,7 +213,7 @@ fn coverage(history: &History) -> Coverage {
         0 => idle("the watched ranges had no keys; create one before the program starts"),
         races => Coverage::Checked(format!(
             "the copies saw {}",
-            count(races, "rewritten key", "rewritten keys")
+            pluralize(races, "rewritten key", "rewritten keys")
         )),
     }
 }

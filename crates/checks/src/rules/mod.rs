@@ -1,4 +1,4 @@
-//! The rules, and what they find.
+//! The rules that check a recorded run, and the types of their findings.
 
 mod bad_member;
 mod evidence;
@@ -12,14 +12,14 @@ use std::str::FromStr;
 use bytes::Bytes;
 use serde::Serialize;
 
-pub use self::bad_member::{PATIENCE, is_any_copy_waiting};
+pub use self::bad_member::{MAX_MEMBER_WAIT, is_any_copy_waiting};
 pub use self::evidence::Row;
 use crate::history::History;
 use crate::record::{Micros, SECOND};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum FindingKind {
     MissedChange,
     UnguardedWrite,
     NotRecovered,
@@ -27,17 +27,22 @@ pub enum Kind {
     Exit,
 }
 
-impl Kind {
-    pub const ALL: [Kind; 5] =
-        [Kind::MissedChange, Kind::UnguardedWrite, Kind::NotRecovered, Kind::BadMember, Kind::Exit];
+impl FindingKind {
+    pub const ALL: [FindingKind; 5] = [
+        FindingKind::MissedChange,
+        FindingKind::UnguardedWrite,
+        FindingKind::NotRecovered,
+        FindingKind::BadMember,
+        FindingKind::Exit,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
-            Kind::MissedChange => "missed-change",
-            Kind::UnguardedWrite => "unguarded-write",
-            Kind::NotRecovered => "not-recovered",
-            Kind::BadMember => "bad-member",
-            Kind::Exit => "exit",
+            FindingKind::MissedChange => "missed-change",
+            FindingKind::UnguardedWrite => "unguarded-write",
+            FindingKind::NotRecovered => "not-recovered",
+            FindingKind::BadMember => "bad-member",
+            FindingKind::Exit => "exit",
         }
     }
 }
@@ -45,7 +50,7 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
-    /// The requests prove it.
+    /// The recorded requests prove the bug.
     Error,
     Warning,
 }
@@ -60,43 +65,43 @@ pub enum Recipe {
 }
 
 pub struct Finding {
-    pub kind: Kind,
+    pub kind: FindingKind,
     pub severity: Severity,
-    /// The first one is that of the evidence. The others have done the same.
+    /// The copies with this finding. The evidence is from the first one.
     pub copies: Vec<usize>,
-    /// The key, or the start of the range, if it is about one.
+    /// The key, or the start of the range, that the finding concerns, if any.
     pub key: Option<Bytes>,
     pub at: Micros,
-    /// The end of the wait, if it is about one.
+    /// The end of the wait, if the finding concerns one.
     pub until: Option<Micros>,
-    /// What the copy has done, such as "missed a change of a".
-    pub deed: String,
-    /// A few words for the timeline.
+    /// What the copy did, such as "missed a change of a".
+    pub action: String,
+    /// A short label for the timeline.
     pub label: String,
-    /// What has happened, in sentences.
-    pub story: Vec<String>,
+    /// An explanation of what happened, in sentences.
+    pub explanation: Vec<String>,
     pub evidence: Vec<Row>,
     pub fix: &'static str,
     pub recipe: Recipe,
-    /// A fault that must precede its own to repeat it.
+    /// A fault that must be injected earlier in order to reproduce the finding.
     pub earlier_fault: Option<&'static str>,
     pub output: Vec<String>,
 }
 
-/// The result of a check apart from its findings.
+/// Whether a check had anything to examine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Coverage {
     /// What was checked.
     Checked(String),
     /// Why there was nothing to check.
-    Idle(String),
+    NotChecked(String),
 }
 
 pub struct Check {
-    pub kind: Kind,
-    /// Such as "missed changes".
+    pub kind: FindingKind,
+    /// What the check looks for, such as "missed changes".
     pub subject: &'static str,
-    /// Such as "no change was missed".
+    /// What a pass means, such as "no change was missed".
     pub claim: &'static str,
     pub coverage: Coverage,
     pub findings: Vec<Finding>,
@@ -104,29 +109,33 @@ pub struct Check {
     pub is_pending: bool,
 }
 
-/// `--ignore=KIND[:PREFIX]`.
+/// A parsed `--ignore=KIND[:PREFIX]` flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ignore {
-    kind: Kind,
+pub struct IgnoreRule {
+    kind: FindingKind,
     prefix: Option<String>,
 }
 
-impl FromStr for Ignore {
+impl FromStr for IgnoreRule {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Ignore, String> {
+    fn from_str(text: &str) -> Result<IgnoreRule, String> {
         let (name, prefix) = text.split_once(':').map_or((text, None), |(a, b)| (a, Some(b)));
-        let kind = Kind::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
-            format!("{name:?} is no kind of finding; use {}", Kind::ALL.map(Kind::name).join(", "))
-        })?;
-        if kind == Kind::Exit && prefix.is_some() {
+        let kind =
+            FindingKind::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
+                format!(
+                    "{name:?} is no kind of finding; use {}",
+                    FindingKind::ALL.map(FindingKind::name).join(", ")
+                )
+            })?;
+        if kind == FindingKind::Exit && prefix.is_some() {
             return Err("an exit has no key; omit the prefix".to_owned());
         }
-        Ok(Ignore { kind, prefix: prefix.map(str::to_owned) })
+        Ok(IgnoreRule { kind, prefix: prefix.map(str::to_owned) })
     }
 }
 
-impl Ignore {
+impl IgnoreRule {
     pub(crate) fn matches(&self, finding: &Finding) -> bool {
         let has = |prefix: &String| {
             finding.key.as_ref().is_some_and(|key| key.starts_with(prefix.as_bytes()))
@@ -136,7 +145,7 @@ impl Ignore {
 }
 
 /// Applies all rules to the record so far.
-pub fn judge(history: &History) -> Vec<Check> {
+pub fn run_checks(history: &History) -> Vec<Check> {
     let mut checks = vec![
         missed_change::check(history),
         unguarded_write::check(history),
@@ -144,17 +153,17 @@ pub fn judge(history: &History) -> Vec<Check> {
         not_recovered::check_registrations(history),
         bad_member::check(history),
     ];
-    if let Some(gap) = history.gap() {
+    if let Some(gap) = history.incomplete_reason() {
         for check in &mut checks {
             check.findings.clear();
-            (check.coverage, check.is_pending) = (Coverage::Idle(gap.clone()), false);
+            (check.coverage, check.is_pending) = (Coverage::NotChecked(gap.clone()), false);
         }
     }
     checks.push(exit::check(history));
     checks
 }
 
-fn seconds(time: Micros) -> String {
+fn format_seconds(time: Micros) -> String {
     format!("{} s", (time + SECOND / 2) / SECOND)
 }
 

@@ -1,26 +1,29 @@
-//! A watch or a registration that a fault has ended is still missing after the fault.
+//! Detects a watch or service registration that a fault ended and that the copy did not restore
+//! afterwards.
 
-use super::{Check, Coverage, Finding, Kind, Recipe, Row, Severity, copy_name, seconds};
-use crate::count;
-use crate::history::{Cause, Change, History, Lease, RunId, Watch};
-use crate::keys::{KeyRange, directory, shown_key};
+use super::{
+    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
+};
+use crate::history::{Change, EndCause, History, Lease, RunId, Watch};
+use crate::keys::{KeyRange, directory, format_key};
+use crate::pluralize;
 use crate::record::{Micros, SECOND};
 
-/// How long a copy gets after the fault has ended.
-const LIMIT: Micros = 15 * SECOND;
-/// How long a resumed watch must stay open.
-const CONFIRMED: Micros = SECOND / 2;
+/// How long a copy has to recover after the fault is healed.
+const RECOVERY_TIMEOUT: Micros = 15 * SECOND;
+/// How long a resumed watch must stay open to count as recovered.
+const MIN_RESUMED_TIME: Micros = SECOND / 2;
 
 #[derive(Default)]
-struct Tally {
+struct RecoveryTally {
     recovered: usize,
     findings: Vec<Finding>,
     is_pending: bool,
 }
 
-impl Tally {
-    /// Counts what `run` lost at `time`. A run that exits restarts from nothing, which is a
-    /// different finding.
+impl RecoveryTally {
+    /// Records whether `run` recovered what it lost at `time`. A run that exits restarts from
+    /// scratch, which is a different finding.
     fn add(
         &mut self,
         history: &History,
@@ -31,20 +34,22 @@ impl Tally {
     ) {
         match history.healed_after(time) {
             _ if is_recovered => self.recovered += 1,
-            Some(healed) if history.end_of(run) >= healed + LIMIT => self.findings.push(finding()),
+            Some(healed) if history.end_of(run) >= healed + RECOVERY_TIMEOUT => {
+                self.findings.push(finding())
+            }
             _ => self.is_pending |= history.runs[run].exit.is_none(),
         }
     }
 }
 
 pub(super) fn check_watches(history: &History) -> Check {
-    let mut tally = Tally::default();
+    let mut tally = RecoveryTally::default();
     for (index, watch) in history.watches.iter().enumerate() {
         let Some(end) = watch.failure().filter(|end| history.step_at(end.at).is_some()) else {
             continue;
         };
         // A waiter that has given up on a lock needs no watch.
-        if history.locks.cover(&watch.range) {
+        if history.locks.covers(&watch.range) {
             continue;
         }
         let continues = |other: &Watch| {
@@ -52,7 +57,7 @@ pub(super) fn check_watches(history: &History) -> Check {
                 && other.range.overlaps(&watch.range)
                 && other.end.as_ref().is_none_or(|it| it.at > end.at)
         };
-        let mut reads = history.runs[watch.run].knowledge.reads_since(end.at).iter();
+        let mut reads = history.runs[watch.run].observations.reads_since(end.at).iter();
         let is_recovered = history.watches[index + 1..].iter().any(continues)
             || reads.any(|read| read.range.overlaps(&watch.range));
         tally.add(history, watch.run, end.at, is_recovered, || lost_watch(history, watch, end.at));
@@ -60,15 +65,19 @@ pub(super) fn check_watches(history: &History) -> Check {
     // A member reports a compaction only after it has created the watch.
     tally.is_pending |= history.watches.iter().any(|watch| {
         let has_resumed = watch.previous.is_some_and(|it| history.watches[it].failure().is_some());
-        has_resumed && watch.end.is_none() && history.now < watch.created + CONFIRMED
+        has_resumed && watch.end.is_none() && history.now < watch.created + MIN_RESUMED_TIME
     });
     let coverage = match tally.recovered {
-        0 if history.watches.is_empty() => Coverage::Idle("no copy opened a watch".to_owned()),
-        0 => Coverage::Idle("no fault ended a watch, apart from those of locks".to_owned()),
-        number => Coverage::Checked(format!("faults ended {}", count(number, "watch", "watches"))),
+        0 if history.watches.is_empty() => {
+            Coverage::NotChecked("no copy opened a watch".to_owned())
+        }
+        0 => Coverage::NotChecked("no fault ended a watch, apart from those of locks".to_owned()),
+        number => {
+            Coverage::Checked(format!("faults ended {}", pluralize(number, "watch", "watches")))
+        }
     };
     Check {
-        kind: Kind::NotRecovered,
+        kind: FindingKind::NotRecovered,
         subject: "lost watches",
         claim: "watches recovered",
         coverage,
@@ -79,24 +88,24 @@ pub(super) fn check_watches(history: &History) -> Check {
 
 fn lost_watch(history: &History, watch: &Watch, ended: Micros) -> Finding {
     let (copy, range) = (copy_name(history, watch.run), watch.range.name());
-    let mut evidence = vec![Row::of_watch(history, watch)];
-    evidence.extend(Row::of_failure(history, watch).map(|row| {
+    let mut evidence = vec![Row::for_watch(history, watch)];
+    evidence.extend(Row::for_failure(history, watch).map(|row| {
         let result = format!("{}; no watch or read followed", row.result);
-        row.proving(result)
+        row.into_proof(result)
     }));
-    let later = seconds(history.end_of(watch.run) - ended);
-    let is_compacted = watch.failure().is_some_and(|end| end.cause == Cause::Compacted);
+    let later = format_seconds(history.end_of(watch.run) - ended);
+    let is_compacted = watch.failure().is_some_and(|end| end.cause == EndCause::Compacted);
     Finding {
-        kind: Kind::NotRecovered,
+        kind: FindingKind::NotRecovered,
         severity: Severity::Warning,
         copies: vec![history.runs[watch.run].copy],
         key: Some(watch.range.start.clone()),
         at: ended,
         until: Some(history.end_of(watch.run)),
-        deed: format!("stopped watching {range}"),
+        action: format!("stopped watching {range}"),
         label: "stops watching".to_owned(),
-        story: vec![
-            format!("a fault ended the watch at {}", seconds(ended)),
+        explanation: vec![
+            format!("a fault ended the watch at {}", format_seconds(ended)),
             format!("{copy} ran for another {later}, but never watched or read these keys again"),
         ],
         evidence,
@@ -117,13 +126,13 @@ fn lost_watch(history: &History, watch: &Watch, ended: Micros) -> Finding {
 }
 
 pub(super) fn check_registrations(history: &History) -> Check {
-    let mut tally = Tally::default();
+    let mut tally = RecoveryTally::default();
     for deletion in history.store.after(0).iter().filter(|change| change.value.is_none()) {
         let Some(put) = history.expired_put(deletion) else { continue };
         let lease = &history.leases[&put.lease];
-        // A lock is meant to move on.
+        // A lock is expected to pass to another holder, so its key need not be restored.
         if was_meant_to_expire(history, lease)
-            || history.locks.cover(&KeyRange::single(&put.key))
+            || history.locks.covers(&KeyRange::single(&put.key))
             || history.step_at(deletion.at).is_none()
             || history.end_of(lease.run) < deletion.at
         {
@@ -132,8 +141,9 @@ pub(super) fn check_registrations(history: &History) -> Check {
         // A client may notice the loss, and register again, before the old lease has expired.
         let is_recovered = history.store.after(put.revision).iter().any(|later| {
             let owner = history.leases.get(&later.lease).map(|lease| lease.run);
-            let is_alike =
-                later.value.is_some() && family(later) == family(put) && later.lease != put.lease;
+            let is_alike = later.value.is_some()
+                && service_prefix(later) == service_prefix(put)
+                && later.lease != put.lease;
             let outlives = || {
                 let then = history.store.at(&later.key, deletion.revision);
                 later.revision > deletion.revision
@@ -145,11 +155,11 @@ pub(super) fn check_registrations(history: &History) -> Check {
         tally.add(history, lease.run, deletion.at, is_recovered, finding);
     }
     let coverage = match tally.recovered {
-        0 => Coverage::Idle("no fault expired a renewed key, apart from locks".to_owned()),
-        number => Coverage::Checked(format!("faults expired {}", count(number, "key", "keys"))),
+        0 => Coverage::NotChecked("no fault expired a renewed key, apart from locks".to_owned()),
+        number => Coverage::Checked(format!("faults expired {}", pluralize(number, "key", "keys"))),
     };
     Check {
-        kind: Kind::NotRecovered,
+        kind: FindingKind::NotRecovered,
         subject: "lost registrations",
         claim: "registrations recovered",
         coverage,
@@ -170,8 +180,9 @@ fn is_newer(history: &History, other: &Change, put: &Change) -> bool {
     history.step_at(other.at).is_some_and(|step| step.began > put.at)
 }
 
-/// What the registrations of one service share: their names may contain a lease's or a random ID.
-fn family(put: &Change) -> Vec<u8> {
+/// The key prefix that the registrations of one service share. Their keys may contain a lease ID or
+/// a random ID.
+fn service_prefix(put: &Change) -> Vec<u8> {
     let mut key = String::from_utf8_lossy(&put.key).into_owned();
     for id in [format!("{:016x}", put.lease), format!("{:x}", put.lease), put.lease.to_string()] {
         key = key.replace(&id, "#");
@@ -180,26 +191,26 @@ fn family(put: &Change) -> Vec<u8> {
 }
 
 fn lost_registration(history: &History, run: RunId, put: &Change, deletion: &Change) -> Finding {
-    let (copy, key) = (copy_name(history, run), shown_key(&put.key));
+    let (copy, key) = (copy_name(history, run), format_key(&put.key));
     let first = history.store.at(&put.key, put.create_revision).unwrap_or(put);
-    let later = seconds(history.end_of(run) - deletion.at);
+    let later = format_seconds(history.end_of(run) - deletion.at);
     let ttl = history.leases[&put.lease].ttl;
     Finding {
-        kind: Kind::NotRecovered,
+        kind: FindingKind::NotRecovered,
         severity: Severity::Warning,
         copies: vec![history.runs[run].copy],
         key: Some(put.key.clone()),
         at: deletion.at,
         until: Some(history.end_of(run)),
-        deed: format!("did not register {key} again"),
+        action: format!("did not register {key} again"),
         label: "stays unregistered".to_owned(),
-        story: vec![
-            format!("the key's {ttl} s lease expired at {}", seconds(deletion.at)),
+        explanation: vec![
+            format!("the key's {ttl} s lease expired at {}", format_seconds(deletion.at)),
             format!("{copy} ran for another {later}, but never put the key again"),
         ],
         evidence: vec![
-            Row::of_change(history, first).saying(format!("ok, with a lease of {ttl} s")),
-            Row::of_change(history, deletion).proving("its lease expired, and no put followed"),
+            Row::for_change(history, first).with_result(format!("ok, with a lease of {ttl} s")),
+            Row::for_change(history, deletion).into_proof("its lease expired, and no put followed"),
         ],
         fix: "when the keep-alive ends or reports a TTL of 0, grant a new lease and put the key \
               again",

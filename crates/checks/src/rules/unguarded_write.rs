@@ -1,25 +1,28 @@
-//! A copy has lost its lock, and then overwritten its successor's write.
+//! Detects a copy that lost its lock and then overwrote the next holder's write.
 //!
-//! The outcome is judged, not the comparisons: a guard on the data is as good as one on the lock.
-//! It is an error only if the copy had read the key under the lock, so that an update was lost.
+//! The rule checks the outcome, not the comparisons: a guard on the data is as good as one on the
+//! lock. The finding is an error only if the copy had read the key under the lock, so that an
+//! update was lost.
 
 use coracle_api::etcdserverpb::compare::{CompareResult, TargetUnion};
 
-use super::{Check, Coverage, Finding, Kind, Recipe, Row, Severity, copy_name, seconds};
-use crate::history::{Call, Change, History, Sighting, Tenure};
-use crate::keys::{KeyRange, shown_key};
-use crate::operations::Intent;
+use super::{
+    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
+};
+use crate::history::{Call, Change, History, LockTenure, Observation};
+use crate::keys::{KeyRange, format_key};
+use crate::operations::RequestedOps;
 use crate::record::{Impairment, Target};
 
-/// A write of a former holder, and the successor's write that it has replaced.
+/// A former holder's late write, and the successor's write that it replaced.
 struct Overwrite<'a> {
-    former: &'a Tenure<'a>,
-    successor: &'a Tenure<'a>,
+    former: &'a LockTenure<'a>,
+    successor: &'a LockTenure<'a>,
     replaced: &'a Change,
     late: &'a Change,
     call: &'a Call,
     /// The former holder's last read of the key under the lock.
-    read: Option<Sighting>,
+    read: Option<Observation>,
 }
 
 pub(super) fn check(history: &History) -> Check {
@@ -28,7 +31,7 @@ pub(super) fn check(history: &History) -> Check {
         tenures.iter().filter(|it| it.until.and_then(|it| history.expired_put(it)).is_some());
     let overwrites = expired.flat_map(|former| overwrites(history, &tenures, former));
     Check {
-        kind: Kind::UnguardedWrite,
+        kind: FindingKind::UnguardedWrite,
         subject: "lost updates",
         claim: "no update was lost",
         findings: overwrites.map(|overwrite| finding(history, &tenures, &overwrite)).collect(),
@@ -37,11 +40,12 @@ pub(super) fn check(history: &History) -> Check {
     }
 }
 
-/// The first writes of each key by the run of `former`, until it holds the lock again.
+/// Finds overwrites among the first writes to each key that `former`'s run made after losing the
+/// lock and before reacquiring it.
 fn overwrites<'a>(
     history: &'a History,
-    tenures: &'a [Tenure<'a>],
-    former: &'a Tenure<'a>,
+    tenures: &'a [LockTenure<'a>],
+    former: &'a LockTenure<'a>,
 ) -> Vec<Overwrite<'a>> {
     let lost = former.until.map_or(i64::MAX, |end| end.revision);
     let of_lock = || tenures.iter().filter(|it| it.lock == former.lock);
@@ -49,30 +53,31 @@ fn overwrites<'a>(
     let again = again.map_or(i64::MAX, |tenure| tenure.from.revision);
     let (mut written, mut found) = (Vec::new(), Vec::new());
     for late in history.store.after(lost).iter().take_while(|change| change.revision < again) {
-        let Some(call) = history.author(late).filter(|call| call.run == former.run) else {
+        let Some(call) = history.writer_of(late).filter(|call| call.run == former.run) else {
             continue;
         };
-        if written.contains(&&late.key) || history.locks.cover(&KeyRange::single(&late.key)) {
+        if written.contains(&&late.key) || history.locks.covers(&KeyRange::single(&late.key)) {
             continue;
         }
         written.push(&late.key);
-        let earlier = history.store.of_key(&late.key, lost + 1);
+        let earlier = history.store.key_changes(&late.key, lost + 1);
         let earlier = earlier.take_while(|change| change.revision < late.revision);
         let replaced = earlier.filter(|change| !history.rewrites.contains(&change.revision)).last();
         let Some(replaced) = replaced.filter(|replaced| replaced.value != late.value) else {
             continue;
         };
-        let writer = history.author(replaced).map(|call| call.run).filter(|run| *run != former.run);
+        let writer =
+            history.writer_of(replaced).map(|call| call.run).filter(|run| *run != former.run);
         let successor =
             of_lock().find(|it| Some(it.run) == writer && it.includes(replaced.revision));
-        let knowledge = &history.runs[former.run].knowledge;
-        let mut seen = knowledge.reads_of(&late.key).chain(knowledge.events_of(&late.key));
+        let observations = &history.runs[former.run].observations;
+        let mut seen = observations.reads_of(&late.key).chain(observations.events_of(&late.key));
         let has_seen = seen.any(|it| it.revision >= replaced.revision && it.at <= call.began);
-        let under_lock = knowledge.reads_of(&late.key).filter(|it| former.includes(it.revision));
+        let under_lock = observations.reads_of(&late.key).filter(|it| former.includes(it.revision));
         let under_lock = under_lock.filter(|read| !fills_cache(history, former, late, read));
         let read = under_lock.max_by_key(|read| read.at).copied();
-        // A write that was sent after the expiry may be meant to need no lock, unless it continues
-        // what the copy was doing under it.
+        // A write sent after the expiry may be meant to need no lock, unless it continues work that
+        // the copy began under the lock.
         let was_sent_under_lock = former.until.is_some_and(|end| call.began <= end.at);
         let is_suspect = (read.is_some() || was_sent_under_lock)
             && !history.is_heartbeat(tenures, &former.lock, &late.key)
@@ -84,11 +89,16 @@ fn overwrites<'a>(
     found
 }
 
-/// Whether a read precedes a watch, or lists a watched range with the lock, and so shows no
-/// interest in the key.
-fn fills_cache(history: &History, former: &Tenure<'_>, late: &Change, read: &Sighting) -> bool {
+/// Whether a read only fills a cache, and so shows no interest in the key: it precedes a watch, or
+/// lists a watched range that includes the lock.
+fn fills_cache(
+    history: &History,
+    former: &LockTenure<'_>,
+    late: &Change,
+    read: &Observation,
+) -> bool {
     let call = &history.calls[read.call];
-    let ranges = Intent::of(&call.method, &call.request).reads.into_iter();
+    let ranges = RequestedOps::from_request(&call.method, &call.request).reads.into_iter();
     let mut ranges = ranges.map(|it| KeyRange::new(&it.key, &it.range_end));
     let is_watched =
         history.watches.iter().any(|it| it.run == former.run && it.range.contains(&late.key));
@@ -98,9 +108,15 @@ fn fills_cache(history: &History, former: &Tenure<'_>, late: &Change, read: &Sig
 
 /// Whether a guard on the data would have accepted the successor's value, as with a state that has
 /// returned to "idle".
-fn was_expected(history: &History, call: &Call, read: Option<Sighting>, replaced: &Change) -> bool {
+fn was_expected(
+    history: &History,
+    call: &Call,
+    read: Option<Observation>,
+    replaced: &Change,
+) -> bool {
     let known = read.and_then(|read| history.store.at(&replaced.key, read.revision));
-    let mut comparisons = Intent::of(&call.method, &call.request).comparisons.into_iter();
+    let mut comparisons =
+        RequestedOps::from_request(&call.method, &call.request).comparisons.into_iter();
     known.is_some_and(|known| known.value == replaced.value)
         || comparisons.any(|it| {
             let is_equal = it.key == replaced.key && it.result() == CompareResult::Equal;
@@ -108,57 +124,58 @@ fn was_expected(history: &History, call: &Call, read: Option<Sighting>, replaced
         })
 }
 
-fn acquisition(history: &History, tenure: &Tenure<'_>) -> Row {
+fn acquisition(history: &History, tenure: &LockTenure<'_>) -> Row {
     let name = tenure.lock.start.strip_suffix(b"/").unwrap_or(&tenure.lock.start);
-    let row = Row::of_change(history, tenure.key);
+    let row = Row::for_change(history, tenure.key);
     Row {
         at: tenure.from.at,
         from: copy_name(history, tenure.run),
-        request: format!("lock {}", shown_key(name)),
+        request: format!("lock {}", format_key(name)),
         revision: Some(tenure.from.revision),
-        ..row.saying("acquired")
+        ..row.with_result("acquired")
     }
 }
 
-fn finding(history: &History, tenures: &[Tenure<'_>], overwrite: &Overwrite<'_>) -> Finding {
+fn finding(history: &History, tenures: &[LockTenure<'_>], overwrite: &Overwrite<'_>) -> Finding {
     let &Overwrite { former, successor, replaced, late, call, read } = overwrite;
     let (copy, other) = (copy_name(history, former.run), copy_name(history, successor.run));
     let index = history.runs[former.run].copy;
     let mut evidence = vec![acquisition(history, former)];
-    evidence.extend(read.map(|read| Row::of_call(history, &history.calls[read.call])));
+    evidence.extend(read.map(|read| Row::for_call(history, &history.calls[read.call])));
     evidence.push(
         acquisition(history, successor)
-            .saying(format!("acquired, after {copy}'s lease had expired")),
+            .with_result(format!("acquired, after {copy}'s lease had expired")),
     );
-    evidence.push(Row::of_change(history, replaced));
+    evidence.push(Row::for_change(history, replaced));
     let proof = format!("applied without the lock, and overwrote {other}'s value");
-    evidence.push(Row::of_call(history, call).proving(proof));
+    evidence.push(Row::for_call(history, call).into_proof(proof));
     let lost = former.until.map_or(0, |end| end.at);
     let pause = history.outages.iter().find(|outage| {
         (outage.target, outage.impairment) == (Target::Copy(index), Impairment::Paused)
             && (outage.from..=outage.until.unwrap_or(lost)).contains(&lost)
     });
     let ttl = history.leases.get(&former.key.lease).map_or(0, |lease| lease.ttl);
-    let mut story = Vec::from_iter(pause.map(|pause| {
-        let (from, until) = (seconds(pause.from), seconds(pause.until.unwrap_or(history.now)));
+    let mut explanation = Vec::from_iter(pause.map(|pause| {
+        let (from, until) =
+            (format_seconds(pause.from), format_seconds(pause.until.unwrap_or(history.now)));
         format!("the test paused {copy} from {from} to {until}, just as it sent a write")
     }));
-    story.push(format!("its {ttl} s lease expired, and the lock passed to {other}"));
+    explanation.push(format!("its {ttl} s lease expired, and the lock passed to {other}"));
     // A lock that was first taken with a plain put is recognised only after it has expired once.
     let first =
-        tenures.iter().find(|it| it.lock == former.lock).and_then(|it| history.author(it.key));
-    let is_hidden = former.lock.is_single() && first.is_some_and(|call| call.method == "Put");
+        tenures.iter().find(|it| it.lock == former.lock).and_then(|it| history.writer_of(it.key));
+    let is_unrecognised = former.lock.is_single() && first.is_some_and(|call| call.method == "Put");
     Finding {
-        earlier_fault: is_hidden.then_some("expire-lease"),
-        kind: Kind::UnguardedWrite,
+        earlier_fault: is_unrecognised.then_some("expire-lease"),
+        kind: FindingKind::UnguardedWrite,
         severity: if read.is_some() { Severity::Error } else { Severity::Warning },
         copies: vec![index],
         key: Some(late.key.clone()),
         at: late.at,
         until: None,
-        deed: format!("wrote {} after it had lost the lock", shown_key(&late.key)),
+        action: format!("wrote {} after it had lost the lock", format_key(&late.key)),
         label: "writes anyway".to_owned(),
-        story,
+        explanation,
         evidence,
         fix: "write in a transaction that compares the lock key's create revision, so that the \
               write fails once the lock is lost",
@@ -167,14 +184,15 @@ fn finding(history: &History, tenures: &[Tenure<'_>], overwrite: &Overwrite<'_>)
     }
 }
 
-fn coverage(history: &History, tenures: &[Tenure<'_>]) -> Coverage {
-    let raced = history.holds.iter().filter_map(|hold| {
+fn coverage(history: &History, tenures: &[LockTenure<'_>]) -> Coverage {
+    let raced = history.delays.iter().filter_map(|hold| {
         let (write, released) = (history.protected_write(hold.call)?, hold.released?);
-        let is_heartbeat = |it: &Tenure<'_>| history.is_heartbeat(tenures, &it.lock, &write.key);
+        let is_heartbeat =
+            |it: &LockTenure<'_>| history.is_heartbeat(tenures, &it.lock, &write.key);
         tenures.iter().find(|tenure| !is_heartbeat(tenure))?;
-        Some(history.overtaking(&write, released).map(|latest| latest.value != write.value))
+        Some(history.intervening_change(&write, released).map(|latest| latest.value != write.value))
     });
-    let idle = |reason: &str| Coverage::Idle(reason.to_owned());
+    let idle = |reason: &str| Coverage::NotChecked(reason.to_owned());
     match raced.max() {
         _ if tenures.is_empty() && history.has_locks() => idle("no two copies competed for a lock"),
         _ if tenures.is_empty() => idle("no copy held a lock"),

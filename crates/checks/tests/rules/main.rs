@@ -1,6 +1,6 @@
-//! Tests the rules and the report on records, without processes or waiting.
+//! Tests the rules and the report on recorded events, without starting processes or waiting.
 
-#![allow(clippy::unwrap_used)] // Also in the helpers of these tests.
+#![allow(clippy::unwrap_used)] // `unwrap` is also allowed in the helpers of these tests.
 
 mod recorded;
 mod script;

@@ -1,4 +1,5 @@
-//! Judges the records of real programs. `tests/clients/findings` has them, and writes the records.
+//! Runs the rules on recordings of real programs. `tests/clients/findings` contains the programs
+//! and writes the recordings.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -6,7 +7,7 @@ use std::path::Path;
 
 use coracle_checks::history::History;
 use coracle_checks::report::{Report, Setup, Status};
-use coracle_checks::rules::{Kind, Severity};
+use coracle_checks::rules::{FindingKind, Severity};
 use flate2::read::GzDecoder;
 
 const DIRECTORY: &str = "tests/recorded";
@@ -21,19 +22,19 @@ fn history(path: &Path) -> History {
 
 struct Program {
     name: String,
-    kind: Kind,
+    kind: FindingKind,
     history: History,
 }
 
-/// The records whose names end in `suffix`. A name begins with its kind.
+/// Loads the recordings whose file names end in `suffix`. A name begins with the kind of finding.
 fn programs(suffix: &str) -> Vec<Program> {
     let programs = fs::read_dir(DIRECTORY).unwrap().flatten().filter_map(|entry| {
         let name = entry.file_name().to_str()?.strip_suffix(suffix)?.to_owned();
-        let kind = Kind::ALL.into_iter().find(|kind| name.starts_with(kind.name())).unwrap();
+        let kind = FindingKind::ALL.into_iter().find(|kind| name.starts_with(kind.name())).unwrap();
         Some(Program { name, kind, history: history(&entry.path()) })
     });
     let programs = Vec::from_iter(programs);
-    for kind in Kind::ALL {
+    for kind in FindingKind::ALL {
         assert!(programs.iter().filter(|it| it.kind == kind).count() >= 2, "{kind:?}");
     }
     programs
@@ -50,11 +51,11 @@ fn each_wrong_program_has_its_finding_and_only_errors_fail_without_strict() {
     for Program { name, kind, history } in programs("-wrong.jsonl.gz") {
         let lenient = report(&history, false, &[]);
         let printed = format!("{name}\n{}", lenient.terminal(None));
-        let is_error = matches!(kind, Kind::MissedChange | Kind::UnguardedWrite);
+        let is_error = matches!(kind, FindingKind::MissedChange | FindingKind::UnguardedWrite);
         let severity = if is_error { Severity::Error } else { Severity::Warning };
         let found = lenient.findings.iter().find(|it| (it.kind, it.severity) == (kind, severity));
         let has_proof = found.expect(&printed).evidence.iter().any(|row| row.is_proof);
-        assert!(has_proof || kind == Kind::Exit, "{printed}");
+        assert!(has_proof || kind == FindingKind::Exit, "{printed}");
         assert_eq!(lenient.passed, !is_error, "{printed}");
         assert!(!report(&history, true, &[]).passed, "{printed}");
         let ignored = report(&history, true, &[kind.name()]);
@@ -78,8 +79,8 @@ fn each_corrected_program_passes_its_check_and_has_no_finding() {
 #[test]
 fn real_applications_get_the_findings_that_their_source_explains() {
     for (name, expected) in [
-        ("patroni-4.1.5", (Kind::UnguardedWrite, Severity::Warning)),
-        ("vip-manager-3.0.0", (Kind::MissedChange, Severity::Error)),
+        ("patroni-4.1.5", (FindingKind::UnguardedWrite, Severity::Warning)),
+        ("vip-manager-3.0.0", (FindingKind::MissedChange, Severity::Error)),
     ] {
         let report = report(&history(format!("{DIRECTORY}/{name}.jsonl.gz").as_ref()), false, &[]);
         let found = Vec::from_iter(report.findings.iter().map(|it| (it.kind, it.severity)));

@@ -1,4 +1,4 @@
-//! Writes the record of a run step by step, with a small model of the store.
+//! Builds the record of a run step by step, with a small model of the store.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use coracle_api::etcdserverpb::{self as pb, RangeRequest, ResponseHeader, WatchC
 use coracle_api::mvccpb::{Event as StoreEvent, KeyValue};
 use coracle_checks::history::History;
 use coracle_checks::keys::KeyRange;
-use coracle_checks::record::{Blob, CallId, Ending, Event, Kind, Micros, SECOND};
+use coracle_checks::record::{Blob, CallId, CallOutcome, Event, EventKind, Micros, SECOND};
 use coracle_checks::report::{Report, Setup};
 use prost::Message;
 
@@ -36,7 +36,7 @@ pub(crate) fn prefix(text: &str) -> RangeRequest {
 }
 
 impl Script {
-    /// Two copies have started, and the first fault has begun.
+    /// Creates a run in which two copies have started and the first fault has begun.
     pub(crate) fn new() -> Script {
         let mut script = Script::before_faults();
         script.begin_fault();
@@ -46,16 +46,16 @@ impl Script {
     pub(crate) fn before_faults() -> Script {
         let (history, keys) = Default::default();
         let mut script = Script { history, now: 0, calls: 0, revision: 1, keys, member: 0 };
-        (0..2).for_each(|copy| script.record(Kind::Started { copy }));
+        (0..2).for_each(|copy| script.record(EventKind::Started { copy }));
         script
     }
 
     pub(crate) fn begin_fault(&mut self) {
         let [name, verb, object] = ["pause-holder", "Pause", "the holder"].map(str::to_owned);
-        self.record(Kind::StepBegan { name, verb, object });
+        self.record(EventKind::StepBegan { name, verb, object });
     }
 
-    pub(crate) fn record(&mut self, kind: Kind) {
+    pub(crate) fn record(&mut self, kind: EventKind) {
         self.now += 1_000;
         self.history.apply(Event { at: self.now, kind });
     }
@@ -72,17 +72,17 @@ impl Script {
     pub(crate) fn send(&mut self, copy: usize, method: &str, request: &impl Message) -> CallId {
         let (member, method, call) = (self.member, method.to_owned(), self.calls);
         self.calls += 1;
-        self.record(Kind::Begin { copy, member, method, timeout: None, sent: None });
-        self.record(Kind::Request { call, message: blob(request) });
+        self.record(EventKind::Begin { copy, member, method, timeout: None, sent: None });
+        self.record(EventKind::Request { call, message: blob(request) });
         call
     }
 
     fn respond(&mut self, call: CallId, response: &impl Message) {
-        self.record(Kind::Response { call, message: blob(response), is_lost: false });
+        self.record(EventKind::Response { call, message: blob(response), is_lost: false });
     }
 
-    pub(crate) fn end(&mut self, call: CallId, ending: Ending) {
-        self.record(Kind::End { call, ending });
+    pub(crate) fn end(&mut self, call: CallId, outcome: CallOutcome) {
+        self.record(EventKind::End { call, ending: outcome });
     }
 
     /// Changes the store; `None` deletes the key.
@@ -98,18 +98,18 @@ impl Script {
         }
         let event = StoreEvent { r#type: value.is_none().into(), kv: Some(kv), prev_kv: None };
         let response = pb::WatchResponse { events: vec![event.clone()], ..Default::default() };
-        self.record(Kind::Changes { message: blob(&response) });
+        self.record(EventKind::Changes { message: blob(&response) });
         event
     }
 
     pub(crate) fn rewrite(&mut self, key: &str) -> StoreEvent {
         let KeyValue { value, lease, .. } = self.keys[key.as_bytes()].clone();
         let event = self.change(key, Some(str::from_utf8(&value).unwrap()), lease);
-        self.record(Kind::Rewritten { revision: self.revision });
+        self.record(EventKind::Rewritten { revision: self.revision });
         event
     }
 
-    /// Sends a put, which the returned function applies.
+    /// Sends a put, and returns a closure that applies it and responds.
     pub(crate) fn send_put(
         &mut self,
         copy: usize,
@@ -122,7 +122,7 @@ impl Script {
         move |script| {
             script.change(key, Some(value), lease);
             script.respond(call, &pb::PutResponse { header: script.header(), prev_kv: None });
-            script.end(call, Ending::Finished);
+            script.end(call, CallOutcome::Finished);
         }
     }
 
@@ -138,7 +138,7 @@ impl Script {
         let more = (1..kvs.len() as i64).contains(&request.limit);
         kvs.truncate(if more { request.limit as usize } else { usize::MAX });
         self.respond(call, &pb::RangeResponse { header: self.header(), kvs, more, count: 0 });
-        self.end(call, Ending::Finished);
+        self.end(call, CallOutcome::Finished);
     }
 
     pub(crate) fn watch(&mut self, copy: usize, text: &str, start_revision: i64) -> CallId {
@@ -163,20 +163,20 @@ impl Script {
         self.respond(call, &pb::LeaseGrantResponse { id, ttl: 10, ..Default::default() });
         if is_renewed {
             let call = self.send(copy, "LeaseKeepAlive", &pb::LeaseKeepAliveRequest { id });
-            self.end(call, Ending::Finished);
+            self.end(call, CallOutcome::Finished);
         }
     }
 
-    /// Lets a minute pass, and ends the run.
+    /// Advances the time by a minute, ends the run and returns its report.
     pub(crate) fn report(mut self, ignores: &[&str]) -> Report {
         self.wait(60);
-        self.record(Kind::Stopped { revision: self.revision });
+        self.record(EventKind::Stopped { revision: self.revision });
         let ignores = ignores.iter().map(|text| text.parse().unwrap()).collect();
         let setup = Setup { copies: 2, members: 3, ignores, ..Setup::default() };
         Report::new(&self.history, &setup, None, vec![vec!["</pre><script>\x1b[2J".to_owned()]])
     }
 
-    /// The findings, each as in the terminal: `error[missed-change]`.
+    /// The findings, labelled as in the terminal: `error[missed-change]`.
     pub(crate) fn findings(self) -> Vec<String> {
         let findings = self.report(&[]).findings.into_iter();
         findings.map(|it| format!("{:?}[{}]", it.severity, it.kind.name()).to_lowercase()).collect()

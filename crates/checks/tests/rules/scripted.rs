@@ -1,13 +1,13 @@
-//! Correct programs that a naive rule would accuse, each next to the nearest wrong one.
+//! Correct programs that a naive rule would flag, each paired with the most similar buggy one.
 
 use coracle_api::etcdserverpb::range_request::SortTarget;
 use coracle_api::etcdserverpb::watch_create_request::FilterType;
 use coracle_api::etcdserverpb::{LeaseKeepAliveRequest, RangeRequest, WatchCreateRequest};
 use coracle_checks::history::MAX_BYTES;
 use coracle_checks::keys::KeyRange;
-use coracle_checks::record::{Blob, Ending, Impairment, Kind, Target};
+use coracle_checks::record::{Blob, CallOutcome, EventKind, Impairment, Target};
 use coracle_checks::report::Status;
-use coracle_checks::rules::judge;
+use coracle_checks::rules::run_checks;
 
 use crate::script::{Script, bytes, prefix};
 
@@ -52,9 +52,9 @@ fn only_a_read_of_the_whole_range_makes_a_skipped_change_an_error() {
 }
 
 #[test]
-fn a_copy_that_learns_of_the_change_in_another_way_is_not_accused() {
-    type Sequel = fn(&mut Script, usize);
-    let cases: [(&str, Sequel, &[&str]); 7] = [
+fn a_copy_that_learns_of_the_change_in_another_way_is_not_flagged() {
+    type FollowUp = fn(&mut Script, usize);
+    let cases: [(&str, FollowUp, &[&str]); 7] = [
         ("a read follows", |it, _| it.get(0, prefix("c/")), &NONE),
         ("its own write", |it, _| it.put(0, "c/b", "2", 0), &NONE),
         ("another copy's read", |it, _| it.get(1, prefix("c/")), &MISSED),
@@ -86,28 +86,28 @@ fn a_copy_that_learns_of_the_change_in_another_way_is_not_accused() {
             "a later fault forces a read",
             |it, watch| {
                 it.wait(30);
-                it.end(watch, Ending::Severed);
+                it.end(watch, CallOutcome::Severed);
                 it.get(0, prefix("c/"));
             },
             &MISSED,
         ),
     ];
-    for (case, sequel, expected) in cases {
+    for (case, follow_up, expected) in cases {
         let script = run(|script| {
             script.get(0, prefix("c/"));
             let watch = watch_late(script);
-            sequel(script, watch);
+            follow_up(script, watch);
         });
         assert_eq!(script.findings(), expected, "{case}");
     }
 }
 
 #[test]
-fn a_rewrite_that_no_copy_has_seen_proves_nothing() {
+fn an_unobserved_rewrite_leaves_missed_changes_unchecked() {
     let script = run(|script| {
         script.get(0, prefix("c/"));
         let watch = watch_late(script);
-        script.end(watch, Ending::Cancelled);
+        script.end(watch, CallOutcome::Cancelled);
     });
     assert_eq!(script.report(&[]).checks[0].status, Status::NotChecked);
 }
@@ -128,23 +128,23 @@ fn filtered_and_transient_changes_are_not_missed() {
 
 #[test]
 fn a_watch_without_a_read_is_warned_of_only_if_it_resumes_beyond_a_change() {
-    for (ending, resumes_in_place, expected) in [
-        (Ending::Severed, false, &["warning[missed-change]"][..]),
-        (Ending::Severed, true, &NONE),
-        (Ending::Cancelled, false, &NONE),
+    for (outcome, resumes_in_place, expected) in [
+        (CallOutcome::Severed, false, &["warning[missed-change]"][..]),
+        (CallOutcome::Severed, true, &NONE),
+        (CallOutcome::Cancelled, false, &NONE),
     ] {
         let script = run(|script| {
             let watch = script.watch(0, "c/", 0);
-            script.end(watch, ending.clone());
+            script.end(watch, outcome.clone());
             script.rewrite("c/a");
             script.watch(0, "c/", if resumes_in_place { script.revision } else { 0 });
         });
-        assert_eq!(script.findings(), expected, "{ending:?}");
+        assert_eq!(script.findings(), expected, "{outcome:?}");
     }
 }
 
 /// Copy 1 holds the lock `l`, and copy 2 waits for it.
-fn locked() -> Script {
+fn run_with_lock() -> Script {
     run(|script| {
         for (copy, key) in ["l/1", "l/2"].into_iter().enumerate() {
             script.grant(copy, copy as i64 + 1, true);
@@ -171,7 +171,7 @@ fn a_late_write_is_judged_by_what_it_replaces_and_what_its_copy_knew() {
         ("no successor's write", &NONE),
         ("heartbeat", &NONE),
     ] {
-        let mut script = locked();
+        let mut script = run_with_lock();
         match case {
             "no read" => {}
             "a list for its cache" => {
@@ -203,7 +203,7 @@ fn a_late_write_is_judged_by_what_it_replaces_and_what_its_copy_knew() {
 
 #[test]
 fn a_former_holder_that_has_seen_its_successors_write_loses_no_update() {
-    let mut script = locked();
+    let mut script = run_with_lock();
     script.get(0, prefix("c/"));
     script.change("l/1", None, 0);
     script.put(1, "c/a", "3", 0);
@@ -213,29 +213,31 @@ fn a_former_holder_that_has_seen_its_successors_write_loses_no_update() {
 }
 
 #[test]
-fn a_further_pause_is_aimed_at_a_key_that_two_holders_write() {
-    let mut script = locked();
+fn the_next_race_targets_a_key_that_two_holders_write() {
+    let mut script = run_with_lock();
     ["own/1", "c/a", "c/b"].into_iter().for_each(|key| script.put(0, key, "2", 0));
-    assert_eq!(script.history.unraced_key(), None);
+    assert_eq!(script.history.next_race_key(), None);
     script.change("l/1", None, 0);
     script.get(1, RangeRequest { key: bytes("c/b"), ..RangeRequest::default() });
     ["own/2", "c/a", "c/b"].into_iter().for_each(|key| script.put(1, key, "3", 0));
-    assert_eq!(script.history.unraced_key(), Some(bytes("c/b")));
+    assert_eq!(script.history.next_race_key(), Some(bytes("c/b")));
 }
 
 #[test]
 fn the_key_of_a_lock_is_never_rewritten() {
-    assert_eq!(locked().history.quietest_key(&KeyRange::prefix(b"l/")), None);
+    assert_eq!(run_with_lock().history.least_active_key(&KeyRange::prefix(b"l/")), None);
 }
 
 #[test]
-fn a_long_poll_is_not_accused_of_its_last_watch() {
-    for (ending, expected) in [(Ending::Cancelled, &NONE[..]), (Ending::Severed, &MISSED)] {
+fn a_long_poll_is_not_flagged_for_its_last_watch() {
+    for (outcome, expected) in
+        [(CallOutcome::Cancelled, &NONE[..]), (CallOutcome::Severed, &MISSED)]
+    {
         let script = run(|script| {
             script.get(0, prefix("c/"));
             let watch = watch_late(script);
             script.wait(15);
-            script.end(watch, ending);
+            script.end(watch, outcome);
             script.get(0, prefix("c/"));
             watch_late(script);
         });
@@ -245,10 +247,10 @@ fn a_long_poll_is_not_accused_of_its_last_watch() {
 
 #[test]
 fn the_verdict_waits_for_the_compaction_error_of_a_resumed_watch() {
-    let is_pending = |script: &Script| judge(&script.history).iter().any(|it| it.is_pending);
+    let is_pending = |script: &Script| run_checks(&script.history).iter().any(|it| it.is_pending);
     let mut script = run(|script| {
         let watch = script.watch(0, "c/", 1);
-        script.end(watch, Ending::Severed);
+        script.end(watch, CallOutcome::Severed);
         script.watch(0, "c/", 1);
     });
     assert!(is_pending(&script));
@@ -257,7 +259,7 @@ fn the_verdict_waits_for_the_compaction_error_of_a_resumed_watch() {
 }
 
 #[test]
-fn a_lease_that_was_given_up_before_the_first_fault_may_expire() {
+fn a_lease_abandoned_before_the_first_fault_may_expire() {
     for (silence, expected) in [(1, &["warning[not-recovered]"][..]), (3, &NONE)] {
         let mut script = Script::before_faults();
         script.grant(0, 7, true);
@@ -272,14 +274,14 @@ fn a_lease_that_was_given_up_before_the_first_fault_may_expire() {
 }
 
 #[test]
-fn only_a_renewed_key_that_is_no_lock_must_return() {
+fn only_a_renewed_non_lock_key_must_be_registered_again() {
     for (is_renewed, returns_as, expected) in [
         (true, None, &["warning[not-recovered]"][..]),
         (true, Some("other/8"), &["warning[not-recovered]"]),
         (true, Some("s/8/address"), &NONE),
         (false, None, &NONE),
     ] {
-        let mut script = locked();
+        let mut script = run_with_lock();
         script.grant(0, 7, is_renewed);
         script.put(0, "s/7/address", "v", 7);
         script.change("s/7/address", None, 0);
@@ -291,16 +293,16 @@ fn only_a_renewed_key_that_is_no_lock_must_return() {
 }
 
 #[test]
-fn only_a_watch_that_a_fault_has_ended_must_return() {
-    for (range, ending, expected) in [
-        ("c/", Ending::Severed, &["warning[not-recovered]"][..]),
-        ("c/", Ending::Cancelled, &NONE),
-        ("l/", Ending::Severed, &NONE),
+fn only_a_watch_ended_by_a_fault_must_be_restored() {
+    for (range, outcome, expected) in [
+        ("c/", CallOutcome::Severed, &["warning[not-recovered]"][..]),
+        ("c/", CallOutcome::Cancelled, &NONE),
+        ("l/", CallOutcome::Severed, &NONE),
     ] {
-        let mut script = locked();
+        let mut script = run_with_lock();
         let watch = script.watch(1, range, 0);
-        script.end(watch, ending.clone());
-        assert_eq!(script.findings(), expected, "{range} {ending:?}");
+        script.end(watch, outcome.clone());
+        assert_eq!(script.findings(), expected, "{range} {outcome:?}");
     }
 }
 
@@ -309,16 +311,16 @@ fn a_copy_has_fifteen_seconds_to_leave_a_bad_member() {
     for (leaves_after, expected) in [(14, &NONE[..]), (16, &["warning[bad-member]"])] {
         let script = run(|script| {
             script.watch(0, "c/", 1);
-            script.record(Kind::Impaired {
+            script.record(EventKind::Impaired {
                 target: Target::Member(0),
                 impairment: Impairment::Frozen,
             });
-            script.record(Kind::MajorityServes);
+            script.record(EventKind::MajorityServes);
             script.wait(leaves_after);
             script.member = 1;
             script.watch(0, "c/", 1);
             script.wait(18 - leaves_after);
-            script.record(Kind::Healed);
+            script.record(EventKind::Healed);
         });
         assert_eq!(script.findings(), expected, "{leaves_after}");
     }
@@ -331,17 +333,19 @@ fn retries_on_a_frozen_member_count_but_pings_of_a_client_that_works_elsewhere_d
             let abandoned = script.watch(0, "c/", 1);
             script.member = usize::from(works_elsewhere);
             let other = script.watch(0, "d/", 1);
-            script.record(Kind::Impaired {
+            script.record(EventKind::Impaired {
                 target: Target::Member(0),
                 impairment: Impairment::Frozen,
             });
-            script.record(Kind::MajorityServes);
+            script.record(EventKind::MajorityServes);
             for _ in 0..6 {
-                script.record(Kind::Sent { copy: 0 });
+                script.record(EventKind::Sent { copy: 0 });
                 script.wait(3);
             }
-            script.record(Kind::Healed);
-            [abandoned, other].into_iter().for_each(|call| script.end(call, Ending::Cancelled));
+            script.record(EventKind::Healed);
+            [abandoned, other]
+                .into_iter()
+                .for_each(|call| script.end(call, CallOutcome::Cancelled));
         });
         assert_eq!(script.findings(), expected, "{works_elsewhere}");
     }
@@ -364,14 +368,14 @@ fn findings_are_ignored_by_kind_and_prefix() {
 }
 
 #[test]
-fn a_record_with_a_gap_or_beyond_its_bound_is_not_judged_and_does_not_pass() {
+fn an_incomplete_or_oversized_record_is_not_checked_and_fails() {
     let (mut gap, mut large) = (missing_a_change(), missing_a_change());
     gap.revision += 1;
     gap.change("x", Some("1"), 0);
-    // The field has a number that no message uses, and the length 2^20.
+    // A protobuf field with a number that no message uses, and a length of 2^20.
     let message = Blob([&[0x7a, 0x80, 0x80, 0x40][..], &[0; 1 << 20]].concat().into());
     for _ in 0..MAX_BYTES >> 20 {
-        large.record(Kind::Changes { message: message.clone() });
+        large.record(EventKind::Changes { message: message.clone() });
     }
     for report in [gap.report(&[]), large.report(&[])] {
         assert!(!report.passed && report.findings.is_empty());
@@ -389,7 +393,7 @@ fn a_run_without_watches_and_locks_says_what_it_has_not_checked() {
 }
 
 #[test]
-fn keys_and_output_stay_text_in_every_form() {
+fn keys_and_output_are_escaped_in_every_report_format() {
     const KEY: &str = "k/</td><script>\u{202e}\x1b]0;\n";
     let mut script = run(|script| {
         script.change(KEY, Some("\"><img src=x>"), 0);
@@ -398,7 +402,7 @@ fn keys_and_output_stay_text_in_every_form() {
         script.watch(0, "k/", 0);
     });
     let (status, output) = ("exit status: 1".to_owned(), vec!["<img src=x>\x1b[2J".to_owned()]);
-    script.record(Kind::Exited { copy: 1, status, output });
+    script.record(EventKind::Exited { copy: 1, status, output });
     let report = script.report(&[]);
     let (html, terminal) = (report.html(&[]), report.terminal(None));
     assert!(html.contains("&lt;/td&gt;&lt;script&gt;") && terminal.contains("</td><script>"));

@@ -1,4 +1,4 @@
-//! Tells the supervisor where to aim its faults and races.
+//! Queries with which the supervisor picks the targets of its faults and races.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,75 +6,78 @@ use bytes::Bytes;
 
 use super::{Change, History, RunId};
 use crate::keys::KeyRange;
-use crate::operations::Intent;
+use crate::operations::RequestedOps;
 use crate::record::{CallId, Micros};
 
-/// A write of a lock's holder to a key that the lock may protect.
+/// A lock holder's write to a key that the lock may protect.
 #[derive(Clone)]
-pub struct HeldWrite {
+pub struct ProtectedWrite {
     pub call: CallId,
     pub copy: usize,
-    /// Whether the copy has read the key since it asked for the lock.
+    /// Whether the copy has read the key since it requested the lock.
     follows_read: bool,
     has_comparison: bool,
     pub(crate) key: Bytes,
-    /// `None` for a deletion.
+    /// The value to write; `None` for a deletion.
     pub(crate) value: Option<Bytes>,
 }
 
-/// Which write of a holder to delay.
-pub enum Aim {
+/// Selects which of a lock holder's writes to delay.
+pub enum WriteFilter {
     Any,
-    /// Only a write that depends on a read can prove a lost update.
+    /// A write that follows a read of its key. Only such a write can prove a lost update.
     AfterRead,
     /// A write of this key without a comparison.
     Unguarded(Bytes),
 }
 
-impl Aim {
-    pub fn accepts(&self, write: &HeldWrite) -> bool {
+impl WriteFilter {
+    pub fn accepts(&self, write: &ProtectedWrite) -> bool {
         match self {
-            Aim::Any => true,
-            Aim::AfterRead => write.follows_read,
-            Aim::Unguarded(key) => write.key == key && !write.has_comparison,
+            WriteFilter::Any => true,
+            WriteFilter::AfterRead => write.follows_read,
+            WriteFilter::Unguarded(key) => write.key == key && !write.has_comparison,
         }
     }
 }
 
 impl History {
-    /// A key that several holders have written without a comparison, and whose write has not been
-    /// delayed yet. One that they also read comes first.
-    pub fn unraced_key(&self) -> Option<Bytes> {
+    /// A key that several lock holders have written without a comparison, and for which no write
+    /// has been delayed yet. Prefers a key that is also read.
+    pub fn next_race_key(&self) -> Option<Bytes> {
         let tenures = self.tenures();
         let mut writers = BTreeMap::<(&Bytes, &KeyRange), BTreeSet<RunId>>::new();
         for tenure in &tenures {
             let changes = self.store.after(tenure.from.revision).iter();
             for change in changes.take_while(|change| tenure.includes(change.revision)) {
-                let Some(call) = self.author(change).filter(|it| it.run == tenure.run) else {
+                let Some(call) = self.writer_of(change).filter(|it| it.run == tenure.run) else {
                     continue;
                 };
                 if change.lease == 0
-                    && Intent::of(&call.method, &call.request).comparisons.is_empty()
+                    && RequestedOps::from_request(&call.method, &call.request)
+                        .comparisons
+                        .is_empty()
                 {
                     writers.entry((&change.key, &tenure.lock)).or_default().insert(call.run);
                 }
             }
         }
-        let raced = self.holds.iter().filter_map(|hold| self.protected_write(hold.call));
+        let raced = self.delays.iter().filter_map(|hold| self.protected_write(hold.call));
         let raced = Vec::from_iter(raced.filter(|it| !it.has_comparison).map(|it| it.key));
         writers.retain(|(key, lock), runs| {
             runs.len() > 1
                 && !raced.contains(key)
-                && !self.locks.cover(&KeyRange::single(key))
+                && !self.locks.covers(&KeyRange::single(key))
                 && !self.is_heartbeat(&tenures, lock, key)
         });
-        let is_read =
-            |key: &Bytes| self.runs.iter().any(|run| run.knowledge.reads_of(key).next().is_some());
+        let is_read = |key: &Bytes| {
+            self.runs.iter().any(|run| run.observations.reads_of(key).next().is_some())
+        };
         writers.into_keys().map(|(key, _)| key).min_by_key(|key| !is_read(key)).cloned()
     }
 
     /// The copy that holds a lock, or else the one with the oldest leased key.
-    pub fn holder(&self) -> Option<usize> {
+    pub fn lock_holder_copy(&self) -> Option<usize> {
         let oldest = || {
             let everything = KeyRange { start: Bytes::new(), end: None };
             let leased =
@@ -84,27 +87,28 @@ impl History {
         Some(self.runs[self.holders().map(|(run, _)| run).next().or_else(oldest)?].copy)
     }
 
-    /// The write that `call` asks for, if its run holds a lock.
-    pub fn write_under_lock(&self, id: CallId) -> Option<HeldWrite> {
+    /// The write that the call requests, if its run holds a lock.
+    pub fn write_under_lock(&self, id: CallId) -> Option<ProtectedWrite> {
         let call = self.calls.get(id)?;
         let write = self.protected_write(id)?;
         let (_, lock_key) = self.holders().find(|(run, _)| *run == call.run)?;
-        let knowledge = &self.runs[call.run].knowledge;
+        let observations = &self.runs[call.run].observations;
         let follows_read =
-            knowledge.reads_of(&write.key).any(|it| it.revision >= lock_key.create_revision);
-        Some(HeldWrite { follows_read, ..write })
+            observations.reads_of(&write.key).any(|it| it.revision >= lock_key.create_revision);
+        Some(ProtectedWrite { follows_read, ..write })
     }
 
-    /// The first write of a call that is neither a lock's nor a leased heartbeat.
-    pub(crate) fn protected_write(&self, id: CallId) -> Option<HeldWrite> {
+    /// The call's first write that is neither to a lock key nor a leased heartbeat.
+    pub(crate) fn protected_write(&self, id: CallId) -> Option<ProtectedWrite> {
         let call = self.calls.get(id)?;
-        let Intent { puts, deletions, comparisons, .. } = Intent::of(&call.method, &call.request);
+        let RequestedOps { puts, deletions, comparisons, .. } =
+            RequestedOps::from_request(&call.method, &call.request);
         let puts = puts.into_iter().filter(|put| put.lease == 0 && !put.ignore_value);
         let deletions = deletions.into_iter().filter(KeyRange::is_single);
         let mut writes =
             puts.map(|put| (put.key, Some(put.value))).chain(deletions.map(|it| (it.start, None)));
-        let (key, value) = writes.find(|(key, _)| !self.locks.cover(&KeyRange::single(key)))?;
-        Some(HeldWrite {
+        let (key, value) = writes.find(|(key, _)| !self.locks.covers(&KeyRange::single(key)))?;
+        Some(ProtectedWrite {
             call: id,
             copy: self.runs[call.run].copy,
             follows_read: false,
@@ -114,21 +118,26 @@ impl History {
         })
     }
 
-    /// Whether another run has since given the key of `write` a different value.
-    pub fn is_overtaken(&self, write: &HeldWrite) -> bool {
-        self.overtaking(write, self.now).is_some_and(|change| change.value != write.value)
+    /// Whether another run has written a different value to the key since `write` was sent.
+    pub fn is_overwritten(&self, write: &ProtectedWrite) -> bool {
+        self.intervening_change(write, self.now).is_some_and(|change| change.value != write.value)
     }
 
-    /// The last change of the key of `write` before `time`, if another run has made it since.
-    pub(crate) fn overtaking(&self, write: &HeldWrite, time: Micros) -> Option<&Change> {
+    /// The last change to the key of `write` between its sending and `time`, if another run made
+    /// that change.
+    pub(crate) fn intervening_change(
+        &self,
+        write: &ProtectedWrite,
+        time: Micros,
+    ) -> Option<&Change> {
         let held = self.calls.get(write.call)?;
-        let changes = self.store.of_key(&write.key, 0).filter(|change| {
+        let changes = self.store.key_changes(&write.key, 0).filter(|change| {
             (held.began..=time).contains(&change.at) && !self.rewrites.contains(&change.revision)
         });
-        changes.last().filter(|it| self.author(it).is_some_and(|call| call.run != held.run))
+        changes.last().filter(|it| self.writer_of(it).is_some_and(|call| call.run != held.run))
     }
 
-    pub fn is_open(&self, call: CallId) -> bool {
+    pub fn is_in_flight(&self, call: CallId) -> bool {
         self.calls.get(call).is_some_and(|call| call.end.is_none())
     }
 
@@ -140,9 +149,9 @@ impl History {
         })
     }
 
-    /// How long ago a copy has last written.
+    /// The time since any copy last wrote.
     pub fn since_last_write(&self) -> Option<Micros> {
-        let latest = self.store.after(0).iter().rfind(|change| self.author(change).is_some());
+        let latest = self.store.after(0).iter().rfind(|change| self.writer_of(change).is_some());
         latest.map(|change| self.now - change.at)
     }
 
@@ -150,24 +159,24 @@ impl History {
         self.locks.all(1).next().is_some()
     }
 
-    /// Whether a lock's holder has ever written a key that is not a lock's.
+    /// Whether a lock holder has ever written a key other than a lock key.
     pub fn has_writes_under_locks(&self) -> bool {
         let tenures = self.tenures();
         self.store.after(0).iter().any(|change| {
-            let author = self.author(change).map(|call| call.run);
+            let writer = self.writer_of(change).map(|call| call.run);
             change.lease == 0
-                && !self.locks.cover(&KeyRange::single(&change.key))
-                && tenures.iter().any(|it| Some(it.run) == author && it.includes(change.revision))
+                && !self.locks.covers(&KeyRange::single(&change.key))
+                && tenures.iter().any(|it| Some(it.run) == writer && it.includes(change.revision))
         })
     }
 
-    /// The key in `range` whose rewrite is least likely to be hidden by a later write. A lock's
-    /// key is left alone, because its holder may use its mod revision as a fencing token.
-    pub fn quietest_key(&self, range: &KeyRange) -> Option<Bytes> {
+    /// The key in `range` whose rewrite is least likely to be masked by a later write. Lock keys
+    /// are excluded, because a holder may use the mod revision as a fencing token.
+    pub fn least_active_key(&self, range: &KeyRange) -> Option<Bytes> {
         let keys =
-            self.store.live(range).filter(|it| !self.locks.cover(&KeyRange::single(&it.key)));
+            self.store.live(range).filter(|it| !self.locks.covers(&KeyRange::single(&it.key)));
         let quietest = keys.min_by_key(|key| {
-            let changes = self.store.of_key(&key.key, key.create_revision);
+            let changes = self.store.key_changes(&key.key, key.create_revision);
             let own = changes.filter(|it| !self.rewrites.contains(&it.revision));
             (key.lease != 0, own.last().map(|change| change.revision))
         });
