@@ -33,7 +33,7 @@ async fn retry(work: impl AsyncFn() -> Result<()>) {
     }
 }
 
-/// Takes the lock again and again, with one session.
+/// Acquires and releases the lock in a loop, with one session.
 async fn run_locked(client: &Client) -> Result<()> {
     let session = Session::new(client, TTL).await?;
     let mut mutex = Mutex::new(&session, "locks/report");
@@ -45,7 +45,7 @@ async fn run_locked(client: &Client) -> Result<()> {
     }
 }
 
-/// Leads for one write.
+/// Campaigns, makes one write as the leader, and closes the session.
 async fn lead(client: &Client) -> Result<()> {
     let session = Session::new(client, TTL).await?;
     let mut election = Election::new(&session, "scheduler");

@@ -1,7 +1,7 @@
 //! Waits for changes without depending on one member.
 //!
 //! A watch on a frozen or isolated member is silent, and `etcd-client` does not tell which member
-//! serves it. A silent watch is therefore checked with a read, and opened again.
+//! serves it. A silent watch is therefore checked with a read, and reopened.
 
 use std::time::Duration;
 
@@ -11,16 +11,17 @@ use tokio::time::{sleep, timeout};
 use super::hedge::{self, RETRY_PAUSE, is_transient};
 use super::{Error, Result};
 
-/// How long a watch may be silent.
-const SILENCE: Duration = Duration::from_secs(2);
+/// How long a watch may go without events before it is checked and reopened.
+const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn revision(header: Option<&ResponseHeader>) -> Result<i64> {
     header.map(ResponseHeader::revision).ok_or(Error::Incomplete("no header"))
 }
 
-/// The first events of the existing `key` after the revision `seen`. The result is empty if the key
-/// has changed, but `retries` further watches have not delivered that; the caller must read again.
-pub(crate) async fn of_key(
+/// Waits for the first events on the existing `key` after revision `seen`. Returns no events if the
+/// key has changed but `retries` further watches failed to deliver the change; the caller must then
+/// reread it.
+pub(crate) async fn wait_for_key(
     client: &Client,
     key: &[u8],
     mut seen: i64,
@@ -40,8 +41,8 @@ pub(crate) async fn of_key(
     }
 }
 
-/// The first events after the revision `seen`. The result is empty after [`SILENCE`], a compaction
-/// or a broken connection.
+/// Waits for the first events after revision `seen`. Returns no events after
+/// [`WATCH_IDLE_TIMEOUT`], a compaction or a broken connection.
 pub(crate) async fn watch_briefly(
     client: &Client,
     key: &[u8],
@@ -61,7 +62,7 @@ pub(crate) async fn watch_briefly(
         }
         Ok(None)
     };
-    match timeout(SILENCE, watch).await {
+    match timeout(WATCH_IDLE_TIMEOUT, watch).await {
         Ok(Ok(Some(events))) => return Ok(events),
         Ok(Err(error)) if !is_transient(&error) => return Err(error),
         Ok(_) => sleep(RETRY_PAUSE).await,

@@ -1,9 +1,9 @@
-//! Deletes the queue keys that a session no longer wants.
+//! Deletes the queue keys that a session has abandoned.
 //!
-//! A key that stays in a queue blocks everyone behind it for as long as its session lives. That
-//! happens if its deletion fails, or if a member that was frozen applies an old request to join.
+//! A leftover key blocks every waiter behind it for as long as its session lives. A key is left
+//! over if its deletion fails, or if a member that was frozen applies a stale join request.
 
-// This crate does not depend on Coracle's own mutex.
+// The lint asks for Coracle's own mutex, but this crate does not depend on Coracle.
 #![allow(clippy::disallowed_types)]
 
 use std::collections::HashMap;
@@ -16,38 +16,38 @@ use tokio::time::sleep;
 
 use super::Result;
 use super::hedge::{self, HEDGE_DELAY, RETRY_PAUSE, hedge, is_transient};
-use super::queue::{self, Place};
+use super::queue::{self, QueuePosition};
 
-/// The most keys that are remembered only because an old request might create them again.
-const MAX_DOUBTFUL: usize = 100_000;
+/// Maximum number of keys that are tracked only because a delayed request might recreate them.
+const MAX_UNCONFIRMED_KEYS: usize = 100_000;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Use {
+enum KeyUsage {
     #[default]
     Waiting,
     Held,
-    Unwanted,
+    Abandoned,
 }
 
 #[derive(Default)]
 struct Entry {
-    usage: Use,
-    /// The requests to create the key that have had no response, or were sent more than once.
-    doubts: usize,
+    usage: KeyUsage,
+    /// Number of create requests for the key that got no response or were sent more than once.
+    unconfirmed_creates: usize,
     /// Whether a request to delete the key may still be applied.
-    is_doomed: bool,
+    delete_in_flight: bool,
 }
 
-pub(crate) struct Cleaner {
+pub(crate) struct KeyCleaner {
     client: Client,
     lease: i64,
     ended: watch::Receiver<bool>,
     entries: Mutex<HashMap<Vec<u8>, Entry>>,
-    /// Held until a deletion is confirmed, so that no join adopts a key that is about to vanish.
+    /// Held until a deletion is confirmed, so that a join cannot adopt a key that is being deleted.
     deleting: tokio::sync::Mutex<()>,
 }
 
-impl Cleaner {
+impl KeyCleaner {
     pub(crate) fn new(client: Client, lease: i64, ended: watch::Receiver<bool>) -> Arc<Self> {
         Arc::new(Self { client, lease, ended, entries: Mutex::default(), deleting: <_>::default() })
     }
@@ -56,49 +56,50 @@ impl Cleaner {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Announces a request to create `key`. A key that is held already stays so.
-    pub(crate) async fn claim(self: &Arc<Self>, key: &[u8]) -> Result<Claim> {
+    /// Registers a request to create `key`. A key that is already held remains held.
+    pub(crate) async fn claim(self: &Arc<Self>, key: &[u8]) -> Result<KeyGuard> {
         let _deleting = self.deleting.lock().await;
         // Joining would adopt the key, and the delayed deletion would then take the lock away.
-        if self.entries().get(key).is_some_and(|entry| entry.is_doomed) {
+        if self.entries().get(key).is_some_and(|entry| entry.delete_in_flight) {
             self.delete(key).await?;
         }
         let mut entries = self.entries();
         let entry = entries.entry(key.to_vec()).or_default();
-        entry.doubts += 1;
-        if entry.usage == Use::Unwanted {
-            entry.usage = Use::Waiting;
+        entry.unconfirmed_creates += 1;
+        if entry.usage == KeyUsage::Abandoned {
+            entry.usage = KeyUsage::Waiting;
         }
-        Ok(Claim { cleaner: self.clone(), key: key.to_vec() })
+        Ok(KeyGuard { cleaner: self.clone(), key: key.to_vec() })
     }
 
-    /// Takes over a key that is held, in order to give it up.
-    pub(crate) fn reclaim(self: &Arc<Self>, key: &[u8]) -> Claim {
-        let claim = Claim { cleaner: self.clone(), key: key.to_vec() };
-        claim.update(|entry| entry.usage = Use::Waiting);
+    /// Claims a key that is currently held, in order to release it.
+    pub(crate) fn reclaim(self: &Arc<Self>, key: &[u8]) -> KeyGuard {
+        let claim = KeyGuard { cleaner: self.clone(), key: key.to_vec() };
+        claim.update(|entry| entry.usage = KeyUsage::Waiting);
         claim
     }
 
-    /// Looks for unwanted keys that have appeared. It never returns.
-    pub(crate) async fn patrol(&self, interval: Duration) {
+    /// Periodically deletes abandoned keys that have reappeared. Never returns.
+    pub(crate) async fn sweep_periodically(&self, interval: Duration) {
         let lease = self.lease;
         let list = |mut client: Client| async move {
             client.lease_time_to_live(lease, Some(LeaseTimeToLiveOptions::new().with_keys())).await
         };
         loop {
             sleep(interval).await;
-            let has_unwanted = self.entries().values().any(|entry| entry.usage == Use::Unwanted);
-            if has_unwanted && let Ok(listed) = hedge(&self.client, HEDGE_DELAY, list).await {
+            let has_abandoned =
+                self.entries().values().any(|entry| entry.usage == KeyUsage::Abandoned);
+            if has_abandoned && let Ok(listed) = hedge(&self.client, HEDGE_DELAY, list).await {
                 for key in listed.response.keys() {
-                    self.delete_if_unwanted(key).await;
+                    self.delete_if_abandoned(key).await;
                 }
             }
         }
     }
 
-    async fn delete_if_unwanted(&self, key: &[u8]) {
+    async fn delete_if_abandoned(&self, key: &[u8]) {
         let _deleting = self.deleting.lock().await;
-        while self.entries().get(key).is_some_and(|entry| entry.usage == Use::Unwanted) {
+        while self.entries().get(key).is_some_and(|entry| entry.usage == KeyUsage::Abandoned) {
             let is_over = || *self.ended.borrow() || self.ended.has_changed().is_err();
             match self.delete(key).await {
                 Ok(()) => return self.forget_if_settled(key),
@@ -108,70 +109,75 @@ impl Cleaner {
         }
     }
 
-    fn set_doomed(&self, key: &[u8], is_doomed: bool) {
-        self.entries().entry(key.to_vec()).and_modify(|entry| entry.is_doomed = is_doomed);
+    fn set_delete_in_flight(&self, key: &[u8], delete_in_flight: bool) {
+        self.entries()
+            .entry(key.to_vec())
+            .and_modify(|entry| entry.delete_in_flight = delete_in_flight);
     }
 
     async fn delete(&self, key: &[u8]) -> Result<()> {
-        self.set_doomed(key, true);
+        self.set_delete_in_flight(key, true);
         if let Some(found) = hedge::get(&self.client, key, &GetOptions::new()).await?.kvs().first()
         {
-            let place = Place { key: key.to_vec(), revision: found.create_revision() };
-            queue::delete(&self.client, &place).await?;
+            let position = QueuePosition { key: key.to_vec(), revision: found.create_revision() };
+            queue::delete(&self.client, &position).await?;
         }
-        self.set_doomed(key, false);
+        self.set_delete_in_flight(key, false);
         Ok(())
     }
 
     fn forget_if_settled(&self, key: &[u8]) {
         let mut entries = self.entries();
-        let is_full = entries.len() > MAX_DOUBTFUL;
-        if entries.get(key).is_some_and(|entry| entry.doubts == 0 || is_full) {
+        let is_full = entries.len() > MAX_UNCONFIRMED_KEYS;
+        if entries.get(key).is_some_and(|entry| entry.unconfirmed_creates == 0 || is_full) {
             entries.remove(key);
         }
     }
 }
 
-/// A key in a queue. Unless it is held, dropping this deletes it in the background.
-pub(crate) struct Claim {
-    cleaner: Arc<Cleaner>,
+/// A guard for a key in a queue. Dropping it deletes the key in the background, unless the key is
+/// held.
+pub(crate) struct KeyGuard {
+    cleaner: Arc<KeyCleaner>,
     key: Vec<u8>,
 }
 
-impl Claim {
+impl KeyGuard {
     fn update(&self, change: impl FnOnce(&mut Entry)) {
         change(self.cleaner.entries().entry(self.key.clone()).or_default());
     }
 
-    /// Records that the request to create the key was sent once, and has had its response.
+    /// Records that the create request was sent only once and got its response.
     pub(crate) fn confirm(&self) {
-        self.update(|entry| entry.doubts = entry.doubts.saturating_sub(1));
+        self.update(|entry| {
+            entry.unconfirmed_creates = entry.unconfirmed_creates.saturating_sub(1)
+        });
     }
 
     pub(crate) fn hold(self) {
-        self.update(|entry| entry.usage = Use::Held);
+        self.update(|entry| entry.usage = KeyUsage::Held);
     }
 
-    /// Deletes the key now. Returns false if it is known to have been gone before.
-    pub(crate) async fn leave(self, place: &Place) -> Result<bool> {
-        self.update(|entry| entry.is_doomed = true);
-        let existed = queue::delete(&self.cleaner.client, place).await?;
-        self.update(|entry| (entry.usage, entry.is_doomed) = (Use::Unwanted, false));
+    /// Deletes the key now. Returns false if the key is known to have been deleted already.
+    pub(crate) async fn leave(self, position: &QueuePosition) -> Result<bool> {
+        self.update(|entry| entry.delete_in_flight = true);
+        let existed = queue::delete(&self.cleaner.client, position).await?;
+        self.update(|entry| (entry.usage, entry.delete_in_flight) = (KeyUsage::Abandoned, false));
         self.cleaner.forget_if_settled(&self.key);
         Ok(existed)
     }
 }
 
-impl Drop for Claim {
+impl Drop for KeyGuard {
     fn drop(&mut self) {
         match self.cleaner.entries().get_mut(&self.key) {
-            Some(entry) if entry.usage == Use::Waiting => entry.usage = Use::Unwanted,
+            Some(entry) if entry.usage == KeyUsage::Waiting => entry.usage = KeyUsage::Abandoned,
             _ => return,
         }
         let (cleaner, key) = (self.cleaner.clone(), std::mem::take(&mut self.key));
         // Without a runtime there is no connection either; the key then expires with its lease.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move { cleaner.delete_if_unwanted(&key).await });
+            runtime.spawn(async move { cleaner.delete_if_abandoned(&key).await });
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Retries requests that are safe to repeat, without waiting for earlier attempts to fail.
+//! Hedged requests: resends idempotent requests without waiting for earlier attempts to fail.
 //!
 //! `etcd-client` sends each request to a random endpoint. A frozen member never responds and an
 //! isolated one only after its own timeout, but the next attempt probably reaches another member.
@@ -16,42 +16,43 @@ use super::{Error, Result};
 pub(crate) const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// Pause between a failure and the next attempt.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// After this time, the next failure is returned.
+/// Retry deadline: once this time has passed, the next failure is returned.
 const RETRY_LIMIT: Duration = Duration::from_secs(5);
-/// The attempts that stay open besides the first, which is kept for a cluster that is just slow.
-const OPEN_ATTEMPTS: usize = 16;
+/// Maximum number of attempts in flight besides the first, which is kept in case the cluster is
+/// just slow.
+const MAX_EXTRA_ATTEMPTS: usize = 16;
 
 /// The text of `etcd-client`'s error when a lease to be renewed does not exist.
-const LEASE_GONE: &str = "lease not found";
+const LEASE_NOT_FOUND: &str = "lease not found";
 
-/// The first response.
-pub(crate) struct Hedged<T> {
+/// The first response to a hedged request.
+pub(crate) struct HedgedResponse<T> {
     pub(crate) response: T,
-    /// When the attempt that it belongs to was sent.
+    /// When the attempt that got this response was sent.
     pub(crate) sent: Instant,
     /// Whether other attempts were sent. They may have been applied, or may be applied later.
-    pub(crate) is_repeated: bool,
+    pub(crate) was_resent: bool,
 }
 
-/// Returns the first response, or the first error that a retry would not change.
+/// Returns the first response, or the first non-retryable error.
 pub(crate) async fn hedge<T, F>(
     client: &Client,
     delay: Duration,
     attempt: impl Fn(Client) -> F,
-) -> Result<Hedged<T>>
+) -> Result<HedgedResponse<T>>
 where
     T: Send + 'static,
     F: Future<Output = std::result::Result<T, etcd_client::Error>> + Send + 'static,
 {
     let (started, mut attempts, mut later) = (Instant::now(), JoinSet::new(), VecDeque::new());
-    let mut is_repeated = false;
+    let mut was_resent = false;
     loop {
         let (sent, request) = (Instant::now(), attempt(client.clone()));
         let handle = attempts.spawn(async move { (sent, request.await) });
-        if is_repeated {
+        if was_resent {
             later.push_back(handle);
         }
-        if later.len() > OPEN_ATTEMPTS
+        if later.len() > MAX_EXTRA_ATTEMPTS
             && let Some(oldest) = later.pop_front()
         {
             oldest.abort();
@@ -60,7 +61,7 @@ where
         while let Ok(Some(finished)) = timeout_at(next, attempts.join_next()).await {
             let Ok((sent, outcome)) = finished else { continue };
             match outcome.map_err(Error::Client) {
-                Ok(response) => return Ok(Hedged { response, sent, is_repeated }),
+                Ok(response) => return Ok(HedgedResponse { response, sent, was_resent }),
                 Err(error) if !is_transient(&error) || started.elapsed() > RETRY_LIMIT => {
                     return Err(error);
                 }
@@ -68,7 +69,7 @@ where
             }
         }
         tokio::time::sleep_until(next).await;
-        is_repeated = true;
+        was_resent = true;
     }
 }
 
@@ -80,8 +81,8 @@ pub(crate) async fn get(client: &Client, key: &[u8], options: &GetOptions) -> Re
     Ok(hedge(client, HEDGE_DELAY, attempt).await?.response)
 }
 
-/// A transaction that does no harm if it is applied more than once.
-pub(crate) async fn txn(client: &Client, txn: &Txn) -> Result<Hedged<TxnResponse>> {
+/// Sends a transaction with hedging. The transaction must be idempotent.
+pub(crate) async fn txn(client: &Client, txn: &Txn) -> Result<HedgedResponse<TxnResponse>> {
     let attempt = |mut client: Client| {
         let txn = txn.clone();
         async move { client.txn(txn).await }
@@ -89,7 +90,7 @@ pub(crate) async fn txn(client: &Client, txn: &Txn) -> Result<Hedged<TxnResponse
     hedge(client, HEDGE_DELAY, attempt).await
 }
 
-/// Whether another member, or the same one later, may serve the request.
+/// Whether the error is retryable: another member, or the same one later, may serve the request.
 pub(crate) fn is_transient(error: &Error) -> bool {
     use etcd_client::Error::{
         GRpcStatus, IoError, LeaseKeepAliveError, TransportError, WatchError,
@@ -103,17 +104,17 @@ pub(crate) fn is_transient(error: &Error) -> bool {
                 || status.message() == "etcdserver: rpc not supported for learner"
         }
         Error::Client(IoError(_) | TransportError(_) | WatchError(_) | LeaseKeepAliveError(_)) => {
-            !is_lease_gone(error)
+            !is_lease_not_found(error)
         }
         _ => false,
     }
 }
 
-pub(crate) fn is_lease_gone(error: &Error) -> bool {
+pub(crate) fn is_lease_not_found(error: &Error) -> bool {
     match error {
-        Error::Client(etcd_client::Error::LeaseKeepAliveError(text)) => text == LEASE_GONE,
+        Error::Client(etcd_client::Error::LeaseKeepAliveError(text)) => text == LEASE_NOT_FOUND,
         Error::Client(etcd_client::Error::GRpcStatus(status)) => {
-            status.message().ends_with(LEASE_GONE)
+            status.message().ends_with(LEASE_NOT_FOUND)
         }
         _ => false,
     }

@@ -4,20 +4,19 @@
 //! programs have in `clientv3/concurrency`. It uses the same keys, so that processes using this
 //! crate, Go (including `etcdctl lock` and `etcdctl elect`) or Java wait in one queue.
 //!
-//! - [`Session`]: a lease that is renewed as long as its owner lives.
-//! - [`Mutex`]: a lock that sessions get in the order in which they asked; [`Mutex::is_owner`]
-//!   protects writes from former owners.
+//! - [`Session`]: a lease that is kept alive as long as its owner lives.
+//! - [`Mutex`]: a lock that sessions acquire in FIFO order; [`Mutex::is_owner`] fences off writes
+//!   from former owners.
 //! - [`Election`]: the same queue, where each session also proclaims a value; [`Election::observe`]
 //!   reports the leaders.
-//! - [`transact`]: reads and writes of many keys that take effect together, at four isolation
-//!   levels.
+//! - [`transact`]: atomic reads and writes of many keys, at four isolation levels.
 //!
-//! A future of this crate that is dropped while it waits in a queue leaves the queue.
+//! Dropping a future of this crate while it waits in a queue removes its key from the queue.
 //!
 //! Give the client all endpoints. Sessions, mutexes and elections then keep working while a member
-//! is down, frozen or isolated: they send a request again after half a second, and check a silent
-//! watch every two seconds. A transaction's commit is not safe to retry, so it fails after 12
-//! seconds. Bound your own requests with `ConnectOptions::with_timeout`.
+//! is down, frozen or isolated: they resend a request after half a second, and check a silent watch
+//! every two seconds. A transaction's commit is not safe to retry, so it fails after 12 seconds.
+//! Bound your own requests with `ConnectOptions::with_timeout`.
 
 mod changes;
 mod cleaner;
@@ -39,25 +38,26 @@ pub enum Error {
     /// The server rejected the request or could not be reached.
     #[error(transparent)]
     Client(#[from] etcd_client::Error),
-    /// The session's lease ended while its owner waited, so that it lost its place in the queue.
+    /// The session's lease expired while its owner was waiting, so it lost its position in the
+    /// queue.
     #[error("session is expired")]
     SessionExpired,
     /// [`Mutex::try_lock`] found that another session holds the lock.
     #[error("locked by another session")]
     Locked,
-    /// The call is only for the session that holds the lock.
+    /// The call requires this session to hold the lock.
     #[error("not locked by this session")]
     NotLocked,
-    /// The call is only for the leader.
+    /// The call requires this candidate to be the leader.
     #[error("not the leader of this election")]
     NotLeader,
     /// The election has no leader.
     #[error("the election has no leader")]
     NoLeader,
-    /// The server's response lacks a part that the protocol requires.
+    /// The server's response lacks a field that the protocol requires.
     #[error("the server's answer is incomplete: {0}")]
     Incomplete(&'static str),
-    /// The server ended a watch.
+    /// The server cancelled a watch.
     #[error("the watch ended: {0}")]
     WatchEnded(String),
 }

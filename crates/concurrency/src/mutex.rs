@@ -1,55 +1,55 @@
-//! A lock that many processes share, as Go's `concurrency.Mutex`.
+//! A distributed lock, like Go's `concurrency.Mutex`.
 
 use etcd_client::Compare;
 
-use super::queue::{self, Place};
+use super::queue::{self, QueuePosition};
 use super::{Error, Result, Session};
 
 /// A mutex for the owner of a session. Two mutexes with the same session and name count as one
 /// waiting process, so use one session for each.
 ///
-/// A lease can end while its owner is stopped or cut off from the server, and the next session in
-/// the queue then gets the lock. Therefore put [`Mutex::is_owner`] into every transaction that the
-/// lock protects.
+/// A lease can expire while its owner is paused or isolated from the server, and the next session
+/// in the queue then gets the lock. Therefore put [`Mutex::is_owner`] into every transaction that
+/// the lock protects.
 pub struct Mutex<'a> {
     session: &'a Session,
-    folder: Vec<u8>,
-    place: Option<Place>,
+    prefix: Vec<u8>,
+    position: Option<QueuePosition>,
 }
 
 impl<'a> Mutex<'a> {
-    /// A mutex with this name. The keys of the sessions that wait for it begin with `name/`.
+    /// Creates a mutex with this name. The waiting sessions' keys have the prefix `name/`.
     pub fn new(session: &'a Session, name: impl AsRef<[u8]>) -> Self {
-        Self { session, folder: queue::folder(name.as_ref()), place: None }
+        Self { session, prefix: queue::prefix(name.as_ref()), position: None }
     }
 
     /// Waits in the queue until this session holds the lock.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session ends while waiting, and the server's errors. The
+    /// [`Error::SessionExpired`] if the session expires while waiting, or a server error. The
     /// session then leaves the queue.
     pub async fn lock(&mut self) -> Result<()> {
-        let joined = queue::join(self.session, &self.folder, b"").await?;
+        let joined = queue::join(self.session, &self.prefix, b"").await?;
         if !joined.is_head() {
-            queue::wait_for_turn(self.session, &self.folder, &joined.place).await?;
+            queue::wait_until_head(self.session, &self.prefix, &joined.position).await?;
         }
         joined.claim.hold();
-        self.place = Some(joined.place);
+        self.position = Some(joined.position);
         Ok(())
     }
 
     /// Takes the lock if it is free.
     ///
     /// # Errors
-    /// [`Error::Locked`] if it is not free, and the server's errors.
+    /// [`Error::Locked`] if the lock is not free, or a server error.
     pub async fn try_lock(&mut self) -> Result<()> {
-        let joined = queue::join(self.session, &self.folder, b"").await?;
+        let joined = queue::join(self.session, &self.prefix, b"").await?;
         if !joined.is_head() {
-            joined.claim.leave(&joined.place).await?;
+            joined.claim.leave(&joined.position).await?;
             return Err(Error::Locked);
         }
         joined.claim.hold();
-        self.place = Some(joined.place);
+        self.position = Some(joined.position);
         Ok(())
     }
 
@@ -57,11 +57,11 @@ impl<'a> Mutex<'a> {
     ///
     /// # Errors
     /// [`Error::NotLocked`] if this session does not hold the lock, for example because it has
-    /// ended; the server's errors, after which the release continues in the background.
+    /// expired; or a server error, after which the release continues in the background.
     pub async fn unlock(&mut self) -> Result<()> {
-        let place = self.place.as_ref().ok_or(Error::NotLocked)?;
-        let held = queue::leave(self.session, place).await?;
-        self.place = None;
+        let position = self.position.as_ref().ok_or(Error::NotLocked)?;
+        let held = queue::leave(self.session, position).await?;
+        self.position = None;
         if held { Ok(()) } else { Err(Error::NotLocked) }
     }
 
@@ -70,17 +70,17 @@ impl<'a> Mutex<'a> {
     /// # Errors
     /// [`Error::NotLocked`] before the lock was taken.
     pub fn is_owner(&self) -> Result<Compare> {
-        self.place.as_ref().map(queue::is_held).ok_or(Error::NotLocked)
+        self.position.as_ref().map(queue::is_held).ok_or(Error::NotLocked)
     }
 
     /// This session's key in the queue; `None` unless it holds the lock.
     pub fn key(&self) -> Option<&[u8]> {
-        self.place.as_ref().map(|place| place.key.as_slice())
+        self.position.as_ref().map(|position| position.key.as_slice())
     }
 
     /// The revision at which this session entered the queue. It grows from owner to owner and can
     /// serve as a fencing token.
     pub fn revision(&self) -> Option<i64> {
-        self.place.as_ref().map(|place| place.revision)
+        self.position.as_ref().map(|position| position.revision)
     }
 }

@@ -1,4 +1,4 @@
-//! A lease that is renewed as long as its owner lives, as Go's `concurrency.Session`.
+//! A lease that is kept alive as long as its owner lives, like Go's `concurrency.Session`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,30 +9,29 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::cleaner::Cleaner;
-use super::hedge::{HEDGE_DELAY, RETRY_PAUSE, hedge, is_lease_gone, is_transient};
+use super::cleaner::KeyCleaner;
+use super::hedge::{HEDGE_DELAY, RETRY_PAUSE, hedge, is_lease_not_found, is_transient};
 use super::{Error, Result};
 
-/// The default lifetime of a session's lease, as in Go.
+/// The default TTL of a session's lease, as in Go.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(60);
 
-/// The longest time between two checks for keys that the session has abandoned.
-const PATROL_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum interval between two sweeps for keys that the session has abandoned.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Owns a lease and renews it three times per lifetime until the session is closed, orphaned or
-/// dropped.
+/// Owns a lease and renews it three times per TTL until the session is closed, orphaned or dropped.
 ///
-/// Dropping a session only stops the renewal: the lease and its keys end after the TTL.
+/// Dropping a session only stops the renewal: the lease and its keys expire after the TTL.
 pub struct Session {
     client: Client,
     lease: i64,
     ended: watch::Receiver<bool>,
     renewal: JoinHandle<()>,
-    pub(crate) cleaner: Arc<Cleaner>,
+    pub(crate) cleaner: Arc<KeyCleaner>,
 }
 
 impl Session {
-    /// Grants a lease of `ttl` (in whole seconds, at least one) and begins to renew it.
+    /// Grants a lease of `ttl` (in whole seconds, at least one) and starts its keep-alive task.
     ///
     /// # Errors
     /// Fails if the lease cannot be granted.
@@ -48,23 +47,24 @@ impl Session {
     /// # Errors
     /// Fails if the lease cannot be renewed.
     pub async fn of_lease(client: &Client, lease: i64) -> Result<Self> {
-        let ask = |mut client: Client| async move { client.lease_time_to_live(lease, None).await };
-        let seconds = hedge(client, HEDGE_DELAY, ask).await?.response.granted_ttl();
+        let time_to_live =
+            |mut client: Client| async move { client.lease_time_to_live(lease, None).await };
+        let seconds = hedge(client, HEDGE_DELAY, time_to_live).await?.response.granted_ttl();
         // This fails if the lease does not exist.
         let renewed = keep_alive(client, lease, HEDGE_DELAY).await?;
         Ok(Self::start(client, lease, seconds, renewed))
     }
 
-    /// `renewed` is when the request was sent that has last given the lease its whole TTL.
+    /// `renewed` is the send time of the last request that reset the lease to its full TTL.
     fn start(client: &Client, lease: i64, seconds: i64, renewed: Instant) -> Self {
         let ttl = Duration::from_secs(u64::try_from(seconds).unwrap_or(0).max(1));
         let (ending, ended) = watch::channel(false);
-        let cleaner = Cleaner::new(client.clone(), lease, ended.clone());
+        let cleaner = KeyCleaner::new(client.clone(), lease, ended.clone());
         let (renewing, cleaning) = (client.clone(), cleaner.clone());
         let renewal = tokio::spawn(async move {
             tokio::select! {
                 () = renew(&renewing, lease, ttl, renewed) => {}
-                () = cleaning.patrol((ttl / 3).min(PATROL_INTERVAL)) => {}
+                () = cleaning.sweep_periodically((ttl / 3).min(SWEEP_INTERVAL)) => {}
             }
             // The session may already have been dropped; then there is no receiver.
             ending.send_replace(true);
@@ -77,14 +77,14 @@ impl Session {
         self.client.clone()
     }
 
-    /// The number of the lease.
+    /// The lease ID.
     pub fn lease(&self) -> i64 {
         self.lease
     }
 
-    /// Waits until the lease no longer exists or could not be renewed for a whole lifetime.
+    /// Waits until the lease no longer exists or could not be renewed for a whole TTL.
     pub async fn ended(&self) {
-        // An error means that the renewal has ended, and with it the session.
+        // An error means that the keep-alive task has exited, which also ends the session.
         _ = self.ended.clone().wait_for(|ended| *ended).await;
     }
 
@@ -93,7 +93,7 @@ impl Session {
         *self.ended.borrow() || self.renewal.is_finished()
     }
 
-    /// Stops the renewal, so that the lease ends after its TTL; returns the lease.
+    /// Stops the keep-alives, so that the lease expires after its TTL. Returns the lease ID.
     pub fn orphan(self) -> i64 {
         self.lease
     }
@@ -101,7 +101,7 @@ impl Session {
     /// Revokes the lease, which deletes the session's keys.
     ///
     /// # Errors
-    /// Fails if the lease cannot be revoked; it then ends after its TTL.
+    /// Fails if the lease cannot be revoked; it then expires after its TTL.
     pub async fn close(self) -> Result<()> {
         self.renewal.abort();
         let (lease, attempts) = (self.lease, AtomicUsize::new(0));
@@ -111,7 +111,7 @@ impl Session {
         };
         match hedge(&self.client, HEDGE_DELAY, revoke).await {
             // An earlier attempt may have revoked it.
-            Err(error) if is_lease_gone(&error) && attempts.into_inner() > 1 => Ok(()),
+            Err(error) if is_lease_not_found(&error) && attempts.into_inner() > 1 => Ok(()),
             outcome => outcome.map(drop),
         }
     }
@@ -123,8 +123,8 @@ impl Drop for Session {
     }
 }
 
-/// Returns when the successful request was sent. The lease's TTL counts from some time after that.
-/// Each keep-alive has its own stream, so that it can reach another member.
+/// Sends a keep-alive and returns the send time of the successful attempt. The lease's TTL restarts
+/// at some later time. Each attempt has its own stream, so that it can reach another member.
 async fn keep_alive(client: &Client, lease: i64, delay: Duration) -> Result<Instant> {
     let send = |mut client: Client| async move { client.lease_keep_alive(lease).await.map(drop) };
     Ok(hedge(client, delay, send).await?.sent)
@@ -137,7 +137,7 @@ async fn renew(client: &Client, lease: i64, ttl: Duration, mut renewed: Instant)
         match timeout_at(renewed + ttl, keep_alive(client, lease, HEDGE_DELAY.min(ttl / 20))).await
         {
             Ok(Ok(sent)) => renewed = sent,
-            Ok(Err(error)) if !is_lease_gone(&error) && renewed.elapsed() < ttl => {
+            Ok(Err(error)) if !is_lease_not_found(&error) && renewed.elapsed() < ttl => {
                 sleep(HEDGE_DELAY).await;
             }
             _ => return,
@@ -145,9 +145,9 @@ async fn renew(client: &Client, lease: i64, ttl: Duration, mut renewed: Instant)
     }
 }
 
-/// Retries `work` through outages while the session lives; returns [`Error::SessionExpired`] if it
-/// ends first.
-pub(crate) async fn while_alive<T, F: Future<Output = Result<T>>>(
+/// Retries `work` through outages while the session lives; returns [`Error::SessionExpired`] if the
+/// session expires first.
+pub(crate) async fn retry_while_alive<T, F: Future<Output = Result<T>>>(
     session: &Session,
     work: impl Fn() -> F,
 ) -> Result<T> {

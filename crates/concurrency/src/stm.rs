@@ -1,5 +1,5 @@
 //! Software transactional memory, as Go's `concurrency.NewSTM`: a function reads and writes keys,
-//! its writes take effect together, and it runs again if a key that it read has changed.
+//! its writes commit atomically, and it runs again if a key that it read has changed.
 //!
 //! The writes are kept in memory until the function returns. One etcd transaction then checks that
 //! the keys are still as they were read, and writes. If a key has changed, the function runs again
@@ -17,40 +17,39 @@ use tokio::time::timeout;
 
 use super::{Error, Result, hedge};
 
-/// How long a commit may take. A member that works gives up after 7 seconds by default.
-const COMMIT_LIMIT: Duration = Duration::from_secs(12);
+/// Commit timeout. A working member times out first, after 7 seconds by default.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How far a transaction is isolated from concurrent writes.
+/// The isolation level of a transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// All reads see one revision, and the transaction takes effect only if none of the keys that
-    /// it read or writes was changed since.
+    /// All reads see one revision, and the transaction commits only if none of the keys that it
+    /// read or writes was changed since.
     #[default]
     SerializableSnapshot,
-    /// All reads see one revision, and the transaction takes effect only if none of the keys that
-    /// it read was changed since.
+    /// All reads see one revision, and the transaction commits only if none of the keys that it
+    /// read was changed since.
     Serializable,
     /// Repeated reads of a key return the same value, but reads of several keys may see several
-    /// revisions. The transaction takes effect only if none of the keys that it read was changed
-    /// since.
+    /// revisions. The transaction commits only if none of the keys that it read was changed since.
     RepeatableReads,
-    /// Reads return committed values, and the transaction always takes effect.
+    /// Reads return committed values, and the transaction always commits.
     ReadCommitted,
 }
 
 impl Isolation {
     /// Whether all reads see the revision of the first one.
-    fn one_revision(self) -> bool {
+    fn reads_one_revision(self) -> bool {
         matches!(self, Self::SerializableSnapshot | Self::Serializable)
     }
 }
 
-/// Runs `work`, and repeats it until its writes take effect.
+/// Runs `work` in a transaction, and retries it until it commits.
 ///
 /// # Errors
-/// Those of `work`, after which nothing was written, and those of the server. The server fails, for
-/// example, when the revision of the reads was compacted in the meantime, and when the transaction
-/// compares or writes too many keys (by default more than 128).
+/// An error of `work`, in which case nothing was written, or a server error. The server returns an
+/// error, for example, when the revision of the reads was compacted in the meantime, or when the
+/// transaction compares or writes too many keys (by default more than 128).
 ///
 /// If `work` borrows from its surroundings, the future of this function is not `Send`. Where a
 /// runtime requires that, use [`Stm::commit`] in a loop instead.
@@ -68,29 +67,29 @@ pub async fn transact<T, E: From<Error>>(
     }
 }
 
-/// The keys as a transaction sees them.
+/// A transaction's view of the keys: its cached reads and buffered writes.
 pub struct Stm {
     client: Client,
     isolation: Isolation,
-    /// The revision of all reads, once the first read has fixed it.
+    /// The revision of all reads, once the first read has pinned it.
     base: Option<i64>,
-    reads: HashMap<Vec<u8>, Read>,
-    writes: BTreeMap<Vec<u8>, Write>,
-    /// The values that a failed transaction returned; the next attempt uses them instead of reading
+    reads: HashMap<Vec<u8>, CachedRead>,
+    writes: BTreeMap<Vec<u8>, BufferedWrite>,
+    /// Values returned by a commit that conflicted; the next attempt uses them instead of reading
     /// again.
-    prefetched: HashMap<Vec<u8>, Read>,
+    prefetched: HashMap<Vec<u8>, CachedRead>,
 }
 
 /// The result of reading a key.
 #[derive(Clone, Debug)]
-struct Read {
+struct CachedRead {
     found: Option<KeyValue>,
     /// The store's revision at the time of the read.
     revision: i64,
 }
 
 #[derive(Clone, Debug)]
-enum Write {
+enum BufferedWrite {
     Put(Vec<u8>, Option<PutOptions>),
     Delete,
 }
@@ -111,12 +110,12 @@ impl Stm {
     /// The value of `key`; `None` if the key does not exist.
     ///
     /// # Errors
-    /// The server's errors.
+    /// A server error.
     pub async fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         let key = key.as_ref();
         match self.writes.get(key) {
-            Some(Write::Put(value, _)) => return Ok(Some(value.clone())),
-            Some(Write::Delete) => return Ok(None),
+            Some(BufferedWrite::Put(value, _)) => return Ok(Some(value.clone())),
+            Some(BufferedWrite::Delete) => return Ok(None),
             None => {}
         }
         let found = self.read(&[key]).await?.found.as_ref();
@@ -126,7 +125,7 @@ impl Stm {
     /// The value of the first of `keys` that exists. All are read in one request.
     ///
     /// # Errors
-    /// The server's errors.
+    /// A server error.
     pub async fn get_any(&mut self, keys: &[&[u8]]) -> Result<Option<Vec<u8>>> {
         let Some(&first) = keys.first() else { return Ok(None) };
         let unread: Vec<&[u8]> =
@@ -147,15 +146,15 @@ impl Stm {
     /// transaction do not count.
     ///
     /// # Errors
-    /// The server's errors.
+    /// A server error.
     pub async fn mod_revision(&mut self, key: impl AsRef<[u8]>) -> Result<i64> {
         let read = self.read(&[key.as_ref()]).await?;
         Ok(mod_revision(read))
     }
 
-    /// Writes `value` to `key` when the transaction takes effect.
+    /// Writes `value` to `key` when the transaction commits.
     pub fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
-        self.writes.insert(key.into(), Write::Put(value.into(), None));
+        self.writes.insert(key.into(), BufferedWrite::Put(value.into(), None));
     }
 
     /// Like [`Stm::put`], with options such as a lease.
@@ -165,38 +164,38 @@ impl Stm {
         value: impl Into<Vec<u8>>,
         options: PutOptions,
     ) {
-        self.writes.insert(key.into(), Write::Put(value.into(), Some(options)));
+        self.writes.insert(key.into(), BufferedWrite::Put(value.into(), Some(options)));
     }
 
-    /// Deletes `key` when the transaction takes effect.
+    /// Deletes `key` when the transaction commits.
     pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
-        self.writes.insert(key.into(), Write::Delete);
+        self.writes.insert(key.into(), BufferedWrite::Delete);
     }
 
-    /// Reads those of `keys` that were not read before; returns the first. `keys` must not be
-    /// empty.
-    async fn read(&mut self, keys: &[&[u8]]) -> Result<&Read> {
+    /// Fetches those of `keys` that are not cached yet, and returns the result for the first key.
+    /// `keys` must not be empty.
+    async fn read(&mut self, keys: &[&[u8]]) -> Result<&CachedRead> {
         for &key in keys {
             if let Some((key, read)) = self.prefetched.remove_entry(key) {
                 self.reads.insert(key, read);
             }
         }
-        // The first read fixes the revision of the later ones, even if it was prefetched.
-        self.fix_revision();
+        // The first read pins the revision of later reads, even if it was prefetched.
+        self.pin_revision();
         let missing: Vec<&[u8]> =
             keys.iter().copied().filter(|&key| !self.reads.contains_key(key)).collect();
         if !missing.is_empty() {
             let gets: Vec<TxnOp> =
                 missing.iter().map(|&key| TxnOp::get(key, Some(self.options()))).collect();
             let answer = hedge::txn(&self.client, &Txn::new().and_then(gets)).await?.response;
-            self.note(missing.into_iter().map(<[u8]>::to_vec), answer.op_responses())?;
+            self.record_reads(missing.into_iter().map(<[u8]>::to_vec), answer.op_responses())?;
         }
-        self.fix_revision();
+        self.pin_revision();
         self.reads.get(keys[0]).ok_or(Error::Incomplete("a read has an answer"))
     }
 
-    fn fix_revision(&mut self) {
-        if self.base.is_none() && self.isolation.one_revision() {
+    fn pin_revision(&mut self) {
+        if self.base.is_none() && self.isolation.reads_one_revision() {
             self.base = self.oldest();
         }
     }
@@ -215,24 +214,24 @@ impl Stm {
     }
 
     /// Stores the responses to reads of `keys`.
-    fn note(
+    fn record_reads(
         &mut self,
         keys: impl Iterator<Item = Vec<u8>>,
-        answers: Vec<TxnOpResponse>,
+        responses: Vec<TxnOpResponse>,
     ) -> Result<()> {
-        let mut answers = answers.into_iter();
+        let mut responses = responses.into_iter();
         for key in keys {
-            let Some(TxnOpResponse::Get(mut answer)) = answers.next() else {
+            let Some(TxnOpResponse::Get(mut answer)) = responses.next() else {
                 return Err(Error::Incomplete("a read in a transaction has an answer"));
             };
             let revision = revision(&answer)?;
             let found = answer.take_kvs().into_iter().next();
-            self.reads.insert(key, Read { found, revision });
+            self.reads.insert(key, CachedRead { found, revision });
         }
         Ok(())
     }
 
-    /// The comparisons that must be true for the writes to take effect.
+    /// The comparisons that must hold for the transaction to commit.
     fn conditions(&self) -> Vec<Compare> {
         if self.isolation == Isolation::ReadCommitted {
             return Vec::new();
@@ -256,13 +255,13 @@ impl Stm {
         conditions
     }
 
-    /// Writes if every key that was read is unchanged, and returns `true`. Otherwise writes
-    /// nothing, returns `false` and begins the transaction anew, so that the caller can read and
-    /// write again.
+    /// Commits the writes and returns `true` if every key that was read is unchanged. Otherwise
+    /// writes nothing, returns `false` and restarts the transaction, so that the caller can retry
+    /// its reads and writes.
     ///
     /// # Errors
-    /// The server's errors, or a timeout after 12 seconds. If the server became unreachable, it may
-    /// or may not have written.
+    /// A server error, or a timeout after 12 seconds. If the server became unreachable, the writes
+    /// may or may not have been applied.
     pub async fn commit(&mut self) -> Result<bool> {
         let conditions = self.conditions();
         let keys: Vec<Vec<u8>> = self.reads.keys().cloned().collect();
@@ -270,25 +269,25 @@ impl Stm {
         let writes: Vec<TxnOp> = std::mem::take(&mut self.writes)
             .into_iter()
             .map(|(key, write)| match write {
-                Write::Put(value, options) => TxnOp::put(key, value, options),
-                Write::Delete => TxnOp::delete(key, None),
+                BufferedWrite::Put(value, options) => TxnOp::put(key, value, options),
+                BufferedWrite::Delete => TxnOp::delete(key, None),
             })
             .collect();
         let txn = Txn::new().when(conditions).and_then(writes).or_else(again);
         let timed_out = |_| etcd_client::Error::IoError(ErrorKind::TimedOut.into());
-        let answer = timeout(COMMIT_LIMIT, self.client.txn(txn)).await.map_err(timed_out)??;
+        let answer = timeout(COMMIT_TIMEOUT, self.client.txn(txn)).await.map_err(timed_out)??;
         if answer.succeeded() {
             return Ok(true);
         }
         self.base = None;
         self.reads.clear();
-        self.note(keys.into_iter(), answer.op_responses())?;
+        self.record_reads(keys.into_iter(), answer.op_responses())?;
         self.prefetched = std::mem::take(&mut self.reads);
         Ok(false)
     }
 }
 
-fn mod_revision(read: &Read) -> i64 {
+fn mod_revision(read: &CachedRead) -> i64 {
     read.found.as_ref().map_or(0, KeyValue::mod_revision)
 }
 

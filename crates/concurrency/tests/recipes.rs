@@ -1,5 +1,5 @@
-//! Tests the recipes against a server, and together with Go's: `etcdctl lock` and `etcdctl elect`
-//! wait in the same queues.
+//! Tests the recipes against a server, including interoperability with Go's recipes: `etcdctl lock`
+//! and `etcdctl elect` wait in the same queues.
 //!
 //! `ENDPOINT` is the address of a server that only this test uses, and `GO_ETCDCTL` the path of
 //! etcd's own etcdctl.
@@ -14,8 +14,8 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
-/// Longer than any step takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A timeout longer than any step takes on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 const TTL: Duration = Duration::from_secs(30);
 
 fn endpoint() -> String {
@@ -30,13 +30,13 @@ async fn session(client: &Client) -> Session {
     Session::new(client, TTL).await.expect("a lease")
 }
 
-async fn soon<T>(work: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, work).await.expect("it happens soon")
+async fn with_timeout<T>(work: impl Future<Output = T>) -> T {
+    timeout(TIMEOUT, work).await.expect("it happens soon")
 }
 
 async fn value(client: &Client, key: &str) -> Option<String> {
-    let answer = client.clone().get(key, None).await.expect("a get");
-    answer.kvs().first().map(|found| found.value_str().expect("text").to_owned())
+    let response = client.clone().get(key, None).await.expect("a get");
+    response.kvs().first().map(|found| found.value_str().expect("text").to_owned())
 }
 
 /// Counts the keys that begin with `prefix`.
@@ -46,8 +46,8 @@ async fn count(client: &Client, prefix: &str) -> i64 {
 }
 
 /// Waits until the queue has this many keys.
-async fn queued(client: &Client, name: &str, contenders: i64) {
-    soon(async {
+async fn wait_for_queue_length(client: &Client, name: &str, contenders: i64) {
+    with_timeout(async {
         while count(client, &format!("{name}/")).await != contenders {
             sleep(Duration::from_millis(20)).await;
         }
@@ -55,14 +55,14 @@ async fn queued(client: &Client, name: &str, contenders: i64) {
     .await;
 }
 
-/// Starts etcd's own etcdctl, which runs until it is dropped; returns it and the lines of its
-/// output.
-fn etcdctl(words: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
+/// Starts etcd's own etcdctl, which runs until it is dropped. Returns the process and its output
+/// lines.
+fn etcdctl(args: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
     let program = env::var("GO_ETCDCTL").expect("GO_ETCDCTL is a real etcdctl");
     let mut child = Command::new(program)
         .env("ETCDCTL_API", "3")
         .arg(format!("--endpoints={}", endpoint()))
-        .args(words)
+        .args(args)
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
@@ -72,19 +72,19 @@ fn etcdctl(words: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
 }
 
 async fn line(lines: &mut Lines<BufReader<ChildStdout>>) -> String {
-    soon(lines.next_line()).await.expect("readable").expect("a line")
+    with_timeout(lines.next_line()).await.expect("readable").expect("a line")
 }
 
-/// Ends etcdctl with SIGINT, as Ctrl-C does.
+/// Stops etcdctl with SIGINT, as Ctrl-C does.
 async fn interrupt(mut child: Child) {
     let number = child.id().expect("it runs").to_string();
     let killed = Command::new("kill").args(["-INT", &number]).status().await;
     assert!(killed.expect("kill runs").success());
-    soon(child.wait()).await.expect("it ends");
+    with_timeout(child.wait()).await.expect("it ends");
 }
 
 #[tokio::test]
-async fn cc_01_a_session_renews_its_lease_and_ends_with_it() -> Result<()> {
+async fn cc_01_a_session_renews_its_lease_and_expires_with_it() -> Result<()> {
     let mut client = client().await;
     let short = Session::new(&client, Duration::from_secs(2)).await?;
     let attached = PutOptions::new().with_lease(short.lease());
@@ -97,7 +97,7 @@ async fn cc_01_a_session_renews_its_lease_and_ends_with_it() -> Result<()> {
 
     let revoked = Session::new(&client, Duration::from_secs(3)).await?;
     client.lease_revoke(revoked.lease()).await?;
-    soon(revoked.ended()).await;
+    with_timeout(revoked.ended()).await;
     assert!(revoked.is_over());
 
     let orphan = session(&client).await;
@@ -123,28 +123,28 @@ async fn cc_02_sessions_get_a_mutex_in_order() -> Result<()> {
     assert!(matches!(second.try_lock().await, Err(Error::Locked)));
     assert_eq!(count(&client, "cc02/lock/").await, 1, "who does not get it does not stay");
 
-    // A mutex that stops waiting leaves the queue.
+    // A cancelled `lock` leaves the queue.
     let mut third = Mutex::new(&three, "cc02/lock");
     let waiting = async {
         tokio::select! {
             locked = third.lock() => panic!("it is not free: {locked:?}"),
-            () = queued(&client, "cc02/lock", 2) => {}
+            () = wait_for_queue_length(&client, "cc02/lock", 2) => {}
         }
     };
     waiting.await;
-    queued(&client, "cc02/lock", 1).await;
+    wait_for_queue_length(&client, "cc02/lock", 1).await;
 
     let (unlocked, locked) = tokio::join!(
         async {
-            queued(&client, "cc02/lock", 2).await;
+            wait_for_queue_length(&client, "cc02/lock", 2).await;
             first.unlock().await
         },
-        soon(second.lock())
+        with_timeout(second.lock())
     );
     unlocked?;
     locked?;
 
-    // A transaction with the owner's comparison succeeds only while it is the owner.
+    // A transaction guarded by `is_owner` succeeds only while the session holds the lock.
     let write = |owner: etcd_client::Compare| {
         Txn::new().when([owner]).and_then([TxnOp::put("cc02/guarded", "x", None)])
     };
@@ -157,7 +157,7 @@ async fn cc_02_sessions_get_a_mutex_in_order() -> Result<()> {
 }
 
 #[tokio::test]
-async fn cc_02_a_session_that_ends_while_waiting_does_not_get_the_lock() -> Result<()> {
+async fn cc_02_a_session_that_expires_while_waiting_does_not_get_the_lock() -> Result<()> {
     let client = client().await;
     let (one, two) = (session(&client).await, Session::new(&client, Duration::from_secs(3)).await?);
     let mut first = Mutex::new(&one, "cc02/expired");
@@ -165,10 +165,10 @@ async fn cc_02_a_session_that_ends_while_waiting_does_not_get_the_lock() -> Resu
     first.lock().await?;
     let (revoked, locked) = tokio::join!(
         async {
-            queued(&client, "cc02/expired", 2).await;
+            wait_for_queue_length(&client, "cc02/expired", 2).await;
             client.clone().lease_revoke(two.lease()).await
         },
-        soon(second.lock())
+        with_timeout(second.lock())
     );
     revoked?;
     assert!(matches!(locked, Err(Error::SessionExpired)), "{locked:?}");
@@ -176,7 +176,7 @@ async fn cc_02_a_session_that_ends_while_waiting_does_not_get_the_lock() -> Resu
 }
 
 #[tokio::test]
-async fn cc_02_a_lock_after_a_cancelled_unlock_does_not_adopt_the_doomed_key() -> Result<()> {
+async fn cc_02_a_lock_after_a_cancelled_unlock_does_not_adopt_the_old_key() -> Result<()> {
     let session = session(&client().await).await;
     let mut mutex = Mutex::new(&session, "cc02-doomed");
     mutex.lock().await?;
@@ -203,19 +203,19 @@ async fn cc_02_etcdctl_lock_waits_in_the_same_queue() -> Result<()> {
     assert!(matches!(mutex.try_lock().await, Err(Error::Locked)));
     let ((), locked) = tokio::join!(
         async {
-            queued(&client, "cc02/go", 2).await;
+            wait_for_queue_length(&client, "cc02/go", 2).await;
             interrupt(holder).await;
         },
-        soon(mutex.lock())
+        with_timeout(mutex.lock())
     );
     locked?;
 
     // This crate holds the lock, and etcdctl waits.
     let (mut follower, mut lines) = etcdctl(&["lock", "cc02/go", "echo", "mine"]);
-    queued(&client, "cc02/go", 2).await;
+    wait_for_queue_length(&client, "cc02/go", 2).await;
     mutex.unlock().await?;
     assert_eq!(line(&mut lines).await, "mine");
-    assert!(soon(follower.wait()).await.expect("it ends").success());
+    assert!(with_timeout(follower.wait()).await.expect("it ends").success());
     Ok(())
 }
 
@@ -228,29 +228,29 @@ async fn cc_03_an_election_has_one_leader_at_a_time() -> Result<()> {
     assert!(matches!(first.leader().await, Err(Error::NoLeader)));
     assert!(matches!(first.proclaim("x").await, Err(Error::NotLeader)));
     let mut observer = first.observe();
-    let (observed, campaigned) = tokio::join!(soon(observer.next()), first.campaign("a"));
+    let (observed, campaigned) = tokio::join!(with_timeout(observer.next()), first.campaign("a"));
     campaigned?;
     assert_eq!(observed?.value, b"a");
     first.proclaim("b").await?;
-    assert_eq!(soon(observer.next()).await?.value, b"b");
+    assert_eq!(with_timeout(observer.next()).await?.value, b"b");
     let leader = second.leader().await?;
     assert_eq!((leader.value.as_slice(), Some(leader.key.as_slice())), (&b"b"[..], first.key()));
     assert_eq!(Some(leader.create_revision), first.revision());
 
     let (resigned, campaigned) = tokio::join!(
         async {
-            queued(&client, "cc03/election", 2).await;
+            wait_for_queue_length(&client, "cc03/election", 2).await;
             first.resign().await
         },
-        soon(second.campaign("c"))
+        with_timeout(second.campaign("c"))
     );
     resigned?;
     campaigned?;
-    assert_eq!(soon(observer.next()).await?.value, b"c");
+    assert_eq!(with_timeout(observer.next()).await?.value, b"c");
     assert!(matches!(first.proclaim("late").await, Err(Error::NotLeader)));
     // A leader that campaigns again replaces its value.
     second.campaign("d").await?;
-    assert_eq!(soon(observer.next()).await?.value, b"d");
+    assert_eq!(with_timeout(observer.next()).await?.value, b"d");
     second.resign().await?;
     assert!(matches!(second.leader().await, Err(Error::NoLeader)));
     Ok(())
@@ -270,10 +270,10 @@ async fn cc_03_etcdctl_elect_waits_in_the_same_queue() -> Result<()> {
     assert_eq!(line(&mut heard).await, "gopher");
     let ((), campaigned) = tokio::join!(
         async {
-            queued(&client, "cc03/go", 2).await;
+            wait_for_queue_length(&client, "cc03/go", 2).await;
             interrupt(holder).await;
         },
-        soon(election.campaign("crab"))
+        with_timeout(election.campaign("crab"))
     );
     campaigned?;
     assert_eq!(line(&mut heard).await, String::from_utf8_lossy(election.key().expect("a key")));
@@ -322,7 +322,7 @@ async fn cc_04_a_transaction_sees_its_writes_and_writes_nothing_if_it_fails() ->
 /// second read sees the old or the new value, and the transaction runs again or not.
 #[tokio::test]
 async fn cc_04_isolation_levels_see_concurrent_writes_as_documented() -> Result<()> {
-    // (isolation, what the second read of the first try sees, tries)
+    // (isolation, value of the second read in the first attempt, number of attempts)
     let table = [
         (Isolation::SerializableSnapshot, "old", 2),
         (Isolation::Serializable, "old", 2),
@@ -426,7 +426,7 @@ async fn cc_04_concurrent_transfers_keep_the_total() -> Result<()> {
             }));
         }
         for teller in tellers {
-            soon(teller).await.expect("no panic")?;
+            with_timeout(teller).await.expect("no panic")?;
         }
         let mut total = 0;
         for number in 0..ACCOUNTS {
