@@ -1,27 +1,27 @@
-//! The command line: flags after Go's `pflag`, commands after `cobra`.
+//! Command-line parsing: flags modelled on Go's `pflag`, and commands on `cobra`.
 //!
 //! etcdctl's users and scripts rely on details of these two libraries: `-wjson`, `--hex=false`,
-//! flags after arguments, `mem li` for `member list`, the exact texts and exit codes of mistakes.
-//! This module reproduces them from one table of [`Flag`]s and [`Command`]s; `help.rs` makes the
-//! help text from the same table.
+//! flags after arguments, `mem li` for `member list`, the exact messages and exit codes of usage
+//! errors. This module reproduces them from one table of [`Flag`]s and [`Command`]s; `help.rs`
+//! makes the help text from the same table.
 //!
 //! Arguments are bytes, because a line of `txn` input may hold any key, such as `"\xff"`.
 //!
 //! Global flags that the command line does not set are read from the environment
-//! (`ETCDCTL_WRITE_OUT` for `--write-out`). If both are set, the flag wins; etcdctl 3.5 refuses to
-//! run. As in etcdctl, a variable whose value does not parse is ignored.
+//! (`ETCDCTL_WRITE_OUT` for `--write-out`). If both are set, the flag wins; etcdctl 3.5 fails
+//! instead. As in etcdctl, a variable whose value does not parse is ignored.
 
 use std::time::Duration;
 
-use crate::commands::{Run, hints};
+use crate::commands::{CommandFn, hints};
 use crate::go::{format_duration, parse_bool, parse_duration, parse_i64, parse_u64};
 use crate::invocation::Invocation;
 use crate::text;
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Present or `=true`, `=false`; never takes the next argument.
+pub enum FlagKind {
+    /// Given bare, or with `=true` or `=false`; never consumes the next argument.
     Bool,
     Text,
     Int64,
@@ -36,18 +36,19 @@ pub enum Kind {
 pub struct Flag {
     pub name: &'static str,
     pub short: Option<char>,
-    pub kind: Kind,
-    /// The value as it would be written on the command line.
+    pub kind: FlagKind,
+    /// The default value, as it would be written on the command line.
     pub default: &'static str,
     pub help: &'static str,
-    /// Whether it belongs to the parent command, so that help lists it among the global options.
+    /// Whether the flag belongs to the parent command, so that the help lists it among the global
+    /// options.
     pub(crate) inherited: bool,
 }
 
 impl Flag {
     pub const fn new(
         name: &'static str,
-        kind: Kind,
+        kind: FlagKind,
         default: &'static str,
         help: &'static str,
     ) -> Flag {
@@ -56,7 +57,7 @@ impl Flag {
 
     /// A boolean flag, off by default.
     pub const fn switch(name: &'static str, help: &'static str) -> Flag {
-        Flag::new(name, Kind::Bool, "false", help)
+        Flag::new(name, FlagKind::Bool, "false", help)
     }
 
     pub const fn short(self, short: char) -> Flag {
@@ -67,24 +68,24 @@ impl Flag {
         Flag { inherited: true, ..self }
     }
 
-    /// The name of its environment variable.
-    pub(crate) fn variable(&self) -> String {
+    /// The name of the flag's environment variable.
+    pub(crate) fn env_var(&self) -> String {
         format!("ETCDCTL_{}", self.name.to_ascii_uppercase().replace('-', "_"))
     }
 
     fn check(&self, value: &str) -> Result<(), String> {
         match self.kind {
-            Kind::Bool => parse_bool(value).map(drop).map_err(String::from),
-            Kind::Int64 => parse_i64(value, 0).map(drop).map_err(String::from),
-            Kind::Uint64 => parse_u64(value, 0).map(drop).map_err(String::from),
-            Kind::Duration => parse_duration(value).map(drop),
-            Kind::Text | Kind::List => Ok(()),
+            FlagKind::Bool => parse_bool(value).map(drop).map_err(String::from),
+            FlagKind::Int64 => parse_i64(value, 0).map(drop).map_err(String::from),
+            FlagKind::Uint64 => parse_u64(value, 0).map(drop).map_err(String::from),
+            FlagKind::Duration => parse_duration(value).map(drop),
+            FlagKind::Text | FlagKind::List => Ok(()),
         }
     }
 }
 
-/// The commands that etcdctl lacks.
-const OWN_COMMANDS: [&str; 7] =
+/// Coracle's extensions: the commands that etcdctl lacks.
+const EXTENSION_COMMANDS: [&str; 7] =
     ["backup", "caller", "diagnose", "locks", "revision", "undo", "upload"];
 
 /// A command, or a group of commands.
@@ -98,7 +99,7 @@ pub(crate) struct Command {
     pub(crate) flags: &'static [Flag],
     pub(crate) subcommands: &'static [Command],
     /// `None` for a group, which prints its help.
-    pub(crate) run: Option<Run>,
+    pub(crate) run: Option<CommandFn>,
 }
 
 impl Command {
@@ -106,62 +107,63 @@ impl Command {
     pub(crate) fn subcommand(&self, name: &[u8]) -> Option<&Command> {
         let exact = self.subcommands.iter().find(|command| command.name.as_bytes() == name);
         exact.or_else(|| {
-            let is_match =
-                |command: &&Command| command.name.as_bytes().starts_with(name) && !command.is_own();
+            let is_match = |command: &&Command| {
+                command.name.as_bytes().starts_with(name) && !command.is_extension()
+            };
             let mut matches = self.subcommands.iter().filter(is_match);
             matches.next().filter(|_| matches.next().is_none())
         })
     }
 
-    /// Whether etcdctl lacks the command. It has no abbreviations then, so that etcdctl's keep
-    /// working.
-    pub(crate) fn is_own(&self) -> bool {
-        OWN_COMMANDS.contains(&self.name)
+    /// Whether the command is a Coracle extension. Extensions cannot be abbreviated, so that
+    /// etcdctl's abbreviations stay unambiguous.
+    pub(crate) fn is_extension(&self) -> bool {
+        EXTENSION_COMMANDS.contains(&self.name)
     }
 }
 
 /// The flags that every command has.
-pub(crate) static GLOBAL: [Flag; 22] = [
+pub(crate) static GLOBAL_FLAGS: [Flag; 22] = [
     Flag::switch("all-columns", "print the columns of etcdctl 3.7 for endpoints (not in etcd)"),
     Flag::new(
         "auth-jwt-token",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "JSON web token for authentication (if this option is used, --user should not be)",
     ),
     Flag::new(
         "cacert",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "verify certificates of TLS-enabled secure servers using this CA bundle",
     ),
-    Flag::new("cert", Kind::Text, "", "identify secure client using this TLS certificate file"),
+    Flag::new("cert", FlagKind::Text, "", "identify secure client using this TLS certificate file"),
     Flag::new(
         "command-timeout",
-        Kind::Duration,
+        FlagKind::Duration,
         "5s",
         "timeout for short running command (excluding dial timeout)",
     ),
     Flag::switch("debug", "enable client-side debug logging"),
-    Flag::new("dial-timeout", Kind::Duration, "2s", "dial timeout for client connections"),
+    Flag::new("dial-timeout", FlagKind::Duration, "2s", "dial timeout for client connections"),
     Flag::new(
         "discovery-srv",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "domain name to query for SRV records describing cluster endpoints",
     )
     .short('d'),
     Flag::new(
         "discovery-srv-name",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "service name to query when using DNS discovery",
     ),
-    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "gRPC endpoints"),
+    Flag::new("endpoints", FlagKind::List, "127.0.0.1:2379", "gRPC endpoints"),
     Flag::switch("hex", "print byte strings as hex encoded strings"),
     Flag::new(
         "insecure-discovery",
-        Kind::Bool,
+        FlagKind::Bool,
         "true",
         "accept insecure SRV records describing cluster endpoints",
     ),
@@ -172,53 +174,53 @@ pub(crate) static GLOBAL: [Flag; 22] = [
     ),
     Flag::new(
         "insecure-transport",
-        Kind::Bool,
+        FlagKind::Bool,
         "true",
         "disable transport security for client connections",
     ),
-    Flag::new("keepalive-time", Kind::Duration, "2s", "keepalive time for client connections"),
+    Flag::new("keepalive-time", FlagKind::Duration, "2s", "keepalive time for client connections"),
     Flag::new(
         "keepalive-timeout",
-        Kind::Duration,
+        FlagKind::Duration,
         "6s",
         "keepalive timeout for client connections",
     ),
-    Flag::new("key", Kind::Text, "", "identify secure client using this TLS key file"),
+    Flag::new("key", FlagKind::Text, "", "identify secure client using this TLS key file"),
     Flag::new(
         "max-recv-bytes",
-        Kind::Int64,
+        FlagKind::Int64,
         "0",
         "maximum response size in bytes (0 for the default)",
     ),
     Flag::new(
         "max-request-bytes",
-        Kind::Int64,
+        FlagKind::Int64,
         "0",
         "maximum request size in bytes (0 for the default)",
     ),
     Flag::new(
         "password",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "password for authentication (if this option is used, --user option shouldn't include \
          password)",
     ),
     Flag::new(
         "user",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "username[:password] for authentication (prompt if password is not supplied)",
     ),
     Flag::new(
         "write-out",
-        Kind::Text,
+        FlagKind::Text,
         "simple",
         "set the output format (fields, json, protobuf, simple, table)",
     )
     .short('w'),
 ];
 
-/// A mistake in the flags, with `pflag`'s text, or a request for help.
+/// A flag parsing error, with `pflag`'s message, or a request for help.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FlagError {
     Help,
@@ -227,39 +229,39 @@ pub enum FlagError {
 
 /// The parsed flags and arguments of one command.
 #[derive(Debug, Default)]
-pub struct Parsed {
+pub struct ParsedArgs {
     sets: Vec<&'static [Flag]>,
     values: Vec<(&'static Flag, String)>,
     /// The arguments that are not flags, in order.
     pub arguments: Vec<Vec<u8>>,
-    /// How many arguments stood before a `--`, if there was one.
+    /// How many arguments preceded a `--`, if there was one.
     pub(crate) before_dashes: Option<usize>,
-    /// Selects the wording of errors.
+    /// The name that the program was called by, which selects the wording of errors.
     pub(crate) invocation: Invocation,
 }
 
-impl Parsed {
+impl ParsedArgs {
     /// Parses `words` with the flags of `sets`. Errors have `pflag`'s text.
-    pub fn parse(sets: &[&'static [Flag]], words: &[Vec<u8>]) -> Result<Parsed, FlagError> {
-        Parsed::parse_as(Invocation::Etcd, sets, words)
+    pub fn parse(sets: &[&'static [Flag]], words: &[Vec<u8>]) -> Result<ParsedArgs, FlagError> {
+        ParsedArgs::parse_as(Invocation::Etcd, sets, words)
     }
 
-    /// Like [`Parsed::parse`]; for `coracle`, errors say which value a flag expects.
+    /// Like [`ParsedArgs::parse`]; for `coracle`, errors say which value a flag expects.
     pub fn parse_as(
         invocation: Invocation,
         sets: &[&'static [Flag]],
         words: &[Vec<u8>],
-    ) -> Result<Parsed, FlagError> {
-        let mut parsed = Parsed { sets: sets.to_vec(), invocation, ..Parsed::default() };
+    ) -> Result<ParsedArgs, FlagError> {
+        let mut parsed = ParsedArgs { sets: sets.to_vec(), invocation, ..ParsedArgs::default() };
         let mut words = words.iter();
         while let Some(word) = words.next() {
             if word == b"--" {
                 parsed.before_dashes = Some(parsed.arguments.len());
                 parsed.arguments.extend(words.by_ref().cloned());
             } else if let Some(name) = word.strip_prefix(b"--") {
-                parsed.long(sets, name, &mut words)?;
+                parsed.parse_long(sets, name, &mut words)?;
             } else if word.len() > 1 && word[0] == b'-' {
-                parsed.shorts(sets, &word[1..], &mut words)?;
+                parsed.parse_shorts(sets, &word[1..], &mut words)?;
             } else {
                 parsed.arguments.push(word.clone());
             }
@@ -267,7 +269,7 @@ impl Parsed {
         Ok(parsed)
     }
 
-    fn long<'a>(
+    fn parse_long<'a>(
         &mut self,
         sets: &[&'static [Flag]],
         word: &[u8],
@@ -281,7 +283,7 @@ impl Parsed {
         if name.is_empty() || name.starts_with('-') {
             return Err(FlagError::Bad(format!("bad flag syntax: --{word}")));
         }
-        let Some(flag) = find(sets, |flag| flag.name == name) else {
+        let Some(flag) = find_flag(sets, |flag| flag.name == name) else {
             return Err(match name {
                 "help" => FlagError::Help,
                 _ => FlagError::Bad(format!("unknown flag: --{name}")),
@@ -289,7 +291,7 @@ impl Parsed {
         };
         let value = match (value, flag.kind) {
             (Some(value), _) => value,
-            (None, Kind::Bool) => "true".into(),
+            (None, FlagKind::Bool) => "true".into(),
             (None, _) => lossy(words.next())
                 .ok_or_else(|| FlagError::Bad(format!("flag needs an argument: --{name}")))?,
         };
@@ -297,7 +299,7 @@ impl Parsed {
     }
 
     /// Parses a group of one-letter flags: `-i`, `-wjson`, `-w=json`, `-w json`.
-    fn shorts<'a>(
+    fn parse_shorts<'a>(
         &mut self,
         sets: &[&'static [Flag]],
         group: &[u8],
@@ -306,7 +308,7 @@ impl Parsed {
         let group = String::from_utf8_lossy(group);
         let mut rest = group.chars();
         while let Some(letter) = rest.next() {
-            let Some(flag) = find(sets, |flag| flag.short == Some(letter)) else {
+            let Some(flag) = find_flag(sets, |flag| flag.short == Some(letter)) else {
                 return Err(match letter {
                     'h' => FlagError::Help,
                     _ => FlagError::Bad(format!(
@@ -318,7 +320,7 @@ impl Parsed {
             if let Some(value) = rest.as_str().strip_prefix('=') {
                 return self.set(flag, value.into());
             }
-            if flag.kind == Kind::Bool {
+            if flag.kind == FlagKind::Bool {
                 self.set(flag, "true".into())?;
                 continue;
             }
@@ -346,7 +348,7 @@ impl Parsed {
                 flag.name
             )));
         }
-        if flag.kind == Kind::List
+        if flag.kind == FlagKind::List
             && let Some((_, list)) = self.values.iter_mut().find(|(set, _)| set.name == flag.name)
         {
             list.push(',');
@@ -358,10 +360,10 @@ impl Parsed {
     }
 
     /// Sets global flags from the environment, unless the command line has set them.
-    pub(crate) fn fill_from(&mut self, variable: impl Fn(&str) -> Option<String>) {
-        for flag in &GLOBAL {
+    pub(crate) fn fill_from_env(&mut self, variable: impl Fn(&str) -> Option<String>) {
+        for flag in &GLOBAL_FLAGS {
             if !self.is_set(flag.name)
-                && let Some(value) = variable(&flag.variable())
+                && let Some(value) = variable(&flag.env_var())
                 && !value.is_empty()
             {
                 // A value that does not parse leaves the default in place.
@@ -374,18 +376,18 @@ impl Parsed {
         self.values.iter().any(|(flag, _)| flag.name == name)
     }
 
-    /// The text of a flag: the last one given, or its default. Empty for a flag that the command
-    /// does not have.
+    /// A flag's value as a string: the last one given, or its default. Empty for a flag that the
+    /// command does not have.
     pub fn text(&self, name: &str) -> &str {
         let mut given = self.values.iter().rev();
         match given.find(|(flag, _)| flag.name == name) {
             Some((_, value)) => value,
-            None => find(&self.sets, |flag| flag.name == name).map_or("", |flag| flag.default),
+            None => find_flag(&self.sets, |flag| flag.name == name).map_or("", |flag| flag.default),
         }
     }
 
-    /// Whether a boolean flag is on.
-    pub fn is_on(&self, name: &str) -> bool {
+    /// Whether a boolean flag is true.
+    pub fn is_enabled(&self, name: &str) -> bool {
         parse_bool(self.text(name)) == Ok(true)
     }
 
@@ -402,23 +404,23 @@ impl Parsed {
         parse_duration(self.text(name)).unwrap_or_default()
     }
 
-    /// The addresses of a list.
+    /// The value of a list flag, split into addresses.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
-        text::addresses(self.text(name)).map(str::to_string).collect()
+        text::split_addresses(self.text(name)).map(str::to_string).collect()
     }
 
     /// A flag's value as Go prints it.
-    pub(crate) fn shown(&self, flag: &Flag) -> String {
+    pub(crate) fn display_value(&self, flag: &Flag) -> String {
         match flag.kind {
-            Kind::Duration => format_duration(self.duration(flag.name)),
-            Kind::List => format!("[{}]", self.text(flag.name)),
+            FlagKind::Duration => format_duration(self.duration(flag.name)),
+            FlagKind::List => format!("[{}]", self.text(flag.name)),
             _ => self.text(flag.name).into(),
         }
     }
 }
 
-fn find(sets: &[&'static [Flag]], is_it: impl Fn(&Flag) -> bool) -> Option<&'static Flag> {
-    sets.iter().copied().flatten().find(|flag| is_it(flag))
+fn find_flag(sets: &[&'static [Flag]], predicate: impl Fn(&Flag) -> bool) -> Option<&'static Flag> {
+    sets.iter().copied().flatten().find(|flag| predicate(flag))
 }
 
 fn lossy(word: Option<&Vec<u8>>) -> Option<String> {
@@ -426,9 +428,9 @@ fn lossy(word: Option<&Vec<u8>>) -> Option<String> {
 }
 
 /// Descends from `root` along the first words that are not flags, and removes them from `words`.
-/// Returns the commands on the way, root first. The remaining `words` may begin with an unknown
+/// Returns the path of commands, root first. The remaining `words` may begin with an unknown
 /// command.
-pub(crate) fn descend<'a>(root: &'a Command, words: &mut Vec<Vec<u8>>) -> Vec<&'a Command> {
+pub(crate) fn resolve_command<'a>(root: &'a Command, words: &mut Vec<Vec<u8>>) -> Vec<&'a Command> {
     let mut path = vec![root];
     let mut command = root;
     while let Some(index) = first_argument(command, words) {
@@ -443,8 +445,8 @@ pub(crate) fn descend<'a>(root: &'a Command, words: &mut Vec<Vec<u8>>) -> Vec<&'
 /// The index of the first word that is neither a flag nor a flag's value, among the flags that
 /// `command` has.
 pub(crate) fn first_argument(command: &Command, words: &[Vec<u8>]) -> Option<usize> {
-    let sets: [&[Flag]; 2] = [command.flags, &GLOBAL];
-    let is_switch = |found: Option<&Flag>| found.is_some_and(|flag| flag.kind == Kind::Bool);
+    let sets: [&[Flag]; 2] = [command.flags, &GLOBAL_FLAGS];
+    let is_switch = |found: Option<&Flag>| found.is_some_and(|flag| flag.kind == FlagKind::Bool);
     let mut index = 0;
     while let Some(word) = words.get(index) {
         let word = String::from_utf8_lossy(word);
@@ -474,7 +476,7 @@ mod tests {
 
     static LOCAL: [Flag; 3] = [
         Flag::switch("prefix", ""),
-        Flag::new("rev", Kind::Int64, "0", ""),
+        Flag::new("rev", FlagKind::Int64, "0", ""),
         Flag::switch("interactive", "").short('i'),
     ];
 
@@ -482,24 +484,24 @@ mod tests {
         line.split_whitespace().map(|word| word.as_bytes().to_vec()).collect()
     }
 
-    fn parse(line: &str) -> Result<Parsed, FlagError> {
-        Parsed::parse(&[&LOCAL, &GLOBAL], &words(line))
+    fn parse(line: &str) -> Result<ParsedArgs, FlagError> {
+        ParsedArgs::parse(&[&LOCAL, &GLOBAL_FLAGS], &words(line))
     }
 
     #[test]
-    fn ctl_01_flags_may_stand_anywhere_and_in_every_form() {
+    fn ctl_01_flags_may_appear_anywhere_and_in_every_form() {
         let parsed = parse("--rev=3 foo --prefix -wjson -- --bar -x").expect("parses");
         assert_eq!(parsed.int64("rev"), 3);
-        assert!(parsed.is_on("prefix"));
-        assert!(!parsed.is_on("interactive"));
-        assert!(parsed.is_on("insecure-transport"));
+        assert!(parsed.is_enabled("prefix"));
+        assert!(!parsed.is_enabled("interactive"));
+        assert!(parsed.is_enabled("insecure-transport"));
         assert_eq!(parsed.text("write-out"), "json");
         assert_eq!(parsed.arguments, words("foo --bar -x"));
         assert_eq!(parsed.before_dashes, Some(1));
 
         let parsed = parse("-iw=fields --rev 0x10 --prefix=false - foo").expect("parses");
-        assert!(parsed.is_on("interactive"));
-        assert!(!parsed.is_on("prefix"));
+        assert!(parsed.is_enabled("interactive"));
+        assert!(!parsed.is_enabled("prefix"));
         assert_eq!(parsed.text("write-out"), "fields");
         assert_eq!(parsed.int64("rev"), 16);
         assert_eq!(parsed.arguments, words("- foo"));
@@ -551,12 +553,12 @@ mod tests {
             _ => None,
         };
         let mut parsed = parse("-w simple").expect("parses");
-        parsed.fill_from(variable);
+        parsed.fill_from_env(variable);
         assert_eq!(parsed.text("write-out"), "simple");
-        assert!(!parsed.is_on("hex"));
+        assert!(!parsed.is_enabled("hex"));
         assert_eq!(parsed.duration("dial-timeout"), Duration::from_secs(7));
         let mut parsed = parse("").expect("parses");
-        parsed.fill_from(variable);
+        parsed.fill_from_env(variable);
         assert_eq!(parsed.text("write-out"), "json");
     }
 
@@ -574,7 +576,7 @@ mod tests {
             ("endpoint --cluster health", "etcdctl endpoint health", "--cluster"),
         ] {
             let mut words = words(line);
-            let names: Vec<_> = descend(root, &mut words).iter().map(|c| c.name).collect();
+            let names: Vec<_> = resolve_command(root, &mut words).iter().map(|c| c.name).collect();
             assert_eq!(names.join(" "), path, "{line}");
             assert_eq!(words, self::words(rest), "{line}");
         }

@@ -1,15 +1,15 @@
 //! The RPCs that the commands need from a member, as an object-safe trait.
 //!
-//! The native program implements [`Client`] over gRPC, the page's terminal over messages to its
-//! worker, and tests with a script. The commands use only `coracle_api` messages and
+//! The native program implements [`Client`] over gRPC, the web UI's terminal over messages to its
+//! worker, and tests with a scripted mock. The commands use only `coracle_api` messages and
 //! [`RpcError`], so they behave the same everywhere.
 //!
 //! Futures and streams are *local* (not `Send`), because a browser's handles cannot leave their
-//! thread, and a command line needs only one. `Send` futures fit as well; [`crate::run`] is driven
+//! thread, and a command needs only one thread. `Send` futures work too; [`crate::run`] is driven
 //! by the runtime's `block_on`.
 //!
 //! The commands apply timeouts by dropping the future. A client with several endpoints uses one of
-//! them and fails over as etcd's client does: it repeats reads after `Unavailable`, and writes only
+//! them and fails over as etcd's client does: it retries reads after `Unavailable`, and writes only
 //! if the request was never sent.
 
 use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
@@ -31,22 +31,21 @@ pub struct RpcError {
     pub message: String,
 }
 
-/// Precedes the cause in the error of a connection whose TLS handshake was rejected by either side.
-/// These are gRPC's words.
+/// The prefix of the error for a TLS handshake that either side rejected. The wording is gRPC's.
 pub const HANDSHAKE_FAILED: &str = "authentication handshake failed";
 
-/// The cause in the error of a TLS connection to a server that responds to plain HTTP.
+/// The cause reported when a TLS connection reaches a server that speaks plain HTTP.
 pub const NO_TLS: &str = "the server does not use TLS";
 
 /// etcd gives many errors the same code, so only the message identifies one on the wire. Commands
 /// use these methods instead of reading the message.
 impl RpcError {
-    /// Whether the server has answered with `error`.
+    /// Whether the server responded with `error`.
     pub fn is(&self, error: Error) -> bool {
         self.message == error.message()
     }
 
-    /// Whether the store has refused the request, and not gRPC or the network.
+    /// Whether the error comes from the store, rather than from gRPC or the network.
     pub fn is_from_store(&self) -> bool {
         self.message.starts_with("etcdserver: ")
     }
@@ -61,42 +60,43 @@ impl RpcError {
         [HANDSHAKE_FAILED, NO_TLS].iter().any(|cause| self.message.contains(cause))
     }
 
-    /// Whether the call's deadline has passed, at the client or at the server.
-    pub fn is_deadline(&self) -> bool {
+    /// Whether the call's deadline was exceeded, on the client or on the server.
+    pub fn is_deadline_exceeded(&self) -> bool {
         self.message.ends_with("deadline exceeded")
     }
 
-    /// The member, its gRPC server and the client each have a size limit, with its own error.
+    /// Whether a message exceeded a size limit. The member, its gRPC server and the client each
+    /// have their own limit and error.
     pub fn is_too_large(&self) -> bool {
         self.is(Error::RequestTooLarge)
             || ["larger than max", "length too large"].iter().any(|it| self.message.contains(it))
     }
 }
 
-/// The answer to a unary RPC.
+/// The pending response of a unary RPC.
 pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, RpcError>>;
 
-/// The answers of a streaming RPC. An error is the last item; the end without one is the server's
-/// regular end of the stream. Dropping it cancels the RPC.
-pub type Replies<T> = LocalBoxStream<'static, Result<T, RpcError>>;
+/// The responses of a streaming RPC. An error is always the last item; ending without one means
+/// that the server closed the stream normally. Dropping the stream cancels the RPC.
+pub type ReplyStream<T> = LocalBoxStream<'static, Result<T, RpcError>>;
 
-/// The sending half of a bidirectional stream. Dropping it ends the requests (half-close).
-pub trait Requests<T> {
+/// The sending half of a bidirectional stream. Dropping it half-closes the stream.
+pub trait RequestSender<T> {
     /// Queues `request`; fails once the stream has ended.
     fn send(&self, request: T) -> Result<(), RpcError>;
 }
 
 /// An open bidirectional stream.
-pub struct Duplex<Q, A> {
-    pub requests: Box<dyn Requests<Q>>,
-    pub replies: Replies<A>,
+pub struct BidiStream<Q, A> {
+    pub requests: Box<dyn RequestSender<Q>>,
+    pub replies: ReplyStream<A>,
 }
 
-/// What a call does, which determines whether a client may repeat it after `Unavailable`.
+/// A call's side effects, which determine whether a client may retry it after `Unavailable`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
     Reads,
-    /// A write that etcd's client repeats.
+    /// A write that etcd's client retries.
     Repeatable,
     Writes,
 }
@@ -159,50 +159,51 @@ macro_rules! declare {
     )*};
 }
 
-/// etcd's RPCs as the commands use them, over one or more endpoints of a cluster. A host without a
-/// call answers as a member that lacks it.
+/// etcd's RPCs as the commands use them, over one or more endpoints of a cluster. By default, a
+/// method fails with `Unimplemented`, like a member that lacks the RPC.
 pub trait Client {
     unary_calls!(declare);
-    // The laboratory does not have this one.
+    // The laboratory does not implement this RPC.
     declare! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
-    // Only Coracle's server has these.
+    // Only Coracle's server has these RPCs.
     declare! { moment Moment Reads MomentRequest Moment; }
     declare! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
 
     /// Opens a watch stream that needs its member to have a leader (metadata `hasleader: true`). It
-    /// returns at once, because a server may send its first header only with its first reply, which
-    /// needs a request. A failure to open the stream is the first item of the replies.
-    fn watch(&self) -> Duplex<WatchRequest, WatchResponse>;
+    /// returns immediately, because a server may send its first header only with its first reply,
+    /// which needs a request. A failure to open the stream is the first item of the replies.
+    fn watch(&self) -> BidiStream<WatchRequest, WatchResponse>;
 
-    /// Opens a watch stream that continues while its member has no leader. Hosts that cannot tell
-    /// the difference use [`Client::watch`].
-    fn watch_without_leader(&self) -> Duplex<WatchRequest, WatchResponse> {
+    /// Opens a watch stream that stays open while its member has no leader. Defaults to
+    /// [`Client::watch`], for hosts that do not distinguish the two.
+    fn watch_without_leader(&self) -> BidiStream<WatchRequest, WatchResponse> {
         self.watch()
     }
 
-    /// Opens a keep-alive stream; returns at once, and asks for a leader, like [`Client::watch`].
-    fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
+    /// Opens a keep-alive stream. Like [`Client::watch`], it returns immediately and requires a
+    /// leader.
+    fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
     /// Fails unless the member responds, votes and has a leader.
     fn ping(&self) -> Reply<'_, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Disables failover: all further calls go to the member that is in use now.
-    fn stay_on_member(&mut self) {}
+    /// Disables failover: all further calls go to the current member.
+    fn disable_failover(&mut self) {}
 
     /// Calls one of the RPCs of [`coracle_api::console`], whose messages are JSON.
     fn console(&self, path: &'static str, _: Effect, _request: Vec<u8>) -> Reply<'_, Vec<u8>> {
         Box::pin(std::future::ready(Err(unimplemented(path))))
     }
 
-    /// A range in pieces (RS-01).
-    fn range_stream(&self, _: RangeRequest) -> Replies<RangeStreamResponse> {
+    /// Streams a range in chunks (RS-01).
+    fn range_stream(&self, _: RangeRequest) -> ReplyStream<RangeStreamResponse> {
         Box::pin(futures_util::stream::once(std::future::ready(Err(unimplemented("RangeStream")))))
     }
 
-    /// The backend's snapshot, blob by blob (MNT-07).
-    fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse>;
+    /// Streams a snapshot of the backend, blob by blob (MNT-07).
+    fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse>;
 }
 
 fn unimplemented(method: &str) -> RpcError {

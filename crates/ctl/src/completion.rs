@@ -1,6 +1,6 @@
-//! Scripts that complete a program's commands and flags in a shell.
+//! Generates shell completion scripts for a program's commands and flags.
 //!
-//! They contain all words, so that completing starts no process and needs no cluster.
+//! The scripts embed all candidates, so completion starts no process and needs no cluster.
 
 use crate::outline::{FlagOutline, Outline};
 
@@ -29,22 +29,23 @@ fn commands(program: &Outline) -> Vec<(String, &Outline)> {
 }
 
 /// The flags that `command` shares with all commands below it.
-fn global(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
+fn global_flags(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
     command.flags.iter().filter(|flag| flag.is_global)
 }
 
 /// The flags that only this command has.
-fn own(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
+fn local_flags(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
     command.flags.iter().filter(|flag| !flag.is_global)
 }
 
 /// The words that may follow the command at `path`: its subcommands, its flags, and the global
-/// flags. In `coracle`, those belong to the tool that begins the path, such as `ctl`.
+/// flags. In `coracle`, the global flags belong to the tool at the start of the path, such as
+/// `ctl`.
 fn words(program: &Outline, path: &str, command: &Outline) -> String {
     let subcommands = command.commands.iter().map(|command| command.name.to_owned());
     let tool = program.commands.iter().find(|tool| path.split(' ').next() == Some(tool.name));
-    let inherited = global(program).chain(tool.into_iter().flat_map(global));
-    let flags = own(command).chain(inherited).map(|flag| format!("--{}", flag.name));
+    let inherited = global_flags(program).chain(tool.into_iter().flat_map(global_flags));
+    let flags = local_flags(command).chain(inherited).map(|flag| format!("--{}", flag.name));
     subcommands.chain(flags).chain(["--help".to_owned()]).collect::<Vec<_>>().join(" ")
 }
 
@@ -54,7 +55,8 @@ fn bash(program: &Outline) -> String {
         format!("        \"{path}\") words=\"{}\" ;;\n", words(program, &path, command))
     });
     let cases: String = cases.collect();
-    // Removes the flags from what was typed, then words from its end until it names a command.
+    // The script drops flags from the typed words, then drops trailing words until the rest names a
+    // command.
     format!(
         "_{name}() {{\n    \
          local path=\"\" words=\"\" word\n    \
@@ -73,7 +75,8 @@ fn bash(program: &Outline) -> String {
     )
 }
 
-/// The script can be sourced, or be a file in a folder of `fpath`, which zsh loads as a function.
+/// Generates the zsh script. It can be sourced, or saved in a directory of `fpath`, from which zsh
+/// autoloads it as a function.
 fn zsh(program: &Outline) -> String {
     let name = program.name;
     let cases = commands(program).into_iter().map(|(path, command)| {
@@ -130,7 +133,7 @@ fn fish(program: &Outline) -> String {
             );
         }
     }
-    for flag in global(program) {
+    for flag in global_flags(program) {
         let help = flag.help.replace('\'', "\\'");
         script += &format!("complete -c {name} -l {} -d '{help}'\n", flag.name);
     }

@@ -1,8 +1,8 @@
 //! What a host provides to the commands: a terminal, time, files, connections.
 //!
-//! The native program uses the process's streams, tokio's timer, the file system and gRPC; the
-//! page's terminal uses its scrollback, the browser's timer, downloads and messages to its worker.
-//! This crate reaches the outside only through this trait, so it also runs in a page.
+//! The native program uses the process's streams, tokio's timer, the file system and gRPC; the web
+//! UI's terminal uses its scrollback, the browser's timer, downloads and messages to its worker.
+//! This crate does I/O only through this trait, so it also runs in a browser.
 //!
 //! Output is bytes, because keys and values are printed unchanged. A host that shows text replaces
 //! invalid UTF-8 itself.
@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 
-use crate::args::Parsed;
+use crate::args::ParsedArgs;
 use crate::client::{Client, RpcError};
 use crate::invocation::Invocation;
 
@@ -22,16 +22,16 @@ pub const TERMINAL_OUTPUT: &str =
 
 /// Where and how to connect: the connection flags of the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Connection {
+pub struct ConnectionConfig {
     /// `host:port`, `http://host:port`, `https://...` or `unix://...`; at least one. The client
     /// may use any of them and fails over between them.
     pub endpoints: Vec<String>,
-    /// How long connecting may take.
+    /// Timeout for establishing a connection.
     pub dial_timeout: Duration,
-    /// Time between HTTP/2 pings, and how long an answer may take.
+    /// The interval between HTTP/2 keepalive pings, and the timeout for their responses.
     pub keepalive_time: Duration,
     pub keepalive_timeout: Duration,
-    /// Largest request sent and reply received, in bytes; 0 is the host's default.
+    /// Maximum request and response sizes, in bytes; 0 selects the host's default.
     pub max_request_bytes: usize,
     pub max_receive_bytes: usize,
     pub tls: Tls,
@@ -43,14 +43,14 @@ pub struct Connection {
 pub enum Credentials {
     /// A name and its password (`--user`), which a member exchanges for a token.
     User(String, String),
-    /// A signed token from elsewhere (`--auth-jwt-token`).
+    /// An externally signed token (`--auth-jwt-token`).
     Token(String),
 }
 
-impl Connection {
-    /// The same, to one endpoint only.
-    pub fn to(&self, endpoint: &str) -> Connection {
-        Connection { endpoints: vec![endpoint.into()], ..self.clone() }
+impl ConnectionConfig {
+    /// A copy of these settings, restricted to one endpoint.
+    pub fn with_endpoint(&self, endpoint: &str) -> ConnectionConfig {
+        ConnectionConfig { endpoints: vec![endpoint.into()], ..self.clone() }
     }
 }
 
@@ -67,26 +67,26 @@ pub struct Tls {
     pub server_name: Option<String>,
 }
 
-/// The command `undo`, after its arguments were checked.
-pub struct Undo<'a> {
+/// The validated arguments of the `undo` command.
+pub struct UndoArgs<'a> {
     pub client: &'a dyn Client,
-    pub parsed: &'a Parsed,
+    pub parsed: &'a ParsedArgs,
     /// The first key and the end of the range.
     pub range: (Vec<u8>, Vec<u8>),
-    /// The earlier revision, if it is read from the cluster.
+    /// The revision to revert to, if the old keys are read from the cluster.
     pub revision: i64,
     /// The value of `--time`, in milliseconds since 1970.
     pub time: Option<u64>,
 }
 
-/// Why an [`Undo`] has failed.
+/// The error of a failed [`UndoArgs`].
 pub struct UndoError {
     pub message: String,
-    /// The failed RPC, if the message reports nothing else.
+    /// The underlying RPC error, if the message reports only that.
     pub rpc: Option<RpcError>,
 }
 
-/// When a [`Job`] gets `SIGTERM` and `SIGKILL`, by [`Environment::now`].
+/// When a [`Job`] receives `SIGTERM` and `SIGKILL`, on the clock of [`Environment::now`].
 #[derive(Clone, Copy, Debug)]
 pub struct JobDeadline {
     pub terminate: Duration,
@@ -95,17 +95,19 @@ pub struct JobDeadline {
 
 /// A program and its descendants, from [`Environment::start_job`].
 pub struct Job {
-    /// Replaces the deadline. A job that has had `SIGTERM` can only be killed earlier.
+    /// Replaces the deadline. Once the job has received `SIGTERM`, the kill time can only move
+    /// earlier.
     pub set_deadline: Box<dyn Fn(JobDeadline)>,
     /// Resolves when the job's processes have exited. Deadlines and signals reach the job only
     /// while this is polled.
-    pub end: LocalBoxFuture<'static, JobEnd>,
+    pub end: LocalBoxFuture<'static, JobOutcome>,
 }
 
-/// How a [`Job`] has ended.
+/// How a [`Job`] ended.
 #[derive(Debug)]
-pub enum JobEnd {
-    /// The program has exited before its deadline, with a code as from [`Environment::execute`].
+pub enum JobOutcome {
+    /// The program exited before its deadline, with an exit code as returned by
+    /// [`Environment::execute`].
     Exited(i32),
     /// The deadline has passed, and all processes have exited.
     Stopped,
@@ -119,8 +121,8 @@ pub enum JobEnd {
 pub trait FileWriter {
     fn write(&mut self, data: Bytes) -> LocalBoxFuture<'_, Result<(), String>>;
 
-    /// Makes the file durable and gives it its final name. Dropping the writer without it leaves
-    /// no file of that name.
+    /// Fsyncs the file and renames it to its final name. Dropping the writer instead leaves no file
+    /// with that name.
     fn finish(self: Box<Self>) -> LocalBoxFuture<'static, Result<(), String>>;
 }
 
@@ -131,7 +133,7 @@ pub trait Environment {
         Invocation::Etcd
     }
 
-    /// Writes to standard output, at once (no buffering across calls).
+    /// Writes to standard output, without buffering across calls.
     fn stdout(&self, data: &[u8]);
     /// Writes to standard error.
     fn stderr(&self, data: &[u8]);
@@ -139,28 +141,28 @@ pub trait Environment {
     /// The next line of standard input with its terminator, if it has one; `None` at the end.
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>>;
 
-    /// The unread input that no later command would get. It must not wait for the end of the input,
-    /// which a terminal or an open pipe never reaches.
+    /// Reads the pending input that no later command would receive. Must not wait for EOF, which a
+    /// terminal or an open pipe never reaches.
     fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>>;
 
     /// Whether standard input is a file.
-    fn reads_file(&self) -> bool {
+    fn is_stdin_a_file(&self) -> bool {
         false
     }
 
     /// Prompts on the terminal and reads a line without echo or terminator.
     fn read_password(&self, prompt: &str) -> LocalBoxFuture<'_, Result<String, String>>;
 
-    /// The environment variable of this name.
+    /// The value of the environment variable `name`.
     fn variable(&self, name: &str) -> Option<String>;
 
-    /// Monotonic time since any fixed start.
+    /// Monotonic time since an arbitrary fixed start.
     fn now(&self) -> Duration;
     fn sleep(&self, duration: Duration) -> LocalBoxFuture<'static, ()>;
 
     /// Starts a new file, which appears at `path` when it is finished. A host with a file system
-    /// writes to `path` + `.part` and renames it (as `etcdctl snapshot save` does); a page offers a
-    /// download. Errors have Go's form: `open x.part: no such file or directory`.
+    /// writes to `path` + `.part` and renames it (as `etcdctl snapshot save` does); the web UI
+    /// offers a download. Errors have Go's form: `open x.part: no such file or directory`.
     fn create_file(&self, path: &str) -> LocalBoxFuture<'_, Result<Box<dyn FileWriter>, String>>;
 
     /// Standard output as a file, whose writes report every error. Fails if it is a terminal.
@@ -187,28 +189,28 @@ pub trait Environment {
         Box::pin(std::future::ready(Err(failure)))
     }
 
-    /// Connects to the cluster at `connection.endpoints`. If no endpoint answers, it fails with
-    /// `Unavailable`, and the command calls it again until its timeout; any other error is final.
+    /// Connects to the cluster at `connection.endpoints`. If no endpoint responds, it fails with
+    /// `Unavailable`, and the command retries until its timeout; any other error is final.
     fn connect(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> LocalBoxFuture<'_, Result<Box<dyn Client>, RpcError>>;
 
-    /// Whether members may start later than the commands that use them, as a service may be started
-    /// before its cluster.
+    /// Whether long-running commands wait indefinitely for a member, because a service may be
+    /// started before its cluster.
     fn waits_for_members(&self) -> bool {
         false
     }
 
-    /// Whether long-running commands may send a request to several members. Saved experiments
-    /// replay the laboratory's commands, so their requests must not change.
+    /// Whether long-running commands may hedge a request by sending it to several members. Saved
+    /// experiments replay the laboratory's commands, so their requests must not change.
     fn hedges_requests(&self) -> bool {
         false
     }
 
-    /// Runs a program with these additional environment variables, the output of this process and
-    /// no input. Returns its exit code, or the negative number of the signal that ended it. Fails
-    /// on hosts that cannot run programs.
+    /// Runs a program with additional environment variables, this process's output streams and no
+    /// input. Returns its exit code, or the negated number of the signal that killed it. Fails on
+    /// hosts that cannot run programs.
     fn execute(
         &self,
         command: &[String],
@@ -230,30 +232,30 @@ pub trait Environment {
         Err("programs cannot be run here".into())
     }
 
-    /// Reads `path` from the connection's first endpoint over HTTP. Fails on hosts without a
-    /// network of their own.
+    /// Fetches `path` from the connection's first endpoint over HTTP. Fails on hosts without
+    /// network access.
     fn fetch(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
         path: &'static str,
     ) -> LocalBoxFuture<'_, Result<String, String>> {
         let _ = (connection, path);
         Box::pin(std::future::ready(Err("HTTP requests are not available here".into())))
     }
 
-    /// The server's warnings about the command line in etcd's page `/debug/vars`, or why it would
-    /// not start with it.
+    /// Checks the command line in etcd's `/debug/vars` response against Coracle's server flags.
+    /// Returns warnings, or the reason why Coracle would not start with it.
     fn check_server_flags(&self, _vars: &str) -> Result<Vec<String>, String> {
         Ok(Vec::new())
     }
 
-    /// Reads a time as the user has typed it, in milliseconds since 1970, and says on standard
-    /// error how it was understood.
+    /// Parses a user-supplied time into milliseconds since 1970, and prints its interpretation to
+    /// standard error.
     fn parse_time(&self, _text: &str) -> Result<u64, String> {
         Err("revision timestamps are not available here; use --rev".into())
     }
 
-    fn show_time(&self, unix_millis: u64) -> String {
+    fn format_time(&self, unix_millis: u64) -> String {
         unix_millis.to_string()
     }
 
@@ -262,8 +264,8 @@ pub trait Environment {
         Ok(())
     }
 
-    /// Carries out the command `undo`, which reads plans and backups from files.
-    fn undo<'a>(&'a self, _: Undo<'a>) -> LocalBoxFuture<'a, Result<(), UndoError>> {
+    /// Executes the `undo` command, which reads plans and backups from files.
+    fn undo<'a>(&'a self, _: UndoArgs<'a>) -> LocalBoxFuture<'a, Result<(), UndoError>> {
         let message = "undo is not available here".to_owned();
         Box::pin(std::future::ready(Err(UndoError { message, rpc: None })))
     }
@@ -272,15 +274,14 @@ pub trait Environment {
     /// `path`, and waits until the store serves it.
     fn upload_snapshot<'a>(
         &'a self,
-        _connection: Connection,
+        _connection: ConnectionConfig,
         _path: &'a str,
         _bump_revision: u64,
     ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(std::future::ready(Err("snapshots cannot be uploaded here".into())))
     }
 
-    /// Resolves when the system asks the program to end (`SIGTERM`). Only commands that have
-    /// something to clean up then wait for it.
+    /// Resolves on `SIGTERM`. Only commands that must clean up before exiting wait for it.
     fn terminated(&self) -> LocalBoxFuture<'static, ()> {
         Box::pin(std::future::pending())
     }
@@ -288,7 +289,7 @@ pub trait Environment {
     /// Resolves when the user interrupts the command (Ctrl-C).
     fn interrupted(&self) -> LocalBoxFuture<'static, ()>;
 
-    /// Called when an interrupt has ended a command that does not handle interrupts. A host with
-    /// signals may let the signal end the process.
+    /// Called when an interrupt has cancelled a command that does not handle interrupts. A host
+    /// with signals may let the signal terminate the process.
     fn ended_by_interrupt(&self) {}
 }

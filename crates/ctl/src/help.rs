@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::args::{Command, Flag, GLOBAL, Kind};
+use crate::args::{Command, Flag, FlagKind, GLOBAL_FLAGS};
 use crate::commands::{API_VERSION, VERSION};
 use crate::invocation::{Invocation, RELEASE};
 
@@ -20,7 +20,7 @@ pub(crate) fn help(path: &[&Command], invocation: Invocation) -> String {
     let is_root = parents.is_empty();
     let title = if is_root { names[0].to_string() } else { names[1..].join(" ") };
 
-    let short = invocation.in_help(command.short);
+    let short = invocation.rewrite_help(command.short);
     let mut text = format!("NAME:\n\t{title} - {short}\n\nUSAGE:\n\t");
     for word in names.iter().copied().chain([command.usage, "[flags]\n"]) {
         if !word.is_empty() {
@@ -43,18 +43,18 @@ pub(crate) fn help(path: &[&Command], invocation: Invocation) -> String {
         let mut rows = Vec::new();
         list_commands(command, "", is_root, &mut rows);
         rows.sort();
-        text.push_str(&invocation.in_help(&aligned(&rows)));
+        text.push_str(&invocation.rewrite_help(&align_columns(&rows)));
         text.push('\n');
     }
     if !command.long.is_empty() {
         text.push_str("DESCRIPTION:\n");
-        for line in invocation.in_help(command.long).lines() {
+        for line in invocation.rewrite_help(command.long).lines() {
             let _ = writeln!(text, "\t{line}");
         }
         text.push('\n');
     }
     let (inherited, own): (Vec<_>, Vec<_>) = command.flags.iter().partition(|flag| flag.inherited);
-    let globals = inherited.into_iter().chain(&GLOBAL);
+    let globals = inherited.into_iter().chain(&GLOBAL_FLAGS);
     let mut options = vec![help_row(names[parents.len()])];
     options.extend(own.into_iter().map(flag_row));
     if is_root {
@@ -70,7 +70,7 @@ pub(crate) fn help(path: &[&Command], invocation: Invocation) -> String {
 
 /// All global flags with their descriptions.
 pub(crate) fn global_options() -> String {
-    options_text(GLOBAL.iter().map(flag_row).collect())
+    options_text(GLOBAL_FLAGS.iter().map(flag_row).collect())
 }
 
 /// Collects the commands below `command`: for the root all of them with their paths, otherwise the
@@ -102,10 +102,12 @@ fn flag_row(flag: &'static Flag) -> OptionRow {
     let short = flag.short.map_or("      ".into(), |letter| format!("  -{letter}, "));
     let name = flag.name;
     let form = match flag.kind {
-        Kind::Bool => format!("{short}--{name}[={}]", flag.default),
-        Kind::Text => format!("{short}--{name}=\"{}\"", flag.default),
-        Kind::List => format!("{short}--{name}=[{}]", flag.default),
-        Kind::Int64 | Kind::Uint64 | Kind::Duration => format!("{short}--{name}={}", flag.default),
+        FlagKind::Bool => format!("{short}--{name}[={}]", flag.default),
+        FlagKind::Text => format!("{short}--{name}=\"{}\"", flag.default),
+        FlagKind::List => format!("{short}--{name}=[{}]", flag.default),
+        FlagKind::Int64 | FlagKind::Uint64 | FlagKind::Duration => {
+            format!("{short}--{name}={}", flag.default)
+        }
     };
     (name, (form, flag.help.into()))
 }
@@ -113,12 +115,12 @@ fn flag_row(flag: &'static Flag) -> OptionRow {
 fn options_text(mut rows: Vec<OptionRow>) -> String {
     rows.sort();
     let rows: Vec<_> = rows.into_iter().map(|(_, row)| row).collect();
-    aligned(&rows)
+    align_columns(&rows)
 }
 
 /// Aligns two columns with tab stops of eight; the first column is at least one wider than its
 /// widest cell.
-fn aligned<L: AsRef<str>, R: AsRef<str>>(rows: &[(L, R)]) -> String {
+fn align_columns<L: AsRef<str>, R: AsRef<str>>(rows: &[(L, R)]) -> String {
     const TAB: usize = 8;
     // The tab before a command counts as a tab stop of its own, so it adds no width.
     let width = |cell: &str| cell.trim_start_matches('\t').len();

@@ -30,7 +30,7 @@ impl Invocation {
         }
     }
 
-    /// The command that `gateway` and `grpc-proxy` follow.
+    /// The program that has the `gateway` and `grpc-proxy` subcommands.
     pub fn server(self) -> &'static str {
         match self {
             Invocation::Etcd => "etcd",
@@ -38,7 +38,8 @@ impl Invocation {
         }
     }
 
-    /// What follows the lines of etcd's programs in the output of a version.
+    /// The line with Coracle's release that follows etcd's lines in version output; empty when
+    /// called by one of etcd's names.
     pub fn release_line(self) -> String {
         match self {
             Invocation::Etcd => String::new(),
@@ -46,16 +47,18 @@ impl Invocation {
         }
     }
 
-    /// `help` with this invocation's names for the tools. It must not contain a user's data.
-    pub fn in_help(self, help: &str) -> String {
+    /// Replaces the tool names in `help` with those of this invocation. `help` must not contain
+    /// user data.
+    pub fn rewrite_help(self, help: &str) -> String {
         help.replace("etcdctl", self.ctl()).replace("etcdutl", self.utl())
     }
 
-    /// A command line with this invocation's name for its tool. The arguments stay unchanged.
-    pub fn in_command(self, line: &str) -> String {
+    /// Replaces the tool name of a command line with that of this invocation. The arguments stay
+    /// unchanged.
+    pub fn rewrite_command(self, line: &str) -> String {
         match line.split_once(' ') {
-            Some((tool, arguments)) => format!("{} {arguments}", self.in_help(tool)),
-            None => self.in_help(line),
+            Some((tool, arguments)) => format!("{} {arguments}", self.rewrite_help(tool)),
+            None => self.rewrite_help(line),
         }
     }
 }
@@ -71,8 +74,8 @@ mod tests {
             ("etcdutl inspect DATA_DIR", "coracle utl inspect DATA_DIR"),
             ("coracle ctl caller list", "coracle ctl caller list"),
         ] {
-            assert_eq!(Invocation::Coracle.in_command(line), renamed);
-            assert_eq!(Invocation::Etcd.in_command(line), line);
+            assert_eq!(Invocation::Coracle.rewrite_command(line), renamed);
+            assert_eq!(Invocation::Etcd.rewrite_command(line), line);
         }
     }
 }

@@ -1,12 +1,12 @@
 //! `etcdctl`: its commands and output formats, independent of the operating system.
 //!
-//! The native binary and the terminal in the laboratory's page both run this crate. It knows its
-//! host only through the traits [`client::Client`] and [`environment::Environment`]: the binary
-//! implements them with gRPC, a terminal and files, the page with messages to its worker. The crate
-//! uses no files, threads, sockets or clocks itself.
+//! The native binary and the laboratory's terminal both run this crate. It accesses its host only
+//! through the traits [`client::Client`] and [`environment::Environment`]: the binary implements
+//! them with gRPC, a terminal and files, and the web UI with messages to its worker. The crate
+//! itself uses no files, threads, sockets or clocks.
 //!
-//! The output and the exit codes are etcdctl's to the byte, because scripts read them: results are
-//! printed as by release 3.7, tables and help as by 3.5. `docs/differences.md` lists the
+//! The output and the exit codes match etcdctl's byte for byte, because scripts parse them: results
+//! are printed as by release 3.7, tables and help as by 3.5. `docs/differences.md` lists the
 //! deviations. Where etcdctl crashes, an error is reported. The log lines of etcdctl's client
 //! library (retries, the progress of a snapshot) are not printed. Called as `coracle ctl`, the help
 //! and the hints use that name ([`Invocation`]).
@@ -16,7 +16,7 @@
 //! | [`client`], [`environment`] | the traits that the host implements |
 //! | `args`, `help` | flags, their abbreviations, help texts |
 //! | `commands` | the commands, one file for each group |
-//! | [`findings`] | what is wrong with a cluster, also for the console |
+//! | [`findings`] | diagnosis of a cluster's problems, also for the console |
 //! | `format` | the output formats |
 
 #![forbid(unsafe_code)]
@@ -45,12 +45,12 @@ use std::cell::Cell;
 use coracle_api::{go, text};
 use futures_util::future::{Either, select};
 
-use args::{Command, FlagError, GLOBAL, Parsed, descend, first_argument};
-use commands::{Context, Failure, ROOT, Run, hints};
+use args::{Command, FlagError, GLOBAL_FLAGS, ParsedArgs, first_argument, resolve_command};
+use commands::{CommandFn, Context, Failure, ROOT, hints};
 use environment::Environment;
 pub use outline::{FlagOutline, Outline, describe_flag, outline};
 
-/// Exit code of a command that the user interrupted: that of a program ended by `SIGINT`.
+/// Exit code of a command that the user interrupted, as for a program killed by `SIGINT`.
 const INTERRUPTED: i32 = 130;
 
 /// Runs one command line and returns its exit code. `arguments` are bytes, as keys and values are,
@@ -59,7 +59,7 @@ const INTERRUPTED: i32 = 130;
 /// All output has been written to `environment` when it returns.
 pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 {
     let mut words = arguments;
-    let path = descend(&ROOT, &mut words);
+    let path = resolve_command(&ROOT, &mut words);
     let command = path.last().copied().unwrap_or(&ROOT);
     if path.len() == 1
         && let Some(index) = first_argument(command, &words)
@@ -69,7 +69,8 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     let invocation = environment.invocation();
     let print_help =
         |path: &[&Command]| environment.stdout(help::help(path, invocation).as_bytes());
-    let mut parsed = match Parsed::parse_as(invocation, &[command.flags, &GLOBAL], &words) {
+    let mut parsed = match ParsedArgs::parse_as(invocation, &[command.flags, &GLOBAL_FLAGS], &words)
+    {
         Ok(parsed) => parsed,
         Err(FlagError::Help) => {
             print_help(&path);
@@ -78,7 +79,7 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
         Err(FlagError::Bad(message)) => {
             #[cfg(feature = "native")]
             if command.name == "undo" {
-                commands::undo::discard_plan_of(&words, environment);
+                commands::undo::discard_stale_plan(&words, environment);
             }
             let text = match invocation {
                 Invocation::Etcd => {
@@ -94,7 +95,7 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
             return 1;
         }
     };
-    parsed.fill_from(|name| environment.variable(name));
+    parsed.fill_from_env(|name| environment.variable(name));
     let Some(run) = command.run else {
         if command.name == "help" {
             print_help(&help_topic(parsed.arguments, environment));
@@ -113,17 +114,18 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
 /// The full names of the command and its subcommands that `words` select, such as `lease`, `grant`.
 pub fn command_names(words: &[String]) -> Vec<&'static str> {
     let mut words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-    descend(&ROOT, &mut words).iter().skip(1).map(|command| command.name).collect()
+    resolve_command(&ROOT, &mut words).iter().skip(1).map(|command| command.name).collect()
 }
 
-async fn execute(run: Run, context: Context<'_>) -> i32 {
-    if context.parsed.is_on("debug") {
-        for flag in &GLOBAL {
-            let (variable, value) = (flag.variable(), context.parsed.shown(flag));
-            context.complain(&format!("{variable}={value}"));
+async fn execute(run: CommandFn, context: Context<'_>) -> i32 {
+    if context.parsed.is_enabled("debug") {
+        for flag in &GLOBAL_FLAGS {
+            let (variable, value) = (flag.env_var(), context.parsed.display_value(flag));
+            context.eprint(&format!("{variable}={value}"));
         }
     }
-    // An interrupt ends every command that does not handle it, in a shell as in the page.
+    // An interrupt cancels every command that does not handle it, both in a shell and in the web
+    // UI.
     let outcome = match select(run(&context), context.environment.interrupted()).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right(((), rest)) if context.handles_interrupts.get() => rest.await,
@@ -136,7 +138,7 @@ async fn execute(run: Run, context: Context<'_>) -> i32 {
         Ok(()) => 0,
         Err(Failure { exit, message, .. }) => {
             if let Some(message) = message {
-                context.complain(&format!("Error: {message}"));
+                context.eprint(&format!("Error: {message}"));
             }
             exit.code()
         }
@@ -145,7 +147,7 @@ async fn execute(run: Run, context: Context<'_>) -> i32 {
 
 /// The command whose help `etcdctl help ...` shows.
 fn help_topic(mut words: Vec<Vec<u8>>, environment: &dyn Environment) -> Vec<&'static Command> {
-    let path = descend(&ROOT, &mut words);
+    let path = resolve_command(&ROOT, &mut words);
     if path.len() == 1 && !words.is_empty() {
         let topic: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
         let message = format!("Unknown help topic [`{}`]\n", topic.join(" "));
@@ -172,7 +174,7 @@ fn unknown_command(name: &[u8], environment: &dyn Environment) -> i32 {
     1
 }
 
-/// Names the command that does what `name` would, after the commands of `path`.
+/// A hint that names the real command to use instead of the unknown subcommand `name` of `path`.
 fn hint(path: &[&Command], name: &[u8], invocation: Invocation) -> Option<String> {
     let replacement = hints::replacement(path.last()?, name)?;
     let (group, name) = (help::command_line(path, invocation), String::from_utf8_lossy(name));
@@ -180,8 +182,8 @@ fn hint(path: &[&Command], name: &[u8], invocation: Invocation) -> Option<String
         .then(|| format!("Instead of `{name}`, use `{group} {replacement}`.\n"))
 }
 
-/// Whether `typed` may have been meant for `name`: it is the beginning of `name`, or at most two
-/// letters differ.
+/// Whether `typed` may be a typo for `name`: it is a prefix of `name`, or their edit distance is at
+/// most two.
 fn is_similar(name: &str, typed: &str) -> bool {
     const DISTANCE: usize = 2;
     let typed = typed.to_ascii_lowercase();

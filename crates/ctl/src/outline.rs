@@ -1,9 +1,9 @@
 //! The commands and flags as data, for manual pages and completions.
 
-use crate::args::{self, GLOBAL, Kind};
+use crate::args::{self, FlagKind, GLOBAL_FLAGS};
 use crate::commands::ROOT;
 
-/// A command, with its flags and the commands below it.
+/// A serializable description of a command, with its flags and subcommands.
 #[derive(Clone, Debug, Default, serde::Serialize)]
 pub struct Outline {
     pub name: &'static str,
@@ -17,25 +17,26 @@ pub struct Outline {
     pub commands: Vec<Outline>,
 }
 
-/// A flag.
+/// A serializable description of a flag.
 #[derive(Clone, Debug, Default, serde::Serialize)]
 pub struct FlagOutline {
     pub name: &'static str,
     pub short: Option<char>,
     pub help: &'static str,
-    /// Empty if the default is not worth mentioning.
+    /// The default value; empty if it is not worth mentioning.
     pub default: &'static str,
     /// Whether the flag needs a value; otherwise it is a switch.
     pub takes_value: bool,
-    /// Whether the commands below have it too.
+    /// Whether subcommands inherit the flag.
     pub is_global: bool,
 }
 
-/// etcdctl's commands.
+/// Describes etcdctl's whole command tree.
 pub fn outline() -> Outline {
     let mut root = describe(&ROOT);
-    root.flags
-        .extend(GLOBAL.iter().map(|flag| FlagOutline { is_global: true, ..describe_flag(flag) }));
+    root.flags.extend(
+        GLOBAL_FLAGS.iter().map(|flag| FlagOutline { is_global: true, ..describe_flag(flag) }),
+    );
     root
 }
 
@@ -50,9 +51,9 @@ fn describe(command: &args::Command) -> Outline {
     }
 }
 
-/// The flag of a command.
+/// Describes one flag.
 pub fn describe_flag(flag: &args::Flag) -> FlagOutline {
-    let takes_value = flag.kind != Kind::Bool;
+    let takes_value = flag.kind != FlagKind::Bool;
     FlagOutline {
         name: flag.name,
         short: flag.short,

@@ -2,7 +2,7 @@
 
 use coracle_api::backup::EndBackupRequest;
 
-use super::{Context, Exit, Failure, UNIMPLEMENTED};
+use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
 use crate::args::Command;
 
 pub(super) const COMMAND: Command = Command {
@@ -31,7 +31,7 @@ async fn end(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let ended = context.within_timeout(client.end_backup(EndBackupRequest {})).await;
     let ended = ended.map_err(|error| match error.code {
-        UNIMPLEMENTED => Failure::new(Exit::Error, "this server has no backup to end"),
+        UNIMPLEMENTED => Failure::new(ExitStatus::Error, "this server has no backup to end"),
         _ => error.into(),
     })?;
     context.print(&match ended.history {

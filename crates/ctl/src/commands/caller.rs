@@ -2,13 +2,15 @@
 
 use std::cmp::Reverse;
 
-use coracle_api::console::{CALLERS_RPC, DISCONNECT_RPC, Disconnect, GetCallers, Who};
+use coracle_api::console::{CALLERS_RPC, CallerId, DISCONNECT_RPC, Disconnect, GetCallers};
 
-use super::console::{ask, print_json, print_rows, wants_json};
+use super::console::{call_console, print_json, print_rows, wants_json};
 use super::{Context, Failure};
-use crate::args::{Command, Flag, Kind};
+use crate::args::{Command, Flag, FlagKind};
 use crate::client::Effect;
-use crate::findings::words::{caller, disconnected, limited, part_name, plural, unanswered};
+use crate::findings::display::{
+    describe_disconnect, describe_limit, describe_missing, format_caller, plural, responder_name,
+};
 
 pub(super) const COMMAND: Command = Command {
     name: "caller",
@@ -23,84 +25,95 @@ pub(super) const COMMAND: Command = Command {
             short: "Closes callers' connections and cancels their watches on all members",
             long: "Requires the root role and one of --name, --certificate or --address.\n\
                    Leases are kept, and clients may reconnect.",
-            flags: NAMES,
+            flags: FILTER_FLAGS,
             subcommands: &[],
             run: Some(|context| Box::pin(disconnect(context))),
         },
         command!(
             "list" "[options]" "Lists callers with their connections, watchers and leases"
-            NAMES, list
+            FILTER_FLAGS, list
         ),
     ],
     run: None,
 };
 
-/// `--user` is the global flag with which the command itself logs in.
-const NAMES: &[Flag] = &[
-    Flag::new("address", Kind::Text, "", "Only callers at this IP address"),
-    Flag::new("certificate", Kind::Text, "", "Only callers whose certificate has this common name"),
-    Flag::new("name", Kind::Text, "", "Only callers logged in as this user"),
+/// The flags that select callers. The user filter is `--name`, because `--user` is the global login
+/// flag.
+const FILTER_FLAGS: &[Flag] = &[
+    Flag::new("address", FlagKind::Text, "", "Only callers at this IP address"),
+    Flag::new(
+        "certificate",
+        FlagKind::Text,
+        "",
+        "Only callers whose certificate has this common name",
+    ),
+    Flag::new("name", FlagKind::Text, "", "Only callers logged in as this user"),
 ];
 
-fn chosen(context: &Context<'_>) -> Result<Who, Failure> {
+fn caller_filter(context: &Context<'_>) -> Result<CallerId, Failure> {
     context.no_arguments("select callers with --name, --certificate or --address")?;
     let text = |flag| match context.parsed.text(flag) {
-        // An unset variable in a script must not choose more callers.
+        // An unset variable in a script must not widen the selection.
         "" if context.parsed.is_set(flag) => Err(Failure::arguments(format!("--{flag} is empty"))),
         text => Ok(text.to_owned()),
     };
-    Ok(Who { user: text("name")?, certificate: text("certificate")?, address: text("address")? })
+    Ok(CallerId {
+        user: text("name")?,
+        certificate: text("certificate")?,
+        address: text("address")?,
+    })
 }
 
 async fn list(context: &Context<'_>) -> Result<(), Failure> {
-    let request = GetCallers { who: chosen(context)? };
+    let request = GetCallers { who: caller_filter(context)? };
     let is_json = wants_json(context)?;
     let client = context.client().await?;
-    let all = ask(context, &*client, CALLERS_RPC, Effect::Reads, &request).await?;
+    let all = call_console(context, &*client, CALLERS_RPC, Effect::Reads, &request).await?;
     if is_json {
         print_json(context, &all);
         return Ok(());
     }
     let mut states = Vec::new();
-    for part in &all.members {
-        let Some(list) = &part.answer else {
-            context.complain(&format!("{}, so its callers are missing.", unanswered(part)));
+    for member in &all.members {
+        let Some(list) = &member.answer else {
+            context.eprint(&format!("{}, so its callers are missing.", describe_missing(member)));
             continue;
         };
         if list.omitted > 0 {
             let omitted = plural(list.omitted, "smaller caller");
-            context.complain(&format!("{} omitted {omitted}.", part_name(part)));
+            context.eprint(&format!("{} omitted {omitted}.", responder_name(member)));
         }
-        states.extend(list.callers.iter().map(|state| (part, state)));
+        states.extend(list.callers.iter().map(|state| (member, state)));
     }
     states.sort_by_key(|(_, it)| Reverse(it.connections + it.watchers + it.leases));
-    let rows = states.into_iter().map(|(part, it)| {
-        let mut row = vec![caller(&it.who), part_name(part)];
+    let rows = states.into_iter().map(|(member, it)| {
+        let mut row = vec![format_caller(&it.who), responder_name(member)];
         row.extend([it.connections, it.watchers, it.leases, it.waiting].map(|it| it.to_string()));
-        row.push(limited(it));
+        row.push(describe_limit(it));
         row
     });
     let heading = ["CALLER", "MEMBER", "CONNECTIONS", "WATCHERS", "LEASES", "WAITING", "LIMIT"];
     print_rows(context, &heading, rows.collect());
     if all.is_restricted {
-        context.complain("Only the root role can see other users.");
+        context.eprint("Only the root role can see other users.");
     }
     Ok(())
 }
 
 async fn disconnect(context: &Context<'_>) -> Result<(), Failure> {
-    let who = chosen(context)?;
-    if who == Who::default() {
+    let who = caller_filter(context)?;
+    if who == CallerId::default() {
         return Err(Failure::arguments(
             "specify at least one of --name, --certificate and --address",
         ));
     }
     let is_json = wants_json(context)?;
     let client = context.client().await?;
-    let all = ask(context, &*client, DISCONNECT_RPC, Effect::Writes, &Disconnect { who }).await?;
+    let all = call_console(context, &*client, DISCONNECT_RPC, Effect::Writes, &Disconnect { who })
+        .await?;
     match is_json {
         true => print_json(context, &all),
-        false => all.members.iter().for_each(|part| context.print(&disconnected(part))),
+        false => all.members.iter().for_each(|member| context.print(&describe_disconnect(member))),
     }
     if all.members.iter().all(|it| it.answer.is_some()) { Ok(()) } else { Err(Failure::silent()) }
 }

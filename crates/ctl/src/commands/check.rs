@@ -1,8 +1,8 @@
 //! `check perf` and `check datascale`: whether the cluster is fast enough, and how much memory a
 //! number of keys takes.
 //!
-//! Both write from many clients below a prefix that must be empty, and delete the keys afterwards.
-//! Loads and limits are etcdctl's (CTL-08, CTL-09), so that results are comparable.
+//! Both write from many clients under a prefix that must be empty, and delete the keys afterwards.
+//! The workloads and thresholds are etcdctl's (CTL-08, CTL-09), so that results are comparable.
 
 mod load;
 mod takeover;
@@ -14,8 +14,8 @@ use coracle_api::etcdserverpb::{
 };
 
 use self::load::{Load, Report};
-use super::{Context, Exit, Failure, prefix_range};
-use crate::args::{Command, Flag, Kind};
+use super::{Context, ExitStatus, Failure, prefix_range};
+use crate::args::{Command, Flag, FlagKind};
 use crate::client::Client;
 use crate::go::quote;
 
@@ -59,10 +59,10 @@ const DEFRAG_HELP: &str = "Defragment storage after test is finished.";
 static PERF_FLAGS: [Flag; 4] = [
     Flag::switch("auto-compact", COMPACT_HELP),
     Flag::switch("auto-defrag", DEFRAG_HELP),
-    Flag::new("load", Kind::Text, "s", LOAD_HELP),
+    Flag::new("load", FlagKind::Text, "s", LOAD_HELP),
     Flag::new(
         "prefix",
-        Kind::Text,
+        FlagKind::Text,
         "/etcdctl-check-perf/",
         "The prefix for writing the performance check's keys.",
     ),
@@ -71,95 +71,100 @@ static PERF_FLAGS: [Flag; 4] = [
 static DATASCALE_FLAGS: [Flag; 4] = [
     Flag::switch("auto-compact", COMPACT_HELP),
     Flag::switch("auto-defrag", DEFRAG_HELP),
-    Flag::new("load", Kind::Text, "s", LOAD_HELP),
+    Flag::new("load", FlagKind::Text, "s", LOAD_HELP),
     Flag::new(
         "prefix",
-        Kind::Text,
+        FlagKind::Text,
         "/etcdctl-check-datascale/",
         "The prefix for writing the datascale check's keys.",
     ),
 ];
 
-/// Bytes of a value in both checks.
+/// The value size in both checks, in bytes.
 const VALUE_BYTES: usize = 1_024;
 /// How long `check perf` writes.
 const PERF_DURATION: Duration = Duration::from_secs(60);
 
-/// etcdctl's time limit for deleting the keys of `check perf`.
-const PERF_DELETE: Duration = Duration::from_secs(30);
+/// etcdctl's timeout for deleting the keys of `check perf`.
+const PERF_DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// etcdctl's time limit for the compaction and the defragmentation that flags ask for.
-const AFTERWARDS: Duration = Duration::from_secs(30);
+/// etcdctl's timeout for `--auto-compact` and `--auto-defrag`.
+const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Limits of the verdict: share of the wanted throughput, then the slowest request and the
-/// deviation in seconds.
+/// Pass thresholds: the fraction of the target throughput, then the maximum latency and its
+/// standard deviation in seconds.
 const MIN_THROUGHPUT: f64 = 0.9;
-const MAX_SLOWEST: f64 = 0.5;
-const MAX_DEVIATION: f64 = 0.1;
+const MAX_LATENCY: f64 = 0.5;
+const MAX_STDDEV: f64 = 0.1;
 
-/// A load: the number of clients, and of puts (per second, or in all).
-struct Model {
+/// A workload: the number of clients, and of puts (per second, or in total).
+struct Workload {
     clients: usize,
     puts: u64,
 }
 
-/// The load that `--load` names; `models` are the small, medium, large and extra large one.
-fn model(context: &Context<'_>, models: [(usize, u64); 4]) -> Result<Model, Failure> {
+/// The workload that `--load` selects from `models`: small, medium, large or extra large.
+fn select_workload(context: &Context<'_>, models: [(usize, u64); 4]) -> Result<Workload, Failure> {
     let (clients, puts) = match context.parsed.text("load") {
         "s" | "small" => models[0],
         "m" | "medium" => models[1],
         "l" | "large" => models[2],
         "xl" | "xLarge" => models[3],
         other => {
-            return Err(Failure::new(Exit::BadFeature, format!("unknown load option {other}")));
+            return Err(Failure::new(
+                ExitStatus::BadFeature,
+                format!("unknown load option {other}"),
+            ));
         }
     };
-    Ok(Model { clients, puts })
+    Ok(Workload { clients, puts })
 }
 
 async fn perf(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("check perf command does not accept any arguments")?;
-    let model = model(context, [(50, 150), (200, 1_000), (500, 8_000), (1_000, 15_000)])?;
+    let workload =
+        select_workload(context, [(50, 150), (200, 1_000), (500, 8_000), (1_000, 15_000)])?;
     let prefix = context.parsed.text("prefix");
-    let way_out = format!("'{} del --prefix {prefix}'", context.environment.invocation().ctl());
-    let clients = clients(context, prefix, &way_out, model.clients).await?;
-    let load = Load::at_rate(model.puts, PERF_DURATION, VALUE_BYTES);
+    let delete_command =
+        format!("'{} del --prefix {prefix}'", context.environment.invocation().ctl());
+    let clients = clients(context, prefix, &delete_command, workload.clients).await?;
+    let load = Load::at_rate(workload.puts, PERF_DURATION, VALUE_BYTES);
     let report = load.run(context, &clients, prefix).await;
-    clean_up(context, &*clients[0], prefix, Some(PERF_DELETE)).await?;
-    judge(context, &report, model.puts)
+    clean_up(context, &*clients[0], prefix, Some(PERF_DELETE_TIMEOUT)).await?;
+    print_verdict(context, &report, workload.puts)
 }
 
 /// Prints the result line by line; fails if one of the checks does.
-fn judge(context: &Context<'_>, report: &Report, wanted: u64) -> Result<(), Failure> {
+fn print_verdict(context: &Context<'_>, report: &Report, target_rate: u64) -> Result<(), Failure> {
     let mut passed = true;
-    let mut tell = |pass: bool, good: String, bad: String| {
+    let mut check = |pass: bool, good: String, bad: String| {
         passed &= pass;
         let line = if pass { format!("PASS: {good}") } else { bad };
         context.print(&line);
     };
     if !report.errors.is_empty() {
-        tell(false, String::new(), "FAIL: too many errors".into());
+        check(false, String::new(), "FAIL: too many errors".into());
         for (error, count) in &report.errors {
-            tell(false, String::new(), format!("FAIL: ERROR({error}) -> {count}"));
+            check(false, String::new(), format!("FAIL: ERROR({error}) -> {count}"));
         }
     }
     let throughput = report.throughput();
     let writes = throughput as u64 + 1;
-    tell(
-        throughput / wanted as f64 > MIN_THROUGHPUT,
+    check(
+        throughput / target_rate as f64 > MIN_THROUGHPUT,
         format!("Throughput is {writes} writes/s"),
         format!("FAIL: Throughput too low: {writes} writes/s"),
     );
     // As in etcdctl, these two lines do not say FAIL.
-    let slowest = report.slowest();
-    tell(
-        slowest <= MAX_SLOWEST,
+    let slowest = report.max_latency();
+    check(
+        slowest <= MAX_LATENCY,
         format!("Slowest request took {slowest:.6}s"),
         format!("Slowest request took too long: {slowest:.6}s"),
     );
-    let deviation = report.deviation();
-    tell(
-        deviation <= MAX_DEVIATION,
+    let deviation = report.stddev();
+    check(
+        deviation <= MAX_STDDEV,
         format!("Stddev is {deviation:.6}s"),
         format!("Stddev too high: {deviation:.6}s"),
     );
@@ -169,21 +174,26 @@ fn judge(context: &Context<'_>, report: &Report, wanted: u64) -> Result<(), Fail
 
 async fn datascale(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("check datascale command does not accept any arguments")?;
-    let model =
-        model(context, [(50, 10_000), (200, 100_000), (500, 1_000_000), (1_000, 3_000_000)])?;
+    let workload = select_workload(
+        context,
+        [(50, 10_000), (200, 100_000), (500, 1_000_000), (1_000, 3_000_000)],
+    )?;
     let prefix = context.parsed.text("prefix");
     // etcdctl prints this command without quotes here, and with them in `check perf`.
-    let way_out = format!("{} del --prefix {prefix}", context.environment.invocation().ctl());
-    let clients = clients(context, prefix, &way_out, model.clients).await?;
-    let before = resident_memory(context).await.map_err(|error| unreadable("before", &error))?;
+    let delete_command =
+        format!("{} del --prefix {prefix}", context.environment.invocation().ctl());
+    let clients = clients(context, prefix, &delete_command, workload.clients).await?;
+    let before =
+        resident_memory(context).await.map_err(|error| memory_read_failure("before", &error))?;
     context.print(&format!(
         "Start data scale check for work load [{} key-value pairs, {VALUE_BYTES} bytes per \
          key-value, {} concurrent clients].",
-        model.puts, model.clients
+        workload.puts, workload.clients
     ));
-    let load = Load::of(model.puts, VALUE_BYTES);
+    let load = Load::with_count(workload.puts, VALUE_BYTES);
     let report = load.run(context, &clients, prefix).await;
-    let after = resident_memory(context).await.map_err(|error| unreadable("after", &error))?;
+    let after =
+        resident_memory(context).await.map_err(|error| memory_read_failure("after", &error))?;
     clean_up(context, &*clients[0], prefix, None).await?;
     if !report.errors.is_empty() {
         context.print("FAIL: too many errors");
@@ -197,10 +207,10 @@ async fn datascale(context: &Context<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn unreadable(when: &str, error: &str) -> Failure {
+fn memory_read_failure(when: &str, error: &str) -> Failure {
     let message =
         format!("could not read process_resident_memory_bytes {when} the put operations: {error}");
-    Failure::new(Exit::Error, message)
+    Failure::new(ExitStatus::Error, message)
 }
 
 /// Resident memory of the first endpoint's member, in bytes, from its metrics.
@@ -209,7 +219,7 @@ async fn resident_memory(context: &Context<'_>) -> Result<f64, String> {
         .connection()
         .await
         .map_err(|failure| failure.message.unwrap_or_else(|| "no endpoint specified".to_owned()))?;
-    let connection = connection.to(&connection.endpoints[0]);
+    let connection = connection.with_endpoint(&connection.endpoints[0]);
     let metrics = context.environment.fetch(connection, "/metrics").await?;
     let mut lines = metrics.lines();
     let value = lines.find_map(|line| line.strip_prefix("process_resident_memory_bytes "));
@@ -217,16 +227,16 @@ async fn resident_memory(context: &Context<'_>) -> Result<f64, String> {
     value.trim().parse().map_err(|error| format!("{value:?} is not a number: {error}"))
 }
 
-/// Connects `count` times. Fails if there are keys below `prefix`; `way_out` is the command that
-/// deletes them.
+/// Opens `count` connections. Fails if there are keys under `prefix`; `delete_command` is the
+/// command suggested for deleting them.
 async fn clients(
     context: &Context<'_>,
     prefix: &str,
-    way_out: &str,
+    delete_command: &str,
     count: usize,
 ) -> Result<Vec<Box<dyn Client>>, Failure> {
     let connection = context.connection().await?;
-    let first = context.client_of(connection.clone()).await?;
+    let first = context.client_for(connection.clone()).await?;
     let (key, range_end) = prefix_range(prefix.as_bytes());
     let request = RangeRequest {
         key: key.into(),
@@ -236,12 +246,12 @@ async fn clients(
     };
     if !context.within_timeout(first.range(request)).await?.kvs.is_empty() {
         let quoted = quote(prefix.as_bytes());
-        let message = format!("prefix {quoted} has keys. Delete with {way_out} first");
-        return Err(Failure::new(Exit::InvalidInput, message));
+        let message = format!("prefix {quoted} has keys. Delete with {delete_command} first");
+        return Err(Failure::new(ExitStatus::InvalidInput, message));
     }
     let mut clients = vec![first];
     while clients.len() < count {
-        clients.push(context.client_of(connection.clone()).await?);
+        clients.push(context.client_for(connection.clone()).await?);
     }
     Ok(clients)
 }
@@ -259,23 +269,25 @@ async fn clean_up(
         DeleteRangeRequest { key: key.into(), range_end: range_end.into(), prev_kv: false };
     let deleted = client.delete_range(request);
     let response = match limit {
-        Some(limit) => context.within(limit, deleted).await?,
+        Some(limit) => context.with_timeout(limit, deleted).await?,
         None => deleted.await?,
     };
-    if context.parsed.is_on("auto-compact") {
+    if context.parsed.is_enabled("auto-compact") {
         let revision = response.header.unwrap_or_default().revision;
         context.print(&format!("Compacting with revision {revision}"));
-        // `physical` waits until the space is free.
+        // With `physical`, the call waits until the space is freed.
         let request = CompactionRequest { revision, physical: true };
-        context.within(AFTERWARDS, client.compact(request)).await?;
+        context.with_timeout(MAINTENANCE_TIMEOUT, client.compact(request)).await?;
         context.print(&format!("Compacted with revision {revision}"));
     }
-    if context.parsed.is_on("auto-defrag") {
+    if context.parsed.is_enabled("auto-defrag") {
         let connection = context.connection().await?;
         for endpoint in &connection.endpoints {
             context.print(&format!("Defragmenting {}", quote(endpoint.as_bytes())));
-            let client = context.client_of(connection.to(endpoint)).await?;
-            context.within(AFTERWARDS, client.defragment(DefragmentRequest {})).await?;
+            let client = context.client_for(connection.with_endpoint(endpoint)).await?;
+            context
+                .with_timeout(MAINTENANCE_TIMEOUT, client.defragment(DefragmentRequest {}))
+                .await?;
             context.print(&format!("Defragmented {}", quote(endpoint.as_bytes())));
         }
     }

@@ -2,7 +2,7 @@
 
 use coracle_api::etcdserverpb::CompactionRequest;
 
-use super::{Context, Exit, Failure};
+use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag};
 use crate::go::{parse_i64, quote};
 
@@ -28,10 +28,10 @@ async fn compaction(context: &Context<'_>) -> Result<(), Failure> {
             "bad revision {}: give a whole number; `coracle ctl revision` prints the current one",
             quote(argument.as_bytes())
         );
-        Failure::new(Exit::Error, error).explained(context.environment.invocation(), message)
+        Failure::new(ExitStatus::Error, error).with_hint(context.environment.invocation(), message)
     })?;
     let client = context.client().await?;
-    let request = CompactionRequest { revision, physical: context.parsed.is_on("physical") };
+    let request = CompactionRequest { revision, physical: context.parsed.is_enabled("physical") };
     context.within_timeout(client.compact(request)).await?;
     context.print(&format!("compacted revision {revision}"));
     Ok(())

@@ -1,14 +1,14 @@
-//! Calls the console's RPCs and prints their answers, for `diagnose`, `caller` and `locks`.
+//! Calls the console's RPCs and prints their responses, for `diagnose`, `caller` and `locks`.
 
 use coracle_api::console::Route;
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 use serde::Serialize;
 
-use super::{Context, Exit, Failure, UNIMPLEMENTED};
+use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
 use crate::client::{Client, Effect};
 use crate::format::{Format, draw_table};
 
-pub(super) async fn ask<R: Route>(
+pub(super) async fn call_console<R: Route>(
     context: &Context<'_>,
     client: &dyn Client,
     path: &'static str,
@@ -16,13 +16,18 @@ pub(super) async fn ask<R: Route>(
     request: &R,
 ) -> Result<R::Response, Failure> {
     let reply = client.console(path, effect, json(request).into_bytes());
-    let answer = context.within_timeout(reply).await.map_err(|error| {
+    let response = context.within_timeout(reply).await.map_err(|error| {
         let text = "this endpoint does not provide reports: it is etcd, a proxy, the edge, or an \
                     older release of Coracle";
-        if error.code == UNIMPLEMENTED { Failure::new(Exit::Error, text) } else { error.into() }
+        if error.code == UNIMPLEMENTED {
+            Failure::new(ExitStatus::Error, text)
+        } else {
+            error.into()
+        }
     })?;
-    serde_json::from_slice(&answer)
-        .map_err(|error| Failure::new(Exit::Error, format!("cannot read the reports: {error}")))
+    serde_json::from_slice(&response).map_err(|error| {
+        Failure::new(ExitStatus::Error, format!("cannot read the reports: {error}"))
+    })
 }
 
 fn json(message: &impl Serialize) -> String {
@@ -30,16 +35,16 @@ fn json(message: &impl Serialize) -> String {
 }
 
 pub(super) fn print_json(context: &Context<'_>, message: &impl Serialize) {
-    context.print(&visible(&json(message)));
+    context.print(&escape_hidden(&json(message)));
 }
 
-/// Whether `-w` asks for JSON, and not for text.
+/// Whether `-w` selects JSON rather than text.
 pub(super) fn wants_json(context: &Context<'_>) -> Result<bool, Failure> {
     match context.format()? {
         Format::Json => Ok(true),
         Format::Simple | Format::Table => Ok(false),
         _ => Err(Failure::new(
-            Exit::BadFeature,
+            ExitStatus::BadFeature,
             "this command supports only simple, table and json output",
         )),
     }

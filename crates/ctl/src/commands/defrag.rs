@@ -2,7 +2,7 @@
 
 use coracle_api::etcdserverpb::DefragmentRequest;
 
-use super::{Context, Failure, endpoint, told};
+use super::{Context, Failure, endpoint, format_rpc_error};
 use crate::args::{Command, Flag};
 use crate::go::format_duration;
 
@@ -22,7 +22,7 @@ async fn defrag(context: &Context<'_>) -> Result<(), Failure> {
     let mut has_failed = false;
     let connection = context.connection().await?;
     for endpoint in endpoint::endpoints(context, &connection).await? {
-        let client = context.client_if_reachable(connection.to(&endpoint)).await?;
+        let client = context.client_if_reachable(connection.with_endpoint(&endpoint)).await?;
         let defragmented =
             async { context.within_timeout(client?.defragment(DefragmentRequest {})).await };
         let started = context.environment.now();
@@ -33,8 +33,8 @@ async fn defrag(context: &Context<'_>) -> Result<(), Failure> {
             Ok(_) => context.print(&format!("Finished defragmenting {details}")),
             Err(error) => {
                 has_failed = true;
-                let error = told(error);
-                context.complain(&format!("Failed to defragment {details}. ({error})"));
+                let error = format_rpc_error(error);
+                context.eprint(&format!("Failed to defragment {details}. ({error})"));
             }
         }
     }

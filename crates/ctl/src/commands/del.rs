@@ -3,7 +3,7 @@
 use coracle_api::etcdserverpb::DeleteRangeRequest;
 
 use super::{Context, Failure, range};
-use crate::args::{Command, Flag, Parsed};
+use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 
 pub(super) const COMMAND: Command = Command {
@@ -23,7 +23,7 @@ pub(super) static FLAGS: [Flag; 4] = [
     ),
     Flag::switch("prefix", "delete keys with matching prefix"),
     Flag::switch("prev-kv", "return deleted key-value pairs"),
-    // Newer releases of etcdctl wait two seconds before deleting a range without it.
+    // Without this flag, newer releases of etcdctl wait two seconds before deleting a range.
     Flag::switch("range", "delete range of keys"),
 ];
 
@@ -34,8 +34,8 @@ async fn del(context: &Context<'_>) -> Result<(), Failure> {
     context.show(&Output::Delete(response))
 }
 
-/// Makes the request from the arguments.
-pub(super) fn request(parsed: &Parsed) -> Result<DeleteRangeRequest, Failure> {
+/// Builds the request from the arguments.
+pub(super) fn request(parsed: &ParsedArgs) -> Result<DeleteRangeRequest, Failure> {
     if !matches!(parsed.arguments.len(), 1 | 2) {
         return Err(Failure::arguments(
             "del command needs one argument as key and an optional argument as range_end",
@@ -45,6 +45,6 @@ pub(super) fn request(parsed: &Parsed) -> Result<DeleteRangeRequest, Failure> {
     Ok(DeleteRangeRequest {
         key: key.into(),
         range_end: range_end.into(),
-        prev_kv: parsed.is_on("prev-kv"),
+        prev_kv: parsed.is_enabled("prev-kv"),
     })
 }

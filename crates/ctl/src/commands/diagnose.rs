@@ -6,13 +6,13 @@ use coracle_api::console::{CLUSTER_RPC, GetCluster};
 use coracle_api::error::Error;
 use serde_json::json;
 
-use super::console::{ask, print_json};
-use super::{Context, Exit, Failure};
+use super::console::{call_console, print_json};
+use super::{Context, ExitStatus, Failure};
 use crate::args::Command;
 use crate::client::{Effect, RpcError};
+use crate::findings::display::{member_names, plural};
 use crate::findings::observation::{Observation, Observer};
 use crate::findings::warnings::{Severity, Warning, warnings};
-use crate::findings::words::{names, plural};
 use crate::format::Format;
 
 pub(super) const COMMAND: Command = Command {
@@ -27,8 +27,8 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(diagnose(context))),
 };
 
-/// The pause between the two reports from which a lag is found.
-const PAUSE: Duration = Duration::from_millis(1_100);
+/// The interval between the two reports that are compared to detect replication lag.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(1_100);
 
 async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("diagnose command accepts no arguments")?;
@@ -37,13 +37,13 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
         Format::Json => true,
         _ => {
             return Err(Failure::new(
-                Exit::BadFeature,
+                ExitStatus::BadFeature,
                 "diagnose supports only simple and json output",
             ));
         }
     };
-    let seen = match observe(context).await {
-        Ok(seen) => seen,
+    let observation = match observe(context).await {
+        Ok(observation) => observation,
         Err(Failure { mut message, rpc, .. }) => {
             if let (Some(text), Some(error)) = (&mut message, &rpc) {
                 *text += advice(context, error);
@@ -53,12 +53,12 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
                     json!({"status": "unknown", "error": message, "findings": [], "unchecked": []});
                 print_json(context, &unknown);
             }
-            return Err(Failure { exit: Exit::Program(3), message, rpc });
+            return Err(Failure { exit: ExitStatus::Program(3), message, rpc });
         }
     };
-    let (mut findings, unchecked) = (warnings(&seen), unchecked(&seen));
+    let (mut findings, unchecked) = (warnings(&observation), unchecked(&observation));
     for command in findings.iter_mut().flat_map(|finding| &mut finding.commands) {
-        *command = context.environment.invocation().in_command(command);
+        *command = context.environment.invocation().rewrite_command(command);
     }
     let (status, code) = match findings.first().map(|worst| worst.severity) {
         Some(Severity::Critical) => ("critical", 2),
@@ -69,7 +69,7 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
         let all = json!({"status": status, "findings": findings, "unchecked": unchecked});
         print_json(context, &all);
     } else {
-        let members = plural(seen.cluster.members.len() as u64, "member");
+        let members = plural(observation.cluster.members.len() as u64, "member");
         let count = |severity| findings.iter().filter(|it| it.severity == severity).count() as u64;
         let summary = match (count(Severity::Critical), count(Severity::Warning)) {
             (0, 0) => format!("No warnings for {members}."),
@@ -83,14 +83,18 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
             context.print(&line);
         }
     }
-    if code == 0 { Ok(()) } else { Err(Failure { exit: Exit::Program(code), ..Failure::silent() }) }
+    if code == 0 {
+        Ok(())
+    } else {
+        Err(Failure { exit: ExitStatus::Program(code), ..Failure::silent() })
+    }
 }
 
-/// What to append to the text of `error`.
+/// Troubleshooting advice to append to the message of `error`.
 fn advice(context: &Context<'_>, error: &RpcError) -> &'static str {
     if error.is(Error::UserEmpty) {
         "; the cluster has authentication enabled. Log in with --user"
-    } else if !error.is_deadline() {
+    } else if !error.is_deadline_exceeded() {
         ""
     } else if context.parsed.text("user").is_empty() {
         "; the member is down or unreachable. Try another with --endpoints"
@@ -102,38 +106,39 @@ fn advice(context: &Context<'_>, error: &RpcError) -> &'static str {
 
 async fn observe(context: &Context<'_>) -> Result<Observation, Failure> {
     let (client, mut observer) = (context.client().await?, Observer::default());
-    let mut look = async || -> Result<Observation, Failure> {
+    let mut sample = async || -> Result<Observation, Failure> {
         let cluster =
-            ask(context, &*client, CLUSTER_RPC, Effect::Reads, &GetCluster::default()).await?;
+            call_console(context, &*client, CLUSTER_RPC, Effect::Reads, &GetCluster::default())
+                .await?;
         Ok(observer.observe(cluster, context.environment.now().as_secs_f64() * 1e3))
     };
-    look().await?;
-    context.environment.sleep(PAUSE).await;
-    look().await
+    sample().await?;
+    context.environment.sleep(SAMPLE_INTERVAL).await;
+    sample().await
 }
 
-/// What the findings cannot cover.
-fn unchecked(seen: &Observation) -> Vec<String> {
+/// Describes what could not be checked.
+fn unchecked(observation: &Observation) -> Vec<String> {
     let mut all = Vec::new();
-    if seen.cluster.is_restricted {
+    if observation.cluster.is_restricted {
         all.push("Other users' requests were not checked: that requires the root role.".to_owned());
     }
     let without: Vec<_> =
-        seen.reports().filter(|it| it.1.recent.is_none()).map(|it| it.0).collect();
+        observation.reports().filter(|it| it.1.recent.is_none()).map(|it| it.0).collect();
     if !without.is_empty() {
         all.push(format!(
             "The clients and CPU usage of {} were not checked: an older release, or \
              --activity-history=false.",
-            names(&without)
+            member_names(&without)
         ));
     }
-    let older = seen.reports().filter(|(_, report)| report.callers.is_none());
+    let older = observation.reports().filter(|(_, report)| report.callers.is_none());
     let older: Vec<_> = older.map(|(member, _)| member).collect();
     if !older.is_empty() {
         all.push(format!(
             "The connections, watchers, leases and failed requests on {} were not checked: an \
              older release.",
-            names(&older)
+            member_names(&older)
         ));
     }
     all

@@ -1,14 +1,16 @@
-//! `elect`: runs for leader until a signal, or with `-l` shows the leaders.
+//! `elect`: campaigns and holds the leadership until a signal, or with `-l` prints the leaders.
 
 use coracle_api::etcdserverpb::{RangeResponse, ResponseHeader, WatchCreateRequest};
 use coracle_api::mvccpb::KeyValue;
 use coracle_api::mvccpb::event::EventType;
 
-use super::failover::{Cluster, attempt};
-use super::renewal::PER_TTL;
-use super::session::{DEFAULT_TTL, Ended, Session, Turn, canceled, first_of};
+use super::failover::{FailoverClient, attempt};
+use super::renewal::RENEWALS_PER_TTL;
+use super::session::{
+    DEFAULT_TTL, Session, SessionEvent, WaitOutcome, canceled, first_key_request,
+};
 use super::watches::Watches;
-use super::{Context, Exit, Failure};
+use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag};
 use crate::format::Output;
 
@@ -25,7 +27,7 @@ pub(super) const COMMAND: Command = Command {
 static FLAGS: [Flag; 1] = [Flag::switch("listen", "observation mode").short('l')];
 
 async fn elect(context: &Context<'_>) -> Result<(), Failure> {
-    let listen = context.parsed.is_on("listen");
+    let listen = context.parsed.is_enabled("listen");
     let (name, proposal) = match context.arguments() {
         [name] if listen => (name, None),
         [_] => return Err(Failure::arguments("no proposal argument but -l not set")),
@@ -37,19 +39,19 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
             ));
         }
     };
-    let cluster = Cluster::wait_for(context).await?;
-    let mut session = Session::begin(&cluster, DEFAULT_TTL, PER_TTL).await?;
+    let cluster = FailoverClient::wait_for_member(context).await?;
+    let mut session = Session::begin(&cluster, DEFAULT_TTL, RENEWALS_PER_TTL).await?;
     if let Some(proposal) = proposal {
         return campaign(context, &mut session, name, proposal).await;
     }
     let mut observing = Box::pin(observe(&cluster, name));
     loop {
         match session.run(&mut observing).await {
-            Ended::Signalled => return Ok(()),
-            Ended::Done(Err(failure)) => return Err(failure),
+            SessionEvent::Signalled => return Ok(()),
+            SessionEvent::Done(Err(failure)) => return Err(failure),
             // An observer has no key that depends on the lease.
-            Ended::Expired => {}
-            _ => return Err(Failure::new(Exit::Error, "elect: observer lost")),
+            SessionEvent::Expired => {}
+            _ => return Err(Failure::new(ExitStatus::Error, "elect: observer lost")),
         }
     }
 }
@@ -60,49 +62,53 @@ async fn campaign(
     name: &[u8],
     proposal: &[u8],
 ) -> Result<(), Failure> {
-    let expired = || Failure::new(Exit::Error, "elect: session expired");
-    let place = session.queue_up(name, proposal).await?;
-    match session.run(place.wait(None)).await {
-        Ended::Done(Ok(Turn::Ours(elected))) => context.show(&Output::Get(elected))?,
-        Ended::Done(Ok(_)) | Ended::Expired | Ended::Overdue => return Err(expired()),
-        Ended::Done(Err(failure)) => {
-            place.abandon().await;
+    let expired = || Failure::new(ExitStatus::Error, "elect: session expired");
+    let entry = session.enqueue(name, proposal).await?;
+    match session.run(entry.wait(None)).await {
+        SessionEvent::Done(Ok(WaitOutcome::Acquired(elected))) => {
+            context.show(&Output::Get(elected))?
+        }
+        SessionEvent::Done(Ok(_)) | SessionEvent::Expired | SessionEvent::Overdue => {
+            return Err(expired());
+        }
+        SessionEvent::Done(Err(failure)) => {
+            entry.abandon().await;
             return Err(failure);
         }
-        Ended::Signalled => {
-            place.leave().await?;
+        SessionEvent::Signalled => {
+            entry.leave().await?;
             return Err(canceled());
         }
     }
     match session.run(std::future::pending::<()>()).await {
-        Ended::Expired | Ended::Overdue => Err(expired()),
-        _ => Ok(place.leave().await?),
+        SessionEvent::Expired | SessionEvent::Overdue => Err(expired()),
+        _ => Ok(entry.leave().await?),
     }
 }
 
-/// Shows every leader and each value that it proclaims.
-async fn observe(cluster: &Cluster<'_>, name: &[u8]) -> Result<(), Failure> {
-    let (context, request) = (cluster.context, first_of(name));
+/// Prints every leader and each value that it proclaims.
+async fn observe(cluster: &FailoverClient<'_>, name: &[u8]) -> Result<(), Failure> {
+    let (context, request) = (cluster.context, first_key_request(name));
     loop {
-        let found = cluster.persist(attempt!(range, request)).await?;
+        let found = cluster.call_with_retry(attempt!(range, request)).await?;
         let header = found.header;
-        let (leader, seen) = match found.kvs.into_iter().next() {
+        let (leader, last_revision) = match found.kvs.into_iter().next() {
             Some(leader) => {
-                let seen = header.unwrap_or_default().revision;
+                let last_revision = header.unwrap_or_default().revision;
                 show(context, header, leader.clone())?;
-                (leader, seen)
+                (leader, last_revision)
             }
             None => {
-                let Some(leader) = first_put(cluster, name, header).await? else { continue };
-                let seen = leader.mod_revision;
-                (leader, seen)
+                let Some(leader) = wait_for_leader(cluster, name, header).await? else { continue };
+                let last_revision = leader.mod_revision;
+                (leader, last_revision)
             }
         };
-        follow(cluster, leader, seen + 1).await?;
+        follow_leader(cluster, leader, last_revision + 1).await?;
     }
 }
 
-/// Shows a read of the leader's key like Go's observer, without `count`.
+/// Prints the leader's key as a range response without `count`, like Go's observer.
 fn show(
     context: &Context<'_>,
     header: Option<ResponseHeader>,
@@ -111,16 +117,16 @@ fn show(
     context.show(&Output::Get(RangeResponse { header, kvs: vec![kv], ..RangeResponse::default() }))
 }
 
-/// Waits for the first key in the empty queue, and shows it. Returns `None` after a compaction,
+/// Waits for the first key in the empty queue, and prints it. Returns `None` after a compaction,
 /// when the caller must read the queue again.
-async fn first_put(
-    cluster: &Cluster<'_>,
+async fn wait_for_leader(
+    cluster: &FailoverClient<'_>,
     name: &[u8],
     read: Option<ResponseHeader>,
 ) -> Result<Option<KeyValue>, Failure> {
-    let queue = first_of(name);
+    let queue = first_key_request(name);
     let mut watches = Watches::open_without_leader(cluster);
-    watches.follow(WatchCreateRequest {
+    watches.add(WatchCreateRequest {
         key: queue.key,
         range_end: queue.range_end,
         start_revision: read.unwrap_or_default().revision + 1,
@@ -132,9 +138,9 @@ async fn first_put(
             return Ok(None);
         }
         if reply.canceled {
-            return Err(Failure::new(Exit::Error, "elect: observer lost"));
+            return Err(Failure::new(ExitStatus::Error, "elect: observer lost"));
         }
-        watches.settle(&reply);
+        watches.advance(&reply);
         let puts = reply.events.into_iter().filter(|event| event.r#type() == EventType::Put);
         if let Some(kv) = puts.filter_map(|event| event.kv).next() {
             let revision = kv.mod_revision;
@@ -145,25 +151,25 @@ async fn first_put(
     }
 }
 
-/// Shows what the leader proclaims, until its key is deleted.
-async fn follow(
-    cluster: &Cluster<'_>,
+/// Prints the values that the leader proclaims, until its key is deleted.
+async fn follow_leader(
+    cluster: &FailoverClient<'_>,
     leader: KeyValue,
     start_revision: i64,
 ) -> Result<(), Failure> {
     let mut watches = Watches::open_without_leader(cluster);
-    watches.follow(WatchCreateRequest {
+    watches.add(WatchCreateRequest {
         key: leader.key,
         start_revision,
         ..WatchCreateRequest::default()
     });
     loop {
         let reply = watches.next().await?;
-        // A compaction that overtook the watch hides events, so the caller reads the key again.
+        // A compaction past the watch's revision hides events, so the caller reads the key again.
         if reply.canceled {
             return Ok(());
         }
-        watches.settle(&reply);
+        watches.advance(&reply);
         for event in reply.events {
             if event.r#type() == EventType::Delete {
                 return Ok(());

@@ -7,9 +7,9 @@ use coracle_api::etcdserverpb::{
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::{Context, Exit, Failure, alarm, told};
-use crate::args::{Command, Flag, Kind};
-use crate::environment::Connection;
+use super::{Context, ExitStatus, Failure, alarm, format_rpc_error};
+use crate::args::{Command, Flag, FlagKind};
+use crate::environment::ConnectionConfig;
 use crate::format::{EndpointHealth, Output};
 use crate::go::format_duration;
 
@@ -61,15 +61,15 @@ static GROUP_FLAGS: [Flag; 1] = [CLUSTER];
 static FLAGS: [Flag; 1] = [CLUSTER.inherited()];
 static HASHKV_FLAGS: [Flag; 2] = [
     CLUSTER.inherited(),
-    Flag::new("rev", Kind::Int64, "0", "maximum revision to hash (default: latest revision)"),
+    Flag::new("rev", FlagKind::Int64, "0", "maximum revision to hash (default: latest revision)"),
 ];
 
 /// The endpoints given, or with `--cluster` the client URLs of all members.
 pub(super) async fn endpoints(
     context: &Context<'_>,
-    connection: &Connection,
+    connection: &ConnectionConfig,
 ) -> Result<Vec<String>, Failure> {
-    if !context.parsed.is_on("cluster") {
+    if !context.parsed.is_enabled("cluster") {
         return Ok(connection.endpoints.clone());
     }
     let client = context.client_if_reachable(connection.clone()).await?;
@@ -77,37 +77,37 @@ pub(super) async fn endpoints(
     let listed = async { context.within_timeout(client?.member_list(request)).await };
     let response = listed.await.map_err(|error| {
         let what = "failed to fetch endpoints from etcd cluster member list";
-        Failure::new(Exit::Error, format!("{what}: {error}"))
+        Failure::new(ExitStatus::Error, format!("{what}: {error}"))
     })?;
     let urls = response.members.into_iter().flat_map(|member| member.client_ur_ls);
     Ok(urls.collect())
 }
 
-/// Asks all endpoints at once, and shows them in the order of their answers.
+/// Checks all endpoints concurrently, and prints them in the order in which they respond.
 async fn health(context: &Context<'_>) -> Result<(), Failure> {
     let connection = context.connection().await?;
     let mut list = Vec::new();
     let endpoints = endpoints(context, &connection).await?;
-    let ask = |endpoint| health_of(context, &connection, endpoint);
-    let mut answers: FuturesUnordered<_> = endpoints.into_iter().map(ask).collect();
-    while let Some(answer) = answers.next().await {
-        list.push(answer);
+    let check = |endpoint| check_health(context, &connection, endpoint);
+    let mut outcomes: FuturesUnordered<_> = endpoints.into_iter().map(check).collect();
+    while let Some(outcome) = outcomes.next().await {
+        list.push(outcome);
     }
     let is_healthy = list.iter().all(|health| health.is_healthy);
     context.show(&Output::EndpointHealth(list))?;
-    if is_healthy { Ok(()) } else { Err(Failure::new(Exit::Error, "unhealthy cluster")) }
+    if is_healthy { Ok(()) } else { Err(Failure::new(ExitStatus::Error, "unhealthy cluster")) }
 }
 
-/// A member is healthy if it answers a linearizable read and no alarm is raised. Permission denied
-/// is an answer, too.
-async fn health_of(
+/// Checks one endpoint. A member is healthy if it serves a linearizable read and no alarm is
+/// raised. A permission error also counts as served.
+async fn check_health(
     context: &Context<'_>,
-    connection: &Connection,
+    connection: &ConnectionConfig,
     endpoint: String,
 ) -> EndpointHealth {
     let started = context.environment.now();
     let read = async {
-        let client = context.connect(connection.to(&endpoint)).await?;
+        let client = context.connect(connection.with_endpoint(&endpoint)).await?;
         let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
         match context.within_timeout(client.range(request)).await {
             Err(error) if !error.is(Error::PermissionDenied) => Err(error),
@@ -117,7 +117,7 @@ async fn health_of(
     let read = read.await;
     let took = format_duration(context.environment.now().saturating_sub(started));
     let error = match read {
-        Err(error) => told(error),
+        Err(error) => format_rpc_error(error),
         Ok(client) => match alarm::alarms(context, client.as_ref()).await {
             Ok(response) => active_alarms(&response.alarms),
             Err(_) => "Unable to fetch the alarm list".into(),
@@ -126,7 +126,7 @@ async fn health_of(
     EndpointHealth { endpoint, is_healthy: error.is_empty(), took, error }
 }
 
-/// The alarms as a reason for bad health; empty if there are none.
+/// Formats the alarms as the reason for an unhealthy result; empty if there are none.
 fn active_alarms(alarms: &[AlarmMember]) -> String {
     let name = |alarm: &AlarmMember| match AlarmType::try_from(alarm.alarm) {
         Ok(AlarmType::Nospace) => "NOSPACE ",
@@ -144,14 +144,14 @@ async fn status(context: &Context<'_>) -> Result<(), Failure> {
     let mut has_failed = false;
     let connection = context.connection().await?;
     for endpoint in endpoints(context, &connection).await? {
-        let client = context.client_if_reachable(connection.to(&endpoint)).await?;
-        let answer = async { context.within_timeout(client?.status(StatusRequest {})).await };
-        match answer.await {
+        let client = context.client_if_reachable(connection.with_endpoint(&endpoint)).await?;
+        let outcome = async { context.within_timeout(client?.status(StatusRequest {})).await };
+        match outcome.await {
             Ok(response) => list.push((endpoint, response)),
             Err(error) => {
                 has_failed = true;
                 let what = "Failed to get the status of endpoint";
-                context.complain(&format!("{what} {endpoint} ({})", told(error)));
+                context.eprint(&format!("{what} {endpoint} ({})", format_rpc_error(error)));
             }
         }
     }
@@ -165,15 +165,15 @@ async fn hash_kv(context: &Context<'_>) -> Result<(), Failure> {
     let connection = context.connection().await?;
     for endpoint in endpoints(context, &connection).await? {
         let request = HashKvRequest { revision: context.parsed.int64("rev") };
-        let client = context.client_if_reachable(connection.to(&endpoint)).await?;
-        let answer = async { context.within_timeout(client?.hash_kv(request)).await };
-        match answer.await {
+        let client = context.client_if_reachable(connection.with_endpoint(&endpoint)).await?;
+        let outcome = async { context.within_timeout(client?.hash_kv(request)).await };
+        match outcome.await {
             Ok(response) => list.push((endpoint, response)),
             Err(error) => {
                 let what = "Failed to get the hash of endpoint";
-                let error = told(error);
-                context.complain(&format!("{what} {endpoint} ({error})"));
-                failure = Some(Failure::new(Exit::Error, error));
+                let error = format_rpc_error(error);
+                context.eprint(&format!("{what} {endpoint} ({error})"));
+                failure = Some(Failure::new(ExitStatus::Error, error));
             }
         }
     }

@@ -1,9 +1,10 @@
-//! The connection of a long-running command, which moves to another member when its own fails.
+//! The client of a long-running command, which fails over to another member when its current one
+//! fails.
 //!
-//! A frozen member keeps its connections open and an isolated one still answers pings, so neither
-//! causes an error in time to save a lease. Requests that are safe to retry are therefore hedged:
-//! if the current member is slow or fails, every endpoint gets the request on a new connection, and
-//! the first member to respond becomes the current one.
+//! A frozen member keeps its connections open and an isolated one still responds to pings, so
+//! neither causes an error in time to save a lease. Requests that are safe to retry are therefore
+//! hedged: if the current member is slow or fails, every endpoint gets the request on a new
+//! connection, and the first member to respond becomes the current one.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -17,54 +18,57 @@ use futures_util::stream::FuturesUnordered;
 
 use super::{Context, DEADLINE_EXCEEDED, Failure, INTERNAL, UNAVAILABLE, deadline_exceeded};
 use crate::client::{Client, Reply, RpcError};
-use crate::environment::Connection;
+use crate::environment::ConnectionConfig;
 
-/// How long the current member may take before the others get a request too.
+/// How long the current member may take before the request is hedged to the other members.
 pub(super) const HEDGE_DELAY: Duration = Duration::from_secs(1);
-/// The longest pause before an endpoint that has failed is tried again.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Maximum delay before a failed endpoint is retried.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Sends a request to one member.
 pub(super) type Attempt<'a, 'r, T> = &'a dyn Fn(Rc<dyn Client>) -> Reply<'r, T>;
 
-/// A response, and the member that has sent it.
-struct Served<T> {
+/// A response, and the client of the member that sent it.
+struct HedgedResponse<T> {
     client: Rc<dyn Client>,
     response: T,
 }
 
-pub(super) struct Cluster<'a> {
+pub(super) struct FailoverClient<'a> {
     pub(super) context: &'a Context<'a>,
-    connection: Connection,
+    connection: ConnectionConfig,
     current: RefCell<Rc<dyn Client>>,
-    /// Why attempts have failed since the last success. A member's error outranks the network's.
-    failure: RefCell<Option<RpcError>>,
+    /// The most relevant error since the last success. An error from a member takes precedence over
+    /// a network error.
+    last_error: RefCell<Option<RpcError>>,
 }
 
-impl<'a> Cluster<'a> {
-    /// Waits for a member as [`Context::patient_client`] does.
-    pub(super) async fn wait_for(context: &'a Context<'a>) -> Result<Cluster<'a>, Failure> {
+impl<'a> FailoverClient<'a> {
+    /// Waits for a member as [`Context::wait_for_client`] does.
+    pub(super) async fn wait_for_member(
+        context: &'a Context<'a>,
+    ) -> Result<FailoverClient<'a>, Failure> {
         let connection = context.connection().await?;
-        let client = context.patient_client(connection.clone()).await?;
-        Ok(Cluster::new(context, connection, client))
+        let client = context.wait_for_client(connection.clone()).await?;
+        Ok(FailoverClient::new(context, connection, client))
     }
 
-    /// Fails if no member answers within `--command-timeout`.
-    pub(super) async fn connect(context: &'a Context<'a>) -> Result<Cluster<'a>, Failure> {
+    /// Connects, and fails if no member responds within `--command-timeout`.
+    pub(super) async fn connect(context: &'a Context<'a>) -> Result<FailoverClient<'a>, Failure> {
         let connection = context.connection().await?;
-        let client = context.client_of(connection.clone()).await?;
-        Ok(Cluster::new(context, connection, client))
+        let client = context.client_for(connection.clone()).await?;
+        Ok(FailoverClient::new(context, connection, client))
     }
 
     pub(super) fn new(
         context: &'a Context<'a>,
-        connection: Connection,
+        connection: ConnectionConfig,
         mut client: Box<dyn Client>,
-    ) -> Cluster<'a> {
-        // Otherwise a ping could reach another member than the stream that it checks.
-        client.stay_on_member();
+    ) -> FailoverClient<'a> {
+        // Without this, a ping could reach a different member than the stream that it checks.
+        client.disable_failover();
         let current = RefCell::new(Rc::from(client));
-        Cluster { context, connection, current, failure: RefCell::default() }
+        FailoverClient { context, connection, current, last_error: RefCell::default() }
     }
 
     pub(super) fn client(&self) -> Rc<dyn Client> {
@@ -79,47 +83,51 @@ impl<'a> Cluster<'a> {
         self.context.environment.hedges_requests()
     }
 
-    /// Whether a stream could move to another endpoint.
+    /// Whether a stream could fail over to another endpoint.
     pub(super) fn has_alternatives(&self) -> bool {
         self.hedges() && self.connection.endpoints.len() > 1
     }
 
     /// Why no member is responding.
-    pub(super) fn failure(&self) -> RpcError {
-        self.failure.borrow().clone().unwrap_or_else(deadline_exceeded)
+    pub(super) fn last_error(&self) -> RpcError {
+        self.last_error.borrow().clone().unwrap_or_else(deadline_exceeded)
     }
 
-    pub(super) fn note_failure(&self, error: &RpcError) {
-        let mut failure = self.failure.borrow_mut();
+    pub(super) fn record_failure(&self, error: &RpcError) {
+        let mut failure = self.last_error.borrow_mut();
         if error.is_from_store() || !failure.as_ref().is_some_and(RpcError::is_from_store) {
             *failure = Some(error.clone());
         }
     }
 
-    /// A request that may take `--command-timeout`.
+    /// Sends a hedged request, limited by `--command-timeout`.
     pub(super) async fn call<T>(&self, attempt: Attempt<'_, '_, T>) -> Result<T, RpcError> {
         let outcome = self.context.within_timeout(Box::pin(self.hedge(HEDGE_DELAY, attempt))).await;
-        outcome.map_err(|error| match self.failure() {
-            failure if error.is_deadline() && failure.is_from_store() => failure,
+        outcome.map_err(|error| match self.last_error() {
+            failure if error.is_deadline_exceeded() && failure.is_from_store() => failure,
             _ => error,
         })
     }
 
-    /// A request that outlasts an outage, if the host hedges. The caller limits the time.
-    pub(super) async fn persist<T>(&self, attempt: Attempt<'_, '_, T>) -> Result<T, RpcError> {
+    /// Sends a request that is retried throughout an outage, if the host hedges. The caller applies
+    /// the timeout.
+    pub(super) async fn call_with_retry<T>(
+        &self,
+        attempt: Attempt<'_, '_, T>,
+    ) -> Result<T, RpcError> {
         match self.hedges() {
             true => self.hedge(HEDGE_DELAY, attempt).await,
             false => self.call(attempt).await,
         }
     }
 
-    /// Makes a member that responds and has a leader the current one. The caller limits the time.
+    /// Switches to a member that responds and has a leader. The caller applies the timeout.
     pub(super) async fn find_member(&self, delay: Duration) -> Result<(), RpcError> {
         self.hedge(delay, &|client| Box::pin(async move { client.ping().await })).await
     }
 
-    /// Returns the first response, or the first error that a retry would not change. The caller
-    /// limits the time.
+    /// Sends a hedged request. Returns the first response, or the first non-retryable error. The
+    /// caller applies the timeout.
     pub(super) async fn hedge<T>(
         &self,
         delay: Duration,
@@ -131,13 +139,13 @@ impl<'a> Cluster<'a> {
         }
         let first = async {
             let response = attempt(client.clone()).await;
-            let response = response.inspect_err(|error| self.note_failure(error))?;
-            Ok(Served { client: client.clone(), response })
+            let response = response.inspect_err(|error| self.record_failure(error))?;
+            Ok(HedgedResponse { client: client.clone(), response })
         };
-        let mut others = pin!(self.ask_all(delay, attempt));
+        let mut others = pin!(self.try_all_endpoints(delay, attempt));
         let outcome = match select(pin!(first), self.context.environment.sleep(delay)).await {
             Either::Left((outcome, _)) => Either::Left(outcome),
-            // The first attempt stays open, so a slow cluster has the caller's whole time limit.
+            // The first attempt stays in flight, so a slow cluster gets the caller's whole timeout.
             Either::Right((_, first)) => match select(first, &mut others).await {
                 Either::Left((outcome, _)) => Either::Left(outcome),
                 Either::Right((outcome, _)) => Either::Right(outcome),
@@ -147,44 +155,50 @@ impl<'a> Cluster<'a> {
             Either::Left(Err(error)) if may_succeed_elsewhere(&error) => others.await?,
             outcome => outcome.into_inner()?,
         };
-        // A concurrent request may have moved to another member already.
+        // A concurrent request may already have failed over to another member.
         if self.is_current(&client) {
             self.current.replace(served.client);
         }
-        self.failure.take();
+        self.last_error.take();
         Ok(served.response)
     }
 
-    async fn ask_all<T>(
+    async fn try_all_endpoints<T>(
         &self,
         delay: Duration,
         attempt: Attempt<'_, '_, T>,
-    ) -> Result<Served<T>, RpcError> {
+    ) -> Result<HedgedResponse<T>, RpcError> {
         let endpoints = &self.connection.endpoints;
         let attempts = endpoints.iter().map(|endpoint| async move {
             let timeout = self.context.parsed.duration("command-timeout");
-            let patient = self.ask(endpoint, Pace { delay, limit: timeout }, attempt);
-            // A request can hang although the next one would succeed: etcd's follower keeps waiting
-            // for a frozen leader, and a load balancer may have chosen a frozen member.
-            let impatient = async {
+            let long_attempts =
+                self.try_endpoint(endpoint, RetryTiming { delay, timeout }, attempt);
+            // A request can hang although a retry would succeed: etcd's follower keeps waiting for
+            // a frozen leader, and a load balancer may have chosen a frozen member.
+            let short_attempts = async {
                 self.context.environment.sleep(delay).await;
-                self.ask(endpoint, Pace { delay, limit: delay }, attempt).await
+                self.try_endpoint(endpoint, RetryTiming { delay, timeout: delay }, attempt).await
             };
-            select(pin!(patient), pin!(impatient)).await.factor_first().0
+            select(pin!(long_attempts), pin!(short_attempts)).await.factor_first().0
         });
         let mut attempts = FuturesUnordered::from_iter(attempts);
         while let Some(outcome) = attempts.next().await {
             match outcome {
-                Asked::Finished(outcome) => return outcome,
-                Asked::Unusable(error) if attempts.is_empty() => return Err(error),
-                Asked::Unusable(_) => {}
+                EndpointOutcome::Finished(outcome) => return outcome,
+                EndpointOutcome::Unusable(error) if attempts.is_empty() => return Err(error),
+                EndpointOutcome::Unusable(_) => {}
             }
         }
-        Err(self.failure())
+        Err(self.last_error())
     }
 
-    /// Retries the request at one endpoint.
-    async fn ask<T>(&self, endpoint: &str, pace: Pace, attempt: Attempt<'_, '_, T>) -> Asked<T> {
+    /// Sends the request to one endpoint, retrying after transient errors.
+    async fn try_endpoint<T>(
+        &self,
+        endpoint: &str,
+        timing: RetryTiming,
+        attempt: Attempt<'_, '_, T>,
+    ) -> EndpointOutcome<T> {
         let context = self.context;
         let mut connected: Option<Rc<dyn Client>> = None;
         loop {
@@ -192,51 +206,66 @@ impl<'a> Cluster<'a> {
             let client = match connected.take() {
                 Some(client) => Ok(client),
                 None => {
-                    let connecting = context.environment.connect(self.connection.to(endpoint));
-                    context.within(pace.limit.saturating_mul(2), connecting).await.map(Rc::from)
+                    let connecting =
+                        context.environment.connect(self.connection.with_endpoint(endpoint));
+                    context
+                        .with_timeout(timing.timeout.saturating_mul(2), connecting)
+                        .await
+                        .map(Rc::from)
                 }
             };
             let error = match client {
                 Err(error) if is_transient(&error) => error,
-                Err(error) => return Asked::Unusable(error),
-                Ok(client) => match context.within(pace.limit, attempt(client.clone())).await {
-                    Ok(response) => return Asked::Finished(Ok(Served { client, response })),
+                Err(error) => return EndpointOutcome::Unusable(error),
+                Ok(client) => match context
+                    .with_timeout(timing.timeout, attempt(client.clone()))
+                    .await
+                {
+                    Ok(response) => {
+                        return EndpointOutcome::Finished(Ok(HedgedResponse { client, response }));
+                    }
                     Err(error) if is_transient(&error) => {
-                        // A member's own error shows that the connection works.
+                        // An error from the member itself shows that the connection works, so reuse
+                        // it.
                         connected = error.is_from_store().then_some(client);
                         error
                     }
-                    Err(error) if may_succeed_elsewhere(&error) => return Asked::Unusable(error),
-                    Err(error) => return Asked::Finished(Err(error)),
+                    Err(error) if may_succeed_elsewhere(&error) => {
+                        return EndpointOutcome::Unusable(error);
+                    }
+                    Err(error) => return EndpointOutcome::Finished(Err(error)),
                 },
             };
-            self.note_failure(&error);
+            self.record_failure(&error);
             let elapsed = context.environment.now() - began;
-            context.environment.sleep(pace.delay.min(RETRY_PAUSE).saturating_sub(elapsed)).await;
+            context
+                .environment
+                .sleep(timing.delay.min(MAX_RETRY_DELAY).saturating_sub(elapsed))
+                .await;
         }
     }
 }
 
-/// The timing of [`Cluster::ask`].
+/// The retry timing of [`FailoverClient::try_endpoint`].
 #[derive(Clone, Copy)]
-struct Pace {
-    /// The hedge delay, which also limits the pause between attempts.
+struct RetryTiming {
+    /// The hedge delay, which also caps the delay between attempts.
     delay: Duration,
-    /// How long one attempt may take.
-    limit: Duration,
+    /// The timeout of one attempt.
+    timeout: Duration,
 }
 
-/// The outcome of [`Cluster::ask`].
-enum Asked<T> {
-    Finished(Result<Served<T>, RpcError>),
+/// The outcome of [`FailoverClient::try_endpoint`].
+enum EndpointOutcome<T> {
+    Finished(Result<HedgedResponse<T>, RpcError>),
     /// This endpoint will not serve the request, but another one may.
     Unusable(RpcError),
 }
 
-/// Whether the same member may serve the request later.
+/// Whether a retry on the same member may succeed.
 pub(super) fn is_transient(error: &RpcError) -> bool {
     // etcd sends its own timeout of a forwarded request with the code `Unknown`.
-    let is_timeout = error.code == DEADLINE_EXCEEDED || error.is_deadline();
+    let is_timeout = error.code == DEADLINE_EXCEEDED || error.is_deadline_exceeded();
     let is_unavailable = matches!(error.code, UNAVAILABLE | INTERNAL);
     (is_timeout || is_unavailable) && !error.is(Error::NotSupportedForLearner)
 }

@@ -5,8 +5,8 @@ use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use futures_util::StreamExt;
 
 use super::revision;
-use super::{Context, Exit, Failure, range};
-use crate::args::{Command, Flag, Kind, Parsed};
+use super::{Context, ExitStatus, Failure, range};
+use crate::args::{Command, Flag, FlagKind, ParsedArgs};
 use crate::client::{Client, RpcError};
 use crate::format::{Format, Output, Style};
 use crate::go::quote;
@@ -22,7 +22,7 @@ pub(super) const COMMAND: Command = Command {
 };
 
 pub(super) const CONSISTENCY: Flag =
-    Flag::new("consistency", Kind::Text, "l", "Linearizable(l) or Serializable(s)");
+    Flag::new("consistency", FlagKind::Text, "l", "Linearizable(l) or Serializable(s)");
 
 pub(super) static FLAGS: [Flag; 16] = [
     CONSISTENCY,
@@ -32,16 +32,21 @@ pub(super) static FLAGS: [Flag; 16] = [
         "Get keys that are greater than or equal to the given key using byte compare",
     ),
     Flag::switch("keys-only", "Get only the keys"),
-    Flag::new("limit", Kind::Int64, "0", "Maximum number of results"),
-    Flag::new("max-create-rev", Kind::Int64, "0", "Maximum create revision"),
-    Flag::new("max-mod-rev", Kind::Int64, "0", "Maximum modification revision"),
-    Flag::new("min-create-rev", Kind::Int64, "0", "Minimum create revision"),
-    Flag::new("min-mod-rev", Kind::Int64, "0", "Minimum modification revision"),
-    Flag::new("order", Kind::Text, "", "Order of results; ASCEND or DESCEND (ASCEND by default)"),
+    Flag::new("limit", FlagKind::Int64, "0", "Maximum number of results"),
+    Flag::new("max-create-rev", FlagKind::Int64, "0", "Maximum create revision"),
+    Flag::new("max-mod-rev", FlagKind::Int64, "0", "Maximum modification revision"),
+    Flag::new("min-create-rev", FlagKind::Int64, "0", "Minimum create revision"),
+    Flag::new("min-mod-rev", FlagKind::Int64, "0", "Minimum modification revision"),
+    Flag::new(
+        "order",
+        FlagKind::Text,
+        "",
+        "Order of results; ASCEND or DESCEND (ASCEND by default)",
+    ),
     Flag::switch("prefix", "Get keys with matching prefix"),
     Flag::switch("print-value-only", "Only write values when using the \"simple\" output format"),
-    Flag::new("rev", Kind::Int64, "0", "Specify the kv revision"),
-    Flag::new("sort-by", Kind::Text, "", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
+    Flag::new("rev", FlagKind::Int64, "0", "Specify the kv revision"),
+    Flag::new("sort-by", FlagKind::Text, "", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
     Flag::switch("stream", "Stream the range in chunks, regardless of its size"),
     revision::TIME,
 ];
@@ -52,72 +57,72 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let time = revision::time(context, &context.parsed)?;
     let client = context.client().await?;
     if let Some(time) = time {
-        request.revision = revision::at(context, &*client, time).await?;
+        request.revision = revision::at_time(context, &*client, time).await?;
     }
-    let response = if context.parsed.is_on("stream") {
+    let response = if context.parsed.is_enabled("stream") {
         let stream = Box::pin(read_stream(&*client, request));
         context.within_timeout(stream).await?
     } else {
         context.within_timeout(client.range(request)).await?
     };
     let format = context.format()?;
-    if context.parsed.is_on("count-only") && format != Format::Fields {
+    if context.parsed.is_enabled("count-only") && format != Format::Fields {
         return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
     }
-    let value_only = context.parsed.is_on("print-value-only");
+    let value_only = context.parsed.is_enabled("print-value-only");
     if value_only && format != Format::Simple {
         return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
     }
     let style = Style { value_only, ..context.style() };
-    context.show_in(&Output::Get(response), style)
+    context.show_with_style(&Output::Get(response), style)
 }
 
-/// Reads a streamed range and joins its pieces. If the member cannot stream, makes a plain range
-/// request.
+/// Reads a streamed range and concatenates its chunks. Falls back to a plain range request if the
+/// member cannot stream.
 async fn read_stream(
     client: &dyn Client,
     request: RangeRequest,
 ) -> Result<RangeResponse, RpcError> {
-    let mut pieces = client.range_stream(request.clone());
+    let mut chunks = client.range_stream(request.clone());
     let mut whole = RangeResponse::default();
-    while let Some(piece) = pieces.next().await {
-        let piece = match piece {
-            // Only for "unknown method". A stream also answers UNIMPLEMENTED to requests with a
-            // sort order or filters, and the caller gets that error.
+    while let Some(chunk) = chunks.next().await {
+        let chunk = match chunk {
+            // Fall back only for "unknown method". The stream also returns UNIMPLEMENTED for
+            // requests with a sort order or filters, and that error goes to the caller.
             Err(error) if error.is_unknown_rpc() => {
                 return client.range(request).await;
             }
-            piece => piece?.range_response.unwrap_or_default(),
+            chunk => chunk?.range_response.unwrap_or_default(),
         };
-        whole.kvs.extend(piece.kvs);
-        whole.header = piece.header.or(whole.header);
-        whole.more |= piece.more;
-        whole.count += piece.count;
+        whole.kvs.extend(chunk.kvs);
+        whole.header = chunk.header.or(whole.header);
+        whole.more |= chunk.more;
+        whole.count += chunk.count;
     }
     Ok(whole)
 }
 
 /// Parses the flag [`CONSISTENCY`].
-pub(super) fn is_serializable(parsed: &Parsed) -> Result<bool, Failure> {
+pub(super) fn is_serializable(parsed: &ParsedArgs) -> Result<bool, Failure> {
     match parsed.text("consistency") {
         "s" => Ok(true),
         "l" => Ok(false),
         other => {
             let message = format!("unknown consistency flag {}", quote(other.as_bytes()));
-            Err(Failure::new(Exit::BadFeature, message))
+            Err(Failure::new(ExitStatus::BadFeature, message))
         }
     }
 }
 
-/// Makes the request from the arguments.
-pub(super) fn request(parsed: &Parsed) -> Result<RangeRequest, Failure> {
+/// Builds the request from the arguments.
+pub(super) fn request(parsed: &ParsedArgs) -> Result<RangeRequest, Failure> {
     if parsed.arguments.is_empty() {
         return Err(Failure::arguments(
             "get command needs one argument as key and an optional argument as range_end",
         ));
     }
     let (key, range_end) = range(parsed)?;
-    let (keys_only, count_only) = (parsed.is_on("keys-only"), parsed.is_on("count-only"));
+    let (keys_only, count_only) = (parsed.is_enabled("keys-only"), parsed.is_enabled("count-only"));
     if keys_only && count_only {
         return Err(Failure::arguments(
             "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
@@ -144,19 +149,20 @@ pub(super) fn request(parsed: &Parsed) -> Result<RangeRequest, Failure> {
     })
 }
 
-/// The least and the greatest revision of a `kind` (`Create` or `Mod`); 0 means no limit.
-fn revision_limits(parsed: &Parsed, kind: &str) -> Result<(i64, i64), Failure> {
+/// The minimum and maximum revision filters of a `kind` (`Create` or `Mod`); 0 means no limit.
+fn revision_limits(parsed: &ParsedArgs, kind: &str) -> Result<(i64, i64), Failure> {
     let name = kind.to_ascii_lowercase();
     let [min, max] = ["min", "max"].map(|end| parsed.int64(&format!("{end}-{name}-rev")).max(0));
     if (1..min).contains(&max) {
         let message = format!("getMin{kind}Rev(={min}) > getMax{kind}Rev(={max})");
-        return Err(Failure::new(Exit::BadFeature, message));
+        return Err(Failure::new(ExitStatus::BadFeature, message));
     }
     Ok((min, max))
 }
 
-fn sort(parsed: &Parsed) -> Result<(SortOrder, SortTarget), Failure> {
-    let bad = |what, value| Err(Failure::new(Exit::BadFeature, format!("bad sort {what} {value}")));
+fn sort(parsed: &ParsedArgs) -> Result<(SortOrder, SortTarget), Failure> {
+    let bad =
+        |what, value| Err(Failure::new(ExitStatus::BadFeature, format!("bad sort {what} {value}")));
     let order = parsed.text("order");
     let order = match order.to_ascii_uppercase().as_str() {
         "" => SortOrder::None,
@@ -173,7 +179,8 @@ fn sort(parsed: &Parsed) -> Result<(SortOrder, SortTarget), Failure> {
         "VERSION" => SortTarget::Version,
         _ => return bad("target", target),
     };
-    // Keys come in ascending order anyway, and asking for it would cost the server a sort.
+    // Keys are returned in ascending order anyway, and requesting that order would make the server
+    // sort.
     if target == SortTarget::Key && order == SortOrder::Ascend {
         return Ok((SortOrder::None, target));
     }

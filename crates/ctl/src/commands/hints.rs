@@ -5,14 +5,14 @@ use coracle_api::error::Error;
 use coracle_api::etcdserverpb::MemberListRequest;
 
 use super::{Context, Failure};
-use crate::args::{Command, Kind};
+use crate::args::{Command, FlagKind};
 use crate::client::Reply;
 use crate::go::{parse_duration, parse_i64, parse_u64, quote};
 use crate::invocation::Invocation;
 
 impl Failure {
     /// Replaces etcdctl's message, unless the program was called as `etcdctl`.
-    pub(super) fn explained(self, invocation: Invocation, message: String) -> Failure {
+    pub(super) fn with_hint(self, invocation: Invocation, message: String) -> Failure {
         match invocation {
             Invocation::Etcd => self,
             Invocation::Coracle => Failure { message: Some(message), ..self },
@@ -20,17 +20,21 @@ impl Failure {
     }
 }
 
-/// What a flag of this kind needs instead of `value`.
-pub(crate) fn expected_value(kind: Kind, value: &str) -> String {
+/// Describes the value that a flag of this kind expects, given the invalid `value`.
+pub(crate) fn expected_value(kind: FlagKind, value: &str) -> String {
     let is_number = value.bytes().all(|byte| byte.is_ascii_digit()) && !value.is_empty();
     match kind {
-        Kind::Bool => "expected true or false".to_owned(),
-        Kind::Duration if is_number => format!("expected a duration with a unit, such as {value}s"),
-        Kind::Duration => "expected a duration, such as 500ms, 10s or 2m".to_owned(),
+        FlagKind::Bool => "expected true or false".to_owned(),
+        FlagKind::Duration if is_number => {
+            format!("expected a duration with a unit, such as {value}s")
+        }
+        FlagKind::Duration => "expected a duration, such as 500ms, 10s or 2m".to_owned(),
         _ if is_number => "the number is too large, or has a leading zero".to_owned(),
         _ => match whole_seconds(value) {
             Some(seconds) => format!("expected a number without a unit, such as {seconds}"),
-            None if kind == Kind::Uint64 => "expected a whole number that is not negative".into(),
+            None if kind == FlagKind::Uint64 => {
+                "expected a whole number that is not negative".into()
+            }
             None => "expected a whole number".to_owned(),
         },
     }
@@ -49,11 +53,11 @@ pub(super) fn parse_ttl(invocation: Invocation, text: &str) -> Result<i64, Failu
              grant {example}`",
             quote(text.as_bytes())
         );
-        Failure::arguments(format!("bad TTL ({error})")).explained(invocation, message)
+        Failure::arguments(format!("bad TTL ({error})")).with_hint(invocation, message)
     })
 }
 
-/// A lease's ID. `subject` begins etcdctl's error.
+/// Parses a lease ID. `subject` is the start of etcdctl's error message.
 pub(super) fn parse_lease(
     invocation: Invocation,
     subject: &str,
@@ -65,15 +69,15 @@ pub(super) fn parse_lease(
             quote(text.as_bytes())
         );
         let failure = Failure::arguments(format!("{subject} ({error}), expecting ID in Hex"));
-        failure.explained(invocation, message)
+        failure.with_hint(invocation, message)
     })
 }
 
-/// A member's ID. `complain` turns Go's error into etcdctl's.
+/// Parses a member ID. `wrap_error` turns Go's error message into etcdctl's.
 pub(super) async fn parse_member(
     context: &Context<'_>,
     text: &str,
-    complain: fn(String) -> String,
+    wrap_error: fn(String) -> String,
 ) -> Result<u64, Failure> {
     let error = match parse_u64(text, 16) {
         Ok(id) => return Ok(id),
@@ -84,28 +88,29 @@ pub(super) async fn parse_member(
          list`, not the member's name",
         quote(text.as_bytes())
     );
-    let failure = Failure::arguments(complain(error.into()));
-    let failure = failure.explained(context.environment.invocation(), message);
-    Err(with_id_of_name(context, text, failure).await)
+    let failure = Failure::arguments(wrap_error(error.into()));
+    let failure = failure.with_hint(context.environment.invocation(), message);
+    Err(with_member_id_hint(context, text, failure).await)
 }
 
 /// Awaits a request about the member in the first argument. A name such as `db1` is also a valid
 /// ID, so only the cluster's rejection reveals the mistake.
-pub(super) async fn about_member<T>(
+pub(super) async fn await_member_call<T>(
     context: &Context<'_>,
     reply: Reply<'_, T>,
 ) -> Result<T, Failure> {
     match context.within_timeout(reply).await {
         Err(error) if error.is(Error::MemberNotFound) || error.is(Error::BadLeaderTransferee) => {
             let text = String::from_utf8_lossy(&context.arguments()[0]);
-            Err(with_id_of_name(context, &text, error.into()).await)
+            Err(with_member_id_hint(context, &text, error.into()).await)
         }
         outcome => Ok(outcome?),
     }
 }
 
-/// Replaces the message of `failure` if `text` is a member's name.
-async fn with_id_of_name(context: &Context<'_>, text: &str, failure: Failure) -> Failure {
+/// If `text` is a member's name, replaces the message of `failure` with a hint that gives the
+/// member's ID.
+async fn with_member_id_hint(context: &Context<'_>, text: &str, failure: Failure) -> Failure {
     if context.environment.invocation() == Invocation::Etcd {
         return failure;
     }
@@ -120,11 +125,11 @@ async fn with_id_of_name(context: &Context<'_>, text: &str, failure: Failure) ->
     };
     let name = quote(text.as_bytes());
     let message = format!("{name} is a member's name; give its ID instead: {:x}", member.id);
-    failure.explained(Invocation::Coracle, message)
+    failure.with_hint(Invocation::Coracle, message)
 }
 
-/// What to type instead of the subcommand `name` of `group`. Most of these are commands of etcd's
-/// v2 API, or of other programs.
+/// The command to suggest instead of the unknown subcommand `name` of `group`. Most of the
+/// recognised names are commands of etcd's v2 API, or of other programs.
 pub(crate) fn replacement(group: &Command, name: &[u8]) -> Option<&'static str> {
     let has = |name: &&str| group.subcommands.iter().any(|command| command.name == *name);
     let candidates: &[&str] = match name {

@@ -9,9 +9,9 @@ use coracle_api::etcdserverpb::{
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 
-use super::failover::Cluster;
-use super::renewal::{PER_TTL, Renewer, sleep_until};
-use super::{Context, Exit, Failure, hints};
+use super::failover::FailoverClient;
+use super::renewal::{LeaseRenewer, RENEWALS_PER_TTL, sleep_until};
+use super::{Context, ExitStatus, Failure, hints};
 use crate::args::{Command, Flag};
 use crate::client::RpcError;
 use crate::format::{Format, Output};
@@ -78,9 +78,10 @@ static KEEP_ALIVE_FLAGS: [Flag; 1] = [Flag::switch(
 )];
 static TIME_TO_LIVE_FLAGS: [Flag; 1] = [Flag::switch("keys", "Get keys attached to this lease")];
 
-/// The lease in the only argument; `complaint` is the error for another number of arguments.
-fn lease_id(context: &Context<'_>, complaint: &str) -> Result<i64, Failure> {
-    let argument = context.only_argument(complaint)?;
+/// Parses the only argument as a lease ID. `usage_error` is the message for a wrong number of
+/// arguments.
+fn lease_id(context: &Context<'_>, usage_error: &str) -> Result<i64, Failure> {
+    let argument = context.only_argument(usage_error)?;
     hints::parse_lease(context.environment.invocation(), "bad lease ID arg", &argument)
 }
 
@@ -89,9 +90,9 @@ async fn grant(context: &Context<'_>) -> Result<(), Failure> {
     let ttl = hints::parse_ttl(context.environment.invocation(), &argument)?;
     let client = context.client().await?;
     let response = context.within_timeout(client.lease_grant(LeaseGrantRequest { ttl, id: 0 }));
-    let response = response
-        .await
-        .map_err(|error| Failure::new(Exit::Error, format!("failed to grant lease ({error})")))?;
+    let response = response.await.map_err(|error| {
+        Failure::new(ExitStatus::Error, format!("failed to grant lease ({error})"))
+    })?;
     context.show(&Output::LeaseGrant(response))
 }
 
@@ -99,15 +100,15 @@ async fn revoke(context: &Context<'_>) -> Result<(), Failure> {
     let id = lease_id(context, "lease revoke command needs 1 argument")?;
     let client = context.client().await?;
     let response = context.within_timeout(client.lease_revoke(LeaseRevokeRequest { id }));
-    let response = response
-        .await
-        .map_err(|error| Failure::new(Exit::Error, format!("failed to revoke lease ({error})")))?;
+    let response = response.await.map_err(|error| {
+        Failure::new(ExitStatus::Error, format!("failed to revoke lease ({error})"))
+    })?;
     context.show(&Output::LeaseRevoke(id, response))
 }
 
 async fn time_to_live(context: &Context<'_>) -> Result<(), Failure> {
     let id = lease_id(context, "lease timetolive command needs lease ID as argument")?;
-    let keys = context.parsed.is_on("keys");
+    let keys = context.parsed.is_enabled("keys");
     let client = context.client().await?;
     let request = LeaseTimeToLiveRequest { id, keys };
     let response = context.within_timeout(client.lease_time_to_live(request)).await;
@@ -121,16 +122,16 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 fn bad_connection(error: RpcError) -> Failure {
-    Failure::new(Exit::BadConnection, error.message)
+    Failure::new(ExitStatus::BadConnection, error.message)
 }
 
 async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
     let id = lease_id(context, "lease keep-alive command needs lease ID as argument")?;
-    let cluster = Cluster::connect(context).await?;
-    let renewer = Renewer::new(&cluster, id, None);
-    if context.parsed.is_on("once") {
+    let cluster = FailoverClient::connect(context).await?;
+    let renewer = LeaseRenewer::new(&cluster, id, None);
+    if context.parsed.is_enabled("once") {
         let renewal = cluster.call(&|client| renewer.attempt(client)).await;
-        let gone = || Failure::new(Exit::BadConnection, Error::LeaseNotFound.to_string());
+        let gone = || Failure::new(ExitStatus::BadConnection, Error::LeaseNotFound.to_string());
         let renewal = renewal.map_err(bad_connection)?.ok_or_else(gone)?;
         return context.show(&Output::LeaseKeepAlive(renewal.response));
     }
@@ -141,7 +142,7 @@ async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
     }
     let mut deadline = environment.now() + first_limit;
     let mut is_renewed = false;
-    let mut renewals = renewer.renewals(PER_TTL);
+    let mut renewals = renewer.renewals(RENEWALS_PER_TTL);
     while let Either::Left((renewal, _)) =
         select(renewals.next(), sleep_until(environment, deadline)).await
     {
@@ -154,14 +155,14 @@ async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
         (deadline, is_renewed) = (renewal.validity.at_percent(100), true);
         context.show(&Output::LeaseKeepAlive(renewal.response))?;
     }
-    let cause = cluster.failure();
+    let cause = cluster.last_error();
     if !is_renewed {
         let message = format!("cannot renew lease {id:016x}: {cause}");
-        return Err(Failure::new(Exit::BadConnection, message));
+        return Err(Failure::new(ExitStatus::BadConnection, message));
     }
-    // The lease may be alive, for example after quorum loss. Scripts rely on this exit, and on its
-    // code, to stop what the lease protects.
-    context.complain(&format!(
+    // The lease may still be alive, for example after quorum loss. Scripts rely on the command
+    // exiting, and on its exit code, to stop the work that the lease protects.
+    context.eprint(&format!(
         "Warning: giving up on lease {id:016x}: no keep-alive has succeeded within its TTL \
          ({cause}); check it with `{} lease timetolive`",
         environment.invocation().ctl()

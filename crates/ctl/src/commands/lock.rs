@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
-use super::failover::Cluster;
-use super::renewal::{PER_TTL, Validity};
-use super::session::{Ended, Place, Session, Turn, canceled};
-use super::{Context, Exit, Failure};
-use crate::args::{Command, Flag, Kind};
-use crate::environment::{JobDeadline, JobEnd};
+use super::failover::FailoverClient;
+use super::renewal::{LeaseValidity, RENEWALS_PER_TTL};
+use super::session::{QueueEntry, Session, SessionEvent, WaitOutcome, canceled};
+use super::{Context, ExitStatus, Failure};
+use crate::args::{Command, Flag, FlagKind};
+use crate::environment::{JobDeadline, JobOutcome};
 use crate::format::Output;
 use crate::go::{exit_text, format_duration, quote};
 
@@ -32,23 +32,24 @@ static FLAGS: [Flag; 4] = [
         "stop the command and its children before the lease can expire, and exit with code 76 \
          (not in etcd)",
     ),
-    Flag::new("ttl", Kind::Int64, "10", "timeout for session"),
+    Flag::new("ttl", FlagKind::Int64, "10", "timeout for session"),
     Flag::new(
         "wait-timeout",
-        Kind::Duration,
+        FlagKind::Duration,
         "0s",
         "exit with code 75 if the lock is still held after this time; 0 waits forever \
          (not in etcd)",
     ),
 ];
 
-/// The shares of the TTL without a keep-alive, in percent, after which a program gets `SIGTERM`,
-/// and after which it gets `SIGKILL` or the user gets a warning. The rest allows for clock drift
-/// and scheduling delays.
-const TERMINATE_AT: u32 = 70;
-const KILL_AT: u32 = 90;
-/// More keep-alives let a program outlast an outage of 60 % of the TTL, instead of 37 %.
-const PER_TTL_OF_JOB: u32 = 10;
+/// Percentages of the TTL without a successful keep-alive, after which the program receives
+/// `SIGTERM`, and after which it receives `SIGKILL` or the user gets a warning. The remainder
+/// allows for clock drift and scheduling delays.
+const TERMINATE_PERCENT: u32 = 70;
+const KILL_PERCENT: u32 = 90;
+/// Keep-alives per TTL with `--stop-on-loss`. The higher rate lets a program outlast an outage of
+/// 60 % of the TTL, instead of 37 %.
+const JOB_RENEWALS_PER_TTL: u32 = 10;
 /// The time between `SIGTERM` and `SIGKILL` once the lock is lost, when a successor may be running.
 const GRACE_AFTER_LOSS: Duration = Duration::from_secs(1);
 
@@ -58,51 +59,59 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
             "lock takes a lock name argument and an optional command to execute",
         ));
     };
-    if context.parsed.is_on("stop-on-loss") && command.is_empty() {
+    if context.parsed.is_enabled("stop-on-loss") && command.is_empty() {
         return Err(Failure::arguments("--stop-on-loss needs a command after the lock's name"));
     }
-    let patience = patience(context)?;
-    let cluster = match patience {
-        Some(_) => Cluster::connect(context).await?,
-        None => Cluster::wait_for(context).await?,
+    let max_wait = parse_wait_timeout(context)?;
+    let cluster = match max_wait {
+        Some(_) => FailoverClient::connect(context).await?,
+        None => FailoverClient::wait_for_member(context).await?,
     };
-    let per_ttl = if context.parsed.is_on("stop-on-loss") { PER_TTL_OF_JOB } else { PER_TTL };
+    let per_ttl = if context.parsed.is_enabled("stop-on-loss") {
+        JOB_RENEWALS_PER_TTL
+    } else {
+        RENEWALS_PER_TTL
+    };
     let mut session = Session::begin(&cluster, context.parsed.int64("ttl"), per_ttl).await?;
-    let place = session.queue_up(name, b"").await?;
-    let failure = match session.run(place.wait(patience)).await {
-        Ended::Done(Ok(Turn::Ours(owned))) if command.is_empty() => {
+    let entry = session.enqueue(name, b"").await?;
+    let failure = match session.run(entry.wait(max_wait)).await {
+        SessionEvent::Done(Ok(WaitOutcome::Acquired(owned))) if command.is_empty() => {
             context.show(&Output::Get(owned))?;
             return match session.run(pending::<()>()).await {
-                Ended::Expired | Ended::Overdue => {
-                    Err(Failure::new(Exit::Error, "session expired"))
+                SessionEvent::Expired | SessionEvent::Overdue => {
+                    Err(Failure::new(ExitStatus::Error, "session expired"))
                 }
-                _ => Ok(place.leave().await?),
+                _ => Ok(entry.leave().await?),
             };
         }
-        Ended::Done(Ok(Turn::Ours(owned))) => {
+        SessionEvent::Done(Ok(WaitOutcome::Acquired(owned))) => {
             let revision = owned.header.unwrap_or_default().revision;
-            let holder = Holder { context, name, session, place, revision };
+            let holder = LockHolder { context, name, session, entry, revision };
             return holder.execute(command).await;
         }
-        Ended::Done(Ok(Turn::KeyDeleted)) | Ended::Expired | Ended::Overdue => {
-            return Err(Failure::new(Exit::Error, "mutex: session is expired"));
+        SessionEvent::Done(Ok(WaitOutcome::KeyDeleted))
+        | SessionEvent::Expired
+        | SessionEvent::Overdue => {
+            return Err(Failure::new(ExitStatus::Error, "mutex: session is expired"));
         }
         // Leave the queue, so that later waiters are not blocked.
-        Ended::Signalled => {
-            place.leave().await?;
+        SessionEvent::Signalled => {
+            entry.leave().await?;
             return Err(canceled());
         }
-        Ended::Done(Ok(Turn::TimedOut)) => held(name, patience.unwrap_or_default()),
-        Ended::Done(Err(failure)) => failure,
+        SessionEvent::Done(Ok(WaitOutcome::TimedOut)) => {
+            lock_held_failure(name, max_wait.unwrap_or_default())
+        }
+        SessionEvent::Done(Err(failure)) => failure,
     };
-    place.abandon().await;
+    entry.abandon().await;
     Err(failure)
 }
 
 /// How long to wait for a lock that is held; `None` for no limit.
-fn patience(context: &Context<'_>) -> Result<Option<Duration>, Failure> {
+fn parse_wait_timeout(context: &Context<'_>) -> Result<Option<Duration>, Failure> {
     let timeout = context.parsed.duration("wait-timeout");
-    match (context.parsed.is_on("no-wait"), timeout.is_zero()) {
+    match (context.parsed.is_enabled("no-wait"), timeout.is_zero()) {
         (true, true) => Ok(Some(Duration::ZERO)),
         (true, false) => {
             Err(Failure::arguments("--no-wait and --wait-timeout cannot be used together"))
@@ -111,78 +120,80 @@ fn patience(context: &Context<'_>) -> Result<Option<Duration>, Failure> {
     }
 }
 
-fn held(name: &[u8], waited: Duration) -> Failure {
+fn lock_held_failure(name: &[u8], waited: Duration) -> Failure {
     let message = match waited {
         Duration::ZERO => format!("lock {} is held by another client", quote(name)),
         _ => format!("lock {} is still held after {}", quote(name), format_duration(waited)),
     };
-    Failure::new(Exit::LockHeld, message)
+    Failure::new(ExitStatus::LockHeld, message)
 }
 
-/// A session that has acquired the lock.
-struct Holder<'a> {
+/// A session that holds the lock.
+struct LockHolder<'a> {
     context: &'a Context<'a>,
     name: &'a [u8],
     session: Session<'a>,
-    place: Place<'a>,
-    /// The revision at which the lock was seen to be ours.
+    entry: QueueEntry<'a>,
+    /// The revision at which the acquisition of the lock was observed.
     revision: i64,
 }
 
 /// Why a holder cannot rely on its lock any more.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Loss {
+enum LockLoss {
     /// The lease or the key is gone.
     Confirmed,
     /// No keep-alive has succeeded. The lease may still exist, for example after quorum loss.
     Possible,
 }
 
-impl Holder<'_> {
+impl LockHolder<'_> {
     /// Runs the program and releases the lock when it has exited; returns the program's exit code.
     async fn execute(mut self, command: &[Vec<u8>]) -> Result<(), Failure> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let command: Vec<_> = command.iter().map(|word| text(word)).collect();
         let variables = [
-            ("ETCD_LOCK_KEY".to_owned(), text(&self.place.key)),
+            ("ETCD_LOCK_KEY".to_owned(), text(&self.entry.key)),
             ("ETCD_LOCK_REV".to_owned(), self.revision.to_string()),
         ];
-        let exited = match self.context.parsed.is_on("stop-on-loss") {
+        let exited = match self.context.parsed.is_enabled("stop-on-loss") {
             true => self.run_until_loss(&command, &variables).await?,
             false => self.run_to_completion(&command, &variables).await,
         };
-        let released = self.place.leave().await;
+        let released = self.entry.leave().await;
         match exited {
             Ok(0) => Ok(released?),
-            // Go reports -1 as the exit code of a program that a signal ended.
-            Ok(code) => Err(Failure::new(Exit::Program(code.max(-1)), exit_text(code))),
-            Err(error) => Err(Failure::new(Exit::Error, error)),
+            // Go reports -1 as the exit code of a program that was killed by a signal.
+            Ok(code) => Err(Failure::new(ExitStatus::Program(code.max(-1)), exit_text(code))),
+            Err(error) => Err(Failure::new(ExitStatus::Error, error)),
         }
     }
 
-    /// Runs the program whatever happens to the lock, and warns once. Signals are left for the
-    /// program to handle.
+    /// Runs the program to completion even if the lock is lost, in which case it warns once.
+    /// Signals are left for the program to handle.
     async fn run_to_completion(
         &mut self,
         command: &[String],
         variables: &[(String, String)],
     ) -> Result<i32, String> {
         let mut program = self.context.environment.execute(command, variables);
-        let mut deleted = pin!(self.place.deleted(self.revision + 1));
+        let mut deleted = pin!(self.entry.wait_for_deletion(self.revision + 1));
         let loss = loop {
-            match self.session.step(KILL_AT, select(&mut program, &mut deleted)).await {
-                Some(Ended::Done(Either::Left((exited, _)))) => return exited,
-                Some(Ended::Done(Either::Right(_)) | Ended::Expired) => break Loss::Confirmed,
-                Some(Ended::Overdue) => break Loss::Possible,
-                Some(Ended::Signalled) | None => {}
+            match self.session.step(KILL_PERCENT, select(&mut program, &mut deleted)).await {
+                Some(SessionEvent::Done(Either::Left((exited, _)))) => return exited,
+                Some(SessionEvent::Done(Either::Right(_)) | SessionEvent::Expired) => {
+                    break LockLoss::Confirmed;
+                }
+                Some(SessionEvent::Overdue) => break LockLoss::Possible,
+                Some(SessionEvent::Signalled) | None => {}
             }
         };
-        self.context.complain(&format!(
+        self.context.eprint(&format!(
             "Warning: {}; the command keeps running (--stop-on-loss would stop it)",
             self.describe(loss)
         ));
         loop {
-            if let Ended::Done(exited) = self.session.run(&mut program).await {
+            if let SessionEvent::Done(exited) = self.session.run(&mut program).await {
                 return exited;
             }
         }
@@ -197,83 +208,90 @@ impl Holder<'_> {
     ) -> Result<Result<i32, String>, Failure> {
         let environment = self.context.environment;
         // After an outage, the lock may be acquired shortly before the next keep-alive succeeds.
-        while environment.now() >= self.session.validity().at_percent(TERMINATE_AT) {
+        while environment.now() >= self.session.validity().at_percent(TERMINATE_PERCENT) {
             match self.session.step(100, pending::<()>()).await {
-                Some(Ended::Signalled) => return Ok(Err("context canceled".to_owned())),
-                Some(_) => return Err(Failure::new(Exit::Error, "mutex: session is expired")),
+                Some(SessionEvent::Signalled) => return Ok(Err("context canceled".to_owned())),
+                Some(_) => {
+                    return Err(Failure::new(ExitStatus::Error, "mutex: session is expired"));
+                }
                 None => {}
             }
         }
-        let mut deadline = deadline_of(self.session.validity());
+        let mut deadline = job_deadline(self.session.validity());
         let mut job = match environment.start_job(command, variables, deadline) {
             Ok(job) => job,
             Err(error) => return Ok(Err(error)),
         };
-        let mut deleted = pin!(self.place.deleted(self.revision + 1));
+        let mut deleted = pin!(self.entry.wait_for_deletion(self.revision + 1));
         let mut loss = None;
         let end = loop {
             let step = match loss {
-                Some(Loss::Confirmed) => break job.end.await,
-                _ => self.session.step(TERMINATE_AT, select(&mut job.end, &mut deleted)).await,
+                Some(LockLoss::Confirmed) => break job.end.await,
+                _ => self.session.step(TERMINATE_PERCENT, select(&mut job.end, &mut deleted)).await,
             };
             let next = match step {
-                Some(Ended::Done(Either::Left((end, _)))) => break end,
-                Some(Ended::Done(Either::Right(_)) | Ended::Expired) => Loss::Confirmed,
-                Some(Ended::Overdue) => Loss::Possible,
-                Some(Ended::Signalled) => continue,
+                Some(SessionEvent::Done(Either::Left((end, _)))) => break end,
+                Some(SessionEvent::Done(Either::Right(_)) | SessionEvent::Expired) => {
+                    LockLoss::Confirmed
+                }
+                Some(SessionEvent::Overdue) => LockLoss::Possible,
+                Some(SessionEvent::Signalled) => continue,
                 None if loss.is_some() => continue,
                 None => {
-                    deadline = deadline_of(self.session.validity());
+                    deadline = job_deadline(self.session.validity());
                     (job.set_deadline)(deadline);
                     continue;
                 }
             };
             let now = environment.now();
             let kill = match next {
-                Loss::Confirmed => deadline.kill.min(now + GRACE_AFTER_LOSS),
-                Loss::Possible => deadline.kill,
+                LockLoss::Confirmed => deadline.kill.min(now + GRACE_AFTER_LOSS),
+                LockLoss::Possible => deadline.kill,
             };
             (job.set_deadline)(JobDeadline { terminate: now, kill });
             if loss.replace(next).is_none() {
                 let warning = format!("Warning: {}; stopping the command", self.describe(next));
-                self.context.complain(&warning);
+                self.context.eprint(&warning);
             }
         };
         let reason = match (end, loss) {
-            // It has exited before the deadline, so it has had the lock for its whole run.
-            (JobEnd::Exited(code), None | Some(Loss::Possible)) => return Ok(Ok(code)),
-            (JobEnd::Failed(error), _) => return Ok(Err(error)),
-            // The key stays, so that the next holder starts as late as possible.
-            (JobEnd::Survived(cause), _) => {
+            // The program exited before the deadline, so it held the lock for its whole run.
+            (JobOutcome::Exited(code), None | Some(LockLoss::Possible)) => return Ok(Ok(code)),
+            (JobOutcome::Failed(error), _) => return Ok(Err(error)),
+            // Leave the lock key in place, so that the next holder starts as late as possible.
+            (JobOutcome::Survived(cause), _) => {
                 let message = format!("could not stop the command: {cause}");
-                return Err(Failure::new(Exit::LockLost, message));
+                return Err(Failure::new(ExitStatus::LockLost, message));
             }
-            (_, Some(Loss::Confirmed)) => "the lock was lost",
-            (JobEnd::Stopped, _) => "the lease was not renewed in time",
+            (_, Some(LockLoss::Confirmed)) => "the lock was lost",
+            (JobOutcome::Stopped, _) => "the lease was not renewed in time",
         };
-        if loss != Some(Loss::Confirmed) {
-            self.place.abandon().await;
+        if loss != Some(LockLoss::Confirmed) {
+            self.entry.abandon().await;
         }
         let message = format!("the command was stopped, because {reason}");
-        Err(Failure::new(Exit::LockLost, message))
+        Err(Failure::new(ExitStatus::LockLost, message))
     }
 
-    fn describe(&self, loss: Loss) -> String {
+    fn describe(&self, loss: LockLoss) -> String {
         let name = quote(self.name);
         match loss {
-            Loss::Confirmed => format!("lock {name} is lost: its lease or its key is gone"),
-            Loss::Possible => {
+            LockLoss::Confirmed => format!("lock {name} is lost: its lease or its key is gone"),
+            LockLoss::Possible => {
                 let silence = self.context.environment.now() - self.session.validity().since;
                 format!(
                     "lock {name} may be lost: no keep-alive has succeeded for {:.1}s ({})",
                     silence.as_secs_f64(),
-                    self.session.cluster.failure()
+                    self.session.cluster.last_error()
                 )
             }
         }
     }
 }
 
-fn deadline_of(validity: Validity) -> JobDeadline {
-    JobDeadline { terminate: validity.at_percent(TERMINATE_AT), kill: validity.at_percent(KILL_AT) }
+fn job_deadline(validity: LeaseValidity) -> JobDeadline {
+    JobDeadline {
+        terminate: validity.at_percent(TERMINATE_PERCENT),
+        kill: validity.at_percent(KILL_PERCENT),
+    }
 }

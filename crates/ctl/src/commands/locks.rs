@@ -2,11 +2,11 @@
 
 use coracle_api::console::{Contender, Data, LOCKS_RPC, ListLocks, Lock};
 
-use super::console::{ask, print_json, print_rows, wants_json};
+use super::console::{call_console, print_json, print_rows, wants_json};
 use super::{Context, Failure};
 use crate::args::Command;
 use crate::client::Effect;
-use crate::findings::words::{caller, tenure, text};
+use crate::findings::display::{escape_bytes, format_caller, format_tenure};
 
 pub(super) const COMMAND: Command = command!(
     "locks" "[prefix]" "Lists locks and elections with their holders and waiters (not in etcd)"
@@ -23,13 +23,14 @@ async fn locks(context: &Context<'_>) -> Result<(), Failure> {
     };
     let is_json = wants_json(context)?;
     let client = context.client().await?;
-    let found = ask(context, &*client, LOCKS_RPC, Effect::Reads, &ListLocks { prefix }).await?;
+    let found =
+        call_console(context, &*client, LOCKS_RPC, Effect::Reads, &ListLocks { prefix }).await?;
     match is_json {
         true => print_json(context, &found),
         false => print_rows(context, &HEADING, found.locks.iter().flat_map(rows).collect()),
     }
     if found.has_more {
-        context.complain("There are more results. Specify a prefix to see them.");
+        context.eprint("There are more results. Specify a prefix to see them.");
     }
     Ok(())
 }
@@ -37,19 +38,22 @@ async fn locks(context: &Context<'_>) -> Result<(), Failure> {
 fn rows(lock: &Lock) -> Vec<Vec<String>> {
     let row = |state: &str, contender: &Contender| {
         vec![
-            text(&lock.name),
+            escape_bytes(&lock.name),
             state.to_owned(),
-            tenure(contender),
-            contender.who.as_ref().map_or_else(|| "unknown".into(), caller),
-            contender.lease.clone().unwrap_or_else(|| format!("none on {}", text(&contender.key))),
-            text(&contender.value),
+            format_tenure(contender),
+            contender.who.as_ref().map_or_else(|| "unknown".into(), format_caller),
+            contender
+                .lease
+                .clone()
+                .unwrap_or_else(|| format!("none on {}", escape_bytes(&contender.key))),
+            escape_bytes(&contender.value),
         ]
     };
     let mut rows = vec![row("holds", &lock.holder)];
     rows.extend(lock.waiters.iter().map(|waiter| row("waits", waiter)));
     let more = lock.waiter_count.saturating_sub(lock.waiters.len() as u64);
     if more > 0 {
-        let mut last = vec![text(&lock.name), format!("{more} more")];
+        let mut last = vec![escape_bytes(&lock.name), format!("{more} more")];
         last.resize(HEADING.len(), String::new());
         rows.push(last);
     }

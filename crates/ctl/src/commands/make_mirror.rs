@@ -1,8 +1,8 @@
 //! `make-mirror`: copies a range of keys to another cluster, then its changes as they happen.
 //!
 //! The keys are read in pages at one revision. Then every revision of the source becomes one
-//! transaction at the destination, so that readers there see the same states as readers here
-//! (unless one revision has more operations than `--max-txn-ops`). Leases are not mirrored.
+//! transaction at the destination, so that readers of both clusters see the same states (unless one
+//! revision has more operations than `--max-txn-ops`). Leases are not mirrored.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,12 +16,12 @@ use coracle_api::mvccpb::Event;
 use coracle_api::mvccpb::event::EventType;
 use futures_util::future::{Either, select};
 
-use super::failover::{Cluster, attempt};
+use super::failover::{FailoverClient, attempt};
 use super::watches::Watches;
 use super::{Context, Failure, prefix_range};
-use crate::args::{Command, Flag, Kind};
+use crate::args::{Command, Flag, FlagKind};
 use crate::client::Client;
-use crate::environment::{Connection, Tls};
+use crate::environment::{ConnectionConfig, Tls};
 use crate::text;
 
 pub(super) const COMMAND: Command = Command {
@@ -37,62 +37,68 @@ pub(super) const COMMAND: Command = Command {
 static FLAGS: [Flag; 11] = [
     Flag::new(
         "dest-cacert",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "Verify certificates of TLS enabled secure servers using this CA bundle",
     ),
     Flag::new(
         "dest-cert",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "Identify secure client using this TLS certificate file for the destination cluster",
     ),
     Flag::new(
         "dest-insecure-transport",
-        Kind::Bool,
+        FlagKind::Bool,
         "true",
         "Disable transport security for client connections",
     ),
-    Flag::new("dest-key", Kind::Text, "", "Identify secure client using this TLS key file"),
-    Flag::new("dest-password", Kind::Text, "", "Destination password for authentication"),
+    Flag::new("dest-key", FlagKind::Text, "", "Identify secure client using this TLS key file"),
+    Flag::new("dest-password", FlagKind::Text, "", "Destination password for authentication"),
     Flag::new(
         "dest-prefix",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "destination prefix to mirror a prefix to a different prefix in the destination cluster",
     ),
     Flag::new(
         "dest-user",
-        Kind::Text,
+        FlagKind::Text,
         "",
         "Destination username[:password] for authentication (prompt if password is not supplied)",
     ),
-    Flag::new("max-txn-ops", Kind::Int64, "128", "Maximum number of operations per transaction"),
+    Flag::new(
+        "max-txn-ops",
+        FlagKind::Int64,
+        "128",
+        "Maximum number of operations per transaction",
+    ),
     Flag::switch("no-dest-prefix", "mirror key-values to the root of the destination cluster"),
-    Flag::new("prefix", Kind::Text, "", "Key-value prefix to mirror"),
-    Flag::new("rev", Kind::Int64, "0", "Specify the kv revision to start to mirror"),
+    Flag::new("prefix", FlagKind::Text, "", "Key-value prefix to mirror"),
+    Flag::new("rev", FlagKind::Int64, "0", "Specify the kv revision to start to mirror"),
 ];
 
-/// Keys in one page.
+/// The number of keys read per page.
 const PAGE_KEYS: i64 = 1_000;
 /// How often the number of copied changes is printed.
-const TELL_EVERY: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 async fn make_mirror(context: &Context<'_>) -> Result<(), Failure> {
     let parsed = &context.parsed;
     let destination = context.only_argument("make-mirror takes one destination argument")?;
-    if parsed.is_set("dest-prefix") && parsed.is_on("no-dest-prefix") {
+    if parsed.is_set("dest-prefix") && parsed.is_enabled("no-dest-prefix") {
         return Err(Failure::arguments(
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
         ));
     }
     let source = context.connection().await?;
     let target = destination_connection(context, &source, destination).await?;
-    let source = Cluster::new(context, source.clone(), context.patient_client(source).await?);
-    let target = context.patient_client(target).await?;
+    let source =
+        FailoverClient::new(context, source.clone(), context.wait_for_client(source).await?);
+    let target = context.wait_for_client(target).await?;
     let prefix = parsed.text("prefix").as_bytes().to_vec();
     let target_prefix = match parsed.text("dest-prefix") {
-        _ if parsed.is_on("no-dest-prefix") => Vec::new(),
+        _ if parsed.is_enabled("no-dest-prefix") => Vec::new(),
         "" => prefix.clone(),
         other => other.as_bytes().to_vec(),
     };
@@ -101,16 +107,16 @@ async fn make_mirror(context: &Context<'_>) -> Result<(), Failure> {
         target: &*target,
         prefix,
         target_prefix,
-        operations: usize::try_from(parsed.int64("max-txn-ops")).unwrap_or(1).max(1),
+        max_txn_ops: usize::try_from(parsed.int64("max-txn-ops")).unwrap_or(1).max(1),
         copied: Cell::new(0),
     };
-    let tell = async {
+    let progress = async {
         loop {
-            context.environment.sleep(TELL_EVERY).await;
+            context.environment.sleep(PROGRESS_INTERVAL).await;
             context.print(&mirror.copied.get().to_string());
         }
     };
-    match select(Box::pin(mirror.run(parsed.int64("rev"))), Box::pin(tell)).await {
+    match select(Box::pin(mirror.run(parsed.int64("rev"))), Box::pin(progress)).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right((never, _)) => never,
     }
@@ -119,19 +125,19 @@ async fn make_mirror(context: &Context<'_>) -> Result<(), Failure> {
 /// The connection to the destination cluster.
 async fn destination_connection(
     context: &Context<'_>,
-    source: &Connection,
+    source: &ConnectionConfig,
     endpoint: String,
-) -> Result<Connection, Failure> {
+) -> Result<ConnectionConfig, Failure> {
     let parsed = &context.parsed;
     let path = |name| Some(parsed.text(name)).filter(|path| !path.is_empty()).map(str::to_owned);
-    Ok(Connection {
-        endpoints: text::addresses(&endpoint).map(str::to_owned).collect(),
+    Ok(ConnectionConfig {
+        endpoints: text::split_addresses(&endpoint).map(str::to_owned).collect(),
         tls: Tls {
             certificate: path("dest-cert"),
             key: path("dest-key"),
             trusted_ca: path("dest-cacert"),
             skip_verify: false,
-            insecure_transport: parsed.is_on("dest-insecure-transport"),
+            insecure_transport: parsed.is_enabled("dest-insecure-transport"),
             server_name: None,
         },
         credentials: context.credentials("dest-user", "dest-password").await?,
@@ -140,24 +146,24 @@ async fn destination_connection(
 }
 
 struct Mirror<'a> {
-    source: &'a Cluster<'a>,
+    source: &'a FailoverClient<'a>,
     target: &'a dyn Client,
     prefix: Vec<u8>,
     target_prefix: Vec<u8>,
     /// The largest number of operations in one transaction.
-    operations: usize,
+    max_txn_ops: usize,
     /// Changes written to the destination.
     copied: Cell<u64>,
 }
 
 impl Mirror<'_> {
-    /// Copies all keys, unless a start revision is given, then changes for ever. Writes to the
-    /// destination have no time limit: the mirror waits until it is reachable again.
+    /// Copies all keys, unless a start revision is given, and then mirrors changes indefinitely.
+    /// Writes to the destination have no timeout: the mirror waits until it is reachable again.
     async fn run(&self, revision: i64) -> Result<(), Failure> {
         let start = if revision > 1 { revision } else { self.copy_base().await? + 1 };
         let mut watches = Watches::open_without_leader(self.source);
         let (key, range_end) = self.range();
-        watches.follow(WatchCreateRequest {
+        watches.add(WatchCreateRequest {
             key: key.into(),
             range_end: range_end.into(),
             start_revision: start,
@@ -165,15 +171,15 @@ impl Mirror<'_> {
         });
         while !watches.is_empty() {
             let reply = watches.next().await?;
-            watches.settle(&reply);
+            watches.advance(&reply);
             self.copy_changes(&reply).await?;
             if reply.compact_revision != 0 {
                 let message = "etcdserver: mvcc: required revision has been compacted";
-                return Err(Failure::new(super::Exit::Error, message));
+                return Err(Failure::new(super::ExitStatus::Error, message));
             }
         }
         let message = "the source watch was canceled by the server";
-        Err(Failure::new(super::Exit::Interrupted, message))
+        Err(Failure::new(super::ExitStatus::Interrupted, message))
     }
 
     fn range(&self) -> (Vec<u8>, Vec<u8>) {
@@ -198,7 +204,7 @@ impl Mirror<'_> {
             }
             let Some(last) = page.kvs.last().map(|kv| kv.key.to_vec()) else { return Ok(revision) };
             for kv in page.kvs {
-                let key = self.translated(&kv.key);
+                let key = self.destination_key(&kv.key);
                 let request = PutRequest { key, value: kv.value, ..PutRequest::default() };
                 self.target.put(request).await?;
                 self.copied.update(|copied| copied + 1);
@@ -215,7 +221,7 @@ impl Mirror<'_> {
     async fn copy_changes(&self, reply: &WatchResponse) -> Result<(), Failure> {
         let revision = |event: &Event| event.kv.as_ref().map(|kv| kv.mod_revision);
         for events in reply.events.chunk_by(|one, other| revision(one) == revision(other)) {
-            for part in events.chunks(self.operations) {
+            for part in events.chunks(self.max_txn_ops) {
                 let success: Vec<_> = part.iter().map(|event| self.operation(event)).collect();
                 let request = TxnRequest { success, ..TxnRequest::default() };
                 self.target.txn(request).await?;
@@ -227,7 +233,7 @@ impl Mirror<'_> {
 
     fn operation(&self, event: &Event) -> RequestOp {
         let kv = event.kv.clone().unwrap_or_default();
-        let key = self.translated(&kv.key);
+        let key = self.destination_key(&kv.key);
         let request = match event.r#type() {
             EventType::Put => request_op::Request::RequestPut(PutRequest {
                 key,
@@ -242,8 +248,8 @@ impl Mirror<'_> {
         RequestOp { request: Some(request) }
     }
 
-    /// The key at the destination.
-    fn translated(&self, key: &[u8]) -> Bytes {
+    /// Maps a source key to its key at the destination.
+    fn destination_key(&self, key: &[u8]) -> Bytes {
         let rest = key.strip_prefix(self.prefix.as_slice()).unwrap_or(key);
         [self.target_prefix.as_slice(), rest].concat().into()
     }

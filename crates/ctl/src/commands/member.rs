@@ -6,8 +6,8 @@ use coracle_api::etcdserverpb::{
 };
 
 use super::get::{CONSISTENCY, is_serializable};
-use super::{Context, Exit, Failure, hints};
-use crate::args::{Command, Flag, Kind};
+use super::{Context, ExitStatus, Failure, hints};
+use crate::args::{Command, Flag, FlagKind};
 use crate::format::{Format, Output};
 use crate::go::quote;
 
@@ -72,17 +72,21 @@ pub(super) const COMMAND: Command = Command {
 
 static ADD_FLAGS: [Flag; 2] = [
     Flag::switch("learner", "indicates if the new member is raft learner"),
-    Flag::new("peer-urls", Kind::Text, "", "comma separated peer URLs for the new member."),
+    Flag::new("peer-urls", FlagKind::Text, "", "comma separated peer URLs for the new member."),
 ];
-static UPDATE_FLAGS: [Flag; 1] =
-    [Flag::new("peer-urls", Kind::Text, "", "comma separated peer URLs for the updated member.")];
+static UPDATE_FLAGS: [Flag; 1] = [Flag::new(
+    "peer-urls",
+    FlagKind::Text,
+    "",
+    "comma separated peer URLs for the updated member.",
+)];
 
 static LIST_FLAGS: [Flag; 1] = [CONSISTENCY];
 
 async fn member_id(context: &Context<'_>) -> Result<u64, Failure> {
     let argument = context.only_argument("member ID is not provided")?;
-    let complain = |error| format!("bad member ID arg ({error}), expecting ID in Hex");
-    hints::parse_member(context, &argument, complain).await
+    let wrap_error = |error| format!("bad member ID arg ({error}), expecting ID in Hex");
+    hints::parse_member(context, &argument, wrap_error).await
 }
 
 async fn list(context: &Context<'_>) -> Result<(), Failure> {
@@ -98,7 +102,7 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     let peer_ur_ls = peer_urls(context)?;
     let client = context.client().await?;
     check_urls(&peer_ur_ls)?;
-    let request = MemberAddRequest { peer_ur_ls, is_learner: context.parsed.is_on("learner") };
+    let request = MemberAddRequest { peer_ur_ls, is_learner: context.parsed.is_enabled("learner") };
     let response = context.within_timeout(client.member_add(request)).await?;
     let settings = settings_of_new_member(&name, context.parsed.text("peer-urls"), &response);
     context.show(&Output::MemberAdd(response))?;
@@ -108,7 +112,8 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The settings with which to start the new member. The reply does not have its name yet.
+/// The environment variables with which to start the new member. The response does not contain its
+/// name yet.
 fn settings_of_new_member(name: &str, peer_urls: &str, response: &MemberAddResponse) -> String {
     let id = response.member.as_ref().map_or(0, |member| member.id);
     let mut cluster = Vec::new();
@@ -130,7 +135,7 @@ async fn remove(context: &Context<'_>) -> Result<(), Failure> {
     let id = member_id(context).await?;
     let client = context.client().await?;
     let request = MemberRemoveRequest { id };
-    let response = hints::about_member(context, client.member_remove(request)).await?;
+    let response = hints::await_member_call(context, client.member_remove(request)).await?;
     context.show(&Output::MemberRemove(id, response))
 }
 
@@ -140,7 +145,7 @@ async fn update(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     check_urls(&peer_ur_ls)?;
     let request = MemberUpdateRequest { id, peer_ur_ls };
-    let response = hints::about_member(context, client.member_update(request)).await?;
+    let response = hints::await_member_call(context, client.member_update(request)).await?;
     context.show(&Output::MemberUpdate(id, response))
 }
 
@@ -148,7 +153,7 @@ async fn promote(context: &Context<'_>) -> Result<(), Failure> {
     let id = member_id(context).await?;
     let client = context.client().await?;
     let request = MemberPromoteRequest { id };
-    let response = hints::about_member(context, client.member_promote(request)).await?;
+    let response = hints::await_member_call(context, client.member_promote(request)).await?;
     context.show(&Output::MemberPromote(id, response))
 }
 
@@ -160,7 +165,7 @@ fn peer_urls(context: &Context<'_>) -> Result<Vec<String>, Failure> {
 }
 
 /// Go's error for a URL that starts with a colon, or whose first colon does not follow a scheme.
-fn unparsable(url: &str) -> Option<&'static str> {
+fn url_parse_error(url: &str) -> Option<&'static str> {
     if url.starts_with(':') {
         return Some("missing protocol scheme");
     }
@@ -173,10 +178,10 @@ fn unparsable(url: &str) -> Option<&'static str> {
 /// The rules that etcd's own client applies before it sends URLs (Go's `types.NewURLs`).
 fn check_urls(urls: &[String]) -> Result<(), Failure> {
     for url in urls {
-        if let Some(complaint) = unparsable(url.trim()) {
-            return Err(Failure::new(Exit::Error, format!("parse \"{url}\": {complaint}")));
+        if let Some(problem) = url_parse_error(url.trim()) {
+            return Err(Failure::new(ExitStatus::Error, format!("parse \"{url}\": {problem}")));
         }
-        let complaint = match url.trim().split_once("://") {
+        let problem = match url.trim().split_once("://") {
             Some(("unix" | "unixs", _)) => None,
             Some(("http" | "https", rest)) => {
                 let (address, path) = match rest.find('/') {
@@ -193,8 +198,8 @@ fn check_urls(urls: &[String]) -> Result<(), Failure> {
             }
             _ => Some("URL scheme must be http, https, unix, or unixs"),
         };
-        if let Some(complaint) = complaint {
-            return Err(Failure::new(Exit::Error, format!("{complaint}: {url}")));
+        if let Some(problem) = problem {
+            return Err(Failure::new(ExitStatus::Error, format!("{problem}: {url}")));
         }
     }
     Ok(())

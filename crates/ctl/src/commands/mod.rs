@@ -2,7 +2,7 @@
 //!
 //! A command is an async function over a [`Context`]. It checks its arguments first (exit code
 //! 128), then connects, makes its requests and shows the results. The order is visible to users: a
-//! mistake in the arguments is reported even if no member can be reached.
+//! usage error is reported even if no member can be reached.
 
 /// A subcommand of a group. The modules below use this macro, so it must precede them.
 macro_rules! command {
@@ -44,6 +44,7 @@ mod failover;
 mod get;
 pub(crate) mod hints;
 mod lease;
+mod line_reader;
 mod lock;
 #[cfg(feature = "native")]
 mod locks;
@@ -57,7 +58,6 @@ mod put;
 mod renewal;
 mod revision;
 mod role;
-mod script;
 mod session;
 mod snapshot;
 #[cfg(test)]
@@ -78,9 +78,9 @@ use std::time::Duration;
 
 use futures_util::future::{Either, LocalBoxFuture, select};
 
-use crate::args::{Command, Parsed};
+use crate::args::{Command, ParsedArgs};
 use crate::client::{Client, Reply, RpcError};
-use crate::environment::{Connection, Credentials, Environment, Tls};
+use crate::environment::{ConnectionConfig, Credentials, Environment, Tls};
 use crate::format::{Format, Output, Style, render};
 use crate::go::quote;
 use crate::invocation::Invocation;
@@ -151,19 +151,19 @@ pub(crate) static ROOT: Command = Command {
     run: None,
 };
 
-/// A command's function.
-pub(crate) type Run = for<'a> fn(&'a Context<'a>) -> LocalBoxFuture<'a, Result<(), Failure>>;
+/// The function that implements a command.
+pub(crate) type CommandFn = for<'a> fn(&'a Context<'a>) -> LocalBoxFuture<'a, Result<(), Failure>>;
 
-/// The exit codes of etcdctl (CTL-02), and those of the flags that it lacks.
+/// etcdctl's exit codes (CTL-02), plus those of Coracle's additional flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub(crate) enum ExitStatus {
     Error,
     BadConnection,
     /// Standard input could not be parsed, or the transaction was invalid.
     InvalidInput,
     /// An unknown value of a flag, an unknown or unsupported format.
     BadFeature,
-    /// The server or a connection error ended a command that had started.
+    /// The server or a connection error aborted a command that had started.
     Interrupted,
     BadArguments,
     /// `lock` has given up waiting (`EX_TEMPFAIL`).
@@ -174,26 +174,26 @@ pub(crate) enum Exit {
     Program(i32),
 }
 
-impl Exit {
+impl ExitStatus {
     pub(crate) fn code(self) -> i32 {
         match self {
-            Exit::Error => 1,
-            Exit::BadConnection => 2,
-            Exit::InvalidInput => 3,
-            Exit::BadFeature => 4,
-            Exit::Interrupted => 5,
-            Exit::BadArguments => 128,
-            Exit::LockHeld => 75,
-            Exit::LockLost => 76,
-            Exit::Program(code) => code,
+            ExitStatus::Error => 1,
+            ExitStatus::BadConnection => 2,
+            ExitStatus::InvalidInput => 3,
+            ExitStatus::BadFeature => 4,
+            ExitStatus::Interrupted => 5,
+            ExitStatus::BadArguments => 128,
+            ExitStatus::LockHeld => 75,
+            ExitStatus::LockLost => 76,
+            ExitStatus::Program(code) => code,
         }
     }
 }
 
-/// Why a command ends with an exit code other than 0.
+/// Why a command exits with a nonzero code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
-    pub(crate) exit: Exit,
+    pub(crate) exit: ExitStatus,
     /// Printed as `Error: ...`; `None` if the command has printed its reasons.
     pub(crate) message: Option<String>,
     /// The failed RPC that the message reports.
@@ -201,32 +201,33 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Failure {
+    pub(crate) fn new(exit: ExitStatus, message: impl Into<String>) -> Failure {
         Failure { exit, message: Some(message.into()), rpc: None }
     }
 
-    fn of_rpc(exit: Exit, error: RpcError) -> Failure {
-        Failure { exit, message: Some(told(error.clone())), rpc: Some(error) }
+    fn from_rpc(exit: ExitStatus, error: RpcError) -> Failure {
+        Failure { exit, message: Some(format_rpc_error(error.clone())), rpc: Some(error) }
     }
 
     pub(crate) fn arguments(message: impl Into<String>) -> Failure {
-        Failure::new(Exit::BadArguments, message)
+        Failure::new(ExitStatus::BadArguments, message)
     }
 
     /// A failure whose reasons were printed already.
     pub(crate) fn silent() -> Failure {
-        Failure { exit: Exit::Error, message: None, rpc: None }
+        Failure { exit: ExitStatus::Error, message: None, rpc: None }
     }
 }
 
 impl From<RpcError> for Failure {
     fn from(error: RpcError) -> Failure {
-        Failure::of_rpc(Exit::Error, error)
+        Failure::from_rpc(ExitStatus::Error, error)
     }
 }
 
-/// An error as Go's client prints it, which shows the code of errors that it does not know.
-fn told(error: RpcError) -> String {
+/// Formats an error as Go's client does, which includes the gRPC code for errors that it does not
+/// know.
+fn format_rpc_error(error: RpcError) -> String {
     match error.code {
         UNKNOWN if !error.is_from_store() => {
             format!("rpc error: code = Unknown desc = {}", error.message)
@@ -246,13 +247,13 @@ pub(crate) const UNIMPLEMENTED: u32 = 12;
 pub(crate) const INTERNAL: u32 = 13;
 pub(crate) const UNAVAILABLE: u32 = 14;
 
-/// Pause between two attempts to connect.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// Delay between connection attempts.
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
-/// What a command gets: its parsed arguments and its host.
+/// A command's parsed arguments and its host environment.
 pub(crate) struct Context<'a> {
     pub(crate) environment: &'a dyn Environment,
-    pub(crate) parsed: Parsed,
+    pub(crate) parsed: ParsedArgs,
     /// Whether the command handles an interrupt itself and has its own exit code for it.
     pub(crate) handles_interrupts: Cell<bool>,
 }
@@ -262,28 +263,30 @@ impl Context<'_> {
         &self.parsed.arguments
     }
 
-    /// The only argument as text, or an error with `complaint` if there is not exactly one.
-    pub(crate) fn only_argument(&self, complaint: &str) -> Result<String, Failure> {
+    /// The only argument as a string, or a usage error with `usage_error` if there is not exactly
+    /// one.
+    pub(crate) fn only_argument(&self, usage_error: &str) -> Result<String, Failure> {
         match self.arguments() {
             [argument] => Ok(String::from_utf8_lossy(argument).into_owned()),
-            _ => Err(Failure::arguments(complaint)),
+            _ => Err(Failure::arguments(usage_error)),
         }
     }
 
-    /// The two arguments as text, or an error with `complaint` if there are not exactly two.
-    pub(crate) fn two_arguments(&self, complaint: &str) -> Result<[String; 2], Failure> {
+    /// The two arguments as strings, or a usage error with `usage_error` if there are not exactly
+    /// two.
+    pub(crate) fn two_arguments(&self, usage_error: &str) -> Result<[String; 2], Failure> {
         match self.arguments() {
             [one, other] => {
                 Ok([one, other].map(|argument| String::from_utf8_lossy(argument).into_owned()))
             }
-            _ => Err(Failure::arguments(complaint)),
+            _ => Err(Failure::arguments(usage_error)),
         }
     }
 
-    pub(crate) fn no_arguments(&self, complaint: &str) -> Result<(), Failure> {
+    pub(crate) fn no_arguments(&self, usage_error: &str) -> Result<(), Failure> {
         match self.arguments() {
             [] => Ok(()),
-            _ => Err(Failure::arguments(complaint)),
+            _ => Err(Failure::arguments(usage_error)),
         }
     }
 
@@ -292,7 +295,7 @@ impl Context<'_> {
         if let Some(extra) = self.arguments().get(2)
             && self.environment.invocation() == Invocation::Coracle
         {
-            self.complain(&format!(
+            self.eprint(&format!(
                 "Warning: the arguments from {} on are ignored; quote a key or value that \
                  contains spaces",
                 quote(extra)
@@ -302,126 +305,127 @@ impl Context<'_> {
 
     pub(crate) fn format(&self) -> Result<Format, Failure> {
         Format::parse(self.parsed.text("write-out"))
-            .ok_or_else(|| Failure::new(Exit::BadFeature, "unsupported output format"))
+            .ok_or_else(|| Failure::new(ExitStatus::BadFeature, "unsupported output format"))
     }
 
     /// A client for all given endpoints.
     pub(crate) async fn client(&self) -> Result<Box<dyn Client>, Failure> {
-        self.client_of(self.connection().await?).await
+        self.client_for(self.connection().await?).await
     }
 
-    pub(crate) async fn client_of(
+    pub(crate) async fn client_for(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> Result<Box<dyn Client>, Failure> {
         self.connect(connection).await.map_err(connection_failure)
     }
 
-    /// A client, or the error if no member answers. Any other error ends the command, because the
-    /// other members would give the same.
+    /// Connects, and returns an inner error if no member responds. Any other error aborts the
+    /// command, because the other members would return it too.
     pub(crate) async fn client_if_reachable(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> Result<Result<Box<dyn Client>, RpcError>, Failure> {
         match self.connect(connection).await {
             Err(error) if !matches!(error.code, UNAVAILABLE | DEADLINE_EXCEEDED) => {
-                Err(Failure::of_rpc(Exit::BadConnection, error))
+                Err(Failure::from_rpc(ExitStatus::BadConnection, error))
             }
             outcome => Ok(outcome),
         }
     }
 
-    /// Connects. If no member answers, tries again until `--command-timeout`, because a member may
-    /// just be starting.
+    /// Connects. If no member responds, retries until `--command-timeout`, because a member may
+    /// still be starting.
     pub(crate) async fn connect(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> Result<Box<dyn Client>, RpcError> {
-        let refusal = RefCell::new(None);
-        let note = |error| drop(refusal.replace(Some(error)));
-        let attempts = self.attempts(connection, &note);
+        let last_error = RefCell::new(None);
+        let record_error = |error| drop(last_error.replace(Some(error)));
+        let attempts = self.connect_with_retry(connection, &record_error);
         let outcome = self.within_timeout(Box::pin(attempts)).await;
-        // Shows the last refusal too, because the timeout alone does not tell what is wrong.
+        // Print the last connection error too, because the timeout alone does not say what is
+        // wrong.
         if outcome.is_err()
-            && let Some(refusal) = refusal.take()
+            && let Some(last_error) = last_error.take()
         {
-            self.complain(&refusal.message);
+            self.eprint(&last_error.message);
         }
         outcome
     }
 
-    /// A client for a long-running command. As in etcdctl, it waits for a member without a time
-    /// limit, so that a service may be started before its cluster, unless the host starts its
-    /// members before any command. Waiting rarely fixes a certificate, so the first TLS failure
-    /// starts `--command-timeout`. The first error and the first TLS failure are printed.
-    pub(crate) async fn patient_client(
+    /// Connects for a long-running command. As in etcdctl, it waits indefinitely for a member, so
+    /// that a service may be started before its cluster, unless the host starts its members before
+    /// any command. Waiting rarely fixes a certificate, so the first TLS failure starts
+    /// `--command-timeout`. The first error and the first TLS failure are printed.
+    pub(crate) async fn wait_for_client(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> Result<Box<dyn Client>, Failure> {
         if !self.environment.waits_for_members() {
-            return self.client_of(connection).await;
+            return self.client_for(connection).await;
         }
-        let mut is_told = false;
+        let mut is_reported = false;
         loop {
             let error = match self.environment.connect(connection.clone()).await {
                 Ok(client) => return Ok(client),
                 Err(error) if error.is_tls_failure() => {
-                    return self.client_after(error, connection).await;
+                    return self.retry_after_tls_failure(error, connection).await;
                 }
                 Err(error) if matches!(error.code, UNAVAILABLE | DEADLINE_EXCEEDED) => error,
-                Err(error) => return Err(Failure::of_rpc(Exit::BadConnection, error)),
+                Err(error) => return Err(Failure::from_rpc(ExitStatus::BadConnection, error)),
             };
-            if !std::mem::replace(&mut is_told, true) {
-                self.complain(&error.message);
+            if !std::mem::replace(&mut is_reported, true) {
+                self.eprint(&error.message);
             }
-            self.environment.sleep(RECONNECT_PAUSE).await;
+            self.environment.sleep(RECONNECT_DELAY).await;
         }
     }
 
-    /// Prints `failure`, and tries to connect until `--command-timeout`.
-    async fn client_after(
+    /// Prints `failure`, and retries the connection until `--command-timeout`.
+    async fn retry_after_tls_failure(
         &self,
         failure: RpcError,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> Result<Box<dyn Client>, Failure> {
-        self.complain(&failure.message);
-        let attempts = Box::pin(self.attempts(connection, &drop));
+        self.eprint(&failure.message);
+        let attempts = Box::pin(self.connect_with_retry(connection, &drop));
         self.within_timeout(attempts).await.map_err(connection_failure)
     }
 
-    /// Connects, and tries again while no member is available. `refused` gets each of these errors.
-    async fn attempts(
+    /// Connects, retrying while no member is available. Calls `on_error` after each failed attempt.
+    async fn connect_with_retry(
         &self,
-        connection: Connection,
-        refused: &dyn Fn(RpcError),
+        connection: ConnectionConfig,
+        on_error: &dyn Fn(RpcError),
     ) -> Result<Box<dyn Client>, RpcError> {
         loop {
             match self.environment.connect(connection.clone()).await {
                 Err(error) if error.code == UNAVAILABLE => {
-                    refused(error);
-                    self.environment.sleep(RECONNECT_PAUSE).await;
+                    on_error(error);
+                    self.environment.sleep(RECONNECT_DELAY).await;
                 }
                 outcome => return outcome,
             }
         }
     }
 
-    /// The connection to the given endpoints; asks for the password if necessary.
-    pub(crate) async fn connection(&self) -> Result<Connection, Failure> {
+    /// Builds the connection settings from the flags, prompting for the password if necessary.
+    pub(crate) async fn connection(&self) -> Result<ConnectionConfig, Failure> {
         let parsed = &self.parsed;
         self.format()?;
-        let mut endpoints = self.discovered().await?;
+        let mut endpoints = self.discover_endpoints().await?;
         if endpoints.is_empty() {
             endpoints = parsed.list("endpoints");
         }
         if endpoints.is_empty() {
             let message = "etcdclient: no available endpoints";
-            return Err(Failure::new(Exit::BadConnection, message));
+            return Err(Failure::new(ExitStatus::BadConnection, message));
         }
         let tls = self.tls()?;
         self.environment.check_tls(&tls).map_err(Failure::arguments)?;
         let bytes = |name| usize::try_from(parsed.int64(name)).unwrap_or_default();
-        Ok(Connection {
+        Ok(ConnectionConfig {
             endpoints,
             dial_timeout: parsed.duration("dial-timeout"),
             keepalive_time: parsed.duration("keepalive-time"),
@@ -441,19 +445,19 @@ impl Context<'_> {
     }
 
     /// The endpoints that `--discovery-srv` finds; none without that flag.
-    async fn discovered(&self) -> Result<Vec<String>, Failure> {
+    async fn discover_endpoints(&self) -> Result<Vec<String>, Failure> {
         let (domain, name) =
             (self.parsed.text("discovery-srv"), self.parsed.text("discovery-srv-name"));
         if domain.is_empty() {
             return Ok(Vec::new());
         }
         let found = self.environment.discover(domain, name).await;
-        let mut endpoints = found.map_err(|error| Failure::new(Exit::Error, error))?;
-        if !self.parsed.is_on("insecure-discovery") {
+        let mut endpoints = found.map_err(|error| Failure::new(ExitStatus::Error, error))?;
+        if !self.parsed.is_enabled("insecure-discovery") {
             endpoints.retain(|endpoint| {
                 let insecure = endpoint.starts_with("http://");
                 if insecure {
-                    self.complain(&format!("ignoring discovered insecure endpoint {endpoint:?}"));
+                    self.eprint(&format!("ignoring discovered insecure endpoint {endpoint:?}"));
                 }
                 !insecure
             });
@@ -482,18 +486,19 @@ impl Context<'_> {
             certificate,
             key,
             trusted_ca: path("cacert")?,
-            skip_verify: parsed.is_on("insecure-skip-tls-verify"),
-            insecure_transport: parsed.is_on("insecure-transport"),
+            skip_verify: parsed.is_enabled("insecure-skip-tls-verify"),
+            insecure_transport: parsed.is_enabled("insecure-transport"),
             // Unless discovery may be insecure, the members' certificates must name the domain.
             server_name: match parsed.text("discovery-srv") {
                 "" => None,
-                _ if parsed.is_on("insecure-discovery") => None,
+                _ if parsed.is_enabled("insecure-discovery") => None,
                 domain => Some(domain.to_owned()),
             },
         })
     }
 
-    /// The user and password of these two flags; asks for the password if there is only a user.
+    /// Reads the credentials from the flags named `user` and `password`, prompting for the password
+    /// if only a user is given.
     async fn credentials(
         &self,
         user: &str,
@@ -510,17 +515,17 @@ impl Context<'_> {
             return Ok(Some(Credentials::User(name.into(), password.into())));
         }
         let password = self.environment.read_password("Password: ").await;
-        let password = password.map_err(|error| Failure::new(Exit::Error, error))?;
+        let password = password.map_err(|error| Failure::new(ExitStatus::Error, error))?;
         Ok(Some(Credentials::User(user.into(), password)))
     }
 
     /// Awaits `reply` for no longer than `--command-timeout`.
     pub(crate) async fn within_timeout<T>(&self, reply: Reply<'_, T>) -> Result<T, RpcError> {
-        self.within(self.parsed.duration("command-timeout"), reply).await
+        self.with_timeout(self.parsed.duration("command-timeout"), reply).await
     }
 
     /// Awaits `reply` for no longer than `limit`.
-    pub(crate) async fn within<T>(
+    pub(crate) async fn with_timeout<T>(
         &self,
         limit: Duration,
         reply: Reply<'_, T>,
@@ -533,20 +538,21 @@ impl Context<'_> {
 
     /// Prints a result in the chosen format.
     pub(crate) fn show(&self, output: &Output) -> Result<(), Failure> {
-        self.show_in(output, self.style())
+        self.show_with_style(output, self.style())
     }
 
     /// The style that the global flags select.
     fn style(&self) -> Style {
-        let (hex, all_columns) = (self.parsed.is_on("hex"), self.parsed.is_on("all-columns"));
+        let (hex, all_columns) =
+            (self.parsed.is_enabled("hex"), self.parsed.is_enabled("all-columns"));
         Style { hex, all_columns, value_only: false }
     }
 
-    pub(crate) fn show_in(&self, output: &Output, style: Style) -> Result<(), Failure> {
+    pub(crate) fn show_with_style(&self, output: &Output, style: Style) -> Result<(), Failure> {
         let format = self.format()?;
         let rendered = render(output, format, style).map_err(|_| {
             let message = format!("{} not supported as output format", format.name());
-            Failure::new(Exit::BadFeature, message)
+            Failure::new(ExitStatus::BadFeature, message)
         })?;
         if !rendered.stdout.is_empty() {
             self.environment.stdout(&rendered.stdout);
@@ -561,7 +567,7 @@ impl Context<'_> {
         self.environment.stdout(format!("{line}\n").as_bytes());
     }
 
-    pub(crate) fn complain(&self, line: &str) {
+    pub(crate) fn eprint(&self, line: &str) {
         self.environment.stderr(format!("{line}\n").as_bytes());
     }
 }
@@ -569,7 +575,7 @@ impl Context<'_> {
 fn connection_failure(error: RpcError) -> Failure {
     match error.code {
         DEADLINE_EXCEEDED => error.into(),
-        _ => Failure::of_rpc(Exit::BadConnection, error),
+        _ => Failure::from_rpc(ExitStatus::BadConnection, error),
     }
 }
 
@@ -604,9 +610,9 @@ fn from_key_range(key: &[u8]) -> (Vec<u8>, Vec<u8>) {
     (key, vec![0])
 }
 
-/// The range that a key, an optional end and the flags `--prefix` and `--from-key` mean.
-fn range(parsed: &Parsed) -> Result<(Vec<u8>, Vec<u8>), Failure> {
-    let (prefix, from_key) = (parsed.is_on("prefix"), parsed.is_on("from-key"));
+/// The key range given by a key, an optional end, and the flags `--prefix` and `--from-key`.
+fn range(parsed: &ParsedArgs) -> Result<(Vec<u8>, Vec<u8>), Failure> {
+    let (prefix, from_key) = (parsed.is_enabled("prefix"), parsed.is_enabled("from-key"));
     if prefix && from_key {
         return Err(Failure::arguments(
             "`--prefix` and `--from-key` cannot be set at the same time, choose one",

@@ -3,11 +3,11 @@
 use coracle_api::etcdserverpb::PutRequest;
 
 use super::{Context, Failure, hints};
-use crate::args::{Command, Flag, Kind, Parsed};
+use crate::args::{Command, Flag, FlagKind, ParsedArgs};
 use crate::environment::Environment;
 use crate::format::Output;
 
-const COUNT: &str = "put command needs 1 argument and input from stdin or 2 arguments";
+const ARG_COUNT_ERROR: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
 pub(super) const COMMAND: Command = Command {
     name: "put",
@@ -31,7 +31,7 @@ pub(super) const COMMAND: Command = Command {
 pub(super) static FLAGS: [Flag; 4] = [
     Flag::switch("ignore-lease", "updates the key using its current lease"),
     Flag::switch("ignore-value", "updates the key using its current value"),
-    Flag::new("lease", Kind::Text, "0", "lease ID (in hexadecimal) to attach to the key"),
+    Flag::new("lease", FlagKind::Text, "0", "lease ID (in hexadecimal) to attach to the key"),
     Flag::switch("prev-kv", "return the previous key-value pair before modification"),
 ];
 
@@ -43,14 +43,16 @@ async fn put(context: &Context<'_>) -> Result<(), Failure> {
     context.show(&Output::Put(response))
 }
 
-/// Makes the request from the arguments. A missing value is read from the standard input of `host`;
-/// in a transaction that is `None`, because the input holds the rest of the transaction.
+/// Builds the request from the arguments. A missing value is read from the standard input of
+/// `host`. In a transaction, `host` is `None`, because the input holds the rest of the transaction.
 pub(super) async fn request(
-    parsed: &Parsed,
+    parsed: &ParsedArgs,
     host: Option<&dyn Environment>,
 ) -> Result<PutRequest, Failure> {
-    let ignore_value = parsed.is_on("ignore-value");
-    let Some(key) = parsed.arguments.first() else { return Err(Failure::arguments(COUNT)) };
+    let ignore_value = parsed.is_enabled("ignore-value");
+    let Some(key) = parsed.arguments.first() else {
+        return Err(Failure::arguments(ARG_COUNT_ERROR));
+    };
     let value = match parsed.arguments.get(1) {
         Some(_) if ignore_value => {
             return Err(Failure::arguments(
@@ -60,8 +62,8 @@ pub(super) async fn request(
         Some(value) => value.clone(),
         None if ignore_value => Vec::new(),
         None => match host {
-            Some(host) => standard_input(host).await?,
-            None => return Err(Failure::arguments(COUNT)),
+            Some(host) => read_stdin_value(host).await?,
+            None => return Err(Failure::arguments(ARG_COUNT_ERROR)),
         },
     };
     let lease = hints::parse_lease(parsed.invocation, "bad lease ID", parsed.text("lease"))?;
@@ -69,21 +71,21 @@ pub(super) async fn request(
         key: key.clone().into(),
         value: value.into(),
         lease,
-        prev_kv: parsed.is_on("prev-kv"),
+        prev_kv: parsed.is_enabled("prev-kv"),
         ignore_value,
-        ignore_lease: parsed.is_on("ignore-lease"),
+        ignore_lease: parsed.is_enabled("ignore-lease"),
     })
 }
 
-async fn standard_input(environment: &dyn Environment) -> Result<Vec<u8>, Failure> {
+async fn read_stdin_value(environment: &dyn Environment) -> Result<Vec<u8>, Failure> {
     let mut value = Vec::new();
     while let Ok(Some(line)) = environment.read_line().await {
         value.extend_from_slice(&line);
     }
     // An empty file is an empty value. Other empty input may come from a program that failed, so it
     // is not stored.
-    if value.is_empty() && !environment.reads_file() {
-        return Err(Failure::arguments(COUNT));
+    if value.is_empty() && !environment.is_stdin_a_file() {
+        return Err(Failure::arguments(ARG_COUNT_ERROR));
     }
     Ok(value)
 }

@@ -2,8 +2,8 @@
 
 use coracle_api::moment::{Moment, MomentRequest};
 
-use super::{Context, Exit, Failure, UNIMPLEMENTED};
-use crate::args::{Command, Flag, Kind, Parsed};
+use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
+use crate::args::{Command, Flag, FlagKind, ParsedArgs};
 use crate::client::Client;
 use crate::format::Format;
 
@@ -15,7 +15,7 @@ pub(super) const COMMAND: Command = command!(
 
 pub(super) const TIME: Flag = Flag::new(
     "time",
-    Kind::Text,
+    FlagKind::Text,
     "",
     "Use the revision at this time: 2027-01-31T14:05:00Z, 14:05, or an age such as 10m (not in \
      etcd)",
@@ -31,10 +31,11 @@ async fn revision(context: &Context<'_>) -> Result<(), Failure> {
     let revision =
         revision.ok_or_else(|| Failure::arguments("specify either one revision or --time"))?;
     let request = MomentRequest { revision, unix_millis, serializable: false };
-    let Moment { revision, unix_millis } = ask(context, &*context.client().await?, request).await?;
+    let Moment { revision, unix_millis } =
+        query_moment(context, &*context.client().await?, request).await?;
     context.print(&match (
         context.format()?,
-        unix_millis.map(|it| context.environment.show_time(it)),
+        unix_millis.map(|it| context.environment.format_time(it)),
     ) {
         (Format::Json, Some(time)) => format!(r#"{{"revision":{revision},"time":"{time}"}}"#),
         (Format::Json, None) => format!(r#"{{"revision":{revision}}}"#),
@@ -44,7 +45,7 @@ async fn revision(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 /// The value of [`TIME`], if it is given.
-pub(super) fn time(context: &Context<'_>, parsed: &Parsed) -> Result<Option<u64>, Failure> {
+pub(super) fn time(context: &Context<'_>, parsed: &ParsedArgs) -> Result<Option<u64>, Failure> {
     if parsed.is_set("time") && parsed.is_set("rev") {
         return Err(Failure::arguments("specify only one of --rev and --time"));
     }
@@ -53,25 +54,26 @@ pub(super) fn time(context: &Context<'_>, parsed: &Parsed) -> Result<Option<u64>
 }
 
 /// The revision that was current at `unix_millis`.
-pub(super) async fn at(
+pub(super) async fn at_time(
     context: &Context<'_>,
     client: &dyn Client,
     unix_millis: u64,
 ) -> Result<i64, Failure> {
     let serializable = context.parsed.text("consistency") == "s";
     let request = MomentRequest { revision: 0, unix_millis: Some(unix_millis), serializable };
-    Ok(ask(context, client, request).await?.revision)
+    Ok(query_moment(context, client, request).await?.revision)
 }
 
-async fn ask(
+async fn query_moment(
     context: &Context<'_>,
     client: &dyn Client,
     request: MomentRequest,
 ) -> Result<Moment, Failure> {
     context.within_timeout(client.moment(request)).await.map_err(|error| match error.code {
-        UNIMPLEMENTED => {
-            Failure::new(Exit::Error, "this server does not record revision timestamps; use --rev")
-        }
+        UNIMPLEMENTED => Failure::new(
+            ExitStatus::Error,
+            "this server does not record revision timestamps; use --rev",
+        ),
         _ => error.into(),
     })
 }

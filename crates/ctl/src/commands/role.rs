@@ -8,7 +8,7 @@ use coracle_api::etcdserverpb::{
 };
 
 use super::{Context, Failure, from_key_range, prefix_range};
-use crate::args::{Command, Flag, Parsed};
+use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 
 pub(super) const COMMAND: Command = Command {
@@ -87,14 +87,14 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
 
 async fn grant_permission(context: &Context<'_>) -> Result<(), Failure> {
     let [role, kind, range @ ..] = context.arguments() else {
-        return Err(grant_complaint());
+        return Err(grant_usage_error());
     };
     if range.is_empty() {
-        return Err(grant_complaint());
+        return Err(grant_usage_error());
     }
     let (name, kind) = (text(role), text(kind));
-    // As in Go's client, upper and lower case are equal.
-    let kind_named = match kind.to_ascii_uppercase().as_str() {
+    // As in Go's client, the permission type is case-insensitive.
+    let perm_kind = match kind.to_ascii_uppercase().as_str() {
         "READ" => Type::Read,
         "WRITE" => Type::Write,
         "READWRITE" => Type::Readwrite,
@@ -104,31 +104,31 @@ async fn grant_permission(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let done = format!("Role {name} updated");
     let (key, range_end) = (key.into(), range_end.into());
-    let perm = Some(Permission { perm_type: kind_named as i32, key, range_end });
+    let perm = Some(Permission { perm_type: perm_kind as i32, key, range_end });
     let request = AuthRoleGrantPermissionRequest { name, perm };
     let granted = context.within_timeout(client.role_grant_permission(request)).await?;
     context.show(&Output::AuthChanged { text: done, header: granted.header })
 }
 
-fn grant_complaint() -> Failure {
+fn grant_usage_error() -> Failure {
     Failure::arguments(
         "role grant command requires role name, permission type, and key [endkey] as its argument",
     )
 }
 
 async fn revoke_permission(context: &Context<'_>) -> Result<(), Failure> {
-    let complaint =
+    let usage_error =
         "role revoke-permission command requires role name and key [endkey] as its argument";
     let [role, range @ ..] = context.arguments() else {
-        return Err(Failure::arguments(complaint));
+        return Err(Failure::arguments(usage_error));
     };
     if range.is_empty() {
-        return Err(Failure::arguments(complaint));
+        return Err(Failure::arguments(usage_error));
     }
     let role = text(role);
     let (key, range_end) = permission_range(&context.parsed, range)?;
     let client = context.client().await?;
-    // As in etcdctl, the text shows the key as it was given.
+    // As in etcdctl, the message shows the key as it was given.
     let (first, end) = (text(&range[0]), text(&range_end));
     let done = match end.as_str() {
         "" => format!("Permission of key {first} is revoked from role {role}"),
@@ -141,10 +141,13 @@ async fn revoke_permission(context: &Context<'_>) -> Result<(), Failure> {
     context.show(&Output::AuthChanged { text: done, header: revoked.header })
 }
 
-/// Makes the range from `key`, an optional end key and the flags. An empty key stands for the first
-/// possible one.
-fn permission_range(parsed: &Parsed, arguments: &[Vec<u8>]) -> Result<(Vec<u8>, Vec<u8>), Failure> {
-    let (prefix, from_key) = (parsed.is_on("prefix"), parsed.is_on("from-key"));
+/// Builds the range from `key`, an optional end key and the flags. An empty key means the first
+/// possible key.
+fn permission_range(
+    parsed: &ParsedArgs,
+    arguments: &[Vec<u8>],
+) -> Result<(Vec<u8>, Vec<u8>), Failure> {
+    let (prefix, from_key) = (parsed.is_enabled("prefix"), parsed.is_enabled("from-key"));
     let exclusive = "--from-key and --prefix flags are mutually exclusive";
     match arguments {
         [_] | [] if prefix && from_key => Err(Failure::arguments(exclusive)),
@@ -161,7 +164,7 @@ fn permission_range(parsed: &Parsed, arguments: &[Vec<u8>]) -> Result<(Vec<u8>, 
             Err(Failure::arguments("unexpected endkey argument with --from-key flag"))
         }
         [key, end, ..] => Ok((key.clone(), end.clone())),
-        [] => Err(grant_complaint()),
+        [] => Err(grant_usage_error()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Sessions and their keys in a queue, which `lock` and `elect` are built on.
+//! Sessions and their keys in a wait queue, on which `lock` and `elect` are built.
 //!
 //! The protocol is that of etcd's `concurrency` package (CC-01 to CC-03): each session has a key
 //! `name/<lease>`; the one with the lowest create revision holds the lock or leads.
@@ -24,48 +24,49 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::{self, LocalBoxStream};
 
-use super::failover::{Cluster, HEDGE_DELAY, attempt};
-use super::renewal::{Renewal, Renewer, Validity, sleep_until};
+use super::failover::{FailoverClient, HEDGE_DELAY, attempt};
+use super::renewal::{LeaseRenewer, LeaseValidity, Renewal, sleep_until};
 use super::watches::Watches;
-use super::{Exit, Failure, prefix_range};
+use super::{ExitStatus, Failure, prefix_range};
 use crate::client::{Reply, RpcError};
 
-/// How often a waiter reads the queue although its watch is silent. A member whose disk hangs may
-/// respond to pings and keep-alives, but deliver no events.
-const REREAD_EVERY: Duration = Duration::from_secs(30);
-/// Pause before a holder whose watch was rejected looks at its key again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often a waiter rereads the queue even though its watch has reported nothing. A member whose
+/// disk hangs may respond to pings and keep-alives, but deliver no events.
+const REREAD_INTERVAL: Duration = Duration::from_secs(30);
+/// Delay before a lock holder whose watch was rejected reads its key again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The TTL of a session's lease in seconds, Go's default.
 pub(super) const DEFAULT_TTL: i64 = 60;
 
 /// A lease that is renewed while [`Session::run`] or [`Session::step`] drives the session's work.
 pub(super) struct Session<'a> {
-    pub(super) cluster: &'a Cluster<'a>,
+    pub(super) cluster: &'a FailoverClient<'a>,
     lease: i64,
-    validity: Validity,
-    /// Whether [`Ended::Overdue`] or [`Ended::Expired`] was returned since the last keep-alive.
+    validity: LeaseValidity,
+    /// Whether [`SessionEvent::Overdue`] or [`SessionEvent::Expired`] was returned since the last
+    /// keep-alive.
     is_reported: bool,
     renewals: LocalBoxStream<'a, Renewal>,
-    /// Resolves when the user or the system asks the program to end.
+    /// Resolves on an interrupt or `SIGTERM`.
     signalled: LocalBoxFuture<'a, ()>,
 }
 
-/// How [`Session::run`] ended. Each signal, expiry and outage is reported once.
-pub(super) enum Ended<T> {
+/// Why [`Session::run`] returned. Each signal, expiry and outage is reported once.
+pub(super) enum SessionEvent<T> {
     Done(T),
     Signalled,
     /// The cluster has reported that the lease is gone.
     Expired,
-    /// No keep-alive has succeeded in time. They continue if the session is run again.
+    /// No keep-alive succeeded in time. Keep-alives continue if the session is run again.
     Overdue,
 }
 
 impl<'a> Session<'a> {
-    /// Grants a lease of `ttl` seconds; as in Go, the default replaces a number that is not
-    /// positive. From now on the session handles interrupts.
+    /// Starts a session by granting a lease of `ttl` seconds. As in Go, a non-positive `ttl`
+    /// selects the default. From then on, the session handles interrupts.
     pub(super) async fn begin(
-        cluster: &'a Cluster<'a>,
+        cluster: &'a FailoverClient<'a>,
         ttl: i64,
         renewals_per_ttl: u32,
     ) -> Result<Session<'a>, Failure> {
@@ -82,7 +83,7 @@ impl<'a> Session<'a> {
                         let since = environment.now();
                         let lease = client.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
                         // The cluster may round a short TTL up.
-                        Ok((lease.id, Validity::new(since, lease.ttl.max(ttl))))
+                        Ok((lease.id, LeaseValidity::new(since, lease.ttl.max(ttl))))
                     })
                 })
                 .await
@@ -91,17 +92,17 @@ impl<'a> Session<'a> {
             Either::Left((granted, _)) => granted?,
             Either::Right(_) => return Err(canceled()),
         };
-        let renewals = Renewer::new(cluster, lease, Some(validity)).renewals(renewals_per_ttl);
+        let renewals = LeaseRenewer::new(cluster, lease, Some(validity)).renewals(renewals_per_ttl);
         Ok(Session { cluster, lease, validity, is_reported: false, renewals, signalled })
     }
 
-    pub(super) fn validity(&self) -> Validity {
+    pub(super) fn validity(&self) -> LeaseValidity {
         self.validity
     }
 
     /// Drives `work` and the keep-alives, until the work ends, a signal comes, or the lease may
     /// have expired.
-    pub(super) async fn run<T>(&mut self, work: impl Future<Output = T>) -> Ended<T> {
+    pub(super) async fn run<T>(&mut self, work: impl Future<Output = T>) -> SessionEvent<T> {
         let mut work = Box::pin(work);
         loop {
             if let Some(ended) = self.step(100, &mut work).await {
@@ -110,32 +111,33 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Like [`Session::run`], but returns `None` after a keep-alive, which is overdue after
-    /// `percent` of the TTL.
+    /// Like [`Session::run`], but returns `None` after each keep-alive. A keep-alive is overdue
+    /// after `percent` of the TTL.
     pub(super) async fn step<T>(
         &mut self,
         percent: u32,
         work: impl Future<Output = T> + Unpin,
-    ) -> Option<Ended<T>> {
+    ) -> Option<SessionEvent<T>> {
         let environment = self.cluster.context.environment;
         let overdue = match self.is_reported {
             true => Box::pin(pending()),
             false => sleep_until(environment, self.validity.at_percent(percent)),
         };
-        // The timer goes first: after a pause of this process, a finished job proves nothing.
+        // Poll the timer first: if this process was paused, a finished job does not prove that the
+        // lease is still valid.
         let lease = select(&mut self.signalled, self.renewals.next());
         let event = match select(overdue, select(work, lease)).await {
-            Either::Left(_) => Either::Left(Ended::Overdue),
-            Either::Right((Either::Left((done, _)), _)) => return Some(Ended::Done(done)),
+            Either::Left(_) => Either::Left(SessionEvent::Overdue),
+            Either::Right((Either::Left((done, _)), _)) => return Some(SessionEvent::Done(done)),
             Either::Right((Either::Right((lease, _)), _)) => match lease {
-                Either::Left(_) => Either::Left(Ended::Signalled),
-                Either::Right((None, _)) => Either::Left(Ended::Expired),
+                Either::Left(_) => Either::Left(SessionEvent::Signalled),
+                Either::Right((None, _)) => Either::Left(SessionEvent::Expired),
                 Either::Right((Some(renewal), _)) => Either::Right(renewal),
             },
         };
         match &event {
-            Either::Left(Ended::Signalled) => self.signalled = Box::pin(pending()),
-            Either::Left(Ended::Expired) => {
+            Either::Left(SessionEvent::Signalled) => self.signalled = Box::pin(pending()),
+            Either::Left(SessionEvent::Expired) => {
                 (self.renewals, self.is_reported) = (stream::pending().boxed_local(), true);
             }
             Either::Left(_) => self.is_reported = true,
@@ -147,8 +149,12 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Puts the session's key into the queue `name`.
-    pub(super) async fn queue_up(&self, name: &[u8], value: &[u8]) -> Result<Place<'a>, Failure> {
+    /// Puts the session's key into the queue `prefix`.
+    pub(super) async fn enqueue(
+        &self,
+        name: &[u8],
+        value: &[u8],
+    ) -> Result<QueueEntry<'a>, Failure> {
         let sign = if self.lease < 0 { "-" } else { "" };
         let own = format!("/{sign}{:x}", self.lease.unsigned_abs());
         let key = [name, own.as_bytes()].concat();
@@ -160,7 +166,7 @@ impl<'a> Session<'a> {
         };
         let get = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
         let request = TxnRequest {
-            compare: vec![created_at(&key, 0)],
+            compare: vec![compare_create_revision(&key, 0)],
             success: vec![op(OpRequest::RequestPut(put))],
             failure: vec![op(OpRequest::RequestRange(get))],
         };
@@ -175,9 +181,9 @@ impl<'a> Session<'a> {
             .await?;
         let revision = response.header.unwrap_or_default().revision;
         let found = response.responses.into_iter().next().and_then(only_kv);
-        Ok(Place {
+        Ok(QueueEntry {
             cluster: self.cluster,
-            name: [name, b"/"].concat(),
+            prefix: [name, b"/"].concat(),
             key,
             revision: found.map_or(revision, |kv| kv.create_revision),
             ttl: self.validity.ttl,
@@ -187,43 +193,45 @@ impl<'a> Session<'a> {
 }
 
 /// A session's key in a queue.
-pub(super) struct Place<'a> {
-    cluster: &'a Cluster<'a>,
+pub(super) struct QueueEntry<'a> {
+    cluster: &'a FailoverClient<'a>,
     /// The prefix of all keys in the queue.
-    name: Vec<u8>,
+    prefix: Vec<u8>,
     pub(super) key: Vec<u8>,
     /// The key's create revision, which is its position in the queue.
     revision: i64,
     ttl: Duration,
-    /// Set if the key was requested more than once. A delayed request could create it again after
-    /// its deletion, unless the lease is gone.
+    /// Set if the request that creates the key was sent more than once. A delayed duplicate could
+    /// recreate the key after its deletion, unless the lease is revoked.
     lease_to_revoke: Option<i64>,
 }
 
-/// How [`Place::wait`] ended.
-pub(super) enum Turn {
-    /// The key is the first in the queue; this is a read of it.
-    Ours(RangeResponse),
+/// The outcome of [`QueueEntry::wait`].
+pub(super) enum WaitOutcome {
+    /// The key is first in the queue. Contains a read of the key.
+    Acquired(RangeResponse),
     KeyDeleted,
     TimedOut,
 }
 
-impl Place<'_> {
-    /// Waits until the key is the first in the queue. `patience` limits the wait for other
-    /// keys; the requests that find them may take `--command-timeout` longer.
-    pub(super) async fn wait(&self, patience: Option<Duration>) -> Result<Turn, Failure> {
-        let (context, waiting) = (self.cluster.context, Box::pin(self.wait_in_queue(patience)));
+impl QueueEntry<'_> {
+    /// Waits until the key is first in the queue. `max_wait` limits the wait for earlier keys; the
+    /// requests that find them may take `--command-timeout` longer.
+    pub(super) async fn wait(&self, max_wait: Option<Duration>) -> Result<WaitOutcome, Failure> {
+        let (context, waiting) = (self.cluster.context, Box::pin(self.wait_in_queue(max_wait)));
         let timeout = context.parsed.duration("command-timeout");
-        Ok(match patience {
-            Some(patience) => context.within(patience.saturating_add(timeout), waiting).await?,
+        Ok(match max_wait {
+            Some(max_wait) => {
+                context.with_timeout(max_wait.saturating_add(timeout), waiting).await?
+            }
             None => waiting.await?,
         })
     }
 
-    async fn wait_in_queue(&self, patience: Option<Duration>) -> Result<Turn, RpcError> {
+    async fn wait_in_queue(&self, max_wait: Option<Duration>) -> Result<WaitOutcome, RpcError> {
         let environment = self.cluster.context.environment;
-        let deadline = patience.map(|patience| environment.now().saturating_add(patience));
-        let (key, range_end) = prefix_range(&self.name);
+        let deadline = max_wait.map(|max_wait| environment.now().saturating_add(max_wait));
+        let (key, range_end) = prefix_range(&self.prefix);
         let before = RangeRequest {
             key: key.into(),
             range_end: range_end.into(),
@@ -234,13 +242,13 @@ impl Place<'_> {
             ..RangeRequest::default()
         };
         loop {
-            let response = self.cluster.persist(attempt!(range, before)).await?;
+            let response = self.cluster.call_with_retry(attempt!(range, before)).await?;
             let Some(predecessor) = response.kvs.into_iter().next() else { break };
             let now = environment.now();
             if deadline.is_some_and(|deadline| now >= deadline) {
-                return Ok(Turn::TimedOut);
+                return Ok(WaitOutcome::TimedOut);
             }
-            let reread = self.cluster.has_alternatives().then(|| now + REREAD_EVERY);
+            let reread = self.cluster.has_alternatives().then(|| now + REREAD_INTERVAL);
             let limit = match deadline.into_iter().chain(reread).min() {
                 Some(limit) => sleep_until(environment, limit),
                 None => Box::pin(pending()),
@@ -252,27 +260,31 @@ impl Place<'_> {
             }
         }
         let own = self.read().await?;
-        Ok(if self.is_in(&own) { Turn::Ours(own) } else { Turn::KeyDeleted })
+        Ok(if self.is_present_in(&own) {
+            WaitOutcome::Acquired(own)
+        } else {
+            WaitOutcome::KeyDeleted
+        })
     }
 
     async fn read(&self) -> Result<RangeResponse, RpcError> {
         let get = RangeRequest { key: self.key.clone().into(), ..RangeRequest::default() };
-        self.cluster.persist(attempt!(range, get)).await
+        self.cluster.call_with_retry(attempt!(range, get)).await
     }
 
-    fn is_in(&self, read: &RangeResponse) -> bool {
+    fn is_present_in(&self, read: &RangeResponse) -> bool {
         read.kvs.first().is_some_and(|kv| kv.create_revision == self.revision)
     }
 
     /// Resolves when the key is known to have been deleted, at `start_revision` or later.
-    pub(super) async fn deleted(&self, mut start_revision: i64) {
+    pub(super) async fn wait_for_deletion(&self, mut start_revision: i64) {
         while self.watch_deletion(self.key.clone().into(), start_revision).await != Ok(true) {
             match self.read().await {
-                Ok(own) if !self.is_in(&own) => return,
+                Ok(own) if !self.is_present_in(&own) => return,
                 Ok(own) => start_revision = own.header.unwrap_or_default().revision + 1,
                 Err(_) => {}
             }
-            self.cluster.context.environment.sleep(RETRY_PAUSE).await;
+            self.cluster.context.environment.sleep(RETRY_DELAY).await;
         }
     }
 
@@ -280,19 +292,19 @@ impl Place<'_> {
     /// may have hidden the event, so the caller must read again.
     async fn watch_deletion(&self, key: Bytes, start_revision: i64) -> Result<bool, RpcError> {
         let mut watches = Watches::open_without_leader(self.cluster);
-        watches.follow(WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() });
+        watches.add(WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() });
         loop {
             let reply = watches.next().await?;
             let is_deleted = reply.events.iter().any(|event| event.r#type() == EventType::Delete);
             if is_deleted || reply.canceled {
                 return Ok(is_deleted);
             }
-            watches.settle(&reply);
+            watches.advance(&reply);
         }
     }
 
-    /// Deletes the key, so that the next in the queue need not wait until the lease expires. After
-    /// an outage of a whole TTL, it only warns: the expiry then deletes the key.
+    /// Deletes the key, so that the next waiter need not wait for the lease to expire. After an
+    /// outage of a whole TTL, it only prints a warning, because the expiry then deletes the key.
     pub(super) async fn leave(&self) -> Result<(), RpcError> {
         let context = self.cluster.context;
         if !self.cluster.hedges() {
@@ -301,16 +313,17 @@ impl Place<'_> {
         let limit = self.ttl.max(context.parsed.duration("command-timeout"));
         match select(self.delete(), context.environment.sleep(limit)).await {
             Either::Left((deleted, _)) => return deleted,
-            Either::Right(_) => context.complain(&format!(
+            Either::Right(_) => context.eprint(&format!(
                 "Warning: could not delete {} ({}); it stays until its lease expires",
                 String::from_utf8_lossy(&self.key),
-                self.cluster.failure()
+                self.cluster.last_error()
             )),
         }
         Ok(())
     }
 
-    /// Tries to delete the key after a failure, which the user should see without a long wait.
+    /// Makes a best-effort attempt to delete the key after a failure, with a timeout so that the
+    /// user sees the failure soon.
     pub(super) async fn abandon(&self) {
         let _ = self.cluster.context.within_timeout(self.delete()).await;
     }
@@ -326,7 +339,7 @@ impl Place<'_> {
             }
             let delete = DeleteRangeRequest { key: self.key.clone().into(), ..Default::default() };
             let request = TxnRequest {
-                compare: vec![created_at(&self.key, self.revision)],
+                compare: vec![compare_create_revision(&self.key, self.revision)],
                 success: vec![op(OpRequest::RequestDeleteRange(delete))],
                 failure: Vec::new(),
             };
@@ -335,13 +348,13 @@ impl Place<'_> {
     }
 }
 
-/// Go's error for cancelled work.
+/// Go's `context canceled` error.
 pub(super) fn canceled() -> Failure {
-    Failure::new(Exit::Error, "context canceled")
+    Failure::new(ExitStatus::Error, "context canceled")
 }
 
-/// A request for the first key in the queue `name`.
-pub(super) fn first_of(name: &[u8]) -> RangeRequest {
+/// A request for the first key in the queue `prefix`.
+pub(super) fn first_key_request(name: &[u8]) -> RangeRequest {
     let (key, range_end) = prefix_range(&[name, b"/"].concat());
     RangeRequest {
         key: key.into(),
@@ -353,7 +366,7 @@ pub(super) fn first_of(name: &[u8]) -> RangeRequest {
     }
 }
 
-fn created_at(key: &[u8], revision: i64) -> Compare {
+fn compare_create_revision(key: &[u8], revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
         target: CompareTarget::Create.into(),

@@ -7,9 +7,9 @@ use coracle_api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 
-use super::{Context, Exit, Failure, deadline_exceeded, told};
+use super::{Context, ExitStatus, Failure, deadline_exceeded, format_rpc_error};
 use crate::args::Command;
-use crate::client::Replies;
+use crate::client::ReplyStream;
 use crate::environment::FileWriter;
 
 pub(super) const COMMAND: Command = Command {
@@ -37,10 +37,11 @@ const SAVE: Command = Command {
     run: Some(|context| Box::pin(save(context))),
 };
 
-/// Page sizes are multiples of this, and so is a backend's length.
+/// Backend page sizes are multiples of this many bytes, and so is a backend's length.
 const PAGE_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
-/// The names of standard output. Renaming a finished file to the second would replace that link.
+/// The paths that mean standard output. Renaming a finished file to `/dev/stdout` would replace
+/// that symlink.
 const STANDARD_OUTPUT: [&str; 2] = ["-", "/dev/stdout"];
 
 async fn save(context: &Context<'_>) -> Result<(), Failure> {
@@ -56,7 +57,7 @@ async fn save(context: &Context<'_>) -> Result<(), Failure> {
         )));
     }
     let client = context.connect(connection).await;
-    let client = client.map_err(|error| interrupted(told(error)))?;
+    let client = client.map_err(|error| interrupted(format_rpc_error(error)))?;
     let file = match output {
         Some(output) => output,
         None => {
@@ -74,10 +75,10 @@ async fn save(context: &Context<'_>) -> Result<(), Failure> {
     } else {
         download(replies, file).await?
     };
-    // On standard output, a message would become a part of the snapshot.
-    let report = if is_streamed { Context::complain } else { Context::print };
-    let place = if is_streamed { "to standard output" } else { &format!("at {path}") };
-    report(context, &format!("Snapshot saved {place}"));
+    // A message on standard output would end up inside the snapshot.
+    let report = if is_streamed { Context::eprint } else { Context::print };
+    let destination = if is_streamed { "to standard output" } else { &format!("at {path}") };
+    report(context, &format!("Snapshot saved {destination}"));
     if !version.is_empty() {
         report(context, &format!("Server version {version}"));
     }
@@ -87,13 +88,13 @@ async fn save(context: &Context<'_>) -> Result<(), Failure> {
 /// Writes the stream to the file; returns the server's version, which is empty if the server does
 /// not send it.
 async fn download(
-    mut replies: Replies<SnapshotResponse>,
+    mut replies: ReplyStream<SnapshotResponse>,
     mut file: Box<dyn FileWriter>,
 ) -> Result<String, Failure> {
     let mut size = 0;
     let mut version = String::new();
     while let Some(reply) = replies.next().await {
-        let response = reply.map_err(|error| interrupted(told(error)))?;
+        let response = reply.map_err(|error| interrupted(format_rpc_error(error)))?;
         size += response.blob.len() as u64;
         if version.is_empty() {
             version = response.version;
@@ -108,5 +109,5 @@ async fn download(
 }
 
 fn interrupted(message: String) -> Failure {
-    Failure::new(Exit::Interrupted, message)
+    Failure::new(ExitStatus::Interrupted, message)
 }

@@ -15,20 +15,20 @@
 //! split as in a shell, with Go's escapes between double quotes (so `"\xff"` is a key).
 //!
 //! etcdctl silently drops what it does not expect: the rest of a compare, further words of an
-//! operation, a quote that is not closed, and lines after the third section. It then commits
-//! another transaction than the user wrote. Here all of these are errors, except for a trailing `;`
-//! or comment (`# ...`, `// ...`).
+//! operation, a quote that is not closed, and lines after the third section. It then commits a
+//! different transaction from the one that the user wrote. Here all of these are errors, except for
+//! a trailing `;` or comment (`# ...`, `// ...`).
 //!
-//! etcdctl 3.5 crashes at an unknown operator and at a compare of a lease. Here the first is an
-//! error and the second works, as in newer releases.
+//! etcdctl 3.5 crashes on an unknown operator and on a lease compare. Here the first is an error
+//! and the second works, as in newer releases.
 
 use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use coracle_api::etcdserverpb::{Compare, RequestOp, TxnRequest, request_op};
 
-use super::script::Script;
+use super::line_reader::LineReader;
 use super::words::first_word;
-use super::{Context, Exit, Failure, del, get, put};
-use crate::args::{Command, Flag, Parsed};
+use super::{Context, ExitStatus, Failure, del, get, put};
+use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 use crate::go::{parse_i64, quote, scan_quoted};
 
@@ -53,11 +53,11 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("txn command does not accept argument")?;
     context.format()?;
     let prompt = |text| {
-        if context.parsed.is_on("interactive") {
+        if context.parsed.is_enabled("interactive") {
             context.print(text);
         }
     };
-    let mut input = Input { script: Script::new(context.environment), lines_read: 0 };
+    let mut input = Input { reader: LineReader::new(context.environment), lines_read: 0 };
     prompt("compares:");
     let mut compare = Vec::new();
     while let Some(line) = input.line_of_section().await? {
@@ -70,17 +70,18 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
     }
     prompt("failure requests (get, put, del):");
     let mut failure = Vec::new();
-    // The last line may lack its terminator, as many editors save it, so the end of the input ends
-    // it too.
+    // Many editors save the last line without a terminator, so the end of the input also ends this
+    // section.
     while let Some(line) = input.line().await?
         && !line.text.is_empty()
     {
         failure.push(parse_operation(&line).await?);
     }
-    // This comes first, because without a terminal the password is the next line of the input.
+    // Read the connection settings first, because without a terminal the password is the next line
+    // of the input.
     let connection = context.connection().await?;
     input.expect_end().await?;
-    let client = context.client_of(connection).await?;
+    let client = context.client_for(connection).await?;
     let request = TxnRequest { compare, success, failure };
     let response = context.within_timeout(client.txn(request)).await?;
     context.show(&Output::Txn(response))
@@ -88,14 +89,14 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
 
 /// A line of the input, trimmed.
 struct Line {
-    /// Counts from 1.
+    /// The 1-based line number.
     number: usize,
     text: Vec<u8>,
 }
 
 impl Line {
     /// The error for a line that would not be executed as it is written.
-    fn rejected(&self, reason: &str) -> Failure {
+    fn error(&self, reason: &str) -> Failure {
         // On a terminal, a carriage return would make the line overwrite the reason.
         let shown = String::from_utf8_lossy(&self.text).replace('\r', "\\r");
         invalid(format!("line {}: {reason}: {shown}", self.number))
@@ -103,12 +104,12 @@ impl Line {
 }
 
 struct Input<'a> {
-    script: Script<'a>,
+    reader: LineReader<'a>,
     lines_read: usize,
 }
 
 impl Input<'_> {
-    fn numbered(&mut self, text: &[u8]) -> Line {
+    fn number_line(&mut self, text: &[u8]) -> Line {
         self.lines_read += 1;
         // etcdctl also trims Unicode spaces, such as a no-break space from a web page.
         let text = match std::str::from_utf8(text) {
@@ -120,12 +121,12 @@ impl Input<'_> {
 
     /// The next line; `None` at the end of the input.
     async fn line(&mut self) -> Result<Option<Line>, Failure> {
-        let text = self.script.line().await.map_err(invalid)?;
-        Ok(text.map(|text| self.numbered(&text)))
+        let text = self.reader.line().await.map_err(invalid)?;
+        Ok(text.map(|text| self.number_line(&text)))
     }
 
     /// The next line; `None` if it is empty. The end of the input is an error here, because a
-    /// transaction that was cut off must not run.
+    /// truncated transaction must not run.
     async fn line_of_section(&mut self) -> Result<Option<Line>, Failure> {
         let line = self.line().await?.ok_or_else(|| invalid("EOF"))?;
         Ok((!line.text.is_empty()).then_some(line))
@@ -134,10 +135,10 @@ impl Input<'_> {
     /// Rejects text after the third section. It usually means that an extra empty line has moved
     /// the operations into the wrong branch.
     async fn expect_end(&mut self) -> Result<(), Failure> {
-        for text in self.script.pending_lines().await.map_err(invalid)? {
-            let line = self.numbered(&text);
+        for text in self.reader.pending_lines().await.map_err(invalid)? {
+            let line = self.number_line(&text);
             if !is_trailer(&line.text) {
-                return Err(line.rejected(
+                return Err(line.error(
                     "text follows the end of the transaction; separate its three sections with \
                      exactly one empty line each",
                 ));
@@ -148,7 +149,7 @@ impl Input<'_> {
 }
 
 fn invalid(message: impl Into<String>) -> Failure {
-    Failure::new(Exit::InvalidInput, message)
+    Failure::new(ExitStatus::InvalidInput, message)
 }
 
 /// Parses one compare.
@@ -160,8 +161,8 @@ fn parse_compare(line: &Line) -> Result<Compare, Failure> {
     };
     let target = String::from_utf8_lossy(&line.text[..open]);
     let parts = scan_parts(&line.text[open + 1..]);
-    let Parts { key, operator, value: Some(value), rest } = parts else {
-        let Parts { key, operator, .. } = parts;
+    let CompareParts { key, operator, value: Some(value), rest } = parts else {
+        let CompareParts { key, operator, .. } = parts;
         return Err(malformed(format!("; got {target}({}) {operator} \"\"", quote(&key))));
     };
     let number = |radix| {
@@ -185,7 +186,7 @@ fn parse_compare(line: &Line) -> Result<Compare, Failure> {
         _ => return Err(malformed(format!(" (unknown operator {operator})"))),
     };
     if !is_trailer(rest) {
-        return Err(line.rejected(
+        return Err(line.error(
             "text follows the comparison; write each comparison on its own line (all must hold)",
         ));
     }
@@ -198,9 +199,10 @@ fn parse_compare(line: &Line) -> Result<Compare, Failure> {
     })
 }
 
-/// The parts of `"key") op "value"` that could be read; later parts are missing if one could not.
+/// The parsed parts of `"key") op "value"`. After a part that fails to parse, the later ones are
+/// missing.
 #[derive(Default)]
-struct Parts<'a> {
+struct CompareParts<'a> {
     key: Vec<u8>,
     operator: String,
     value: Option<Vec<u8>>,
@@ -208,8 +210,8 @@ struct Parts<'a> {
     rest: &'a [u8],
 }
 
-fn scan_parts(input: &[u8]) -> Parts<'_> {
-    let mut parts = Parts::default();
+fn scan_parts(input: &[u8]) -> CompareParts<'_> {
+    let mut parts = CompareParts::default();
     let Some((key, rest)) = scan_quoted(input) else { return parts };
     parts.key = key;
     let [b')', b' ' | b'\t', rest @ ..] = rest else { return parts };
@@ -217,7 +219,7 @@ fn scan_parts(input: &[u8]) -> Parts<'_> {
     let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
     parts.operator = String::from_utf8_lossy(&rest[..end]).into_owned();
     let Some((value, rest)) = scan_quoted(&rest[end..]) else { return parts };
-    Parts { value: Some(value), rest, ..parts }
+    CompareParts { value: Some(value), rest, ..parts }
 }
 
 /// The commands for a transaction's operations.
@@ -243,9 +245,9 @@ async fn parse_operation(line: &Line) -> Result<RequestOp, Failure> {
     }
     let unknown = || invalid(format!("invalid txn request: {shown}"));
     let command = OPERATIONS.subcommand(name).ok_or_else(unknown)?;
-    let parsed = Parsed::parse(&[command.flags], words).map_err(|_| unknown())?;
+    let parsed = ParsedArgs::parse(&[command.flags], words).map_err(|_| unknown())?;
     if parsed.arguments.len() > 2 {
-        return Err(line.rejected(&format!(
+        return Err(line.error(&format!(
             "{} takes at most two arguments; quote any that contain spaces, and write each \
              request on its own line",
             command.name
@@ -266,15 +268,16 @@ fn operation_words(line: &Line) -> Result<Vec<Vec<u8>>, Failure> {
     let mut rest = line.text.as_slice();
     while !is_end_of_operation(&words, rest) {
         let word = first_word(rest.trim_ascii_start())?;
-        let unclosed = || line.rejected("unterminated quote; close it on the same line");
+        let unclosed = || line.error("unterminated quote; close it on the same line");
         words.push(word.value.ok_or_else(unclosed)?);
         rest = word.rest;
     }
     Ok(words)
 }
 
-/// Whether `rest`, which follows `words`, adds nothing to the operation. Keys and values may begin
-/// with `#` too, so a comment begins only where the operation has no use for another argument.
+/// Whether `rest`, which follows `words`, contains no more of the operation. Keys and values may
+/// begin with `#` too, so a comment begins only where the operation has no use for another
+/// argument.
 fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
     let next = rest.trim_ascii_start();
     if next.is_empty() {
@@ -286,14 +289,14 @@ fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
     let Some((name, words)) = words.split_first() else { return false };
     // An invalid operation is reported whatever follows it.
     let Some(command) = OPERATIONS.subcommand(name) else { return true };
-    let Ok(parsed) = Parsed::parse(&[command.flags], words) else { return true };
+    let Ok(parsed) = ParsedArgs::parse(&[command.flags], words) else { return true };
     match parsed.arguments.as_slice() {
         [] => false,
-        [_] if command.name == put::COMMAND.name => parsed.is_on("ignore-value"),
+        [_] if command.name == put::COMMAND.name => parsed.is_enabled("ignore-value"),
         // As a range end, a stray `;` would make `del /a ;` delete most keys.
         [_] if next.starts_with(b";") => true,
         [key] => {
-            let has_end = parsed.is_on("prefix") || parsed.is_on("from-key");
+            let has_end = parsed.is_enabled("prefix") || parsed.is_enabled("from-key");
             let word = next.split(u8::is_ascii_whitespace).next().unwrap_or(next);
             // A range that ends before its key would be empty, so that word is a comment.
             has_end || word <= key.as_slice()
@@ -302,7 +305,7 @@ fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
     }
 }
 
-/// Whether `text` has at most a `;` and a comment.
+/// Whether `text` contains nothing but an optional `;` and an optional comment.
 fn is_trailer(text: &[u8]) -> bool {
     let text = text.trim_ascii_start();
     let comment = text.strip_prefix(b";").unwrap_or(text).trim_ascii_start();

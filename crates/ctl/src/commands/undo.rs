@@ -1,12 +1,12 @@
-//! The arguments of `undo`. The host carries the command out.
+//! Parses the arguments of `undo`. The host executes the command.
 
 use coracle_api::error::Error;
 
-use super::{Context, Exit, Failure, range, revision};
-use crate::args::{Command, Flag, Kind};
-use crate::environment::{Environment, Undo};
+use super::{Context, ExitStatus, Failure, range, revision};
+use crate::args::{Command, Flag, FlagKind};
+use crate::environment::{Environment, UndoArgs};
 
-const PLAN: &str = "undo.plan";
+const DEFAULT_PLAN_PATH: &str = "undo.plan";
 
 pub(super) const COMMAND: Command = Command {
     name: "undo",
@@ -16,52 +16,53 @@ pub(super) const COMMAND: Command = Command {
            Keys modified since the preview are skipped and saved in a file next to the plan.",
     flags: &[
         Flag::switch("apply", "Apply the saved plan"),
-        Flag::new("from-backup", Kind::Text, "", "Read the earlier keys from this backup"),
-        Flag::new("history", Kind::Text, "", "Backup generation to read"),
-        Flag::new("identity", Kind::Text, "", "Private key file for the backup"),
+        Flag::new("from-backup", FlagKind::Text, "", "Read the earlier keys from this backup"),
+        Flag::new("history", FlagKind::Text, "", "Backup generation to read"),
+        Flag::new("identity", FlagKind::Text, "", "Private key file for the backup"),
         Flag::switch("overwrite", "With --apply, also revert keys modified since the preview"),
-        Flag::new("plan", Kind::Text, PLAN, "Path to the plan file"),
+        Flag::new("plan", FlagKind::Text, DEFAULT_PLAN_PATH, "Path to the plan file"),
         Flag::switch("prefix", "Revert all keys with this prefix"),
-        Flag::new("rev", Kind::Int64, "0", "Revision to revert to"),
+        Flag::new("rev", FlagKind::Int64, "0", "Revision to revert to"),
         revision::TIME,
     ],
     subcommands: &[],
     run: Some(|context| Box::pin(undo(context))),
 };
 
-/// Discards the earlier plan for a preview whose `words` cannot even be parsed.
-pub(crate) fn discard_plan_of(words: &[Vec<u8>], environment: &dyn Environment) {
+/// Discards the previously saved plan when the `words` of a new preview cannot even be parsed.
+pub(crate) fn discard_stale_plan(words: &[Vec<u8>], environment: &dyn Environment) {
     let words = Vec::from_iter(words.iter().map(|word| String::from_utf8_lossy(word)));
-    // A misspelt `--apply` should not cost the plan.
+    // A misspelt `--apply` must not discard the plan.
     let applies = |word: &str| ["--ap", "--ov"].iter().any(|it| word.starts_with(it));
     let is_preview = !words.iter().any(|word| applies(word) || word == "-apply");
     let separate = words.windows(2).rfind(|pair| pair[0] == "--plan").map(|pair| &*pair[1]);
     let path = words.iter().rev().find_map(|word| word.strip_prefix("--plan=")).or(separate);
     if is_preview {
-        // The error about the flags is the one to show.
-        _ = environment.discard_plan(path.unwrap_or(PLAN));
+        // Ignore this error, so that the user sees the flag error.
+        _ = environment.discard_plan(path.unwrap_or(DEFAULT_PLAN_PATH));
     }
 }
 
 async fn undo(context: &Context<'_>) -> Result<(), Failure> {
     let parsed = &context.parsed;
-    if !parsed.is_on("apply") {
-        if parsed.is_on("overwrite") {
+    if !parsed.is_enabled("apply") {
+        if parsed.is_enabled("overwrite") {
             return Err(Failure::arguments("--overwrite needs --apply"));
         }
-        // This comes first, so that no failure of this preview leaves a rejected plan to apply.
+        // Discard the old plan first, so that a failed preview does not leave a rejected plan that
+        // could still be applied.
         let discarded = context.environment.discard_plan(parsed.text("plan"));
-        discarded.map_err(|error| Failure::new(Exit::Error, error))?;
+        discarded.map_err(|error| Failure::new(ExitStatus::Error, error))?;
     }
     let (range, time) = (range(parsed)?, revision::time(context, parsed)?);
-    let has_moment = time.is_some() || parsed.int64("rev") > 0;
-    if parsed.is_on("apply") {
-        if has_moment || !parsed.arguments.is_empty() {
+    let has_target = time.is_some() || parsed.int64("rev") > 0;
+    if parsed.is_enabled("apply") {
+        if has_target || !parsed.arguments.is_empty() {
             return Err(Failure::arguments(
                 "run this without --apply to preview the plan, then run just `undo --apply`",
             ));
         }
-    } else if !has_moment || !(1..=2).contains(&parsed.arguments.len()) {
+    } else if !has_target || !(1..=2).contains(&parsed.arguments.len()) {
         return Err(Failure::arguments(
             "undo needs a key and --rev or --time, for example: undo --prefix app/ --time=10m",
         ));
@@ -69,12 +70,15 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
     let client = &*context.client().await?;
     let undone = async {
         let revision = match time.filter(|_| !parsed.is_set("from-backup")) {
-            Some(time) => revision::at(context, client, time).await?,
+            Some(time) => revision::at_time(context, client, time).await?,
             None => parsed.int64("rev"),
         };
-        let undone = context.environment.undo(Undo { client, parsed, range, revision, time }).await;
-        undone
-            .map_err(|error| Failure { rpc: error.rpc, ..Failure::new(Exit::Error, error.message) })
+        let undone =
+            context.environment.undo(UndoArgs { client, parsed, range, revision, time }).await;
+        undone.map_err(|error| Failure {
+            rpc: error.rpc,
+            ..Failure::new(ExitStatus::Error, error.message)
+        })
     };
     undone.await.map_err(|mut failure| {
         if let (Some(text), Some(error)) = (&mut failure.message, &failure.rpc)

@@ -2,8 +2,8 @@
 
 use futures_util::future::{Either, pending, select};
 
-use super::{Context, Exit, Failure};
-use crate::args::{Command, Flag, Kind};
+use super::{Context, ExitStatus, Failure};
+use crate::args::{Command, Flag, FlagKind};
 
 pub(super) const COMMAND: Command = Command {
     name: "upload",
@@ -18,7 +18,7 @@ pub(super) const COMMAND: Command = Command {
 
 static FLAGS: [Flag; 1] = [Flag::new(
     "bump-revision",
-    Kind::Uint64,
+    FlagKind::Uint64,
     "0",
     "Increase the snapshot's revision by at least this much",
 )];
@@ -38,8 +38,10 @@ async fn upload(context: &Context<'_>) -> Result<(), Failure> {
     };
     let late = "context deadline exceeded; the snapshot may or may not have been restored";
     match select(uploaded, timeout).await {
-        Either::Left((result, _)) => result.map_err(|text| Failure::new(Exit::Error, text))?,
-        Either::Right(_) => return Err(Failure::new(Exit::Error, late)),
+        Either::Left((result, _)) => {
+            result.map_err(|text| Failure::new(ExitStatus::Error, text))?
+        }
+        Either::Right(_) => return Err(Failure::new(ExitStatus::Error, late)),
     }
     context.print(&format!("Snapshot restored at {endpoint}"));
     Ok(())

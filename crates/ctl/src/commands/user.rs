@@ -5,11 +5,11 @@ use coracle_api::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 
-use super::script::Script;
+use super::line_reader::LineReader;
 use super::{Context, Failure};
-use crate::args::{Command, Flag, Kind};
+use crate::args::{Command, Flag, FlagKind};
 use crate::format::Output;
 
 pub(super) const COMMAND: Command = Command {
@@ -38,13 +38,18 @@ pub(super) const COMMAND: Command = Command {
 
 const INTERACTIVE: Flag = Flag::new(
     "interactive",
-    Kind::Bool,
+    FlagKind::Bool,
     "true",
     "Read password from stdin instead of interactive terminal",
 );
 static ADD_FLAGS: [Flag; 3] = [
     INTERACTIVE,
-    Flag::new("new-user-password", Kind::Text, "", "Supply password from the command line flag"),
+    Flag::new(
+        "new-user-password",
+        FlagKind::Text,
+        "",
+        "Supply password from the command line flag",
+    ),
     Flag::switch("no-password", "Create a user without password (CN based auth only)"),
 ];
 static PASSWD_FLAGS: [Flag; 1] = [INTERACTIVE];
@@ -53,7 +58,7 @@ static GET_FLAGS: [Flag; 1] =
 
 async fn add(context: &Context<'_>) -> Result<(), Failure> {
     let argument = context.only_argument("user add command requires user name as its argument")?;
-    let no_password = context.parsed.is_on("no-password");
+    let no_password = context.parsed.is_enabled("no-password");
     let from_flag = context.parsed.text("new-user-password");
     let (name, password) = if no_password {
         (argument, String::new())
@@ -76,24 +81,24 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     context.show(&Output::AuthChanged { text, header: added.header })
 }
 
-/// Asks twice for a new password; if the user is not on a terminal, takes the first word of
-/// standard input.
+/// Prompts twice for a new password. With `--interactive=false`, takes the first word of standard
+/// input instead.
 async fn new_password(context: &Context<'_>, name: &str) -> Result<String, Failure> {
-    if !context.parsed.is_on("interactive") {
-        let line = Script::new(context.environment).line().await;
+    if !context.parsed.is_enabled("interactive") {
+        let line = LineReader::new(context.environment).line().await;
         let line = line.map_err(Failure::arguments)?.unwrap_or_default();
         let line = String::from_utf8_lossy(&line).into_owned();
         return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
     }
-    let ask = async |prompt: String| {
-        let answer = context.environment.read_password(&prompt).await;
-        answer.map_err(|error| Failure::arguments(format!("failed to ask password: {error}")))
+    let read_password = async |prompt: String| {
+        let input = context.environment.read_password(&prompt).await;
+        input.map_err(|error| Failure::arguments(format!("failed to ask password: {error}")))
     };
-    let password = ask(format!("Password of {name}: ")).await?;
+    let password = read_password(format!("Password of {name}: ")).await?;
     if password.is_empty() {
         return Err(Failure::arguments("empty password"));
     }
-    let again = ask(format!("Type password of {name} again for confirmation: ")).await?;
+    let again = read_password(format!("Type password of {name} again for confirmation: ")).await?;
     if again != password {
         return Err(Failure::arguments("given passwords are different"));
     }
@@ -114,10 +119,10 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let request = AuthUserGetRequest { name: name.clone() };
     let response = context.within_timeout(client.user_get(request)).await?;
-    if !context.parsed.is_on("detail") {
+    if !context.parsed.is_enabled("detail") {
         return context.show(&Output::UserGet(name, response));
     }
-    context.print(&format!("User: {}", visible(&name)));
+    context.print(&format!("User: {}", escape_hidden(&name)));
     for role in response.roles {
         context.print("");
         let request = AuthRoleGetRequest { role: role.clone() };
@@ -147,8 +152,8 @@ async fn passwd(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 async fn grant_role(context: &Context<'_>) -> Result<(), Failure> {
-    let complaint = "user grant command requires user name and role name as its argument";
-    let [user, role] = context.two_arguments(complaint)?;
+    let usage_error = "user grant command requires user name and role name as its argument";
+    let [user, role] = context.two_arguments(usage_error)?;
     let client = context.client().await?;
     let text = format!("Role {role} is granted to user {user}");
     let request = AuthUserGrantRoleRequest { user, role };
@@ -157,8 +162,8 @@ async fn grant_role(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 async fn revoke_role(context: &Context<'_>) -> Result<(), Failure> {
-    let complaint = "user revoke-role requires user name and role name as its argument";
-    let [name, role] = context.two_arguments(complaint)?;
+    let usage_error = "user revoke-role requires user name and role name as its argument";
+    let [name, role] = context.two_arguments(usage_error)?;
     let client = context.client().await?;
     let text = format!("Role {role} is revoked from user {name}");
     let request = AuthUserRevokeRoleRequest { name, role };

@@ -1,7 +1,7 @@
 //! `watch`, on the command line and interactively.
 //!
 //! A watch ends only if the server cancels it (usually because its revision was compacted), or if
-//! no endpoint has a leader, because its events may be late then.
+//! no endpoint has a leader, in which case its events may be delayed.
 //!
 //! `watch key -- command args` runs the command for each event, if the host can run programs.
 
@@ -11,12 +11,12 @@ use coracle_api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use coracle_api::mvccpb::Event;
 use futures_util::future::{Either, select};
 
-use super::failover::Cluster;
+use super::failover::FailoverClient;
 use super::revision;
 use super::watches::Watches;
 use super::words::split_words;
-use super::{Context, Exit, Failure, prefix_range};
-use crate::args::{Command, Flag, FlagError, Kind, Parsed};
+use super::{Context, ExitStatus, Failure, prefix_range};
+use crate::args::{Command, Flag, FlagError, FlagKind, ParsedArgs};
 use crate::client::RpcError;
 use crate::format::Output;
 use crate::go::{exit_text, quote};
@@ -36,27 +36,27 @@ static FLAGS: [Flag; 6] = [
     Flag::switch("prefix", "Watch on a prefix if prefix is set"),
     Flag::switch("prev-kv", "get the previous key-value pair before the event happens"),
     Flag::switch("progress-notify", "get periodic watch progress notification from server"),
-    Flag::new("rev", Kind::Int64, "0", "Revision to start watching"),
+    Flag::new("rev", FlagKind::Int64, "0", "Revision to start watching"),
     revision::TIME,
 ];
 
-const COUNT: &str = "bad number of arguments";
+const ARG_COUNT_ERROR: &str = "bad number of arguments";
 
 async fn watch(context: &Context<'_>) -> Result<(), Failure> {
-    let given = Given::from_environment(context)?;
-    if !context.parsed.is_on("interactive") {
-        let watcher = Watcher::parse(&context.parsed, &given)?.map_err(Failure::arguments)?;
+    let env_range = EnvRange::from_environment(context)?;
+    if !context.parsed.is_enabled("interactive") {
+        let watcher = Watcher::parse(&context.parsed, &env_range)?.map_err(Failure::arguments)?;
         let time = revision::time(context, &context.parsed)?;
-        let cluster = Cluster::wait_for(context).await?;
+        let cluster = FailoverClient::wait_for_member(context).await?;
         let mut printer = Printer::new(&cluster);
         printer.add(time, watcher).await?;
         while !printer.watches.is_empty() {
             let reply = printer.watches.next().await;
-            printer.take(reply).await?;
+            printer.handle_reply(reply).await?;
         }
-        return Err(Failure::new(Exit::Interrupted, "watch is canceled by the server"));
+        return Err(Failure::new(ExitStatus::Interrupted, "watch is canceled by the server"));
     }
-    let cluster = Cluster::wait_for(context).await?;
+    let cluster = FailoverClient::wait_for_member(context).await?;
     let mut printer = Printer::new(&cluster);
     let mut line = context.environment.read_line();
     loop {
@@ -67,11 +67,11 @@ async fn watch(context: &Context<'_>) -> Result<(), Failure> {
         };
         match first {
             Either::Left(input) => {
-                interact(context, &given, input, &mut printer).await?;
+                handle_input_line(context, &env_range, input, &mut printer).await?;
                 line = context.environment.read_line();
             }
             Either::Right((reply, unread)) => {
-                printer.take(reply).await?;
+                printer.handle_reply(reply).await?;
                 line = unread;
             }
         }
@@ -79,15 +79,15 @@ async fn watch(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 /// Handles a line of interactive input.
-async fn interact(
+async fn handle_input_line(
     context: &Context<'_>,
-    given: &Given,
+    env_range: &EnvRange,
     input: Result<Option<Vec<u8>>, String>,
     printer: &mut Printer<'_>,
 ) -> Result<(), Failure> {
     let unreadable = |error: String| {
         let message = format!("error reading watch request line: {error}");
-        Failure::new(Exit::InvalidInput, message)
+        Failure::new(ExitStatus::InvalidInput, message)
     };
     let Some(line) = input.map_err(unreadable)? else {
         return Err(unreadable("EOF".into()));
@@ -97,42 +97,39 @@ async fn interact(
     let words = split_words(line)?;
     match words.split_first().map(|(name, rest)| (name.as_slice(), rest)) {
         None => {
-            context.complain(&format!("Invalid command: {shown} (watch and progress supported)"));
+            context.eprint(&format!("Invalid command: {shown} (watch and progress supported)"));
         }
-        Some((b"watch", [])) if given.key.is_empty() => {
-            context.complain(&format!(
-                "Invalid command {shown} (command type or key is not provided)"
-            ));
+        Some((b"watch", [])) if env_range.key.is_empty() => {
+            context
+                .eprint(&format!("Invalid command {shown} (command type or key is not provided)"));
         }
         Some((b"watch", words)) => {
-            let parsed =
-                Parsed::parse_as(context.parsed.invocation, &[&FLAGS], words).map_err(|error| {
-                    match error {
-                        FlagError::Bad(message) => Failure::arguments(message),
-                        FlagError::Help => Failure::arguments("pflag: help requested"),
-                    }
+            let parsed = ParsedArgs::parse_as(context.parsed.invocation, &[&FLAGS], words)
+                .map_err(|error| match error {
+                    FlagError::Bad(message) => Failure::arguments(message),
+                    FlagError::Help => Failure::arguments("pflag: help requested"),
                 })?;
-            match Watcher::parse(&parsed, given)? {
+            match Watcher::parse(&parsed, env_range)? {
                 Ok(watcher) => printer.add(revision::time(context, &parsed)?, watcher).await?,
-                Err(error) => context.complain(&format!("Invalid command {shown} ({error})")),
+                Err(error) => context.eprint(&format!("Invalid command {shown} ({error})")),
             }
         }
         Some((b"progress", _)) => printer.watches.request_progress(),
         Some(_) => {
-            context.complain(&format!("Invalid command {shown} (only support watch)"));
+            context.eprint(&format!("Invalid command {shown} (only support watch)"));
         }
     }
     Ok(())
 }
 
-/// The range from the environment; empty if it is not set.
-struct Given {
+/// The key range from `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`; empty if they are not set.
+struct EnvRange {
     key: Vec<u8>,
     range_end: Vec<u8>,
 }
 
-impl Given {
-    fn from_environment(context: &Context<'_>) -> Result<Given, Failure> {
+impl EnvRange {
+    fn from_environment(context: &Context<'_>) -> Result<EnvRange, Failure> {
         let variable = |name| context.environment.variable(name).unwrap_or_default().into_bytes();
         let key = variable("ETCDCTL_WATCH_KEY");
         let range_end = variable("ETCDCTL_WATCH_RANGE_END");
@@ -142,11 +139,11 @@ impl Given {
                 quote(&range_end)
             )));
         }
-        Ok(Given { key, range_end })
+        Ok(EnvRange { key, range_end })
     }
 }
 
-/// One watch that the user has asked for.
+/// One watch that the user has requested.
 struct Watcher {
     request: WatchCreateRequest,
     /// The program to run for each event; empty for none.
@@ -154,27 +151,31 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Parses the arguments of a watch. After an inner error an interactive session continues.
-    fn parse(parsed: &Parsed, given: &Given) -> Result<Result<Watcher, &'static str>, Failure> {
+    /// Parses the arguments of a watch. The inner error is recoverable: an interactive session
+    /// continues after it.
+    fn parse(
+        parsed: &ParsedArgs,
+        env_range: &EnvRange,
+    ) -> Result<Result<Watcher, &'static str>, Failure> {
         let arguments = parsed.arguments.as_slice();
         let (words, command) = match parsed.before_dashes {
             Some(index) => arguments.split_at(index),
             None => (arguments, &[][..]),
         };
         if parsed.before_dashes.is_some() && command.is_empty() {
-            let message = format!("{COUNT} (found separator --, but no commands)");
+            let message = format!("{ARG_COUNT_ERROR} (found separator --, but no commands)");
             return Err(Failure::arguments(message));
         }
-        let mut range = vec![given.key.as_slice(), given.range_end.as_slice()];
+        let mut range = vec![env_range.key.as_slice(), env_range.range_end.as_slice()];
         range.retain(|word| !word.is_empty());
         if !range.is_empty() && !words.is_empty() {
-            let message = format!("{COUNT} (found conflicting environment key)");
+            let message = format!("{ARG_COUNT_ERROR} (found conflicting environment key)");
             return Err(Failure::arguments(message));
         }
         range.extend(words.iter().map(Vec::as_slice));
-        let prefix = parsed.is_on("prefix");
+        let prefix = parsed.is_enabled("prefix");
         let (key, range_end) = match range.as_slice() {
-            [] => return Err(Failure::arguments(COUNT)),
+            [] => return Err(Failure::arguments(ARG_COUNT_ERROR)),
             [_, _] if prefix => {
                 return Ok(Err("`range_end` and `--prefix` are mutually exclusive"));
             }
@@ -188,9 +189,9 @@ impl Watcher {
                 key: key.into(),
                 range_end: range_end.into(),
                 start_revision: parsed.int64("rev"),
-                progress_notify: parsed.is_on("progress-notify"),
+                progress_notify: parsed.is_enabled("progress-notify"),
                 filters: Vec::new(),
-                prev_kv: parsed.is_on("prev-kv"),
+                prev_kv: parsed.is_enabled("prev-kv"),
                 watch_id: 0,
                 fragment: false,
             },
@@ -202,44 +203,47 @@ impl Watcher {
 /// Prints the events of all watches, and runs their programs.
 struct Printer<'a> {
     context: &'a Context<'a>,
-    cluster: &'a Cluster<'a>,
+    cluster: &'a FailoverClient<'a>,
     watches: Watches<'a>,
-    /// By watch ID.
+    /// The program to run for each event, by watch ID.
     commands: BTreeMap<i64, Vec<String>>,
 }
 
 impl<'a> Printer<'a> {
-    fn new(cluster: &'a Cluster<'a>) -> Printer<'a> {
+    fn new(cluster: &'a FailoverClient<'a>) -> Printer<'a> {
         let watches = Watches::open(cluster);
         Printer { context: cluster.context, cluster, watches, commands: BTreeMap::new() }
     }
 
-    /// With a `time`, the watch begins with the first revision that was not made before it.
+    /// Adds a watch. With a `time`, it starts at the first revision written at or after that time.
     async fn add(&mut self, time: Option<u64>, mut watcher: Watcher) -> Result<(), Failure> {
         if let Some(time) = time {
             let client = self.cluster.client();
-            let before = revision::at(self.context, &*client, time.saturating_sub(1)).await?;
+            let before = revision::at_time(self.context, &*client, time.saturating_sub(1)).await?;
             watcher.request.start_revision = before + 1;
         }
-        self.commands.insert(self.watches.follow(watcher.request), watcher.command);
+        self.commands.insert(self.watches.add(watcher.request), watcher.command);
         Ok(())
     }
 
-    /// Shows a reply, and removes the watch that it cancels.
-    async fn take(&mut self, reply: Result<WatchResponse, RpcError>) -> Result<(), Failure> {
+    /// Prints a response, and removes the watch that it cancels.
+    async fn handle_reply(
+        &mut self,
+        reply: Result<WatchResponse, RpcError>,
+    ) -> Result<(), Failure> {
         let reply = match reply {
             Ok(reply) => reply,
             Err(error) => {
                 let canceled = WatchResponse { canceled: true, ..WatchResponse::default() };
                 self.watches.clear();
                 for _ in std::mem::take(&mut self.commands) {
-                    self.context.complain(&format!("watch was canceled ({error})"));
+                    self.context.eprint(&format!("watch was canceled ({error})"));
                     self.context.show(&Output::Watch(canceled.clone()))?;
                 }
                 return Ok(());
             }
         };
-        for id in self.watches.addressees(&reply) {
+        for id in self.watches.target_ids(&reply) {
             if !reply.created || reply.canceled {
                 self.show(&reply, id).await?;
             }
@@ -247,13 +251,13 @@ impl<'a> Printer<'a> {
                 self.commands.remove(&id);
             }
         }
-        self.watches.settle(&reply);
+        self.watches.advance(&reply);
         Ok(())
     }
 
     async fn show(&self, reply: &WatchResponse, id: i64) -> Result<(), Failure> {
         if reply.canceled {
-            self.context.complain(&format!("watch was canceled ({})", reason(reply)));
+            self.context.eprint(&format!("watch was canceled ({})", cancel_reason(reply)));
         }
         let revision = reply.header.unwrap_or_default().revision;
         if !reply.canceled && reply.events.is_empty() && revision != 0 {
@@ -288,13 +292,13 @@ impl<'a> Printer<'a> {
             Err(error) => error,
         };
         let words: Vec<_> = command.iter().map(|word| quote(word.as_bytes())).collect();
-        self.context.complain(&format!("command [{}] error ({error})", words.join(" ")));
+        self.context.eprint(&format!("command [{}] error ({error})", words.join(" ")));
         Err(Failure::silent())
     }
 }
 
 /// Why the server has canceled a watch.
-fn reason(reply: &WatchResponse) -> &str {
+fn cancel_reason(reply: &WatchResponse) -> &str {
     if reply.compact_revision != 0 {
         "etcdserver: mvcc: required revision has been compacted"
     } else if !reply.cancel_reason.is_empty() {

@@ -1,8 +1,8 @@
-//! Watches that share one stream, and continue at another member if theirs fails.
+//! Watches that share one stream, and fail over to another member if the current one fails.
 //!
-//! If the stream breaks it is opened again, and each watch continues after the last revision that
-//! it has seen, so that no event is missed or repeated. A frozen or isolated member does not break
-//! the stream, so with several endpoints a silent member is pinged.
+//! If the stream breaks it is reopened, and each watch resumes after the last revision that it has
+//! seen, so that no event is missed or repeated. A frozen or isolated member does not break the
+//! stream, so with several endpoints a silent member is pinged.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -16,24 +16,25 @@ use coracle_api::etcdserverpb::{
 use futures_util::StreamExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
-use super::failover::{Cluster, HEDGE_DELAY};
+use super::failover::{FailoverClient, HEDGE_DELAY};
 use super::{INTERNAL, UNAVAILABLE};
-use crate::client::{Client, Duplex, RpcError};
+use crate::client::{BidiStream, Client, RpcError};
 
-/// Pause before a broken stream is opened again.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The time between pings, and how long the member may take before the others are asked.
-const PING_EVERY: Duration = Duration::from_secs(2);
-const PING_PATIENCE: Duration = Duration::from_secs(3);
-/// The ID of a response that is not for one watch.
+/// Delay before a broken stream is reopened.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The interval between pings, and how long the member may take before the ping is hedged to the
+/// other members.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The watch ID of a response that is not addressed to a single watch.
 const NO_ID: i64 = -1;
 
 struct Watch {
-    /// Its `start_revision` is where the watch continues.
+    /// The create request. Its `start_revision` is where the watch resumes.
     request: WatchCreateRequest,
-    /// Whether the server has confirmed it on this stream.
+    /// Whether the server has confirmed the watch on the current stream.
     is_created: bool,
-    /// The last progress report, if no other response has followed it.
+    /// The last progress notification, if no other response has followed it.
     progress: Option<Progress>,
 }
 
@@ -44,35 +45,35 @@ struct Progress {
 }
 
 pub(super) struct Watches<'a> {
-    cluster: &'a Cluster<'a>,
+    cluster: &'a FailoverClient<'a>,
     needs_leader: bool,
-    /// The member that the stream leads to.
+    /// The client of the member that serves the stream.
     client: Rc<dyn Client>,
-    stream: Duplex<WatchRequest, WatchResponse>,
+    stream: BidiStream<WatchRequest, WatchResponse>,
     /// Whether the stream must be opened again before reading.
     is_broken: bool,
     /// Resolves after the next ping.
     ping: LocalBoxFuture<'a, ()>,
     /// When the stream first failed for lack of a leader, if no response has arrived since.
     leaderless_since: Option<Duration>,
-    /// The progress reports that the caller has requested and not received.
-    awaited_reports: usize,
+    /// The number of progress notifications that the caller has requested but not yet received.
+    pending_progress: usize,
     watches: Vec<Watch>,
     last_id: i64,
 }
 
 impl<'a> Watches<'a> {
     /// Opens a stream that fails if no endpoint has a leader.
-    pub(super) fn open(cluster: &'a Cluster<'a>) -> Watches<'a> {
-        Watches::over(cluster, true)
+    pub(super) fn open(cluster: &'a FailoverClient<'a>) -> Watches<'a> {
+        Watches::new(cluster, true)
     }
 
     /// Opens a stream that waits until there is a leader again.
-    pub(super) fn open_without_leader(cluster: &'a Cluster<'a>) -> Watches<'a> {
-        Watches::over(cluster, false)
+    pub(super) fn open_without_leader(cluster: &'a FailoverClient<'a>) -> Watches<'a> {
+        Watches::new(cluster, false)
     }
 
-    fn over(cluster: &'a Cluster<'a>, needs_leader: bool) -> Watches<'a> {
+    fn new(cluster: &'a FailoverClient<'a>, needs_leader: bool) -> Watches<'a> {
         let client = cluster.client();
         Watches {
             cluster,
@@ -82,7 +83,7 @@ impl<'a> Watches<'a> {
             is_broken: false,
             ping: next_ping(cluster),
             leaderless_since: None,
-            awaited_reports: 0,
+            pending_progress: 0,
             watches: Vec::new(),
             last_id: 0,
         }
@@ -92,14 +93,14 @@ impl<'a> Watches<'a> {
         self.watches.is_empty()
     }
 
-    /// Forgets all watches, after an error of [`Watches::next`].
+    /// Removes all watches, after an error from [`Watches::next`].
     pub(super) fn clear(&mut self) {
         self.watches.clear();
     }
 
     /// Adds a watch, and returns its ID. The client chooses the IDs, so that responses need not be
     /// matched to requests by their order.
-    pub(super) fn follow(&mut self, mut request: WatchCreateRequest) -> i64 {
+    pub(super) fn add(&mut self, mut request: WatchCreateRequest) -> i64 {
         self.last_id += 1;
         request.watch_id = self.last_id;
         self.send(RequestUnion::CreateRequest(request.clone()));
@@ -109,7 +110,7 @@ impl<'a> Watches<'a> {
 
     pub(super) fn request_progress(&mut self) {
         if !self.watches.is_empty() {
-            self.awaited_reports += 1;
+            self.pending_progress += 1;
             self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         }
     }
@@ -119,9 +120,8 @@ impl<'a> Watches<'a> {
         let _ = self.stream.requests.send(WatchRequest { request_union: Some(request) });
     }
 
-    /// The next response, which the caller passes to [`Watches::settle`]; an error ends all
-    /// watches. Waits while the stream is interrupted or nothing is watched. May be dropped and
-    /// called again.
+    /// The next response, which the caller must pass to [`Watches::advance`]; an error ends all
+    /// watches. Waits while the stream is interrupted or nothing is watched. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<WatchResponse, RpcError> {
         loop {
             if self.watches.is_empty() {
@@ -140,11 +140,11 @@ impl<'a> Watches<'a> {
             match reply {
                 Some(Ok(response)) => {
                     self.leaderless_since = None;
-                    if !self.takes_report(&response) {
+                    if !self.consume_progress(&response) {
                         return Ok(response);
                     }
                 }
-                Some(Err(error)) if self.is_final(&error) => return Err(error),
+                Some(Err(error)) if self.is_fatal(&error) => return Err(error),
                 _ => self.is_broken = true,
             }
         }
@@ -157,27 +157,29 @@ impl<'a> Watches<'a> {
     fn after_ping(&mut self) {
         self.ping = next_ping(self.cluster);
         self.is_broken = !self.cluster.is_current(&self.client);
-        // Otherwise a watch of a quiet key would resume at a revision that is long compacted.
+        // Request progress, or a watch on an idle key would resume at a revision that was compacted
+        // long ago.
         if !self.is_broken && self.cluster.has_alternatives() {
             self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         }
     }
 
-    /// Consumes a progress report that the caller has not requested. Before 3.5.13, etcd's report
-    /// may overtake events, so it counts only when the next one arrives without any in between.
-    fn takes_report(&mut self, reply: &WatchResponse) -> bool {
+    /// Consumes a progress notification that the caller did not request. Before 3.5.13, etcd's
+    /// notification may overtake events, so it is trusted only once the next one arrives without
+    /// events in between.
+    fn consume_progress(&mut self, reply: &WatchResponse) -> bool {
         if reply.watch_id != NO_ID || reply.created || reply.canceled {
             return false;
         }
-        if self.awaited_reports > 0 || !self.cluster.has_alternatives() {
-            self.awaited_reports = self.awaited_reports.saturating_sub(1);
+        if self.pending_progress > 0 || !self.cluster.has_alternatives() {
+            self.pending_progress = self.pending_progress.saturating_sub(1);
             return false;
         }
         let revision = reply.header.unwrap_or_default().revision;
         let report = Progress { revision, received: self.now() };
         for watch in self.watches.iter_mut().filter(|watch| watch.is_created) {
             match watch.progress {
-                Some(last) if report.received < last.received + PING_EVERY / 2 => continue,
+                Some(last) if report.received < last.received + PING_INTERVAL / 2 => continue,
                 Some(last) => {
                     let start = &mut watch.request.start_revision;
                     *start = (*start).max(last.revision + 1);
@@ -189,25 +191,26 @@ impl<'a> Watches<'a> {
         true
     }
 
-    fn is_final(&mut self, error: &RpcError) -> bool {
+    fn is_fatal(&mut self, error: &RpcError) -> bool {
         let has_alternatives = self.cluster.has_alternatives();
         if self.needs_leader && error.is(Error::NoLeader) {
             let now = self.now();
-            let patience = self.cluster.context.parsed.duration("command-timeout");
+            let timeout = self.cluster.context.parsed.duration("command-timeout");
             let since = *self.leaderless_since.get_or_insert(now);
-            return !has_alternatives || now - since >= patience;
+            return !has_alternatives || now - since >= timeout;
         }
-        let may_move = has_alternatives && error.is(Error::NotSupportedForLearner);
-        !matches!(error.code, UNAVAILABLE | INTERNAL) && !may_move
+        let may_fail_over = has_alternatives && error.is(Error::NotSupportedForLearner);
+        !matches!(error.code, UNAVAILABLE | INTERNAL) && !may_fail_over
     }
 
     async fn reopen(&mut self) -> Result<(), RpcError> {
         let environment = self.cluster.context.environment;
-        environment.sleep(RETRY_PAUSE).await;
+        environment.sleep(RETRY_DELAY).await;
         if self.cluster.has_alternatives() {
             let found = Box::pin(self.cluster.find_member(HEDGE_DELAY));
-            // Without a member that has a leader, the current one's error decides.
-            match select(found, environment.sleep(PING_PATIENCE)).await {
+            // If no member with a leader is found, reopen on the current member and let its error
+            // decide.
+            match select(found, environment.sleep(PING_TIMEOUT)).await {
                 Either::Left((Err(error), _)) if error.is(Error::NotSupportedForLearner) => {
                     return Err(error);
                 }
@@ -216,7 +219,7 @@ impl<'a> Watches<'a> {
         }
         self.client = self.cluster.client();
         self.stream = open_stream(&*self.client, self.needs_leader);
-        (self.is_broken, self.awaited_reports) = (false, 0);
+        (self.is_broken, self.pending_progress) = (false, 0);
         self.ping = next_ping(self.cluster);
         for index in 0..self.watches.len() {
             let watch = &mut self.watches[index];
@@ -227,9 +230,10 @@ impl<'a> Watches<'a> {
         Ok(())
     }
 
-    /// Records where the watches of `reply` continue, and removes those that it cancels.
-    pub(super) fn settle(&mut self, reply: &WatchResponse) {
-        let ids = self.addressees(reply);
+    /// Advances the resume revision of the watches that `reply` addresses, and removes those that
+    /// it cancels.
+    pub(super) fn advance(&mut self, reply: &WatchResponse) {
+        let ids = self.target_ids(reply);
         self.watches.retain_mut(|watch| {
             if !ids.contains(&watch.request.watch_id) {
                 return true;
@@ -243,38 +247,39 @@ impl<'a> Watches<'a> {
         });
     }
 
-    /// The IDs of the watches that a response is for. Without an ID it reports progress, for every
-    /// watch, or rejects the oldest watch that has no response yet.
-    pub(super) fn addressees(&self, reply: &WatchResponse) -> Vec<i64> {
+    /// The IDs of the watches that a response addresses. A response without an ID either reports
+    /// progress for every watch, or rejects the oldest unconfirmed watch.
+    pub(super) fn target_ids(&self, reply: &WatchResponse) -> Vec<i64> {
         let rejected = self.watches.iter().find(|watch| !watch.is_created);
         let is_for = |id: &i64| match (reply.watch_id, reply.created) {
             (NO_ID, true) => rejected.is_some_and(|watch| watch.request.watch_id == *id),
             (NO_ID, false) => true,
-            (addressee, _) => addressee == *id,
+            (target_id, _) => target_id == *id,
         };
         self.watches.iter().map(|watch| watch.request.watch_id).filter(is_for).collect()
     }
 }
 
-fn open_stream(client: &dyn Client, needs_leader: bool) -> Duplex<WatchRequest, WatchResponse> {
+fn open_stream(client: &dyn Client, needs_leader: bool) -> BidiStream<WatchRequest, WatchResponse> {
     if needs_leader { client.watch() } else { client.watch_without_leader() }
 }
 
-/// With a sole endpoint it only pauses: a keep-alive may have moved to a new connection.
-fn next_ping<'a>(cluster: &'a Cluster<'a>) -> LocalBoxFuture<'a, ()> {
+/// Sleeps, then pings the current member. With a single endpoint it only sleeps, after which the
+/// caller checks whether a keep-alive has switched to a new connection.
+fn next_ping<'a>(cluster: &'a FailoverClient<'a>) -> LocalBoxFuture<'a, ()> {
     if !cluster.hedges() {
         return Box::pin(pending());
     }
     Box::pin(async move {
-        cluster.context.environment.sleep(PING_EVERY).await;
+        cluster.context.environment.sleep(PING_INTERVAL).await;
         if cluster.has_alternatives() {
-            // An error that lasts also ends the stream.
-            let _ = cluster.find_member(PING_PATIENCE).await;
+            // Ignore the error: if it persists, the stream fails too.
+            let _ = cluster.find_member(PING_TIMEOUT).await;
         }
     })
 }
 
-/// The revision from which a watch continues after `reply`.
+/// The revision from which a watch resumes after `reply`.
 fn next_revision(reply: &WatchResponse, start_revision: i64) -> Option<i64> {
     let revision = reply.header.unwrap_or_default().revision;
     if let Some(event) = reply.events.last() {

@@ -1,11 +1,12 @@
 //! Splits a line of `txn` or `watch -i` into words, as etcdctl does.
 
-use super::{Exit, Failure};
+use super::{ExitStatus, Failure};
 use crate::go::scan_quoted;
 
-/// The beginning of some text, as one word.
+/// The first word of some text, and the remainder.
 pub(super) struct Word<'a> {
-    /// `None` for a quote that is not closed, after which the text continues.
+    /// The unquoted word; `None` for an unterminated quote, in which case `rest` starts after that
+    /// quote.
     pub(super) value: Option<Vec<u8>>,
     pub(super) rest: &'a [u8],
 }
@@ -17,7 +18,7 @@ pub(super) fn first_word(text: &[u8]) -> Result<Word<'_>, Failure> {
     Ok(match text {
         [b'"', rest @ ..] if !is_closed(rest) => unclosed(rest),
         [b'"', ..] => {
-            let invalid = || Failure::new(Exit::InvalidInput, "invalid syntax");
+            let invalid = || Failure::new(ExitStatus::InvalidInput, "invalid syntax");
             let (value, rest) = scan_quoted(text).ok_or_else(invalid)?;
             Word { value: Some(value), rest }
         }
@@ -44,7 +45,7 @@ pub(super) fn split_words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
     Ok(words)
 }
 
-/// Whether `text`, which follows a double quote, has the closing one.
+/// Whether `text`, which follows a double quote, contains the closing quote.
 fn is_closed(text: &[u8]) -> bool {
     let mut index = 0;
     loop {

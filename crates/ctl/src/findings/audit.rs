@@ -3,31 +3,31 @@
 use coracle_api::console::{FailingClient, Member, Report};
 use coracle_api::error::{Error, denial};
 
+use super::display::{format_seconds, member_name};
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
-use super::words::{duration, name};
 
-/// After these times, a warning becomes a note.
+/// A warning is downgraded to a note once its last occurrence is older than this.
 const RECENT_DROP_MS: u64 = 3_600_000;
 const RECENT_DENIAL_MS: u64 = 60_000;
 
 pub(super) fn dropped_lines(member: &Member, report: &Report) -> Option<Warning> {
     let log = report.audit_log.as_ref().filter(|log| log.dropped_lines > 0)?;
     let title =
-        format!("The audit log on {} has dropped {} lines", name(member), log.dropped_lines);
+        format!("The audit log on {} has dropped {} lines", member_name(member), log.dropped_lines);
     let advice = format!(
         "The last line was dropped {} ago: {}. Check the destination of --audit-log. Once it \
          recovers, a gap event marks the missing lines.",
-        duration(log.dropped_ago_ms / 1_000),
+        format_seconds(log.dropped_ago_ms / 1_000),
         log.cause
     );
     Some(warning("audit-log", title, advice).note_if(log.dropped_ago_ms > RECENT_DROP_MS))
 }
 
 /// One finding for each client, from the member that has denied it most often.
-pub(super) fn failing_clients(seen: &Observation) -> Vec<Warning> {
+pub(super) fn failing_clients(observation: &Observation) -> Vec<Warning> {
     let mut all = Vec::new();
-    for (member, report) in seen.reports() {
+    for (member, report) in observation.reports() {
         all.extend(report.failing_clients.iter().map(|client| (member, client)));
     }
     all.sort_by_key(|(_, it)| (&it.address, &it.user, &it.error, std::cmp::Reverse(it.count)));
@@ -51,13 +51,13 @@ pub(super) fn failing_clients(seen: &Observation) -> Vec<Warning> {
         };
         let advice = format!(
             "{} has rejected {} of its calls in {}, the last one {} ago. {remedy}",
-            name(member),
+            member_name(member),
             client.count,
-            duration(client.first_ago_ms / 1_000),
-            duration(client.last_ago_ms / 1_000)
+            format_seconds(client.first_ago_ms / 1_000),
+            format_seconds(client.last_ago_ms / 1_000)
         );
-        let found = warning("denied-client", format!("{user} at {address} {fault}"), advice);
-        found.note_if(client.last_ago_ms > RECENT_DENIAL_MS)
+        let finding = warning("denied-client", format!("{user} at {address} {fault}"), advice);
+        finding.note_if(client.last_ago_ms > RECENT_DENIAL_MS)
     };
     all.into_iter().map(describe).collect()
 }

@@ -5,42 +5,52 @@ use std::time::Duration;
 
 use coracle_api::console::{Backup, Member};
 use coracle_api::go::format_duration;
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 
+use super::display::{format_seconds, join_list, member_name, member_names};
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
-use super::words::{duration, list, name, names};
 
-pub(super) fn all(seen: &Observation) -> impl Iterator<Item = Warning> {
-    [failure, lost_files, unused_keys, retentions, fork, earlier_backup, rival_backup, sharers]
-        .into_iter()
-        .filter_map(|find| find(seen))
+pub(super) fn all(observation: &Observation) -> impl Iterator<Item = Warning> {
+    [
+        backup_failure,
+        lost_files,
+        encryption_mismatch,
+        retention_mismatch,
+        forked_backup,
+        earlier_backup,
+        rival_backup,
+        shared_destination,
+    ]
+    .into_iter()
+    .filter_map(|find| find(observation))
 }
 
-fn reports(seen: &Observation) -> impl Iterator<Item = (&Member, &Backup)> {
-    seen.reports().filter_map(|(member, report)| Some((member, report.backup.as_ref()?)))
+fn reports(observation: &Observation) -> impl Iterator<Item = (&Member, &Backup)> {
+    observation.reports().filter_map(|(member, report)| Some((member, report.backup.as_ref()?)))
 }
 
-/// A member that is cut off may still take itself for the writer.
-fn writers(seen: &Observation) -> impl Iterator<Item = &Backup> {
-    reports(seen).map(|(_, backup)| backup).filter(|backup| backup.is_writer)
+/// The reports of backup writers. There can be several, because an isolated member may still
+/// believe that it is the writer.
+fn writers(observation: &Observation) -> impl Iterator<Item = &Backup> {
+    reports(observation).map(|(_, backup)| backup).filter(|backup| backup.is_writer)
 }
 
-/// A member that lags or is cut off overstates the backup's lag, so the one that knows the newest
-/// backed-up revision counts.
-pub fn newest_backup(seen: &Observation) -> Option<&Backup> {
-    let all = seen.reports().filter_map(|(_, report)| report.backup.as_ref());
+/// The backup status with the newest backed-up revision. A lagging or isolated member overstates
+/// the backup's lag.
+pub fn newest_backup(observation: &Observation) -> Option<&Backup> {
+    let all = observation.reports().filter_map(|(_, report)| report.backup.as_ref());
     all.max_by_key(|it| (it.revision, !it.lacks_flag, it.is_writer))
 }
 
-fn failure(seen: &Observation) -> Option<Warning> {
-    let all = || reports(seen);
-    let newest = newest_backup(seen)?;
+fn backup_failure(observation: &Observation) -> Option<Warning> {
+    let all = || reports(observation);
+    let newest = newest_backup(observation)?;
     let unsaved = format!("Revisions after {} are not backed up.", newest.revision);
-    // A member that does not answer, or runs an older release, may be the one with the flag.
+    // A member that does not respond, or runs an older release, may be the one with `--backup-to`.
     let lacking = all().filter(|(_, it)| it.lacks_flag).count();
     let is_behind = newest.lag_ms > newest.max_lag_ms;
-    if lacking == all().count() && (is_behind || lacking == seen.members().count()) {
+    if lacking == all().count() && (is_behind || lacking == observation.members().count()) {
         let advice = format!(
             "{unsaved} Restart the members with --backup-to. If you stopped the backup on purpose, \
              run coracle ctl backup end."
@@ -49,9 +59,12 @@ fn failure(seen: &Observation) -> Option<Warning> {
     }
     let failed = all().filter(|(_, it)| it.error.is_some()).max_by_key(|(_, it)| it.is_writer);
     let title = if is_behind {
-        format!("The backup is {} behind", duration(newest.lag_ms / 1_000))
+        format!("The backup is {} behind", format_seconds(newest.lag_ms / 1_000))
     } else {
-        format!("The backup is failing on {}", name(failed.filter(|(_, it)| it.is_writer)?.0))
+        format!(
+            "The backup is failing on {}",
+            member_name(failed.filter(|(_, it)| it.is_writer)?.0)
+        )
     };
     let mut advice =
         "Check that the --backup-to destination is reachable and has free space.".to_owned();
@@ -59,13 +72,13 @@ fn failure(seen: &Observation) -> Option<Warning> {
         advice = format!("{unsaved} {advice}");
     }
     if let Some((member, backup)) = failed {
-        advice += &format!(" The error on {}: {}", name(member), backup.error.as_deref()?);
+        advice += &format!(" The error on {}: {}", member_name(member), backup.error.as_deref()?);
     }
     Some(warning("backup", title, advice))
 }
 
-fn earlier_backup(seen: &Observation) -> Option<Warning> {
-    let writer = writers(seen).find(|backup| !backup.orphans.is_empty())?;
+fn earlier_backup(observation: &Observation) -> Option<Warning> {
+    let writer = writers(observation).find(|backup| !backup.orphans.is_empty())?;
     let title = "This cluster was bootstrapped without the data of an earlier backup".to_owned();
     let advice = format!(
         "The --backup-to destination also contains the generation {}. If the members lost their \
@@ -76,8 +89,8 @@ fn earlier_backup(seen: &Observation) -> Option<Warning> {
     Some(warning("earlier-backup", title, advice))
 }
 
-fn rival_backup(seen: &Observation) -> Option<Warning> {
-    let writer = writers(seen).find(|backup| !backup.rivals.is_empty())?;
+fn rival_backup(observation: &Observation) -> Option<Warning> {
+    let writer = writers(observation).find(|backup| !backup.rivals.is_empty())?;
     let title = "The backup has writes that this cluster lacks".to_owned();
     let advice = format!(
         "Another cluster has written the generation {} to the --backup-to destination. If the \
@@ -88,8 +101,8 @@ fn rival_backup(seen: &Observation) -> Option<Warning> {
     Some(warning("rival-backup", title, advice))
 }
 
-fn sharers(seen: &Observation) -> Option<Warning> {
-    let writer = writers(seen).find(|backup| !backup.sharers.is_empty())?;
+fn shared_destination(observation: &Observation) -> Option<Warning> {
+    let writer = writers(observation).find(|backup| !backup.sharers.is_empty())?;
     let title = "Another cluster uses the same backup destination".to_owned();
     let advice = format!(
         "While its generation {} is there, a restore needs --history, and --start-from-backup \
@@ -99,53 +112,58 @@ fn sharers(seen: &Observation) -> Option<Warning> {
     Some(warning("shared-backup", title, advice).note_if(true))
 }
 
-fn fork(seen: &Observation) -> Option<Warning> {
-    let history = writers(seen).find_map(|backup| backup.forked.as_ref())?;
+fn forked_backup(observation: &Observation) -> Option<Warning> {
+    let generation = writers(observation).find_map(|backup| backup.forked.as_ref())?;
     let title = "A copy of this cluster has written to its backup".to_owned();
     let advice = format!(
-        "The last writes in the generation {history} may come from either cluster, so this cluster \
+        "The last writes in the generation {generation} may come from either cluster, so this cluster \
          has started a new generation. Stop the copy or give it its own --backup-to. Then run \
          coracle ctl backup end to clear this warning."
     );
     Some(warning("forked-backup", title, advice))
 }
 
-fn lost_files(seen: &Observation) -> Option<Warning> {
-    let loss = writers(seen).find_map(|backup| backup.loss.as_deref())?;
+fn lost_files(observation: &Observation) -> Option<Warning> {
+    let loss = writers(observation).find_map(|backup| backup.loss.as_deref())?;
     let title = "The backup has lost files within its retention period".to_owned();
     let advice = format!(
         "The first loss: {}. Run coracle utl backup list to see what can still be restored. Find \
          out what is deleting files from the destination, such as a bucket lifecycle rule or a \
          cleanup job. This warning clears when the files reappear or expire, or after coracle ctl \
          backup end.",
-        visible(loss)
+        escape_hidden(loss)
     );
     Some(warning("lost-backup-files", title, advice))
 }
 
-fn unused_keys(seen: &Observation) -> Option<Warning> {
+fn encryption_mismatch(observation: &Observation) -> Option<Warning> {
     let (member, cause) =
-        reports(seen).find_map(|(at, it)| Some((at, it.unused_keys.as_ref()?)))?;
-    let title = format!("The backup's encryption does not match the settings of {}", name(member));
-    Some(warning("backup-keys", title, format!("Its log says: {}.", visible(cause))))
+        reports(observation).find_map(|(at, it)| Some((at, it.unused_keys.as_ref()?)))?;
+    let title =
+        format!("The backup's encryption does not match the settings of {}", member_name(member));
+    Some(warning("backup-keys", title, format!("Its log says: {}.", escape_hidden(cause))))
 }
 
-fn retentions(seen: &Observation) -> Option<Warning> {
+fn retention_mismatch(observation: &Observation) -> Option<Warning> {
     let mut groups = BTreeMap::<u64, Vec<&Member>>::new();
-    for (member, backup) in reports(seen) {
+    for (member, backup) in reports(observation) {
         if let Some(millis) = backup.retention_ms {
             groups.entry(millis).or_default().push(member);
         }
     }
     let describe = |(millis, members): (&u64, &Vec<&Member>)| match millis {
-        0 => format!("0 (no limit) on {}", names(members)),
-        _ => format!("{} on {}", format_duration(Duration::from_millis(*millis)), names(members)),
+        0 => format!("0 (no limit) on {}", member_names(members)),
+        _ => format!(
+            "{} on {}",
+            format_duration(Duration::from_millis(*millis)),
+            member_names(members)
+        ),
     };
     let title = "The members disagree on --backup-retention".to_owned();
     let advice = format!(
         "It is {}. The longest retention wins until all members have a shorter one. Set the same \
          value on every member.",
-        list(&Vec::from_iter(groups.iter().map(describe)))
+        join_list(&Vec::from_iter(groups.iter().map(describe)))
     );
     (groups.len() > 1).then(|| warning("backup-retention", title, advice))
 }

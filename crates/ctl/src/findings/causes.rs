@@ -1,65 +1,79 @@
-//! The findings from what members have recorded: links, processors, clients, and recent events.
+//! Findings derived from members' recent activity: slow links, CPU load, heavy clients and recent
+//! events.
 
 use std::cmp::Reverse;
 
-use coracle_api::console::{Load, Member, OccurrenceKind, Recent, Timing};
+use coracle_api::console::{CallerLoad, Member, RecentActivity, TimelineEventKind, Timing};
 
 use super::STARVED_PERCENT;
+use super::display::{
+    caller_subject, escape_bytes, format_count, format_millis, format_seconds, format_size,
+    join_list, member_name, plural,
+};
 use super::observation::Observation;
-use super::warnings::{Details, Warning, contact, warning};
-use super::words::{count, duration, list, millis, name, plural, size, subject, text};
+use super::warnings::{DetailsView, Warning, usable_endpoint, warning};
 
-/// From this mean duration of requests on, a busy processor or client counts as a cause.
+/// The mean request latency from which CPU load or a busy client counts as a cause of slowness.
 const SLOW_MS: f64 = 50.0;
-/// A processor is judged only after it was measured for this long.
-const PROCESSOR_MS: u64 = 5_000;
-/// A client's large lists cause a warning from this number and size together.
+/// The minimum sampling time before CPU load is evaluated.
+const CPU_SAMPLE_MIN_MS: u64 = 5_000;
+/// A client's large lists cause a warning once they reach both this count and this total size.
 const LISTS_MIN: u64 = 3;
 const LIST_BYTES_MIN: u64 = 10_000_000;
-/// A client is named from these writes or bytes a second, if they are this share of all.
+/// A client is reported as busy from this many writes or bytes per second, if they are also this
+/// share of the total.
 const BUSY_WRITES: f64 = 50.0;
 const BUSY_BYTES: f64 = 100_000.0;
 const BUSY_SHARE: f64 = 0.75;
-/// A client writes too much if it would fill the whole quota in this time.
+/// A client writes too much if it would fill the whole quota within this time.
 const FILL_SECONDS: f64 = 900.0;
-/// This many elections in this time cause a warning. Restarting each of three members needs fewer.
+/// This many elections within this time cause a warning. A rolling restart of three members causes
+/// fewer.
 const ELECTIONS_MIN: usize = 4;
 const ELECTIONS_MS: u64 = 300_000;
-/// Smaller deletions are only in the history.
+/// The minimum number of deleted keys for a finding. Smaller deletions appear only in the activity
+/// history.
 const DELETED_MIN: u64 = 10;
 /// This many long round trips in a minute cause a note.
 const LONG_TRIPS_MIN: u64 = 3;
-/// The most findings of one kind about clients.
+/// The maximum number of findings of one kind about clients.
 pub(super) const CLIENTS_MAX: usize = 3;
 
-pub(super) fn all(seen: &Observation) -> Vec<Warning> {
-    let mut all = Vec::from_iter(slow_links(seen).or_else(|| uneven_link(seen)));
-    all.extend(seen.recents().filter_map(|(member, recent)| busy_processor(member, recent)));
-    let (listers, writers) = (loads(seen, |it| &it.listers), loads(seen, |it| &it.writers));
-    all.extend(listers.iter().filter_map(|it| large_lists(seen, it)).take(CLIENTS_MAX));
-    all.extend(writers.iter().filter_map(|it| heavy_writer(seen, it)).take(CLIENTS_MAX));
-    all.extend([slow_watcher(seen), elections(seen), crashes(seen)].into_iter().flatten());
-    all.extend(deletions(seen));
+pub(super) fn all(observation: &Observation) -> Vec<Warning> {
+    let mut all = Vec::from_iter(slow_links(observation).or_else(|| uneven_link(observation)));
+    all.extend(
+        observation.recent_activities().filter_map(|(member, recent)| busy_cpu(member, recent)),
+    );
+    let (listers, writers) =
+        (merged_loads(observation, |it| &it.listers), merged_loads(observation, |it| &it.writers));
+    all.extend(listers.iter().filter_map(|it| large_lists(observation, it)).take(CLIENTS_MAX));
+    all.extend(writers.iter().filter_map(|it| heavy_writer(observation, it)).take(CLIENTS_MAX));
+    all.extend(
+        [slow_watcher(observation), elections(observation), crashes(observation)]
+            .into_iter()
+            .flatten(),
+    );
+    all.extend(deletions(observation));
     all
 }
 
-fn slow_links(seen: &Observation) -> Option<Warning> {
-    let (members, mut slow) = (&seen.cluster.members, Vec::new());
+fn slow_links(observation: &Observation) -> Option<Warning> {
+    let (members, mut slow) = (&observation.cluster.members, Vec::new());
     let mut are_explained = true;
-    for (place, one) in members.iter().enumerate() {
-        for other in &members[place + 1..] {
-            let trip = seen.round_trip(one, other).filter(|trip| seen.is_slow(trip));
+    for (index, one) in members.iter().enumerate() {
+        for other in &members[index + 1..] {
+            let trip = observation.round_trip(one, other).filter(|trip| observation.is_slow(trip));
             are_explained &= trip.is_none() || is_starved(one) || is_starved(other);
-            let pair = format!("between {} and {}", name(one), name(other));
-            slow.extend(trip.map(|trip| format!("{} {pair}", millis(trip.median_ms))));
+            let pair = format!("between {} and {}", member_name(one), member_name(other));
+            slow.extend(trip.map(|trip| format!("{} {pair}", format_millis(trip.median_ms))));
         }
     }
     let title = match slow.len() {
         0 => return None,
         1 => format!("Slow link: a round trip takes {}", slow[0]),
-        _ => format!("Slow links: a round trip takes {}", list(&slow)),
+        _ => format!("Slow links: a round trip takes {}", join_list(&slow)),
     };
-    let remedy = match seen.is_demo() {
+    let remedy = match observation.is_demo() {
         _ if are_explained => "The likely cause is CPU load, not the network.",
         true => "Click the link and choose “Repair”.",
         false => {
@@ -71,50 +85,65 @@ fn slow_links(seen: &Observation) -> Option<Warning> {
     let advice = format!(
         "Each write waits for a round trip to the leader and another from the leader to a \
          majority. {}{remedy}",
-        write_time(seen)
+        describe_write_latency(observation)
     );
-    Some(warning("slow-link", title, advice).note_if(are_explained).see(Details::Charts))
+    Some(
+        warning("slow-link", title, advice)
+            .note_if(are_explained)
+            .with_details(DetailsView::Charts),
+    )
 }
 
-/// The link with most long round trips. A busy processor causes them too, so this is a note.
-fn uneven_link(seen: &Observation) -> Option<Warning> {
-    let all = seen.recents().flat_map(|(from, it)| it.round_trips.iter().map(move |it| (from, it)));
+/// Reports the link with the most long round trips. CPU load causes them too, so this is only a
+/// note.
+fn uneven_link(observation: &Observation) -> Option<Warning> {
+    let all = observation
+        .recent_activities()
+        .flat_map(|(from, it)| it.round_trips.iter().map(move |it| (from, it)));
     let (from, trip) = all.max_by_key(|(_, trip)| trip.long.count)?;
     let title = format!(
         "{} of the last {} round trips between {} and {} took more than 150 ms",
         trip.long.count,
         trip.long.of,
-        name(from),
-        name(seen.member(trip.peer)?)
+        member_name(from),
+        member_name(observation.member(trip.peer)?)
     );
     let advice =
         "If this continues, check for packet loss on the link and for high CPU load at either end.";
-    let found = warning("uneven-link", title, advice).note_if(true).see(Details::Charts);
-    (trip.long.count >= LONG_TRIPS_MIN).then_some(found)
+    let finding =
+        warning("uneven-link", title, advice).note_if(true).with_details(DetailsView::Charts);
+    (trip.long.count >= LONG_TRIPS_MIN).then_some(finding)
 }
 
 fn is_starved(member: &Member) -> bool {
     let recent = member.report.as_ref().and_then(|report| report.recent.as_ref());
-    recent.is_some_and(|Recent { sample, .. }| {
-        sample.millis >= PROCESSOR_MS && sample.node_wait_us / 10 / sample.millis >= STARVED_PERCENT
+    recent.is_some_and(|RecentActivity { sample, .. }| {
+        sample.millis >= CPU_SAMPLE_MIN_MS
+            && sample.node_wait_us / 10 / sample.millis >= STARVED_PERCENT
     })
 }
 
-/// The member whose writes take longest, and their mean duration.
-fn slowest_writes(seen: &Observation) -> Option<(&Member, f64)> {
-    let all = seen.recents().map(|(member, recent)| (member, recent.sample.writes().mean_ms()));
+/// The member with the highest mean write latency, and that latency.
+fn slowest_writes(observation: &Observation) -> Option<(&Member, f64)> {
+    let all = observation
+        .recent_activities()
+        .map(|(member, recent)| (member, recent.sample.writes().mean_ms()));
     all.filter(|(_, took)| *took > 0.0).max_by(|a, b| a.1.total_cmp(&b.1))
 }
 
-fn write_time(seen: &Observation) -> String {
-    let sentence =
-        |(member, took)| format!("Writes through {} take {}. ", name(member), millis(took));
-    slowest_writes(seen).map(sentence).unwrap_or_default()
+fn describe_write_latency(observation: &Observation) -> String {
+    let sentence = |(member, took)| {
+        format!("Writes through {} take {}. ", member_name(member), format_millis(took))
+    };
+    slowest_writes(observation).map(sentence).unwrap_or_default()
 }
 
-fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Option<Warning> {
+fn busy_cpu(
+    member: &Member,
+    RecentActivity { sample, cores, .. }: &RecentActivity,
+) -> Option<Warning> {
     let requests: Timing = sample.reads.plus(sample.writes());
-    if sample.millis < PROCESSOR_MS || requests.mean_ms() < SLOW_MS && !is_starved(member) {
+    if sample.millis < CPU_SAMPLE_MIN_MS || requests.mean_ms() < SLOW_MS && !is_starved(member) {
         return None;
     }
     let percent = |micros: u64| (micros / 10 / sample.millis).min(100);
@@ -128,23 +157,26 @@ fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Opt
     };
     let effect = match requests.count {
         0 => String::new(),
-        _ => format!(", and its requests take {}", millis(requests.mean_ms())),
+        _ => format!(", and its requests take {}", format_millis(requests.mean_ms())),
     };
     let advice = format!(
         "{evidence}{effect}. Move other programs off its machine, raise its CPU limit, or reduce \
          the busiest clients' requests."
     );
-    let title = format!("CPU load is high on {}", name(member));
-    Some(warning("busy-processor", title, advice).see(Details::Charts))
+    let title = format!("CPU load is high on {}", member_name(member));
+    Some(warning("busy-processor", title, advice).with_details(DetailsView::Charts))
 }
 
-/// The loads of all members, the largest first. A client may use several members.
-fn loads(seen: &Observation, of: fn(&Recent) -> &Vec<Load>) -> Vec<Load> {
-    let mut all: Vec<Load> = Vec::new();
-    for load in seen.recents().flat_map(|(_, recent)| of(recent)) {
+/// Each caller's load, summed over all members because a client may use several, largest first.
+fn merged_loads(
+    observation: &Observation,
+    select: fn(&RecentActivity) -> &Vec<CallerLoad>,
+) -> Vec<CallerLoad> {
+    let mut all: Vec<CallerLoad> = Vec::new();
+    for load in observation.recent_activities().flat_map(|(_, recent)| select(recent)) {
         match all.iter_mut().find(|it| it.who == load.who && it.prefix == load.prefix) {
             None => all.push(load.clone()),
-            Some(Load { counts, .. }) => {
+            Some(CallerLoad { counts, .. }) => {
                 counts.writes += load.counts.writes;
                 counts.written_bytes += load.counts.written_bytes;
                 counts.lists += load.counts.lists;
@@ -156,136 +188,163 @@ fn loads(seen: &Observation, of: fn(&Recent) -> &Vec<Load>) -> Vec<Load> {
     all
 }
 
-/// The period of the loads. A short burst after a start does not count as a high rate.
-fn load_seconds(seen: &Observation) -> f64 {
-    seen.recents().map(|(_, recent)| recent.load_ms).fold(10_000, u64::max) as f64 / 1e3
+/// The period that the loads cover. It is at least 10 s, so that a short burst after a start does
+/// not count as a high rate.
+fn load_seconds(observation: &Observation) -> f64 {
+    observation.recent_activities().map(|(_, recent)| recent.load_ms).fold(10_000, u64::max) as f64
+        / 1e3
 }
 
-fn large_lists(seen: &Observation, Load { who, prefix, counts }: &Load) -> Option<Warning> {
+fn large_lists(
+    observation: &Observation,
+    CallerLoad { who, prefix, counts }: &CallerLoad,
+) -> Option<Warning> {
     if counts.lists < LISTS_MIN || counts.list_bytes < LIST_BYTES_MIN {
         return None;
     }
-    let title = format!("{} keeps listing all keys{}", subject(who), below(prefix));
+    let title = format!("{} keeps listing all keys{}", caller_subject(who), prefix_clause(prefix));
     let advice = format!(
         "It has read {} lists of {} each in the last {:.0} s{}. These compete with other requests \
          for CPU time and memory. Have it paginate (--limit), or list once and then watch.",
-        count(counts.lists),
-        size(counts.list_bytes / counts.lists),
-        load_seconds(seen),
-        from_port(counts.port)
+        format_count(counts.lists),
+        format_size(counts.list_bytes / counts.lists),
+        load_seconds(observation),
+        port_clause(counts.port)
     );
-    Some(warning("large-lists", title, advice).see(Details::Clients))
+    Some(warning("large-lists", title, advice).with_details(DetailsView::Clients))
 }
 
-/// Many writes alone are only a note. They are too many if they fill the quota, or if other writes
-/// are slow beside them.
-fn heavy_writer(seen: &Observation, Load { who, prefix, counts }: &Load) -> Option<Warning> {
+/// Reports a client that writes heavily. A high rate alone is only a note; it is a warning if it
+/// fills the quota or slows down other writes.
+fn heavy_writer(
+    observation: &Observation,
+    CallerLoad { who, prefix, counts }: &CallerLoad,
+) -> Option<Warning> {
     let [rate, bytes] =
-        [counts.writes, counts.written_bytes].map(|it| it as f64 / load_seconds(seen));
-    let all = seen.recents().map(|(_, recent)| recent.writes).sum::<u64>().max(counts.writes);
+        [counts.writes, counts.written_bytes].map(|it| it as f64 / load_seconds(observation));
+    let all = observation
+        .recent_activities()
+        .map(|(_, recent)| recent.writes)
+        .sum::<u64>()
+        .max(counts.writes);
     let share = counts.writes as f64 / all as f64;
-    let disk = &seen.newest()?.disk;
-    let grows = seen.recents().any(|(_, recent)| recent.growth > 0);
+    let disk = &observation.newest_report()?.disk;
+    let grows = observation.recent_activities().any(|(_, recent)| recent.growth > 0);
     let filled = disk.quota.filter(|quota| grows && bytes * FILL_SECONDS >= *quota as f64);
-    let byte_rate = |it: &Recent| it.sample.written_bytes * 1_000 / it.sample.millis.max(1);
-    let all_bytes = seen.recents().map(|(_, recent)| byte_rate(recent)).sum::<u64>() as f64;
+    let byte_rate = |it: &RecentActivity| it.sample.written_bytes * 1_000 / it.sample.millis.max(1);
+    let all_bytes =
+        observation.recent_activities().map(|(_, recent)| byte_rate(recent)).sum::<u64>() as f64;
     let is_busiest = rate >= BUSY_WRITES && share >= BUSY_SHARE
         || bytes >= BUSY_BYTES.max(all_bytes * BUSY_SHARE);
     if filled.is_none() && !is_busiest {
         return None;
     }
     // Without any load, a write through a follower takes at least two of its shortest round trips.
-    let nearest = |it: &Recent| it.round_trips.iter().map(|trip| trip.least_ms).reduce(f64::min);
-    let distance = seen.recents().filter_map(|(_, it)| nearest(it)).fold(0.0, f64::max);
+    let nearest =
+        |it: &RecentActivity| it.round_trips.iter().map(|trip| trip.least_ms).reduce(f64::min);
+    let distance =
+        observation.recent_activities().filter_map(|(_, it)| nearest(it)).fold(0.0, f64::max);
     let slow_ms = SLOW_MS + 2.0 * distance;
-    let delays = all > counts.writes && slowest_writes(seen).is_some_and(|it| it.1 >= slow_ms);
+    let delays =
+        all > counts.writes && slowest_writes(observation).is_some_and(|it| it.1 >= slow_ms);
     let mut advice = format!(
         "It makes {} per second{}, {:.0} % of the total. ",
         plural(rate.ceil() as u64, "write"),
-        from_port(counts.port),
+        port_clause(counts.port),
         share * 100.0
     );
     if let Some(quota) = filled {
-        let left = duration((quota.saturating_sub(disk.size_in_use) as f64 / bytes) as u64);
+        let left = format_seconds((quota.saturating_sub(disk.size_in_use) as f64 / bytes) as u64);
         advice += &format!("Without compaction, it will fill the quota in {left}. ");
     }
     let is_harmless = filled.is_none() && !delays;
-    advice += &write_time(seen);
+    advice += &describe_write_latency(observation);
     if !is_harmless {
         advice += "Check whether it is writing in a loop, and rate-limit it with --limits-file.";
     }
-    let title =
-        format!("{} writes {} per second{}", subject(who), size(bytes as u64), below(prefix));
+    let title = format!(
+        "{} writes {} per second{}",
+        caller_subject(who),
+        format_size(bytes as u64),
+        prefix_clause(prefix)
+    );
     Some(
         warning("heavy-writer", title, advice.trim_end())
             .note_if(is_harmless)
-            .see(Details::Clients),
+            .with_details(DetailsView::Clients),
     )
 }
 
-fn slow_watcher(seen: &Observation) -> Option<Warning> {
-    let all =
-        seen.recents().flat_map(|(member, it)| it.slow_watches.iter().map(move |it| (member, it)));
+fn slow_watcher(observation: &Observation) -> Option<Warning> {
+    let all = observation
+        .recent_activities()
+        .flat_map(|(member, it)| it.slow_watches.iter().map(move |it| (member, it)));
     let (member, watch) = all.max_by_key(|(_, watch)| watch.behind_seconds)?;
-    let keys = if watch.key.is_empty() { "all keys".into() } else { text(&watch.key) };
-    let title = format!("{} is consuming its watch on {keys} too slowly", subject(&watch.who));
+    let keys = if watch.key.is_empty() { "all keys".into() } else { escape_bytes(&watch.key) };
+    let title =
+        format!("{} is consuming its watch on {keys} too slowly", caller_subject(&watch.who));
     let advice = format!(
         "Its stream on {}{} has been behind for {}. It sees changes late, and a compaction can \
          cancel the watch. Check that client and its network, or have it watch fewer keys.",
-        name(member),
-        from_port(watch.port),
-        duration(watch.behind_seconds)
+        member_name(member),
+        port_clause(watch.port),
+        format_seconds(watch.behind_seconds)
     );
-    Some(warning("slow-watcher", title, advice).see(Details::Clients))
+    Some(warning("slow-watcher", title, advice).with_details(DetailsView::Clients))
 }
 
-fn elections(seen: &Observation) -> Option<Warning> {
-    let events = seen.recents().flat_map(|(_, recent)| &recent.events);
-    let mut all: Vec<_> = events.filter(|event| event.kind == OccurrenceKind::Election).collect();
+fn elections(observation: &Observation) -> Option<Warning> {
+    let events = observation.recent_activities().flat_map(|(_, recent)| &recent.events);
+    let mut all: Vec<_> =
+        events.filter(|event| event.kind == TimelineEventKind::Election).collect();
     all.sort_by_key(|event| (&event.text, event.at_ms));
     all.dedup_by_key(|event| &event.text);
-    let ages = || all.iter().map(|event| seen.cluster.now_ms.saturating_sub(event.at_ms));
+    let ages = || all.iter().map(|event| observation.cluster.now_ms.saturating_sub(event.at_ms));
     let title = format!(
         "{} in the last hour, the latest {} ago",
         plural(all.len() as u64, "election"),
-        duration(ages().min()? / 1_000)
+        format_seconds(ages().min()? / 1_000)
     );
     let advice = "Writes stall during an election. Check for a restart, a slow disk, a slow link \
                   or high CPU load at that time.";
     let are_few = ages().filter(|age| *age < ELECTIONS_MS).count() < ELECTIONS_MIN;
-    Some(warning("elections", title, advice).note_if(are_few).see(Details::Charts))
+    Some(warning("elections", title, advice).note_if(are_few).with_details(DetailsView::Charts))
 }
 
-/// A report has the event of a start only if it followed a crash.
-fn crashes(seen: &Observation) -> Option<Warning> {
-    let started = |(member, recent): (&Member, &Recent)| {
-        let at_ms = recent.events.iter().find(|event| event.kind == OccurrenceKind::Start)?.at_ms;
-        let age = duration(seen.cluster.now_ms.saturating_sub(at_ms) / 1_000);
-        Some(format!("{} {age} ago", name(member)))
+/// Reports restarts after a crash. A report contains a start event only if the start followed a
+/// crash.
+fn crashes(observation: &Observation) -> Option<Warning> {
+    let started = |(member, recent): (&Member, &RecentActivity)| {
+        let at_ms =
+            recent.events.iter().find(|event| event.kind == TimelineEventKind::Start)?.at_ms;
+        let age = format_seconds(observation.cluster.now_ms.saturating_sub(at_ms) / 1_000);
+        Some(format!("{} {age} ago", member_name(member)))
     };
-    let all: Vec<_> = seen.recents().filter_map(started).collect();
-    let title = format!("Restarted after a crash or a kill: {}", list(&all));
+    let all: Vec<_> = observation.recent_activities().filter_map(started).collect();
+    let title = format!("Restarted after a crash or a kill: {}", join_list(&all));
     let advice = "Read the member's log leading up to that time, and check whether its machine \
                   rebooted or ran out of memory.";
-    (!all.is_empty()).then(|| warning("crash", title, advice).note_if(true).see(Details::Charts))
+    (!all.is_empty())
+        .then(|| warning("crash", title, advice).note_if(true).with_details(DetailsView::Charts))
 }
 
-fn deletions(seen: &Observation) -> Vec<Warning> {
-    let events = seen.recents().flat_map(|(_, recent)| &recent.events);
+fn deletions(observation: &Observation) -> Vec<Warning> {
+    let events = observation.recent_activities().flat_map(|(_, recent)| &recent.events);
     let mut all: Vec<_> = events.filter_map(|it| Some((it.at_ms, it.deletion.as_ref()?))).collect();
     all.retain(|(_, deletion)| deletion.keys >= DELETED_MIN);
     all.sort_by_key(|(_, deletion)| Reverse(deletion.keys));
-    let mut found = Vec::new();
+    let mut finding = Vec::new();
     for (at_ms, it) in all.into_iter().take(CLIENTS_MAX) {
-        let age = duration(seen.cluster.now_ms.saturating_sub(at_ms) / 1_000);
+        let age = format_seconds(observation.cluster.now_ms.saturating_sub(at_ms) / 1_000);
         let title = format!(
             "{} deleted {} keys{} {age} ago",
-            subject(&it.who),
-            count(it.keys),
-            below(&it.prefix)
+            caller_subject(&it.who),
+            format_count(it.keys),
+            prefix_clause(&it.prefix)
         );
         let before = it.revision - 1;
-        let is_kept = seen.newest().is_some_and(|report| report.compact_revision <= before);
+        let is_kept =
+            observation.newest_report().is_some_and(|report| report.compact_revision <= before);
         let advice = match is_kept {
             true => format!("They remain readable at revision {before} until it is compacted."),
             false if before < 0 => {
@@ -296,35 +355,43 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
                  you have a backup, recover them with coracle ctl undo --from-backup."
             ),
         };
-        // Without a shared prefix, a `get` would read the whole store, and an undo would take back
+        // Without a shared prefix, a `get` would read the whole store, and an undo would revert
         // every later change in it.
         let can_undo = is_kept && !matches!(&it.prefix.0[..], [] | [b'/']);
-        let view =
-            if can_undo { Details::Undo(it.prefix.clone(), before) } else { Details::Charts };
-        let mut note = warning("deletion", title, advice).note_if(true).see(view);
-        // The operator pastes the command into a shell.
+        let view = if can_undo {
+            DetailsView::Undo(it.prefix.clone(), before)
+        } else {
+            DetailsView::Charts
+        };
+        let mut note = warning("deletion", title, advice).note_if(true).with_details(view);
+        // Allow only shell-safe prefixes, because the operator pastes the command into a shell.
         if can_undo && it.prefix.iter().all(|it| it.is_ascii_alphanumeric() || b"/._-".contains(it))
         {
-            let keys = format!("--prefix --rev={before} -- '{}'", text(&it.prefix));
+            let keys = format!("--prefix --rev={before} -- '{}'", escape_bytes(&it.prefix));
             note.advice += " If they are still missing, the second command previews an undo.";
-            note = note.command(&contact(seen), &format!("get {keys}"));
-            note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
+            note = note.with_command(&usable_endpoint(observation), &format!("get {keys}"));
+            note = note.with_tool_command(
+                "coracle ctl",
+                &usable_endpoint(observation),
+                &format!("undo {keys}"),
+            );
         } else if can_undo {
             note.advice += " If they are still missing, recover them with coracle ctl undo.";
         } else if is_kept {
             note.advice += " The command lists them and all later changes until you interrupt it.";
-            let watch = format!("watch --prefix --rev={} '{}'", it.revision, text(&it.prefix));
-            note = note.command(&contact(seen), &watch);
+            let watch =
+                format!("watch --prefix --rev={} '{}'", it.revision, escape_bytes(&it.prefix));
+            note = note.with_command(&usable_endpoint(observation), &watch);
         }
-        found.push(note);
+        finding.push(note);
     }
-    found
+    finding
 }
 
-fn below(prefix: &[u8]) -> String {
-    if prefix.is_empty() { String::new() } else { format!(" below {}", text(prefix)) }
+fn prefix_clause(prefix: &[u8]) -> String {
+    if prefix.is_empty() { String::new() } else { format!(" below {}", escape_bytes(prefix)) }
 }
 
-fn from_port(port: u16) -> String {
+fn port_clause(port: u16) -> String {
     if port == 0 { String::new() } else { format!(" (from port {port})") }
 }

@@ -1,23 +1,23 @@
-//! What the members' reports say about a cluster, for the console's page and for `diagnose`.
+//! Derives findings about a cluster from its members' reports, for the console and for `diagnose`.
 
 mod audit;
 mod backup;
 mod callers;
 mod causes;
 mod clocks;
-mod differences;
+pub mod display;
+mod divergence;
 mod dry_runs;
 mod failures;
+pub mod leadership;
 pub mod observation;
-mod private_folders;
-mod reach;
+mod private_tmp;
+mod reachability;
 mod space;
-pub mod standing;
 #[cfg(test)]
 mod tests;
 pub mod warnings;
-pub mod words;
 
-/// A member whose node's thread waits for a core for this share of the time also answers its peers
-/// late.
+/// A member is CPU-starved if its node thread waits for a CPU for this percentage of the time. It
+/// then also responds late to its peers.
 pub const STARVED_PERCENT: u64 = 80;

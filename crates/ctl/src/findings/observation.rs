@@ -1,15 +1,16 @@
-//! What follows from several reports of a cluster: who lags, and how slow each disk is.
+//! Derives trends from successive reports of a cluster: which members lag, and how slow each disk
+//! is.
 
 use std::collections::VecDeque;
 
-use coracle_api::console::{Cluster, Member, Recent, Report, RoundTrip};
+use coracle_api::console::{Cluster, Member, RecentActivity, Report, RoundTrip};
 
 use super::clocks;
 
-/// Reports are compared for this long.
+/// The sliding window over which reports are compared.
 const WINDOW_MS: f64 = 10_000.0;
-/// A member lags if it has not applied what was committed this long ago. Reports of the same round
-/// cannot show a lag, because members answer at different moments.
+/// A member lags if it has not applied what was committed this long ago. Reports from a single poll
+/// cannot show lag, because members respond at different times.
 const LAG_MS: f64 = 1_000.0;
 const SLOW_LINK_MIN_MS: f64 = 25.0;
 
@@ -17,7 +18,7 @@ const SLOW_LINK_MIN_MS: f64 = 25.0;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Observation {
     pub cluster: Cluster,
-    /// In the order of the members.
+    /// One trend per member, in the order of `cluster.members`.
     pub trends: Vec<Trend>,
 }
 
@@ -25,7 +26,7 @@ pub struct Observation {
 pub struct Trend {
     /// The number of committed entries that the member has not applied, if it lags.
     pub lag: Option<u64>,
-    /// The number of recent syncs of its log, and their mean duration.
+    /// The number of the member's recent WAL fsyncs, and their mean duration.
     pub syncs: u64,
     pub sync_ms: f64,
 }
@@ -39,11 +40,11 @@ impl Observation {
         self.cluster.members.iter().filter_map(|it| Some((it, it.report.as_ref()?)))
     }
 
-    pub fn recents(&self) -> impl Iterator<Item = (&Member, &Recent)> {
+    pub fn recent_activities(&self) -> impl Iterator<Item = (&Member, &RecentActivity)> {
         self.reports().filter_map(|(member, report)| Some((member, report.recent.as_ref()?)))
     }
 
-    /// The round trips between two members, as the one with the shorter ones has measured them.
+    /// The round-trip times between two members, as measured by the one with the lower median.
     pub fn round_trip<'a>(&self, one: &'a Member, other: &'a Member) -> Option<&'a RoundTrip> {
         let measured = |(from, to): (&'a Member, &Member)| {
             let trips = &from.report.as_ref()?.recent.as_ref()?.round_trips;
@@ -53,8 +54,8 @@ impl Observation {
         both.min_by(|a, b| a.median_ms.total_cmp(&b.median_ms))
     }
 
-    /// Whether all of the last round trips took half of the heartbeat interval. A busy processor
-    /// delays only some.
+    /// Whether all recent round trips took at least half of the heartbeat interval. CPU load would
+    /// delay only some of them.
     pub fn is_slow(&self, trip: &RoundTrip) -> bool {
         let limit = (f64::from(self.cluster.heartbeat_ms) / 2.0).max(SLOW_LINK_MIN_MS);
         trip.count >= 3 && trip.least_ms >= limit
@@ -64,25 +65,26 @@ impl Observation {
         self.cluster.members.iter().find(|member| member.id == id)
     }
 
-    /// The report of the member that has applied the most, among those that serve if any do.
-    pub fn newest(&self) -> Option<&Report> {
+    /// The report with the highest applied index, preferring members that serve clients.
+    pub fn newest_report(&self) -> Option<&Report> {
         let reports = self.reports().map(|(_, report)| report);
         reports.max_by_key(|report| (!report.refuses_clients, report.applied))
     }
 
     /// The alarms that are raised.
     pub fn alarms(&self) -> &[(u64, String)] {
-        self.newest().map_or(&[], |report| &report.alarms)
+        self.newest_report().map_or(&[], |report| &report.alarms)
     }
 
     pub fn has_alarm(&self, name: &str) -> bool {
         self.alarms().iter().any(|(_, alarm)| alarm == name)
     }
 
-    /// Whether the member that answers for keys has no leader. The demo prefers one that has.
+    /// Whether key reads may be stale, because the member that serves them has no leader. The demo
+    /// prefers a member that has one.
     pub fn may_be_stale(&self) -> bool {
-        let answers = |member: &Member| self.is_demo() || member.id == self.cluster.viewpoint;
-        !self.reports().any(|(member, report)| answers(member) && report.leader.is_some())
+        let serves_reads = |member: &Member| self.is_demo() || member.id == self.cluster.viewpoint;
+        !self.reports().any(|(member, report)| serves_reads(member) && report.leader.is_some())
     }
 
     pub fn is_demo(&self) -> bool {
@@ -90,7 +92,7 @@ impl Observation {
     }
 }
 
-/// The recent reports, the oldest first.
+/// Keeps samples of recent reports, oldest first, to compute trends.
 #[derive(Default)]
 pub struct Observer {
     cluster_id: u64,
@@ -100,27 +102,30 @@ pub struct Observer {
 struct Sample {
     at_ms: f64,
     committed: u64,
-    /// Each member's ID, its number of syncs, and their seconds.
+    /// Each member's ID, its number of fsyncs, and their total duration in seconds.
     disks: Vec<(u64, u64, f64)>,
 }
 
 impl Observer {
-    /// `at_ms` is the arrival of the response, on a clock that does not jump.
+    /// Records a response and computes the trends. `at_ms` is its arrival time on a monotonic
+    /// clock.
     pub fn observe(&mut self, cluster: Cluster, at_ms: f64) -> Observation {
         let is_same = cluster.cluster_id == self.cluster_id;
         self.samples.retain(|sample| is_same && at_ms - sample.at_ms <= WINDOW_MS);
         self.cluster_id = cluster.cluster_id;
-        let mut seen = Observation { cluster, trends: Vec::new() };
-        clocks::align(&mut seen);
-        // A member with other data may have any index.
-        let serving = seen.reports().filter(|(_, report)| !report.refuses_clients);
+        let mut observation = Observation { cluster, trends: Vec::new() };
+        clocks::align_timestamps(&mut observation);
+        // A diverged member may have any index.
+        let serving = observation.reports().filter(|(_, report)| !report.refuses_clients);
         let committed = serving.map(|(_, report)| report.committed).max().unwrap_or(0);
-        let disks =
-            seen.reports().map(|(it, Report { disk, .. })| (it.id, disk.syncs, disk.sync_seconds));
+        let disks = observation
+            .reports()
+            .map(|(it, Report { disk, .. })| (it.id, disk.syncs, disk.sync_seconds));
         self.samples.push_back(Sample { at_ms, committed, disks: disks.collect() });
         let trend = |member: &Member| Some(self.trend(member.id, member.report.as_ref()?, at_ms));
-        seen.trends = seen.cluster.members.iter().map(|it| trend(it).unwrap_or_default()).collect();
-        seen
+        observation.trends =
+            observation.cluster.members.iter().map(|it| trend(it).unwrap_or_default()).collect();
+        observation
     }
 
     fn trend(&self, id: u64, report: &Report, at_ms: f64) -> Trend {
@@ -128,14 +133,14 @@ impl Observer {
         let committed = self.samples.iter().map(|sample| sample.committed).max().unwrap_or(0);
         let lag = self.samples.iter().any(is_missed).then(|| committed - report.applied);
 
-        if let Some(Recent { sample, .. }) = &report.recent {
+        if let Some(RecentActivity { sample, .. }) = &report.recent {
             return Trend { lag, syncs: sample.syncs.count, sync_ms: sample.syncs.mean_ms() };
         }
         let now = (report.disk.syncs, report.disk.sync_seconds);
         let mut first = now;
         let disks = self.samples.iter().rev().flat_map(|sample| &sample.disks);
         for (_, syncs, seconds) in disks.filter(|disk| disk.0 == id) {
-            // The counters begin again when the member restarts.
+            // The counters reset when the member restarts.
             if *syncs > first.0 || *seconds > first.1 {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Tests of the findings that come from what members have recorded.
+//! Tests of the findings derived from members' recent activity.
 
 mod reports;
 
@@ -10,31 +10,32 @@ use super::warnings::{Severity, Warning, warnings};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
-/// The findings for two members. `a` has taken 1,000 quick puts a second, before `change`.
-fn found(change: impl FnOnce(&mut Recent)) -> Vec<Warning> {
+/// The findings for two members, after `change` modifies the activity of `a`, which by default
+/// served 1,000 fast puts per second.
+fn findings_with(change: impl FnOnce(&mut RecentActivity)) -> Vec<Warning> {
     let sample = Sample {
         millis: 10_000,
         puts: Timing { count: 10_000, micros: 20_000_000 },
         written_bytes: 3_000_000,
         ..Sample::default()
     };
-    let mut recent = Recent {
+    let mut recent = RecentActivity {
         sample,
         cores: 2,
         load_ms: 30_000,
         writes: 30_000,
         growth: 1,
-        ..Recent::default()
+        ..RecentActivity::default()
     };
     change(&mut recent);
-    let other = Recent {
+    let other = RecentActivity {
         events: recent
             .events
             .iter()
-            .filter(|it| it.kind == OccurrenceKind::Election)
+            .filter(|it| it.kind == TimelineEventKind::Election)
             .cloned()
             .collect(),
-        ..Recent::default()
+        ..RecentActivity::default()
     };
     let member = |id, name: &str, role, recent| {
         let disk = Disk { quota: Some(2_000_000_000), ..Disk::default() };
@@ -48,14 +49,14 @@ fn found(change: impl FnOnce(&mut Recent)) -> Vec<Warning> {
     warnings(&Observer::default().observe(cluster, 0.0))
 }
 
-fn only(change: impl FnOnce(&mut Recent)) -> Warning {
-    let [warning] = found(change).try_into().unwrap();
+fn only_finding_with(change: impl FnOnce(&mut RecentActivity)) -> Warning {
+    let [warning] = findings_with(change).try_into().unwrap();
     warning
 }
 
-fn load(counts: Counts) -> Vec<Load> {
-    let who = Who { user: "ada".into(), address: "::1".into(), ..Who::default() };
-    vec![Load { who, prefix: Data(b"/jobs/".into()), counts }]
+fn load(counts: RequestCounts) -> Vec<CallerLoad> {
+    let who = CallerId { user: "ada".into(), address: "::1".into(), ..CallerId::default() };
+    vec![CallerLoad { who, prefix: Data(b"/jobs/".into()), counts }]
 }
 
 #[test]
@@ -63,47 +64,53 @@ fn a_link_is_slow_only_if_all_its_round_trips_are() {
     let trips = |least_ms| {
         vec![RoundTrip { peer: 2, count: 5, least_ms, median_ms: 200.0, ..<_>::default() }]
     };
-    assert_eq!(found(|it| it.round_trips = trips(1.0)), []);
-    let title = only(|it| it.round_trips = trips(190.0)).title;
+    assert_eq!(findings_with(|it| it.round_trips = trips(1.0)), []);
+    let title = only_finding_with(|it| it.round_trips = trips(190.0)).title;
     assert_eq!(title, "Slow link: a round trip takes 200 ms between a and b");
-    let starved = found(|it| (it.round_trips, it.sample.node_wait_us) = (trips(190.0), 9_800_000));
+    let starved =
+        findings_with(|it| (it.round_trips, it.sample.node_wait_us) = (trips(190.0), 9_800_000));
     let kinds: Vec<_> = starved.iter().map(|it| (it.kind, it.severity)).collect();
     assert_eq!(kinds, [("busy-processor", Severity::Warning), ("slow-link", Severity::Note)]);
 }
 
 #[test]
 fn one_report_shows_a_slow_disk() {
-    let title = only(|it| it.sample.syncs = Timing { count: 10, micros: 800_000 }).title;
+    let title =
+        only_finding_with(|it| it.sample.syncs = Timing { count: 10, micros: 800_000 }).title;
     assert_eq!(title, "The disk of a takes 80 ms per sync");
 }
 
 #[test]
-fn a_busy_processor_matters_only_while_requests_are_slow() {
-    assert_eq!(found(|it| it.sample.node_wait_us = 7_000_000), []);
-    let slow = only(|it| (it.sample.node_wait_us, it.sample.puts.count) = (7_000_000, 100));
+fn a_busy_cpu_matters_only_while_requests_are_slow() {
+    assert_eq!(findings_with(|it| it.sample.node_wait_us = 7_000_000), []);
+    let slow =
+        only_finding_with(|it| (it.sample.node_wait_us, it.sample.puts.count) = (7_000_000, 100));
     assert!(slow.advice.starts_with("It waits for a free core 70 % of the time"), "{slow:?}");
 }
 
 #[test]
 fn only_repeated_large_lists_cause_a_warning() {
-    let lists = |lists| load(Counts { lists, list_bytes: 90_000_000, ..Counts::default() });
-    assert_eq!(found(|it| it.listers = lists(1)), []);
+    let lists =
+        |lists| load(RequestCounts { lists, list_bytes: 90_000_000, ..RequestCounts::default() });
+    assert_eq!(findings_with(|it| it.listers = lists(1)), []);
     assert_eq!(
-        only(|it| it.listers = lists(9)).title,
+        only_finding_with(|it| it.listers = lists(9)).title,
         "User ada at ::1 keeps listing all keys below /jobs/"
     );
 }
 
 #[test]
 fn many_writes_cause_a_warning_only_if_they_do_harm() {
-    let writes =
-        |writes, each| load(Counts { writes, written_bytes: writes * each, ..Counts::default() });
-    assert_eq!(found(|it| it.writers = writes(10_000, 300)), []);
-    assert_eq!(only(|it| it.writers = writes(29_000, 300)).severity, Severity::Note);
-    assert_eq!(only(|it| it.writers = writes(80, 100_000)).severity, Severity::Note);
-    let delaying = only(|it| (it.writers, it.sample.puts.count) = (writes(29_000, 300), 100));
+    let writes = |writes, each| {
+        load(RequestCounts { writes, written_bytes: writes * each, ..RequestCounts::default() })
+    };
+    assert_eq!(findings_with(|it| it.writers = writes(10_000, 300)), []);
+    assert_eq!(only_finding_with(|it| it.writers = writes(29_000, 300)).severity, Severity::Note);
+    assert_eq!(only_finding_with(|it| it.writers = writes(80, 100_000)).severity, Severity::Note);
+    let delaying =
+        only_finding_with(|it| (it.writers, it.sample.puts.count) = (writes(29_000, 300), 100));
     assert_eq!(delaying.severity, Severity::Warning);
-    let distant = only(|it| {
+    let distant = only_finding_with(|it| {
         (it.writers, it.sample.puts.count) = (writes(29_000, 300), 300);
         it.round_trips = vec![RoundTrip {
             peer: 2,
@@ -114,21 +121,21 @@ fn many_writes_cause_a_warning_only_if_they_do_harm() {
         }];
     });
     assert_eq!(distant.severity, Severity::Note);
-    let filling = only(|it| it.writers = writes(300, 1_000_000));
+    let filling = only_finding_with(|it| it.writers = writes(300, 1_000_000));
     assert_eq!(filling.severity, Severity::Warning);
     assert!(filling.advice.contains("will fill the quota in 3 min"), "{filling:?}");
 }
 
 #[test]
-fn elections_count_once_and_become_a_note() {
+fn elections_are_deduplicated_and_old_ones_are_only_a_note() {
     let ago = |age_ms: u64| {
-        let event = |term: u8| Occurrence {
+        let event = |term: u8| TimelineEvent {
             at_ms: NOW_MS - age_ms,
-            kind: OccurrenceKind::Election,
+            kind: TimelineEventKind::Election,
             text: term.to_string().into(),
-            ..Occurrence::default()
+            ..TimelineEvent::default()
         };
-        only(|it| it.events = (2..6).map(event).collect())
+        only_finding_with(|it| it.events = (2..6).map(event).collect())
     };
     assert_eq!([ago(0).severity, ago(600_000).severity], [Severity::Warning, Severity::Note]);
     assert_eq!(ago(600_000).title, "4 elections in the last hour, the latest 10 min ago");
@@ -137,18 +144,21 @@ fn elections_count_once_and_become_a_note() {
 #[test]
 fn a_crash_is_a_note() {
     let start =
-        Occurrence { at_ms: NOW_MS - 600_000, kind: OccurrenceKind::Start, ..<_>::default() };
-    let Warning { severity, title, .. } = only(|it| it.events = vec![start]);
+        TimelineEvent { at_ms: NOW_MS - 600_000, kind: TimelineEventKind::Start, ..<_>::default() };
+    let Warning { severity, title, .. } = only_finding_with(|it| it.events = vec![start]);
     assert_eq!(title, "Restarted after a crash or a kill: a 10 min ago");
     assert_eq!(severity, Severity::Note);
 }
 
 #[test]
-fn a_deleted_prefix_is_in_a_command_only_if_a_shell_takes_it_literally() {
+fn a_deleted_prefix_appears_in_a_command_only_if_it_is_shell_safe() {
     let commands = |prefix: &[u8]| {
         let deletion =
             Some(Deletion { prefix: prefix.into(), keys: 50, revision: 8, ..Deletion::default() });
-        only(|it| it.events = vec![Occurrence { deletion, ..Occurrence::default() }]).commands
+        only_finding_with(|it| {
+            it.events = vec![TimelineEvent { deletion, ..TimelineEvent::default() }]
+        })
+        .commands
     };
     assert_eq!(
         commands(b"/a/"),
@@ -160,10 +170,10 @@ fn a_deleted_prefix_is_in_a_command_only_if_a_shell_takes_it_literally() {
 }
 
 #[test]
-fn failed_calls_warn_from_a_hundredth_and_only_while_they_go_on() {
+fn failed_calls_warn_above_one_percent_and_only_while_they_continue() {
     let failing = |of, failed_now| {
-        found(|it| {
-            let share = Share { count: 20, of };
+        findings_with(|it| {
+            let share = Fraction { count: 20, of };
             it.minute.failed_calls =
                 vec![FailedCalls { method: "Put".into(), code: "Unavailable".into(), share }];
             it.sample.failed = failed_now;
@@ -180,8 +190,8 @@ fn failed_calls_warn_from_a_hundredth_and_only_while_they_go_on() {
 #[test]
 fn retries_of_a_joining_member_are_only_a_note() {
     let severity = |code: &'static str| {
-        let findings = found(|it| {
-            let share = Share { count: 27, of: 29 };
+        let findings = findings_with(|it| {
+            let share = Fraction { count: 27, of: 29 };
             it.minute.failed_calls =
                 vec![FailedCalls { method: "MemberAdd".into(), code: code.into(), share }];
             it.sample.failed = 1;
@@ -193,24 +203,25 @@ fn retries_of_a_joining_member_are_only_a_note() {
 }
 
 #[test]
-fn what_a_mean_hides_is_named() {
-    let long = Share { count: 5, of: 60 };
-    assert_eq!(only(|it| it.minute.long_syncs = long).kind, "slow-disk");
-    assert_eq!(only(|it| it.minute.long_commits = long).kind, "slow-commits");
-    assert_eq!(only(|it| it.minute.failed_proposals = 9).kind, "failed-proposals");
+fn tail_latencies_and_failures_are_reported() {
+    let long = Fraction { count: 5, of: 60 };
+    assert_eq!(only_finding_with(|it| it.minute.long_syncs = long).kind, "slow-disk");
+    assert_eq!(only_finding_with(|it| it.minute.long_commits = long).kind, "slow-commits");
+    assert_eq!(only_finding_with(|it| it.minute.failed_proposals = 9).kind, "failed-proposals");
     let trip = RoundTrip { peer: 2, long, ..RoundTrip::default() };
-    assert_eq!(only(|it| it.round_trips = vec![trip]).kind, "uneven-link");
-    let slow = only(|it| {
+    assert_eq!(only_finding_with(|it| it.round_trips = vec![trip]).kind, "uneven-link");
+    let slow = only_finding_with(|it| {
         it.sample.longest_us = 200_000;
-        it.sample.durations.note(200_000);
+        it.sample.durations.record(200_000);
     });
     assert_eq!(slow.title, "Slow requests on a: p99 latency is 200 ms");
 }
 
 #[test]
-fn growth_warns_only_after_it_has_lasted() {
+fn only_sustained_growth_is_a_warning() {
     let growing = |seconds, bytes_per_second| {
-        let all = found(|it| it.steady_growth = Some(Growth { seconds, bytes_per_second }));
+        let all =
+            findings_with(|it| it.steady_growth = Some(GrowthRate { seconds, bytes_per_second }));
         all.first().map(|it| it.severity)
     };
     assert_eq!(growing(3_600, 10_000), None);

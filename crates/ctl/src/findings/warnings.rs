@@ -1,28 +1,31 @@
-//! What is wrong with a real cluster, and what its operator can do about it.
+//! Findings about a real cluster: what is wrong, and what its operator can do about it.
 
-use coracle_api::console::{Data, Member, Process, Report};
-use coracle_api::hidden::visible;
+use coracle_api::console::{Data, Member, ProcessState, Report};
+use coracle_api::hidden::escape_hidden;
 use serde::Serialize;
 
 pub use super::backup::newest_backup;
+use super::display::{
+    format_count, format_millis, format_phases, format_seconds, join_list, member_name,
+    member_names, plural,
+};
+use super::leadership::{LeaderStatus, leader_status, requester_name};
 use super::observation::{Observation, Trend};
-use super::standing::{Standing, asker, standing};
-use super::words::{count, duration, list, millis, name, names, phases, plural};
 use super::{
-    audit, backup, callers, causes, clocks, differences, dry_runs, failures, reach, space,
+    audit, backup, callers, causes, clocks, divergence, dry_runs, failures, reachability, space,
 };
 
-/// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
+/// A disk is slow from this mean latency over several fsyncs. etcd recommends at most 10 ms.
 pub const SLOW_SYNC_MS: f64 = 25.0;
 const SYNCS_MIN: u64 = 5;
 pub const STALLED_MS: u64 = 1_000;
-/// The percentage of the quota from which a warning appears.
-const NEARLY_FULL: u64 = 80;
-/// A slow request causes a warning for this long.
+/// Warn when this percentage of the quota is used.
+const NEARLY_FULL_PERCENT: u64 = 80;
+/// A slow request causes a warning for this long after it finished.
 const RECENT_MS: u64 = 60_000;
 /// A certificate causes a warning in the last fifth of its lifetime, but for at most 30 days. Tools
-/// that renew short-lived ones usually do so when a third is left.
-const EXPIRY_PART: i64 = 5;
+/// usually renew short-lived certificates when a third of the lifetime is left.
+const EXPIRY_LIFETIME_DIVISOR: i64 = 5;
 const EXPIRY_SECONDS: i64 = 30 * 86_400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -31,35 +34,35 @@ pub enum Severity {
     /// Requests fail, or one more failure can make them fail.
     Critical,
     Warning,
-    /// It is over or does no harm, but may explain what users have noticed.
+    /// The problem is over or harmless, but may explain what users have noticed.
     Note,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
     pub severity: Severity,
-    /// The name for scripts and tests.
+    /// A stable identifier for scripts and tests.
     pub kind: &'static str,
     pub title: String,
     pub advice: String,
     pub commands: Vec<String>,
-    /// The console's view with the details.
+    /// The console view that shows the details.
     #[serde(skip)]
-    pub details: Option<Details>,
+    pub details: Option<DetailsView>,
     /// How the console shows the advice.
     #[serde(skip)]
-    pub layout: Layout,
+    pub layout: AdviceLayout,
     /// The index of the command that cannot be undone.
     #[serde(skip)]
     pub irreversible: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Layout {
+pub enum AdviceLayout {
     Whole,
-    /// Only this remedy, so that it fits on one line.
+    /// Show only this short remedy, so that it fits on one line.
     Brief(String),
-    /// The advice in parts, around an error that it quotes.
+    /// Show the advice in parts, around a quoted error.
     Quote {
         before: String,
         label: String,
@@ -69,10 +72,10 @@ pub enum Layout {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Details {
+pub enum DetailsView {
     Charts,
     Clients,
-    /// The preview that brings this prefix back to this revision.
+    /// The preview of an undo that reverts this prefix to this revision.
     Undo(Data, i64),
 }
 
@@ -84,7 +87,7 @@ pub(super) fn warning(kind: &'static str, title: String, advice: impl Into<Strin
         advice: advice.into(),
         commands: vec![],
         details: None,
-        layout: Layout::Whole,
+        layout: AdviceLayout::Whole,
         irreversible: None,
     }
 }
@@ -98,25 +101,32 @@ impl Warning {
         if is_harmless { Warning { severity: Severity::Note, ..self } } else { self }
     }
 
-    pub(super) fn see(self, details: Details) -> Warning {
+    pub(super) fn with_details(self, details: DetailsView) -> Warning {
         Warning { details: Some(details), ..self }
     }
 
-    /// Adds a command of etcdctl for these members.
-    pub(super) fn command(self, members: &[&Member], arguments: &str) -> Warning {
-        self.command_of("etcdctl", members, arguments)
+    /// Adds a suggested etcdctl command, with these members as its endpoints.
+    pub(super) fn with_command(self, members: &[&Member], arguments: &str) -> Warning {
+        self.with_tool_command("etcdctl", members, arguments)
     }
 
-    /// Adds the command that removes `member`, to be sent to `contact`.
-    pub(super) fn removal(self, contact: &[&Member], member: &Member) -> Warning {
-        let found = Warning { irreversible: Some(self.commands.len()), ..self };
-        found.command(contact, &format!("member remove {:x}", member.id))
+    /// Adds the command that removes `member`, to be sent to `usable_endpoint`.
+    pub(super) fn with_removal_command(self, contact: &[&Member], member: &Member) -> Warning {
+        let finding = Warning { irreversible: Some(self.commands.len()), ..self };
+        finding.with_command(contact, &format!("member remove {:x}", member.id))
     }
 
-    pub(super) fn command_of(mut self, tool: &str, members: &[&Member], arguments: &str) -> Self {
-        // Members choose their URLs, and the operator pastes the command into a shell.
+    pub(super) fn with_tool_command(
+        mut self,
+        tool: &str,
+        members: &[&Member],
+        arguments: &str,
+    ) -> Self {
+        // Prevent shell injection: members choose their URLs, and the operator pastes the command
+        // into a shell.
         let is_safe = |url: &&String| {
-            url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/._-[]".contains(letter))
+            url.chars()
+                .all(|character| character.is_ascii_alphanumeric() || ":/._-[]".contains(character))
         };
         let urls = members.iter().filter_map(|member| member.client_urls.iter().find(is_safe));
         let urls = urls.map(String::as_str).collect::<Vec<_>>().join(",");
@@ -130,48 +140,57 @@ impl Warning {
 }
 
 /// All warnings, the critical ones first.
-pub fn warnings(seen: &Observation) -> Vec<Warning> {
-    let mut all: Vec<_> =
-        [leadership(seen), corruption(seen), space::quota(seen), reach::silence(seen)]
-            .into_iter()
-            .flatten()
-            .collect();
-    all.extend(backup::all(seen));
-    all.extend(dry_runs::all(seen));
-    all.splice(0..0, differences::all(seen));
-    for (member, trend) in seen.members() {
-        all.extend(reach::connections(seen, member));
+pub fn warnings(observation: &Observation) -> Vec<Warning> {
+    let mut all: Vec<_> = [
+        leader_problem(observation),
+        corruption(observation),
+        space::quota(observation),
+        reachability::unresponsive_members(observation),
+    ]
+    .into_iter()
+    .flatten()
+    .collect();
+    all.extend(backup::all(observation));
+    all.extend(dry_runs::all(observation));
+    all.splice(0..0, divergence::all(observation));
+    for (member, trend) in observation.members() {
+        all.extend(reachability::broken_links(observation, member));
         match &member.report {
-            None => all.extend(absence(seen, member)),
+            None => all.extend(missing_report(observation, member)),
             Some(report) => {
                 all.extend(ignored_force(member, report));
-                all.extend(reach::one_way(seen, member));
-                all.extend(foreign_join(member, report).or_else(|| dry_runs::of(member, report)));
-                all.extend(lag(member, trend).filter(|_| !differences::concerns(seen, member)));
+                all.extend(reachability::one_way_links(observation, member));
+                all.extend(
+                    foreign_join(member, report)
+                        .or_else(|| dry_runs::failed_rejoin(member, report)),
+                );
+                all.extend(
+                    lag(member, trend).filter(|_| !divergence::has_diverged(observation, member)),
+                );
                 all.extend(
                     slow_disk(member, report, trend)
                         .or_else(|| failures::long_syncs(member, report)),
                 );
                 all.extend(audit::dropped_lines(member, report));
                 all.extend(space::free_space(member, report));
-                all.extend(super::private_folders::of(member, report));
+                all.extend(super::private_tmp::check(member, report));
             }
         }
     }
-    all.extend(callers::all(seen));
-    all.extend(audit::failing_clients(seen));
-    all.extend(causes::all(seen));
-    all.extend(failures::all(seen));
-    all.extend(clocks::all(seen));
-    all.extend(space::outlook(seen));
-    all.extend(certificates(seen));
-    all.extend(slow_requests(seen).or_else(|| failures::slow_percentile(seen)));
-    // Errors and events can quote names too.
+    all.extend(callers::all(observation));
+    all.extend(audit::failing_clients(observation));
+    all.extend(causes::all(observation));
+    all.extend(failures::all(observation));
+    all.extend(clocks::all(observation));
+    all.extend(space::early_warnings(observation));
+    all.extend(certificates(observation));
+    all.extend(slow_requests(observation).or_else(|| failures::high_p99_latency(observation)));
+    // Escape hidden characters everywhere, because errors and events can quote names too.
     for warning in &mut all {
-        warning.title = visible(&warning.title);
-        warning.advice = visible(&warning.advice);
-        if let Layout::Quote { before, label, error, after } = &mut warning.layout {
-            [before, label, error, after].into_iter().for_each(|part| *part = visible(part));
+        warning.title = escape_hidden(&warning.title);
+        warning.advice = escape_hidden(&warning.advice);
+        if let AdviceLayout::Quote { before, label, error, after } = &mut warning.layout {
+            [before, label, error, after].into_iter().for_each(|part| *part = escape_hidden(part));
         }
     }
     all.sort_by_key(|warning| warning.severity);
@@ -179,35 +198,45 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
 }
 
 /// A member to which commands for the whole cluster can be sent, if there is one.
-pub(super) fn contact(seen: &Observation) -> Vec<&Member> {
-    let led = seen.reports().filter(|(member, it)| !member.is_learner && it.leader.is_some());
+pub(super) fn usable_endpoint(observation: &Observation) -> Vec<&Member> {
+    let led =
+        observation.reports().filter(|(member, it)| !member.is_learner && it.leader.is_some());
     led.map(|(member, _)| member).take(1).collect()
 }
 
 fn ignored_force(member: &Member, report: &Report) -> Option<Warning> {
-    let title = format!("{} has no quorum, and has ignored --force-new-cluster", name(member));
+    let title =
+        format!("{} has no quorum, and has ignored --force-new-cluster", member_name(member));
     Some(warning("ignored-force", title, report.ignored_force.clone()?).critical())
 }
 
-fn leadership(seen: &Observation) -> Option<Warning> {
-    let title = match standing(seen) {
-        Standing::Led(..) => return None,
-        Standing::Minority(_) if seen.is_demo() => {
+fn leader_problem(observation: &Observation) -> Option<Warning> {
+    let title = match leader_status(observation) {
+        LeaderStatus::Confirmed(..) => return None,
+        LeaderStatus::NoQuorum(_) if observation.is_demo() => {
             "Quorum lost: no majority of the members responds".into()
         }
-        Standing::Minority(_) => format!("{} cannot reach a majority", asker(seen)),
-        Standing::Unconfirmed(leader) if reach::is_cut_from_asker(seen, leader) => {
-            let title = format!("{} cannot reach the leader {}", asker(seen), name(leader));
-            let others = reach::witnesses(seen, leader);
+        LeaderStatus::NoQuorum(_) => {
+            format!("{} cannot reach a majority", requester_name(observation))
+        }
+        LeaderStatus::Unconfirmed(leader)
+            if reachability::is_partitioned_from_endpoint(observation, leader) =>
+        {
+            let title = format!(
+                "{} cannot reach the leader {}",
+                requester_name(observation),
+                member_name(leader)
+            );
+            let others = reachability::members_in_contact(observation, leader);
             let advice = format!(
                 "The leader still responds to {}. Send clients there and repair the link.",
-                names(&others)
+                member_names(&others)
             );
             return Some(warning("leader", title, advice).critical());
         }
-        Standing::Unconfirmed(_) | Standing::Leaderless => "No leader is confirmed".into(),
+        LeaderStatus::Unconfirmed(_) | LeaderStatus::Leaderless => "No leader is confirmed".into(),
     };
-    if seen.is_demo() {
+    if observation.is_demo() {
         let advice = "An election takes a few seconds. It needs a majority of the voting members, \
                       and cannot succeed across cut or very slow links. “Repair everything” clears \
                       all faults.";
@@ -216,22 +245,22 @@ fn leadership(seen: &Observation) -> Option<Warning> {
     let advice = "Query each member directly. Start those that are down, and check the network \
                   between their peer URLs. Restore a snapshot only if a majority is permanently \
                   lost.";
-    let all: Vec<_> = seen.cluster.members.iter().collect();
-    Some(warning("leader", title, advice).critical().command(&all, "endpoint status -w table"))
+    let all: Vec<_> = observation.cluster.members.iter().collect();
+    Some(warning("leader", title, advice).critical().with_command(&all, "endpoint status -w table"))
 }
 
-/// A member without a report, if the reason is known.
-pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
-    let name = name(member);
+/// Reports a member that has sent no report, if the reason is known.
+pub(super) fn missing_report(observation: &Observation, member: &Member) -> Option<Warning> {
+    let name = member_name(member);
     let again = "Click it in the diagram and choose “Restart”.";
-    let mut found = match (&member.process, &member.error) {
-        (Some(Process::Removed), _) => return None,
-        (Some(Process::Killed), _) => warning("down", format!("{name} was killed"), again),
-        (Some(Process::Stopped(line)), _) => {
+    let mut finding = match (&member.process, &member.error) {
+        (Some(ProcessState::Removed), _) => return None,
+        (Some(ProcessState::Killed), _) => warning("down", format!("{name} was killed"), again),
+        (Some(ProcessState::Stopped(line)), _) => {
             let advice = format!("{again} The last line of its log: {line}");
             warning("down", format!("{name} has exited unexpectedly"), advice)
         }
-        (Some(Process::Paused(_)), _) => {
+        (Some(ProcessState::Paused(_)), _) => {
             let advice = "Click it in the diagram and choose “Continue”.";
             warning("down", format!("{name} is paused"), advice)
         }
@@ -239,63 +268,68 @@ pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
             let advice = "It responds, but either its release has no console or its member list \
                           differs. In the first case, upgrade it. In the second, replace it unless \
                           it catches up: it may be running on an old copy of its data.";
-            let found = warning("release", format!("{name} sends no report"), advice);
-            let found = found.command(&[member], "endpoint status -w table");
-            return Some(found.command(&[member], "member list"));
+            let finding = warning("release", format!("{name} sends no report"), advice);
+            let finding = finding.with_command(&[member], "endpoint status -w table");
+            return Some(finding.with_command(&[member], "member list"));
         }
         (None, Some(_)) if member.name.is_empty() => {
             let advice = "Start it with --initial-cluster-state=existing, or remove it.";
             let title = format!("{name} was added but has never started");
-            match contact(seen)[..] {
+            match usable_endpoint(observation)[..] {
                 [] => {
                     warning("unstarted", title, "Start it with --initial-cluster-state=existing.")
                 }
-                ref contact => warning("unstarted", title, advice).removal(contact, member),
+                ref contact => {
+                    warning("unstarted", title, advice).with_removal_command(contact, member)
+                }
             }
         }
         (_, Some(_)) => return None,
     };
-    found.advice += &reach::since(seen, member);
-    Some(if member.is_learner { found } else { found.critical() })
+    finding.advice += &reachability::describe_silence(observation, member);
+    Some(if member.is_learner { finding } else { finding.critical() })
 }
 
 fn foreign_join(member: &Member, report: &Report) -> Option<Warning> {
-    let name = name(member);
+    let name = member_name(member);
     let title = format!("--join on {name} points to another cluster");
     let advice = format!(
         "That cluster responds at {}. A member that has data keeps it and never joins another \
          cluster. If {name} belongs in that cluster, stop it, move its data aside, and start it \
          again. Otherwise correct --join and restart {name}, which needs that flag to rejoin after \
          losing its disk.",
-        list(&report.foreign_join_urls)
+        join_list(&report.foreign_join_urls)
     );
     (!report.foreign_join_urls.is_empty()).then(|| warning("foreign-join", title, advice))
 }
 
 fn lag(member: &Member, trend: Trend) -> Option<Warning> {
     let entries = if trend.lag? == 1 { "entry" } else { "entries" };
-    let title = format!("{} lags by {} {entries}", name(member), count(trend.lag?));
+    let title = format!("{} lags by {} {entries}", member_name(member), format_count(trend.lag?));
     let advice = "Its serializable reads and watches are stale. After a restart it catches up \
                   automatically; otherwise check its disk and its link to the leader.";
-    Some(warning("lag", title, advice).command(&[member], "endpoint status -w table"))
+    Some(warning("lag", title, advice).with_command(&[member], "endpoint status -w table"))
 }
 
 fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> {
-    let (name, stalled_ms) = (name(member), report.disk.stalled_ms);
+    let (name, stalled_ms) = (member_name(member), report.disk.stalled_ms);
     if stalled_ms >= STALLED_MS {
-        let title =
-            format!("A write on {name} has waited {} for the disk", millis(stalled_ms as f64));
+        let title = format!(
+            "A write on {name} has waited {} for the disk",
+            format_millis(stalled_ms as f64)
+        );
         let advice = "Check the device with iostat -x and the kernel log. Replace the member if \
                       its disk has failed.";
         return Some(warning("stalled", title, advice).critical());
     }
-    let title = format!("The disk of {name} takes {} per sync", millis(trend.sync_ms));
+    let title = format!("The disk of {name} takes {} per sync", format_millis(trend.sync_ms));
     let remedy = "should take less than 10 ms. Move other programs off this disk, or put the WAL \
                   on a faster one with --wal-dir.";
-    let advice = format!("That is the mean of its last {} syncs; one {remedy}", count(trend.syncs));
-    let found = warning("slow-disk", title, advice).see(Details::Charts);
+    let advice =
+        format!("That is the mean of its last {} syncs; one {remedy}", format_count(trend.syncs));
+    let finding = warning("slow-disk", title, advice).with_details(DetailsView::Charts);
     has_slow_syncs(trend)
-        .then(|| Warning { layout: Layout::Brief(format!("One {remedy}")), ..found })
+        .then(|| Warning { layout: AdviceLayout::Brief(format!("One {remedy}")), ..finding })
 }
 
 pub fn has_slow_syncs(trend: Trend) -> bool {
@@ -308,54 +342,57 @@ pub fn percent_of_quota(report: &Report) -> Option<u64> {
 }
 
 pub fn is_nearly_full(report: &Report) -> bool {
-    percent_of_quota(report).is_some_and(|percent| percent >= NEARLY_FULL)
+    percent_of_quota(report).is_some_and(|percent| percent >= NEARLY_FULL_PERCENT)
 }
 
-fn corruption(seen: &Observation) -> Option<Warning> {
-    seen.has_alarm("CORRUPT").then(|| {
+fn corruption(observation: &Observation) -> Option<Warning> {
+    observation.has_alarm("CORRUPT").then(|| {
         let advice = "The members' data has diverged. Stop the member whose hash differs, compare \
                       its keys with coracle utl diff, and move its data aside. Then disarm the \
                       alarm and start that member: it cannot fetch the data while the alarm is \
                       active.";
         warning("corrupt", "The CORRUPT alarm is active: writes are rejected".into(), advice)
             .critical()
-            .command(&contact(seen), "endpoint hashkv --cluster -w table")
-            .command(&contact(seen), "alarm disarm")
+            .with_command(&usable_endpoint(observation), "endpoint hashkv --cluster -w table")
+            .with_command(&usable_endpoint(observation), "alarm disarm")
     })
 }
 
 /// Certificates are often issued together, so one warning lists all that expire soon.
-fn certificates(seen: &Observation) -> Option<Warning> {
+fn certificates(observation: &Observation) -> Option<Warning> {
     let mut soon = Vec::new();
-    for (member, report) in seen.reports() {
+    for (member, report) in observation.reports() {
         for certificate in &report.certificates {
-            let left = certificate.expires.saturating_sub((seen.cluster.now_ms / 1_000) as i64);
-            let place = format!("{} of {}", certificate.flag, name(member));
+            let left =
+                certificate.expires.saturating_sub((observation.cluster.now_ms / 1_000) as i64);
+            let location = format!("{} of {}", certificate.flag, member_name(member));
             let lifetime = certificate.expires.saturating_sub(certificate.begins);
-            let notice = (lifetime / EXPIRY_PART).clamp(1, EXPIRY_SECONDS);
-            soon.extend((left < notice).then_some((left, place)));
+            let notice = (lifetime / EXPIRY_LIFETIME_DIVISOR).clamp(1, EXPIRY_SECONDS);
+            soon.extend((left < notice).then_some((left, location)));
         }
     }
     let (left, first) = soon.iter().min()?;
-    let time = duration(left.unsigned_abs());
+    let time = format_seconds(left.unsigned_abs());
     let when = if *left > 0 { format!("expires in {time}") } else { format!("expired {time} ago") };
-    let places: Vec<_> = soon.iter().map(|(_, place)| place.clone()).collect();
+    let locations: Vec<_> = soon.iter().map(|(_, location)| location.clone()).collect();
     let advice = format!(
         "New connections fail with an expired certificate. Renew {}. If this warning persists, \
          restart one member at a time.",
-        list(&places)
+        join_list(&locations)
     );
-    let found = warning("certificate", format!("The certificate in {first} {when}"), advice);
-    Some(if *left > 0 { found } else { found.critical() })
+    let finding = warning("certificate", format!("The certificate in {first} {when}"), advice);
+    Some(if *left > 0 { finding } else { finding.critical() })
 }
 
-fn slow_requests(seen: &Observation) -> Option<Warning> {
-    let all = seen.reports().flat_map(|(at, it)| it.slow_requests.iter().map(move |it| (at, it)));
-    let recent = all.filter(|(_, it)| seen.cluster.now_ms.saturating_sub(it.at_ms) < RECENT_MS);
+fn slow_requests(observation: &Observation) -> Option<Warning> {
+    let all =
+        observation.reports().flat_map(|(at, it)| it.slow_requests.iter().map(move |it| (at, it)));
+    let recent =
+        all.filter(|(_, it)| observation.cluster.now_ms.saturating_sub(it.at_ms) < RECENT_MS);
     let recent: Vec<_> = recent.collect();
     let (member, slowest) = recent.iter().max_by_key(|(_, request)| request.took_ms)?;
-    let longest = millis(slowest.took_ms as f64);
-    // A report has only the latest ones.
+    let longest = format_millis(slowest.took_ms as f64);
+    // Say "at least", because a report lists only the latest slow requests.
     let requests = plural(recent.len() as u64, "slow request");
     let title = format!("At least {requests} in the last minute, up to {longest}");
     let spent = match &slowest.phases[..] {
@@ -363,8 +400,8 @@ fn slow_requests(seen: &Observation) -> Option<Warning> {
         spent => format!(
             "The slowest, {} on {}, needed about {}. ",
             slowest.method,
-            name(member),
-            phases(spent)
+            member_name(member),
+            format_phases(spent)
         ),
     };
     let advice = if slowest.method.contains("Range") && !slowest.method.contains("Delete") {
@@ -372,7 +409,7 @@ fn slow_requests(seen: &Observation) -> Option<Warning> {
     } else {
         spent + "Check the leader, the disks and the links."
     };
-    // Up to one in a hundred is usual on a busy machine.
+    // Up to 1 % of slow requests is normal on a busy machine.
     let are_rare = recent.iter().all(|(member, _)| {
         let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);
         sample.is_some_and(|it| it.slow <= it.reads.plus(it.writes()).count / 100)

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use coracle_api::authpb::Permission;
 use coracle_api::authpb::permission::Type;
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 
 use super::Output;
 use crate::commands::prefix_end;
@@ -19,7 +19,7 @@ macro_rules! line {
 pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
     match output {
         Output::AuthChanged { text, .. } => {
-            line!(out, "{}", visible(text));
+            line!(out, "{}", escape_hidden(text));
         }
         Output::AuthStatus(response) => {
             line!(out, "Authentication Status: {}", response.enabled);
@@ -27,15 +27,15 @@ pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
         }
         Output::UserGet(name, response) => {
             let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
-            line!(out, "User: {}\nRoles:{}", visible(name), visible(&roles));
+            line!(out, "User: {}\nRoles:{}", escape_hidden(name), escape_hidden(&roles));
         }
         Output::UserList(response) => names(out, &response.users),
         Output::RoleList(response) => names(out, &response.roles),
         Output::RoleGet(name, response) => {
-            line!(out, "Role {}", visible(name));
+            line!(out, "Role {}", escape_hidden(name));
             for (heading, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
                 line!(out, "{heading}");
-                // etcd 3.5 lists nothing for this role, although it permits everything.
+                // etcd 3.5 lists no permissions for the root role, although it permits everything.
                 if name == "root" && response.perm.is_empty() {
                     line!(out, "\t[, <open ended>");
                 }
@@ -49,7 +49,7 @@ pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
 
 fn names(out: &mut Vec<u8>, names: &[String]) {
     for name in names {
-        line!(out, "{}", visible(name));
+        line!(out, "{}", escape_hidden(name));
     }
 }
 

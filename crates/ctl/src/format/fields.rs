@@ -73,7 +73,7 @@ pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupport
         Output::RoleGet(_, response) => {
             out.header(&response.header);
             for permission in &response.perm {
-                // The two spaces are etcdctl's.
+                // The extra space matches etcdctl's output.
                 out.field("PermType", format!(" {}", permission.perm_type().as_str_name()));
                 out.field("Key", quote(&permission.key));
                 out.field("RangeEnd", quote(&permission.range_end));
@@ -96,7 +96,7 @@ impl Fields {
         let _ = writeln!(self.text, "\"{name}\" : {value}");
     }
 
-    /// The ID of a cluster or a member.
+    /// Writes a cluster or member ID.
     fn id(&mut self, name: &str, id: u64) {
         match self.hex {
             true => self.field(name, format!("{id:x}")),
@@ -104,7 +104,7 @@ impl Fields {
         }
     }
 
-    /// The ID of a lease.
+    /// Writes a lease ID.
     fn lease(&mut self, name: &str, id: i64) {
         match self.hex {
             true if id < 0 => self.field(name, format!("-{:015x}", id.unsigned_abs())),
@@ -196,7 +196,8 @@ impl Fields {
         self.end_of_group();
     }
 
-    /// The results that are lists of members or endpoints, each a group of fields.
+    /// Writes the results that are lists of members or endpoints, with a group of fields for each
+    /// item.
     fn lists(&mut self, output: &Output) -> Result<(), Unsupported> {
         match output {
             Output::MemberList(response) => {

@@ -1,10 +1,10 @@
 //! `-w json`: one line, as Go's `encoding/json` writes the structs of the Go client.
 //!
-//! The fields stand in the order of the structs. Most are left out if they are zero (`omitempty`),
+//! Fields appear in the order of the Go structs. Most are omitted if they are zero (`omitempty`),
 //! except those of the client's own structs (a lease, a watch response). Numbers are not quoted,
-//! enumerations are numbers, bytes are base64, and `<`, `>`, `&` in texts are escaped.
+//! enums are numbers, bytes are base64, and `<`, `>`, `&` in strings are escaped.
 //!
-//! `--hex` changes only the JSON of the `member` commands: IDs become hexadecimal texts.
+//! `--hex` changes only the JSON of the `member` commands: IDs become hexadecimal strings.
 
 use std::io::Write;
 
@@ -26,13 +26,13 @@ pub(super) fn render(output: &Output, style: Style) -> Vec<u8> {
         Output::EndpointHealth(list) => array(&mut out, list, health),
         Output::EndpointStatus(list) => array(&mut out, list, |out, (endpoint, response)| {
             object(out, |o| {
-                o.text("Endpoint", endpoint);
+                o.string("Endpoint", endpoint);
                 o.nested("Status", |o| status(o, response));
             });
         }),
         Output::EndpointHashKv(list) => array(&mut out, list, |out, (endpoint, response)| {
             object(out, |o| {
-                o.text("Endpoint", endpoint);
+                o.string("Endpoint", endpoint);
                 o.nested("HashKV", |o| {
                     o.header(&response.header);
                     o.nonzero("hash", response.hash);
@@ -47,8 +47,8 @@ pub(super) fn render(output: &Output, style: Style) -> Vec<u8> {
     out
 }
 
-/// The results that consist of one reply.
-fn reply(o: &mut Object, output: &Output, style: Style) {
+/// Writes a result that consists of a single response.
+fn reply(o: &mut ObjectWriter, output: &Output, style: Style) {
     match output {
         Output::Put(response) => put(o, response),
         Output::Get(response) => get(o, response),
@@ -59,7 +59,7 @@ fn reply(o: &mut Object, output: &Output, style: Style) {
             header_fields(o, &response.header.unwrap_or_default());
             o.number("ID", response.id);
             o.number("TTL", response.ttl);
-            o.text("Error", &response.error);
+            o.string("Error", &response.error);
         }
         Output::LeaseRevoke(_, response) => o.header(&response.header),
         Output::LeaseKeepAlive(response) => {
@@ -91,13 +91,15 @@ fn reply(o: &mut Object, output: &Output, style: Style) {
         }
         Output::Alarm(response) => {
             o.header(&response.header);
-            o.nonempty("alarms", &response.alarms, |out, each| object(out, |o| alarm(o, each)));
+            o.nonempty_array("alarms", &response.alarms, |out, each| {
+                object(out, |o| alarm(o, each))
+            });
         }
         Output::MoveLeader { response, .. } => o.header(&response.header),
         Output::Downgrade(_, response) => {
             o.header(&response.header);
             if !response.version.is_empty() {
-                o.text("version", &response.version);
+                o.string("version", &response.version);
             }
         }
         Output::AuthChanged { header, .. } => o.header(header),
@@ -111,32 +113,34 @@ fn reply(o: &mut Object, output: &Output, style: Style) {
         Output::RoleList(response) => names(o, &response.header, "roles", &response.roles),
         Output::RoleGet(_, response) => {
             o.header(&response.header);
-            o.nonempty("perm", &response.perm, |out, each| object(out, |o| permission(o, each)));
+            o.nonempty_array("perm", &response.perm, |out, each| {
+                object(out, |o| permission(o, each))
+            });
         }
         // `render` handles these lists.
         Output::EndpointHealth(_) | Output::EndpointStatus(_) | Output::EndpointHashKv(_) => {}
     }
 }
 
-fn names(o: &mut Object, header: &Option<ResponseHeader>, name: &str, names: &[String]) {
+fn names(o: &mut ObjectWriter, header: &Option<ResponseHeader>, name: &str, names: &[String]) {
     o.header(header);
-    o.nonempty(name, names, |out, each| text(out, each));
+    o.nonempty_array(name, names, |out, each| string(out, each));
 }
 
-fn permission(o: &mut Object, permission: &Permission) {
+fn permission(o: &mut ObjectWriter, permission: &Permission) {
     o.nonzero("permType", permission.perm_type);
     o.bytes("key", &permission.key);
     o.bytes("range_end", &permission.range_end);
 }
 
-fn header_fields(o: &mut Object, header: &ResponseHeader) {
+fn header_fields(o: &mut ObjectWriter, header: &ResponseHeader) {
     o.nonzero("cluster_id", header.cluster_id);
     o.nonzero("member_id", header.member_id);
     o.nonzero("revision", header.revision);
     o.nonzero("raft_term", header.raft_term);
 }
 
-fn key_value(o: &mut Object, kv: &KeyValue) {
+fn key_value(o: &mut ObjectWriter, kv: &KeyValue) {
     o.bytes("key", &kv.key);
     o.nonzero("create_revision", kv.create_revision);
     o.nonzero("mod_revision", kv.mod_revision);
@@ -145,30 +149,30 @@ fn key_value(o: &mut Object, kv: &KeyValue) {
     o.nonzero("lease", kv.lease);
 }
 
-fn put(o: &mut Object, response: &PutResponse) {
+fn put(o: &mut ObjectWriter, response: &PutResponse) {
     o.header(&response.header);
     if let Some(prev_kv) = &response.prev_kv {
         o.nested("prev_kv", |o| key_value(o, prev_kv));
     }
 }
 
-fn get(o: &mut Object, response: &RangeResponse) {
+fn get(o: &mut ObjectWriter, response: &RangeResponse) {
     o.header(&response.header);
-    o.nonempty("kvs", &response.kvs, |out, kv| object(out, |o| key_value(o, kv)));
+    o.nonempty_array("kvs", &response.kvs, |out, kv| object(out, |o| key_value(o, kv)));
     o.flag("more", response.more);
     o.nonzero("count", response.count);
 }
 
-fn delete(o: &mut Object, response: &DeleteRangeResponse) {
+fn delete(o: &mut ObjectWriter, response: &DeleteRangeResponse) {
     o.header(&response.header);
     o.nonzero("deleted", response.deleted);
-    o.nonempty("prev_kvs", &response.prev_kvs, |out, kv| object(out, |o| key_value(o, kv)));
+    o.nonempty_array("prev_kvs", &response.prev_kvs, |out, kv| object(out, |o| key_value(o, kv)));
 }
 
-fn txn(o: &mut Object, response: &TxnResponse) {
+fn txn(o: &mut ObjectWriter, response: &TxnResponse) {
     o.header(&response.header);
     o.flag("succeeded", response.succeeded);
-    o.nonempty("responses", &response.responses, |out, operation| {
+    o.nonempty_array("responses", &response.responses, |out, operation| {
         object(out, |o| {
             o.nested("Response", |o| match &operation.response {
                 Some(response_op::Response::ResponseRange(response)) => {
@@ -189,16 +193,16 @@ fn txn(o: &mut Object, response: &TxnResponse) {
     });
 }
 
-fn watch(o: &mut Object, response: &WatchResponse) {
+fn watch(o: &mut ObjectWriter, response: &WatchResponse) {
     o.nested("Header", |o| header_fields(o, &response.header.unwrap_or_default()));
     o.array("Events", &response.events, |out, each| object(out, |o| event(o, each)));
     o.number("CompactRevision", response.compact_revision);
     o.boolean("Canceled", response.canceled);
     o.boolean("Created", response.created);
-    o.text("CancelReason", &response.cancel_reason);
+    o.string("CancelReason", &response.cancel_reason);
 }
 
-fn event(o: &mut Object, event: &Event) {
+fn event(o: &mut ObjectWriter, event: &Event) {
     o.nonzero("type", event.r#type);
     if let Some(kv) = &event.kv {
         o.nested("kv", |o| key_value(o, kv));
@@ -208,7 +212,7 @@ fn event(o: &mut Object, event: &Event) {
     }
 }
 
-fn time_to_live(o: &mut Object, response: &LeaseTimeToLiveResponse) {
+fn time_to_live(o: &mut ObjectWriter, response: &LeaseTimeToLiveResponse) {
     header_fields(o, &response.header.unwrap_or_default());
     o.number("id", response.id);
     o.number("ttl", response.ttl);
@@ -217,13 +221,13 @@ fn time_to_live(o: &mut Object, response: &LeaseTimeToLiveResponse) {
         o.name("keys");
         o.out.extend_from_slice(b"null");
     } else {
-        o.array("keys", &response.keys, |out, key| base64_text(out, key));
+        o.array("keys", &response.keys, |out, key| base64_string(out, key));
     }
 }
 
-/// The reply to a `member` command.
+/// Writes the response to a `member` command.
 fn members(
-    o: &mut Object,
+    o: &mut ObjectWriter,
     style: Style,
     header: &Option<ResponseHeader>,
     added: Option<&Member>,
@@ -231,8 +235,8 @@ fn members(
 ) {
     match header {
         Some(header) if style.hex => o.nested("header", |o| {
-            o.text("cluster_id", &format!("{:x}", header.cluster_id));
-            o.text("member_id", &format!("{:x}", header.member_id));
+            o.string("cluster_id", &format!("{:x}", header.cluster_id));
+            o.string("member_id", &format!("{:x}", header.member_id));
             o.nonzero("revision", header.revision);
             o.nonzero("raft_term", header.raft_term);
         }),
@@ -241,68 +245,68 @@ fn members(
     if let Some(added) = added {
         o.nested("member", |o| member(o, style, added));
     }
-    o.nonempty("members", members, |out, each| object(out, |o| member(o, style, each)));
+    o.nonempty_array("members", members, |out, each| object(out, |o| member(o, style, each)));
 }
 
-fn member(o: &mut Object, style: Style, member: &Member) {
+fn member(o: &mut ObjectWriter, style: Style, member: &Member) {
     match style.hex {
-        true => o.text("ID", &format!("{:x}", member.id)),
+        true => o.string("ID", &format!("{:x}", member.id)),
         false => o.nonzero("ID", member.id),
     }
-    o.nonempty_text("name", &member.name);
-    o.nonempty("peerURLs", &member.peer_ur_ls, |out, url| text(out, url));
-    o.nonempty("clientURLs", &member.client_ur_ls, |out, url| text(out, url));
+    o.nonempty_string("name", &member.name);
+    o.nonempty_array("peerURLs", &member.peer_ur_ls, |out, url| string(out, url));
+    o.nonempty_array("clientURLs", &member.client_ur_ls, |out, url| string(out, url));
     o.flag("isLearner", member.is_learner);
 }
 
-fn alarm(o: &mut Object, alarm: &AlarmMember) {
+fn alarm(o: &mut ObjectWriter, alarm: &AlarmMember) {
     o.nonzero("memberID", alarm.member_id);
     o.nonzero("alarm", alarm.alarm);
 }
 
 fn health(out: &mut Vec<u8>, health: &EndpointHealth) {
     object(out, |o| {
-        o.text("endpoint", &health.endpoint);
+        o.string("endpoint", &health.endpoint);
         o.boolean("health", health.is_healthy);
-        o.text("took", &health.took);
-        o.nonempty_text("error", &health.error);
+        o.string("took", &health.took);
+        o.nonempty_string("error", &health.error);
     });
 }
 
-fn status(o: &mut Object, status: &StatusResponse) {
+fn status(o: &mut ObjectWriter, status: &StatusResponse) {
     o.header(&status.header);
-    o.nonempty_text("version", &status.version);
+    o.nonempty_string("version", &status.version);
     o.nonzero("dbSize", status.db_size);
     o.nonzero("leader", status.leader);
     o.nonzero("raftIndex", status.raft_index);
     o.nonzero("raftTerm", status.raft_term);
     o.nonzero("raftAppliedIndex", status.raft_applied_index);
-    o.nonempty("errors", &status.errors, |out, error| text(out, error));
+    o.nonempty_array("errors", &status.errors, |out, error| string(out, error));
     o.nonzero("dbSizeInUse", status.db_size_in_use);
     o.flag("isLearner", status.is_learner);
-    o.nonempty_text("storageVersion", &status.storage_version);
+    o.nonempty_string("storageVersion", &status.storage_version);
     o.nonzero("dbSizeQuota", status.db_size_quota);
     if let Some(info) = &status.downgrade_info {
         o.nested("downgradeInfo", |o| {
             o.flag("enabled", info.enabled);
-            o.nonempty_text("targetVersion", &info.target_version);
+            o.nonempty_string("targetVersion", &info.target_version);
         });
     }
 }
 
-/// An object being written: puts the commas between its fields.
-struct Object<'a> {
+/// A JSON object being written. Inserts the commas between its fields.
+struct ObjectWriter<'a> {
     out: &'a mut Vec<u8>,
     is_empty: bool,
 }
 
-impl Object<'_> {
+impl ObjectWriter<'_> {
     fn name(&mut self, name: &str) {
         if !self.is_empty {
             self.out.push(b',');
         }
         self.is_empty = false;
-        text(self.out, name);
+        string(self.out, name);
         self.out.push(b':');
     }
 
@@ -330,25 +334,25 @@ impl Object<'_> {
         }
     }
 
-    fn text(&mut self, name: &str, value: &str) {
+    fn string(&mut self, name: &str, value: &str) {
         self.name(name);
-        text(self.out, value);
+        string(self.out, value);
     }
 
-    fn nonempty_text(&mut self, name: &str, value: &str) {
+    fn nonempty_string(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
-            self.text(name, value);
+            self.string(name, value);
         }
     }
 
     fn bytes(&mut self, name: &str, value: &[u8]) {
         if !value.is_empty() {
             self.name(name);
-            base64_text(self.out, value);
+            base64_string(self.out, value);
         }
     }
 
-    fn nested(&mut self, name: &str, fields: impl FnOnce(&mut Object)) {
+    fn nested(&mut self, name: &str, fields: impl FnOnce(&mut ObjectWriter)) {
         self.name(name);
         object(self.out, fields);
     }
@@ -358,7 +362,7 @@ impl Object<'_> {
         array(self.out, items, write);
     }
 
-    fn nonempty<T>(&mut self, name: &str, items: &[T], write: impl Fn(&mut Vec<u8>, &T)) {
+    fn nonempty_array<T>(&mut self, name: &str, items: &[T], write: impl Fn(&mut Vec<u8>, &T)) {
         if !items.is_empty() {
             self.array(name, items, write);
         }
@@ -371,9 +375,9 @@ impl Object<'_> {
     }
 }
 
-fn object(out: &mut Vec<u8>, fields: impl FnOnce(&mut Object)) {
+fn object(out: &mut Vec<u8>, fields: impl FnOnce(&mut ObjectWriter)) {
     out.push(b'{');
-    fields(&mut Object { out, is_empty: true });
+    fields(&mut ObjectWriter { out, is_empty: true });
     out.push(b'}');
 }
 
@@ -388,15 +392,15 @@ fn array<T>(out: &mut Vec<u8>, items: &[T], write: impl Fn(&mut Vec<u8>, &T)) {
     out.push(b']');
 }
 
-fn base64_text(out: &mut Vec<u8>, value: &[u8]) {
+fn base64_string(out: &mut Vec<u8>, value: &[u8]) {
     out.push(b'"');
     out.extend_from_slice(STANDARD.encode(value).as_bytes());
     out.push(b'"');
 }
 
-/// A text with Go's escapes, which keep it safe inside HTML and JavaScript. Unlike Go, it also
-/// escapes the characters that control a terminal or the direction of the text.
-fn text(out: &mut Vec<u8>, value: &str) {
+/// Writes a JSON string with Go's escapes, which keep it safe inside HTML and JavaScript. Unlike
+/// Go, it also escapes terminal control and text direction characters.
+fn string(out: &mut Vec<u8>, value: &str) {
     out.push(b'"');
     for character in value.chars() {
         match character {

@@ -73,7 +73,7 @@ impl Format {
 pub(crate) struct Style {
     /// `--hex`: keys and values as `\x66\x6f`, and hexadecimal IDs in `fields` and members' JSON.
     pub(crate) hex: bool,
-    /// `get --print-value-only`.
+    /// `get --print-value-only`: omit the keys.
     pub(crate) value_only: bool,
     /// `--all-columns`: also the columns that etcdctl 3.5 does not have.
     pub(crate) all_columns: bool,
@@ -84,9 +84,9 @@ pub(crate) struct Style {
 pub(crate) struct EndpointHealth {
     pub(crate) endpoint: String,
     pub(crate) is_healthy: bool,
-    /// A Go duration.
+    /// The duration of the check, formatted as in Go.
     pub(crate) took: String,
-    /// Why it is not healthy, or empty.
+    /// Why the endpoint is unhealthy, or empty.
     pub(crate) error: String,
 }
 
@@ -101,7 +101,7 @@ pub(crate) enum Output {
     LeaseGrant(LeaseGrantResponse),
     LeaseRevoke(i64, LeaseRevokeResponse),
     LeaseKeepAlive(LeaseKeepAliveResponse),
-    /// The reply, and whether the lease's keys were asked for.
+    /// The response, and whether the lease's keys were requested.
     LeaseTimeToLive(LeaseTimeToLiveResponse, bool),
     LeaseList(LeaseLeasesResponse),
     MemberList(MemberListResponse),
@@ -114,7 +114,8 @@ pub(crate) enum Output {
     EndpointHashKv(Vec<(String, HashKvResponse)>),
     Alarm(AlarmResponse),
     Downgrade(DowngradeAction, DowngradeResponse),
-    /// A change of users or roles: the text for people, and the header, which is the whole reply.
+    /// A change to users or roles: a human-readable message, and the header, which is the whole
+    /// response.
     AuthChanged {
         text: String,
         header: Option<ResponseHeader>,
@@ -131,7 +132,7 @@ pub(crate) enum Output {
     },
 }
 
-/// The bytes for each output.
+/// The rendered bytes for standard output and standard error.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rendered {
     pub(crate) stdout: Vec<u8>,
@@ -142,7 +143,7 @@ pub(crate) struct Rendered {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Unsupported;
 
-/// Shows `output` in `format`.
+/// Renders `output` in `format`.
 pub(crate) fn render(
     output: &Output,
     format: Format,

@@ -16,7 +16,7 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
         Output::Delete(response) => response.encode_to_vec(),
         Output::Txn(response) => response.encode_to_vec(),
         Output::Watch(response) => {
-            // The Go client's struct has neither the ID nor the reason.
+            // The Go client's struct has neither the watch ID nor the cancel reason.
             let (watch_id, cancel_reason) = (0, String::new());
             let shown = WatchResponse { watch_id, cancel_reason, ..response.clone() };
             shown.encode_to_vec()
@@ -33,7 +33,7 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
         Output::Alarm(response) => response.encode_to_vec(),
         Output::MoveLeader { response, .. } => response.encode_to_vec(),
         Output::Downgrade(_, response) => response.encode_to_vec(),
-        // Replies that consist of a header are all encoded alike.
+        // All responses that consist only of a header have the same encoding.
         Output::AuthChanged { header, .. } => {
             AuthEnableResponse { header: *header }.encode_to_vec()
         }

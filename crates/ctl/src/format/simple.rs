@@ -46,16 +46,20 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
             let id = response.member.as_ref().map_or(0, |member| member.id);
             let is_learner = response.member.as_ref().is_some_and(|member| member.is_learner);
             let role = if is_learner { " as learner" } else { "" };
-            line!(out, "Member {id:16x} added{role} to cluster {:16x}", cluster(&response.header));
+            line!(
+                out,
+                "Member {id:16x} added{role} to cluster {:16x}",
+                cluster_id(&response.header)
+            );
         }
         Output::MemberRemove(id, response) => {
-            line!(out, "Member {id:16x} removed from cluster {:16x}", cluster(&response.header));
+            line!(out, "Member {id:16x} removed from cluster {:16x}", cluster_id(&response.header));
         }
         Output::MemberUpdate(id, response) => {
-            line!(out, "Member {id:16x} updated in cluster {:16x}", cluster(&response.header));
+            line!(out, "Member {id:16x} updated in cluster {:16x}", cluster_id(&response.header));
         }
         Output::MemberPromote(id, response) => {
-            line!(out, "Member {id:16x} promoted in cluster {:16x}", cluster(&response.header));
+            line!(out, "Member {id:16x} promoted in cluster {:16x}", cluster_id(&response.header));
         }
         Output::Alarm(response) => {
             for alarm in &response.alarms {
@@ -86,7 +90,7 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
     rendered
 }
 
-fn cluster(header: &Option<ResponseHeader>) -> u64 {
+fn cluster_id(header: &Option<ResponseHeader>) -> u64 {
     header.as_ref().map_or(0, |header| header.cluster_id)
 }
 

@@ -1,7 +1,7 @@
 //! `-w table`: columns and rows for members and endpoints.
 
 use coracle_api::etcdserverpb::{HashKvResponse, Member, StatusResponse};
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 use coracle_api::humanize::humanize_bytes;
 
 use super::{EndpointHealth, Output, Style, Unsupported};
@@ -81,7 +81,7 @@ fn member(member: &Member) -> Vec<String> {
     vec![
         format!("{:x}", member.id),
         status.into(),
-        visible(&member.name),
+        escape_hidden(&member.name),
         member.peer_ur_ls.join(","),
         member.client_ur_ls.join(","),
         member.is_learner.to_string(),
@@ -125,7 +125,7 @@ fn hash_kv((endpoint, response): &(String, HashKvResponse)) -> Vec<String> {
 /// Cells wider than this are wrapped between words.
 const WRAP_WIDTH: usize = 30;
 
-/// Headings centred, cells to the right, borders of `+`, `-` and `|`.
+/// Draws a table with centred headings, right-aligned cells, and borders of `+`, `-` and `|`.
 pub fn draw(heading: &[&str], rows: &[Vec<String>]) -> String {
     let mut widths: Vec<usize> = heading.iter().map(|cell| cell.len()).collect();
     let mut wrapped = Vec::with_capacity(rows.len());
@@ -171,8 +171,8 @@ fn width(text: &str) -> usize {
     text.chars().count()
 }
 
-/// Breaks a cell between words so that the sum of the squares of the space left on all lines but
-/// the last is smallest.
+/// Word-wraps a cell with minimum raggedness: it minimises the sum of the squared space left on all
+/// lines but the last.
 fn wrap(cell: &str) -> Vec<String> {
     let words: Vec<&str> = cell.split([' ', '\n']).collect();
     let widest = words.iter().map(|word| width(word)).max().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Compares the output with texts recorded from etcdctl 3.5.1.
+//! Compares the output with fixtures recorded from etcdctl 3.5.1.
 //!
 //! Each file in `fixtures` has the command on its first line and the server's reply on the second
 //! (name and bytes of the message), then etcdctl's output in every format, `protobuf` in
@@ -25,9 +25,9 @@ struct Fixture {
 }
 
 fn fixtures() -> Vec<(PathBuf, Fixture)> {
-    let folder = Path::new("src/format/fixtures");
+    let directory = Path::new("src/format/fixtures");
     let mut paths: Vec<PathBuf> =
-        folder.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+        directory.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths.into_iter().map(|path| (path.clone(), parse(&std::fs::read(&path).unwrap()))).collect()
 }
@@ -46,11 +46,11 @@ fn parse(file: &[u8]) -> Fixture {
             None => texts.last_mut().unwrap().1.extend_from_slice(line),
         }
     }
-    let output = reply_to(&command, &reply);
+    let output = decode_output(&command, &reply);
     Fixture { command, output, texts }
 }
 
-fn reply_to(command: &str, reply: &str) -> Output {
+fn decode_output(command: &str, reply: &str) -> Output {
     fn decode<M: Message + Default>(bytes: &[u8]) -> M {
         M::decode(bytes).unwrap()
     }
@@ -89,7 +89,7 @@ fn reply_to(command: &str, reply: &str) -> Output {
 }
 
 #[test]
-fn ctl_03_every_format_is_etcdctl_s_to_the_byte() {
+fn ctl_03_every_format_matches_etcdctl_byte_for_byte() {
     let fixtures = fixtures();
     assert!(fixtures.len() > 30);
     for (path, Fixture { command, output, texts }) in fixtures {

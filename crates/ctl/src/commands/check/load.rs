@@ -1,4 +1,5 @@
-//! Puts from many clients, at a fixed rate or as fast as possible, and their results.
+//! A load generator: sends puts from many clients, at a fixed rate or as fast as possible, and
+//! collects the results.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,10 +13,10 @@ use crate::client::Client;
 use crate::commands::Context;
 use crate::environment::Environment;
 
-/// Random bytes of a key, after its prefix.
+/// The number of random bytes in a key, after its prefix.
 const KEY_BYTES: usize = 256;
 
-/// The puts to make.
+/// The parameters of a put workload.
 pub(super) struct Load {
     /// Time between two puts; zero for as fast as possible.
     interval: Duration,
@@ -43,11 +44,11 @@ impl Load {
     }
 
     /// `puts` puts as fast as possible.
-    pub(super) fn of(puts: u64, value_bytes: usize) -> Load {
+    pub(super) fn with_count(puts: u64, value_bytes: usize) -> Load {
         Load { interval: Duration::ZERO, duration: Duration::MAX, puts, value_bytes }
     }
 
-    /// Runs the load. Each client waits for an answer before it takes the next put that is due.
+    /// Runs the load. Each client waits for a response before it takes the next put that is due.
     pub(super) async fn run(
         &self,
         context: &Context<'_>,
@@ -56,13 +57,13 @@ impl Load {
     ) -> Report {
         let environment = context.environment;
         let start = environment.now();
-        let turns = Turns { load: self, environment, start, taken: Cell::new(0) };
-        let words = RefCell::new(Words(start.as_nanos() as u64));
+        let schedule = PutSchedule { load: self, environment, start, taken: Cell::new(0) };
+        let keys = RefCell::new(KeyGenerator(start.as_nanos() as u64));
         let report = RefCell::new(Report::default());
         let value = Bytes::from(vec![0; self.value_bytes]);
         let work = clients.iter().map(async |client| {
-            while turns.next().await {
-                let key = words.borrow_mut().key(prefix);
+            while schedule.next().await {
+                let key = keys.borrow_mut().key(prefix);
                 let value = value.clone();
                 let sent = environment.now();
                 let request = PutRequest { key, value, ..PutRequest::default() };
@@ -82,24 +83,24 @@ impl Load {
     }
 }
 
-/// The remaining puts, shared by all clients.
-struct Turns<'a> {
+/// The schedule of the remaining puts, shared by all clients.
+struct PutSchedule<'a> {
     load: &'a Load,
     environment: &'a dyn Environment,
     start: Duration,
     taken: Cell<u64>,
 }
 
-impl Turns<'_> {
+impl PutSchedule<'_> {
     /// Waits until the next put is due; false if there is none.
     async fn next(&self) -> bool {
-        let turn = self.taken.get();
-        let due = self.load.interval.as_secs_f64() * turn as f64;
+        let index = self.taken.get();
+        let due = self.load.interval.as_secs_f64() * index as f64;
         let due = self.start.saturating_add(Duration::from_secs_f64(due));
-        if turn >= self.load.puts || due >= self.start.saturating_add(self.load.duration) {
+        if index >= self.load.puts || due >= self.start.saturating_add(self.load.duration) {
             return false;
         }
-        self.taken.set(turn + 1);
+        self.taken.set(index + 1);
         let wait = due.saturating_sub(self.environment.now());
         if !wait.is_zero() {
             self.environment.sleep(wait).await;
@@ -114,13 +115,13 @@ impl Report {
         self.latencies.len() as f64 / self.took.as_secs_f64()
     }
 
-    /// In seconds.
-    pub(super) fn slowest(&self) -> f64 {
+    /// The highest latency, in seconds.
+    pub(super) fn max_latency(&self) -> f64 {
         self.latencies.iter().copied().fold(0.0, f64::max)
     }
 
-    /// The standard deviation, in seconds.
-    pub(super) fn deviation(&self) -> f64 {
+    /// The standard deviation of the latencies, in seconds.
+    pub(super) fn stddev(&self) -> f64 {
         let count = self.latencies.len().max(1) as f64;
         let mean = self.latencies.iter().sum::<f64>() / count;
         let squares = self.latencies.iter().map(|latency| (latency - mean).powi(2));
@@ -129,9 +130,9 @@ impl Report {
 }
 
 /// Pseudo-random numbers (SplitMix64), which spread the keys over the whole range.
-struct Words(u64);
+struct KeyGenerator(u64);
 
-impl Words {
+impl KeyGenerator {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut word = self.0;

@@ -1,5 +1,5 @@
-//! `check takeover`: whether a running etcd can be moved to Coracle in place, and what would differ
-//! afterwards. It changes no key.
+//! `check takeover`: checks whether a running etcd can be migrated to Coracle in place, and what
+//! would change afterwards. It modifies no keys.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use coracle_api::etcdserverpb::{
 use crate::args::Command;
 use crate::client::Client;
 use crate::commands::{Context, Failure};
-use crate::environment::Connection;
+use crate::environment::ConnectionConfig;
 
 pub(super) const COMMAND: Command = Command {
     name: "takeover",
@@ -25,13 +25,13 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(run(context))),
 };
 
-const OLDER: &str = "Coracle behaves like etcd 3.7. JSON errors lack the `error` field unless \
+const OLD_VERSION_NOTE: &str = "Coracle behaves like etcd 3.7. JSON errors lack the `error` field unless \
                      --gateway-error-key is set, and some etcdctl output changes; see \"What to \
                      check if you come from 3.5\" in differences.md";
-const STRICTER: &str = "authentication is enabled: clients must log in to list members, read the \
+const AUTH_NOTE: &str = "authentication is enabled: clients must log in to list members, read the \
                         status and use leases, and only root may compact. Patroni 4.0.7 fails; \
                         4.1.5 works";
-const ALWAYS: &str = "tools that open member/snap/db stop working, there are no go_* metrics, and \
+const GENERAL_NOTE: &str = "tools that open member/snap/db stop working, there are no go_* metrics, and \
                       the peer port cannot be behind an HTTP proxy";
 
 #[derive(Default)]
@@ -40,9 +40,9 @@ struct Findings {
     differences: BTreeSet<String>,
 }
 
-/// A member that answers.
-struct Reached {
-    connection: Connection,
+/// A connection to a member that responded, with its status.
+struct ReachableMember {
+    connection: ConnectionConfig,
     client: Box<dyn Client>,
     status: StatusResponse,
 }
@@ -50,7 +50,7 @@ struct Reached {
 async fn run(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("check takeover command accepts no arguments")?;
     let connection = context.connection().await?;
-    let client = context.client_of(connection.clone()).await?;
+    let client = context.client_for(connection.clone()).await?;
     let members = context
         .within_timeout(client.member_list(MemberListRequest { linearizable: false }))
         .await?
@@ -58,7 +58,7 @@ async fn run(context: &Context<'_>) -> Result<(), Failure> {
     let (mut findings, mut voters) = (Findings::default(), Vec::new());
     for member in &members {
         let name = format!("{} ({:x})", member.name.escape_debug(), member.id);
-        let Some(reached) = reach(context, &connection, member).await? else {
+        let Some(reached) = connect_to_member(context, &connection, member).await? else {
             findings.problems.insert(format!(
                 "{name} does not respond. Migration needs only a majority, but start or remove it \
                  first if you can"
@@ -70,54 +70,55 @@ async fn run(context: &Context<'_>) -> Result<(), Failure> {
             "{name}: etcd {version}; migration needs up to {} MB of free space",
             db_size_in_use * 2 / 1_000_000 + 64
         ));
-        findings.status(&name, &reached.status);
-        findings.pages(context, &name, &reached.connection).await;
+        findings.check_status(&name, &reached.status);
+        findings.check_http_endpoints(context, &name, &reached.connection).await;
         voters.extend((!member.is_learner).then_some(reached));
     }
-    findings.hashes(context, &voters).await;
-    // etcd 3.4 lacks this call, and 3.5 refuses it without credentials if authentication is
+    findings.check_hashes(context, &voters).await;
+    // etcd 3.4 lacks this call, and 3.5 rejects it without credentials if authentication is
     // enabled.
     let has_auth = match context.within_timeout(client.auth_status(AuthStatusRequest {})).await {
         Ok(status) => status.enabled,
         Err(error) => {
-            let refusals = [Error::UserEmpty, Error::UserNotFound, Error::PermissionDenied];
-            connection.credentials.is_some() || refusals.into_iter().any(|it| error.is(it))
+            let auth_errors = [Error::UserEmpty, Error::UserNotFound, Error::PermissionDenied];
+            connection.credentials.is_some() || auth_errors.into_iter().any(|it| error.is(it))
         }
     };
     findings
         .differences
-        .extend(has_auth.then_some(STRICTER).into_iter().chain([ALWAYS]).map(str::to_owned));
+        .extend(has_auth.then_some(AUTH_NOTE).into_iter().chain([GENERAL_NOTE]).map(str::to_owned));
     findings.differences.iter().for_each(|text| context.print(&format!("DIFFERS: {text}")));
     findings.problems.iter().for_each(|text| context.print(&format!("PROBLEM: {text}")));
     context.print(if findings.problems.is_empty() { "PASS" } else { "FAIL" });
     if findings.problems.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-/// Tries the member's own URLs, and then the given ones: it may advertise `localhost`.
-async fn reach(
+/// Connects to `member` through its own URLs, and then through the given endpoints, because it may
+/// advertise `localhost`.
+async fn connect_to_member(
     context: &Context<'_>,
-    all: &Connection,
+    all: &ConnectionConfig,
     member: &Member,
-) -> Result<Option<Reached>, Failure> {
+) -> Result<Option<ReachableMember>, Failure> {
     let mut tried = BTreeSet::new();
     for url in member.client_ur_ls.iter().chain(&all.endpoints).filter(|url| tried.insert(*url)) {
-        // A learner cannot log a user in.
+        // A learner cannot authenticate users.
         let credentials = all.credentials.clone().filter(|_| !member.is_learner);
-        let connection = Connection { credentials, ..all.to(url) };
+        let connection = ConnectionConfig { credentials, ..all.with_endpoint(url) };
         if let Ok(client) = context.client_if_reachable(connection.clone()).await?
             && let Ok(status) = context.within_timeout(client.status(StatusRequest {})).await
             && status.header.is_some_and(|header| header.member_id == member.id)
         {
-            return Ok(Some(Reached { connection, client, status }));
+            return Ok(Some(ReachableMember { connection, client, status }));
         }
     }
     Ok(None)
 }
 
 impl Findings {
-    fn status(&mut self, name: &str, status: &StatusResponse) {
+    fn check_status(&mut self, name: &str, status: &StatusResponse) {
         match status.version.strip_prefix("3.").and_then(|rest| rest.split('.').next()) {
-            Some("4" | "5") => _ = self.differences.insert(OLDER.to_owned()),
+            Some("4" | "5") => _ = self.differences.insert(OLD_VERSION_NOTE.to_owned()),
             Some("6" | "7") => {}
             _ => {
                 _ = self
@@ -133,7 +134,12 @@ impl Findings {
         );
     }
 
-    async fn pages(&mut self, context: &Context<'_>, name: &str, connection: &Connection) {
+    async fn check_http_endpoints(
+        &mut self,
+        context: &Context<'_>,
+        name: &str,
+        connection: &ConnectionConfig,
+    ) {
         let fetch = |path| context.environment.fetch(connection.clone(), path);
         if fetch("/v2/keys/").await.is_ok_and(|page| page.contains("\"nodes\"")) {
             self.problems.insert(
@@ -152,7 +158,7 @@ impl Findings {
         }
     }
 
-    async fn hashes(&mut self, context: &Context<'_>, voters: &[Reached]) {
+    async fn check_hashes(&mut self, context: &Context<'_>, voters: &[ReachableMember]) {
         let revisions = voters.iter().filter_map(|voter| Some(voter.status.header?.revision));
         let (revision, mut hashes) = (revisions.min().unwrap_or(0), Vec::new());
         for voter in voters.iter().filter(|_| voters.len() > 1) {

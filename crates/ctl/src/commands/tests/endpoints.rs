@@ -20,7 +20,7 @@ fn script() -> Script {
 }
 
 #[test]
-fn ctl_04_the_columns_of_3_7_are_optional() {
+fn ctl_04_the_columns_of_etcdctl_3_7_are_optional() {
     let default = "127.0.0.1:2379, 0, 3.7.1, 30 kB, true, false, 0, 0, 0, \n";
     assert_eq!(run("endpoint status", script()).stdout, default);
     let all = "127.0.0.1:2379, 0, 3.7.1, 3.7.0, 30 kB, 20 kB, 34%, 50 kB, true, false, 0, 0, 0, , \
@@ -52,6 +52,6 @@ fn ctl_03_the_fields_of_a_status_include_sizes_and_versions() {
 #[test]
 fn defrag_prints_its_duration() {
     let slow = vec![("DefragmentRequest", Duration::from_secs(2))];
-    let ran = run("defrag", Script { slow, ..Default::default() });
-    assert_eq!(ran.stdout, "Finished defragmenting etcd member[127.0.0.1:2379]. took 2s\n");
+    let result = run("defrag", Script { slow, ..Default::default() });
+    assert_eq!(result.stdout, "Finished defragmenting etcd member[127.0.0.1:2379]. took 2s\n");
 }

@@ -3,10 +3,10 @@
 use coracle_api::etcdserverpb::Member;
 
 use super::error;
-use super::host::{Ran, Script, run};
+use super::host::{RunResult, Script, run};
 use crate::Invocation;
 
-fn called_as(invocation: Invocation, line: &str) -> Ran {
+fn called_as(invocation: Invocation, line: &str) -> RunResult {
     let member = |name: &str, id| Member { name: name.into(), id, ..Member::default() };
     let members = vec![member("node1", 0x8e9e), member("db1", 0x91bc)];
     let errors = vec![("MemberRemoveRequest", error(5, "etcdserver: member not found"))];

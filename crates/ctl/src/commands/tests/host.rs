@@ -1,4 +1,5 @@
-//! A scripted host: virtual time, and a client that records requests and answers from a list.
+//! A mock host with virtual time, and a client that records requests and returns scripted
+//! responses.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,16 +17,18 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 
 use crate::Invocation;
-use crate::client::{Client, Duplex, HANDSHAKE_FAILED, Replies, Reply, Requests, RpcError};
-use crate::environment::{Connection, Credentials, Environment, FileWriter, TERMINAL_OUTPUT};
+use crate::client::{
+    BidiStream, Client, HANDSHAKE_FAILED, Reply, ReplyStream, RequestSender, RpcError,
+};
+use crate::environment::{ConnectionConfig, Credentials, Environment, FileWriter, TERMINAL_OUTPUT};
 
 /// What happened, in order: requests (their `Debug` text), files, programs, failed connections.
 type Log = Rc<RefCell<Vec<String>>>;
 
-/// Answers of one kind of stream: a list of streams, each a list of replies.
+/// The scripted responses for one kind of stream: a list of streams, each a list of responses.
 type Streams<T> = RefCell<VecDeque<Vec<Result<T, RpcError>>>>;
 
-/// The scripted part.
+/// The scripted behaviour of the mock host and its client.
 #[derive(Default)]
 pub(super) struct Script {
     pub(super) invocation: Invocation,
@@ -33,12 +36,12 @@ pub(super) struct Script {
     pub(super) stdin: Stdin,
     pub(super) is_stdout_a_terminal: bool,
     pub(super) variables: Vec<(&'static str, &'static str)>,
-    /// Unary requests that fail, by the beginning of their `Debug` text.
+    /// Unary requests that fail, matched by a prefix of their `Debug` output.
     pub(super) errors: Vec<(&'static str, RpcError)>,
-    /// Unary requests that take some time, by the beginning of their `Debug` text.
+    /// Unary requests that are delayed, matched by a prefix of their `Debug` output.
     pub(super) slow: Vec<(&'static str, Duration)>,
-    /// What `range`, `status`, `alarm`, `member_list` and `member_add` answer; the others answer
-    /// empty messages.
+    /// The responses of `range`, `status`, `alarm`, `member_list` and `member_add`; other RPCs
+    /// return empty messages.
     pub(super) range: RangeResponse,
     pub(super) status: VecDeque<StatusResponse>,
     pub(super) alarms: Vec<AlarmMember>,
@@ -47,14 +50,14 @@ pub(super) struct Script {
     pub(super) watches: Streams<WatchResponse>,
     pub(super) keep_alives: Streams<LeaseKeepAliveResponse>,
     pub(super) snapshot: RefCell<Vec<SnapshotResponse>>,
-    /// Endpoints that refuse connections: some for ever, all until `reachable_from`.
+    /// Endpoints that always refuse connections. All others do so until `reachable_from`.
     pub(super) unreachable: Vec<&'static str>,
     pub(super) reachable_from: Duration,
     /// The time during which TLS handshakes fail.
-    pub(super) untrusted: Range<Duration>,
+    pub(super) tls_failure_period: Range<Duration>,
     pub(super) interrupt_at: Option<Duration>,
-    /// The exit code of programs.
-    pub(super) program_ends: i32,
+    /// The exit code of executed programs.
+    pub(super) program_exit_code: i32,
 }
 
 #[derive(Clone, Default)]
@@ -77,7 +80,7 @@ impl Clock {
         .boxed_local()
     }
 
-    /// Lets time pass until the next sleeper wakes.
+    /// Advances the clock to the next sleeper's deadline.
     fn advance(&self) {
         let sleepers = self.sleepers.take();
         let later = sleepers.iter().map(|(at, _)| *at).filter(|at| *at > self.now.get());
@@ -96,9 +99,9 @@ pub(super) struct Host {
     stderr: RefCell<Vec<u8>>,
 }
 
-/// The results of a run.
+/// The result of running a command line.
 #[derive(Debug)]
-pub(super) struct Ran {
+pub(super) struct RunResult {
     pub(super) code: i32,
     pub(super) stdout: String,
     pub(super) stderr: String,
@@ -107,7 +110,7 @@ pub(super) struct Ran {
 }
 
 /// Runs a command line; its words are split at spaces, and `''` is an empty word.
-pub(super) fn run(line: &str, script: Script) -> Ran {
+pub(super) fn run(line: &str, script: Script) -> RunResult {
     let words = line.split_whitespace().map(|word| word.replace("''", "").into_bytes()).collect();
     let host = Host {
         script: Rc::new(script),
@@ -127,7 +130,7 @@ pub(super) fn run(line: &str, script: Script) -> Ran {
         }
     };
     let text = |bytes: RefCell<Vec<u8>>| String::from_utf8(bytes.into_inner()).unwrap();
-    Ran {
+    RunResult {
         code,
         stdout: text(host.stdout),
         stderr: text(host.stderr),
@@ -139,8 +142,8 @@ pub(super) fn run(line: &str, script: Script) -> Ran {
 /// The remaining lines of standard input.
 pub(super) type Stdin = RefCell<VecDeque<Vec<u8>>>;
 
-/// `input` as standard input.
-pub(super) fn typed(input: impl AsRef<[u8]>) -> Stdin {
+/// Converts `input` to scripted standard input.
+pub(super) fn stdin_from(input: impl AsRef<[u8]>) -> Stdin {
     let lines = input.as_ref().split_inclusive(|byte| *byte == b'\n');
     RefCell::new(lines.map(<[u8]>::to_vec).collect())
 }
@@ -166,7 +169,7 @@ impl Environment for Host {
         self.stderr.borrow_mut().extend_from_slice(data);
     }
 
-    /// A line `...` of the script is a pause of a second.
+    /// A scripted line `...` is a pause of one second.
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         let line = self.script.stdin.borrow_mut().pop_front();
         if line.as_deref() == Some(b"...") {
@@ -226,15 +229,15 @@ impl Environment for Host {
 
     fn connect(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> LocalBoxFuture<'_, Result<Box<dyn Client>, RpcError>> {
         let endpoints = connection.endpoints.join(" ");
-        let is_there = self.clock.now.get() >= self.script.reachable_from;
-        if self.script.unreachable.contains(&endpoints.as_str()) || !is_there {
+        let is_up = self.clock.now.get() >= self.script.reachable_from;
+        if self.script.unreachable.contains(&endpoints.as_str()) || !is_up {
             let message = format!("{endpoints} refuses");
             return ready(Err(RpcError { code: 14, message })).boxed_local();
         }
-        if self.script.untrusted.contains(&self.clock.now.get()) {
+        if self.script.tls_failure_period.contains(&self.clock.now.get()) {
             let message = HANDSHAKE_FAILED.to_owned();
             return ready(Err(RpcError { code: 14, message })).boxed_local();
         }
@@ -249,7 +252,7 @@ impl Environment for Host {
             self.log.borrow_mut().push(shown);
         }
         let (script, clock, log) = (self.script.clone(), self.clock.clone(), self.log.clone());
-        let client = Scripted { script, clock, log };
+        let client = ScriptedClient { script, clock, log };
         ready(Ok(Box::new(client) as Box<dyn Client>)).boxed_local()
     }
 
@@ -259,7 +262,7 @@ impl Environment for Host {
         variables: &[(String, String)],
     ) -> LocalBoxFuture<'_, Result<i32, String>> {
         self.log.borrow_mut().push(format!("execute {command:?} {variables:?}"));
-        ready(Ok(self.script.program_ends)).boxed_local()
+        ready(Ok(self.script.program_exit_code)).boxed_local()
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {
@@ -287,40 +290,40 @@ impl FileWriter for File {
     }
 }
 
-struct Scripted {
+struct ScriptedClient {
     script: Rc<Script>,
     clock: Clock,
     log: Log,
 }
 
-impl Scripted {
-    fn answer<Q: Debug, A: 'static>(&self, request: &Q, answer: A) -> Reply<'static, A> {
+impl ScriptedClient {
+    fn respond<Q: Debug, A: 'static>(&self, request: &Q, response: A) -> Reply<'static, A> {
         let shown = format!("{request:?}");
         let mut errors = self.script.errors.iter();
         let error = errors.find(|(start, _)| shown.starts_with(start));
         let mut slow = self.script.slow.iter();
         let pause = slow.find(|(start, _)| shown.starts_with(start)).map(|(_, pause)| *pause);
         self.log.borrow_mut().push(shown);
-        let answer = error.map_or(Ok(answer), |(_, error)| Err(error.clone()));
+        let response = error.map_or(Ok(response), |(_, error)| Err(error.clone()));
         match pause {
-            Some(pause) => self.clock.sleep(pause).map(|()| answer).boxed_local(),
-            None => ready(answer).boxed_local(),
+            Some(pause) => self.clock.sleep(pause).map(|()| response).boxed_local(),
+            None => ready(response).boxed_local(),
         }
     }
 
-    /// The next stream of the script; when the list is empty, one that never answers.
-    fn open<Q: Debug + 'static, A: 'static>(&self, streams: &Streams<A>) -> Duplex<Q, A> {
+    /// Opens the next scripted stream, or one that never responds if none is left.
+    fn open<Q: Debug + 'static, A: 'static>(&self, streams: &Streams<A>) -> BidiStream<Q, A> {
         let replies = match streams.borrow_mut().pop_front() {
             Some(replies) => stream::iter(replies).boxed_local(),
             None => stream::pending().boxed_local(),
         };
-        Duplex { requests: Box::new(Sink(self.log.clone())), replies }
+        BidiStream { requests: Box::new(Sink(self.log.clone())), replies }
     }
 }
 
 struct Sink(Log);
 
-impl<Q: Debug> Requests<Q> for Sink {
+impl<Q: Debug> RequestSender<Q> for Sink {
     fn send(&self, request: Q) -> Result<(), RpcError> {
         self.0.borrow_mut().push(format!("{request:?}"));
         Ok(())
@@ -330,12 +333,12 @@ impl<Q: Debug> Requests<Q> for Sink {
 macro_rules! unary {
     ($($method:ident $request:ident $reply:ident;)*) => {$(
         fn $method(&self, request: $request) -> Reply<'_, $reply> {
-            self.answer(&request, $reply::default())
+            self.respond(&request, $reply::default())
         }
     )*};
 }
 
-impl Client for Scripted {
+impl Client for ScriptedClient {
     unary! {
         put PutRequest PutResponse;
         delete_range DeleteRangeRequest DeleteRangeResponse;
@@ -355,49 +358,50 @@ impl Client for Scripted {
     }
 
     fn range(&self, request: RangeRequest) -> Reply<'_, RangeResponse> {
-        self.answer(&request, self.script.range.clone())
+        self.respond(&request, self.script.range.clone())
     }
 
     fn member_list(&self, request: MemberListRequest) -> Reply<'_, MemberListResponse> {
-        self.answer(
+        self.respond(
             &request,
             MemberListResponse { header: None, members: self.script.members.clone() },
         )
     }
 
     fn member_add(&self, request: MemberAddRequest) -> Reply<'_, MemberAddResponse> {
-        self.answer(&request, self.script.member_add.clone())
+        self.respond(&request, self.script.member_add.clone())
     }
 
     fn status(&self, request: StatusRequest) -> Reply<'_, StatusResponse> {
-        let asked = self.log.borrow().iter().filter(|line| *line == "StatusRequest").count();
-        let status = self.script.status.get(asked).cloned().unwrap_or_default();
-        self.answer(&request, status)
+        let request_count =
+            self.log.borrow().iter().filter(|line| *line == "StatusRequest").count();
+        let status = self.script.status.get(request_count).cloned().unwrap_or_default();
+        self.respond(&request, status)
     }
 
     fn alarm(&self, request: AlarmRequest) -> Reply<'_, AlarmResponse> {
         let is_deactivate = request.action() == alarm_request::AlarmAction::Deactivate;
-        let is_it = |alarm: &&AlarmMember| {
+        let is_match = |alarm: &&AlarmMember| {
             !is_deactivate || alarm.member_id == request.member_id && alarm.alarm == request.alarm
         };
-        let alarms = self.script.alarms.iter().filter(is_it).cloned().collect();
-        self.answer(&request, AlarmResponse { header: None, alarms })
+        let alarms = self.script.alarms.iter().filter(is_match).cloned().collect();
+        self.respond(&request, AlarmResponse { header: None, alarms })
     }
 
-    fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
+    fn watch(&self) -> BidiStream<WatchRequest, WatchResponse> {
         self.open(&self.script.watches)
     }
 
-    fn watch_without_leader(&self) -> Duplex<WatchRequest, WatchResponse> {
+    fn watch_without_leader(&self) -> BidiStream<WatchRequest, WatchResponse> {
         self.log.borrow_mut().push("a leader is not needed".to_owned());
         self.open(&self.script.watches)
     }
 
-    fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
+    fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
         self.open(&self.script.keep_alives)
     }
 
-    fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
+    fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {
         self.log.borrow_mut().push(format!("{request:?}"));
         stream::iter(self.script.snapshot.take().into_iter().map(Ok)).boxed_local()
     }

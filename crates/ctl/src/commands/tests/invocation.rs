@@ -1,9 +1,9 @@
 //! Called as `coracle ctl`, the commands use that name.
 
-use super::host::{Ran, Script, run};
+use super::host::{RunResult, Script, run};
 use crate::{Invocation, RELEASE};
 
-fn coracle(line: &str) -> Ran {
+fn coracle(line: &str) -> RunResult {
     run(line, Script { invocation: Invocation::Coracle, ..Script::default() })
 }
 
@@ -13,10 +13,10 @@ fn ctl_01_coracle_names_itself_and_prints_an_error_once() {
         coracle("foo").stderr,
         "Error: unknown command \"foo\" for \"coracle ctl\"\nRun 'coracle ctl --help' for usage.\n"
     );
-    let ran = coracle("lease list --bogus");
-    assert_eq!((ran.code, ran.stdout.as_str()), (1, ""));
+    let result = coracle("lease list --bogus");
+    assert_eq!((result.code, result.stdout.as_str()), (1, ""));
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "Error: unknown flag: --bogus\nRun 'coracle ctl lease list --help' for usage.\n"
     );
 }
@@ -33,7 +33,7 @@ fn ctl_01_no_help_of_coracle_tells_the_user_to_run_etcdctl() {
 }
 
 #[test]
-fn ctl_01_the_release_follows_the_lines_that_scripts_read() {
+fn ctl_01_version_prints_the_release_after_etcdctls_lines() {
     let etcds = run("version", Script::default()).stdout;
     assert_eq!(coracle("version").stdout, format!("{etcds}Coracle version: {RELEASE}\n"));
 }
@@ -41,8 +41,11 @@ fn ctl_01_the_release_follows_the_lines_that_scripts_read() {
 #[test]
 fn ctl_01_only_coracle_warns_of_ignored_arguments() {
     for line in ["put k two words", "get a b words"] {
-        let (ran, etcds) = (coracle(line), run(line, Script::default()));
-        assert!(ran.stderr.starts_with("Warning: the arguments from \"words\" on"), "{ran:?}");
-        assert_eq!((ran.code, ran.log, etcds.stderr), (0, etcds.log, String::new()));
+        let (result, etcds) = (coracle(line), run(line, Script::default()));
+        assert!(
+            result.stderr.starts_with("Warning: the arguments from \"words\" on"),
+            "{result:?}"
+        );
+        assert_eq!((result.code, result.log, etcds.stderr), (0, etcds.log, String::new()));
     }
 }

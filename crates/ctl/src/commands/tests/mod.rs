@@ -1,7 +1,7 @@
 //! Runs command lines with a scripted host, and checks requests, output and exit codes.
 //!
-//! The texts and exit codes of mistakes were recorded from etcdctl 3.5.1, or follow the source of
-//! 3.7.1 where it differs.
+//! The messages and exit codes of usage errors were recorded from etcdctl 3.5.1, or follow the
+//! source of 3.7.1 where it differs.
 
 mod endpoints;
 mod hints;
@@ -18,7 +18,7 @@ use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUni
 use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_api::etcdserverpb::*;
 
-use self::host::{Ran, Script, run, typed};
+use self::host::{RunResult, Script, run, stdin_from};
 use crate::client::RpcError;
 
 fn error(code: u32, message: &str) -> RpcError {
@@ -27,19 +27,19 @@ fn error(code: u32, message: &str) -> RpcError {
 
 /// The requests that a command line makes.
 fn requests(line: &str) -> Vec<String> {
-    let ran = run(line, Script::default());
-    assert_eq!(ran.code, 0, "{line}: {ran:?}");
-    ran.log
+    let result = run(line, Script::default());
+    assert_eq!(result.code, 0, "{line}: {result:?}");
+    result.log
 }
 
-fn sends(line: &str, request: impl Debug) {
+fn assert_sends(line: &str, request: impl Debug) {
     assert_eq!(requests(line), [format!("{request:?}")], "{line}");
 }
 
 /// Checks that the command ends with this exit code and error, and prints nothing else.
-fn fails(line: &str, code: i32, message: &str) {
-    let ran = run(line, Script::default());
-    let shown = (ran.code, ran.stderr.as_str(), ran.stdout.as_str());
+fn assert_fails(line: &str, code: i32, message: &str) {
+    let result = run(line, Script::default());
+    let shown = (result.code, result.stderr.as_str(), result.stdout.as_str());
     assert_eq!(shown, (code, format!("Error: {message}\n").as_str(), ""), "{line}");
 }
 
@@ -49,22 +49,28 @@ fn range(key: &'static str, range_end: &'static str) -> RangeRequest {
 
 #[test]
 fn ctl_05_get_s_flags_become_a_range_request() {
-    sends("get foo", range("foo", ""));
-    sends("get a b", range("a", "b"));
-    sends("get foo --max-mod-rev=-1", range("foo", ""));
-    sends("get a b c", range("a", "b"));
-    sends("g foo --prefix", range("foo", "fop"));
-    sends("get '' --prefix", range("\0", "\0"));
-    sends("get foo --from-key", range("foo", "\0"));
-    sends("get '' --from-key", range("\0", "\0"));
-    sends("get foo --consistency=s", RangeRequest { serializable: true, ..range("foo", "") });
-    sends(
+    assert_sends("get foo", range("foo", ""));
+    assert_sends("get a b", range("a", "b"));
+    assert_sends("get foo --max-mod-rev=-1", range("foo", ""));
+    assert_sends("get a b c", range("a", "b"));
+    assert_sends("g foo --prefix", range("foo", "fop"));
+    assert_sends("get '' --prefix", range("\0", "\0"));
+    assert_sends("get foo --from-key", range("foo", "\0"));
+    assert_sends("get '' --from-key", range("\0", "\0"));
+    assert_sends(
+        "get foo --consistency=s",
+        RangeRequest { serializable: true, ..range("foo", "") },
+    );
+    assert_sends(
         "get foo --rev 3 --limit=0x10 --keys-only",
         RangeRequest { revision: 3, limit: 16, keys_only: true, ..range("foo", "") },
     );
-    sends("get foo --rev=-1", range("foo", ""));
-    sends("get foo -w fields --count-only", RangeRequest { count_only: true, ..range("foo", "") });
-    sends(
+    assert_sends("get foo --rev=-1", range("foo", ""));
+    assert_sends(
+        "get foo -w fields --count-only",
+        RangeRequest { count_only: true, ..range("foo", "") },
+    );
+    assert_sends(
         "get foo --order descend --sort-by modify",
         RangeRequest {
             sort_order: SortOrder::Descend.into(),
@@ -72,8 +78,8 @@ fn ctl_05_get_s_flags_become_a_range_request() {
             ..range("foo", "")
         },
     );
-    sends("get foo --order ASCEND --sort-by KEY", range("foo", ""));
-    sends(
+    assert_sends("get foo --order ASCEND --sort-by KEY", range("foo", ""));
+    assert_sends(
         "get foo --min-mod-rev 1 --max-mod-rev 2 --min-create-rev 3 --max-create-rev 4",
         RangeRequest {
             min_mod_revision: 1,
@@ -94,35 +100,35 @@ fn ctl_05_a_prefix_of_the_highest_bytes_has_no_end() {
 #[test]
 fn ctl_05_put_and_del_become_their_requests() {
     let put = PutRequest { key: "foo".into(), value: "bar".into(), ..Default::default() };
-    sends("put foo bar", &put);
-    sends("put foo bar baz", &put);
-    sends("put foo bar --lease 1f", PutRequest { lease: 31, ..put.clone() });
-    sends("put foo --prev-kv bar", PutRequest { prev_kv: true, ..put.clone() });
-    sends("put -- foo -v", PutRequest { value: "-v".into(), ..put.clone() });
-    sends(
+    assert_sends("put foo bar", &put);
+    assert_sends("put foo bar baz", &put);
+    assert_sends("put foo bar --lease 1f", PutRequest { lease: 31, ..put.clone() });
+    assert_sends("put foo --prev-kv bar", PutRequest { prev_kv: true, ..put.clone() });
+    assert_sends("put -- foo -v", PutRequest { value: "-v".into(), ..put.clone() });
+    assert_sends(
         "put foo --ignore-value --ignore-lease",
         PutRequest { value: "".into(), ignore_value: true, ignore_lease: true, ..put.clone() },
     );
-    let stdin = typed("from stdin\ntwo");
-    let ran = run("put foo", Script { stdin, ..Default::default() });
+    let stdin = stdin_from("from stdin\ntwo");
+    let result = run("put foo", Script { stdin, ..Default::default() });
     let request = PutRequest { value: "from stdin\ntwo".into(), ..put };
-    assert_eq!(ran.log, [format!("{request:?}")]);
-    assert_eq!(ran.stdout, "OK\n");
+    assert_eq!(result.log, [format!("{request:?}")]);
+    assert_eq!(result.stdout, "OK\n");
 
     let del = |key: &'static str, range_end: &'static str, prev_kv| DeleteRangeRequest {
         key: key.into(),
         range_end: range_end.into(),
         prev_kv,
     };
-    sends("del foo", del("foo", "", false));
-    sends("del a b --range --prev-kv", del("a", "b", true));
-    sends("del foo --prefix", del("foo", "fop", false));
-    sends("del '' --from-key", del("\0", "\0", false));
+    assert_sends("del foo", del("foo", "", false));
+    assert_sends("del a b --range --prev-kv", del("a", "b", true));
+    assert_sends("del foo --prefix", del("foo", "fop", false));
+    assert_sends("del '' --from-key", del("\0", "\0", false));
 }
 
 #[test]
 fn ctl_07_a_transaction_is_read_from_standard_input() {
-    let stdin = typed(concat!(
+    let stdin = stdin_from(concat!(
         "mod(\"key1\") > \"0\"\n",
         "\n",
         "put key1 \"over wrote\" --prev-kv\n",
@@ -132,7 +138,7 @@ fn ctl_07_a_transaction_is_read_from_standard_input() {
         "  \n",
     ));
     let script = Script { stdin, ..Default::default() };
-    let ran = run("txn -i", script);
+    let result = run("txn -i", script);
     let operation = |request| RequestOp { request: Some(request) };
     let request = TxnRequest {
         compare: vec![Compare {
@@ -157,16 +163,16 @@ fn ctl_07_a_transaction_is_read_from_standard_input() {
             prev_kv: false,
         }))],
     };
-    assert_eq!(ran.log, [format!("{request:?}")]);
+    assert_eq!(result.log, [format!("{request:?}")]);
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         "compares:\nsuccess requests (get, put, del):\nfailure requests (get, put, del):\n\
          FAILURE\n"
     );
 }
 
 #[test]
-fn ctl_02_a_transaction_may_come_from_any_editor() {
+fn ctl_02_a_transaction_may_use_any_encoding_and_line_ending() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let expected = run_txn(b"\nput a b\n\nget a\n\n");
     assert_eq!(expected.code, 0);
@@ -180,12 +186,12 @@ fn ctl_02_a_transaction_may_come_from_any_editor() {
     }
 }
 
-fn run_txn(input: &[u8]) -> Ran {
-    run("txn", Script { stdin: typed(input), ..Default::default() })
+fn run_txn(input: &[u8]) -> RunResult {
+    run("txn", Script { stdin: stdin_from(input), ..Default::default() })
 }
 
 #[test]
-fn ctl_02_mistakes_in_transactions_have_their_exit_codes() {
+fn ctl_02_invalid_transactions_have_their_exit_codes() {
     for (input, code, message) in [
         ("", 3, "EOF"),
         ("foo\n", 3, "malformed comparison: foo"),
@@ -208,33 +214,33 @@ fn ctl_02_mistakes_in_transactions_have_their_exit_codes() {
         ),
         ("\nget a", 3, "EOF"),
     ] {
-        let script = Script { stdin: typed(input), ..Default::default() };
-        let ran = run("txn", script);
-        let shown = (ran.code, ran.stderr.as_str());
+        let script = Script { stdin: stdin_from(input), ..Default::default() };
+        let result = run("txn", script);
+        let shown = (result.code, result.stderr.as_str());
         assert_eq!(shown, (code, format!("Error: {message}\n").as_str()), "{input:?}");
-        assert!(ran.log.is_empty());
+        assert!(result.log.is_empty());
     }
 }
 
 #[test]
-fn leases_and_members_become_their_requests() {
-    sends("lease grant 60", LeaseGrantRequest { ttl: 60, id: 0 });
-    sends("lease revoke 1f", LeaseRevokeRequest { id: 31 });
-    sends("lease timetolive 1f --keys", LeaseTimeToLiveRequest { id: 31, keys: true });
-    sends("lease list", LeaseLeasesRequest {});
-    sends("compaction 7 --physical", CompactionRequest { revision: 7, physical: true });
-    sends("member list", MemberListRequest { linearizable: true });
-    sends("member list --consistency=s", MemberListRequest { linearizable: false });
-    sends("member remove ff", MemberRemoveRequest { id: 255 });
-    sends("member promote ff", MemberPromoteRequest { id: 255 });
-    sends(
+fn lease_and_member_commands_send_the_right_requests() {
+    assert_sends("lease grant 60", LeaseGrantRequest { ttl: 60, id: 0 });
+    assert_sends("lease revoke 1f", LeaseRevokeRequest { id: 31 });
+    assert_sends("lease timetolive 1f --keys", LeaseTimeToLiveRequest { id: 31, keys: true });
+    assert_sends("lease list", LeaseLeasesRequest {});
+    assert_sends("compaction 7 --physical", CompactionRequest { revision: 7, physical: true });
+    assert_sends("member list", MemberListRequest { linearizable: true });
+    assert_sends("member list --consistency=s", MemberListRequest { linearizable: false });
+    assert_sends("member remove ff", MemberRemoveRequest { id: 255 });
+    assert_sends("member promote ff", MemberPromoteRequest { id: 255 });
+    assert_sends(
         "member update ff --peer-urls=http://a:1,https://b:2",
         MemberUpdateRequest {
             id: 255,
             peer_ur_ls: vec!["http://a:1".into(), "https://b:2".into()],
         },
     );
-    sends("endpoint hashkv --rev 5", HashKvRequest { revision: 5 });
+    assert_sends("endpoint hashkv --rev 5", HashKvRequest { revision: 5 });
 }
 
 #[test]
@@ -253,11 +259,11 @@ fn member_add_prints_how_to_start_the_member() {
         },
         ..Default::default()
     };
-    let ran = run("member add new --learner --peer-urls=http://n:2380", script);
+    let result = run("member add new --learner --peer-urls=http://n:2380", script);
     let request = MemberAddRequest { peer_ur_ls: vec!["http://n:2380".into()], is_learner: true };
-    assert_eq!(ran.log, [format!("{request:?}")]);
+    assert_eq!(result.log, [format!("{request:?}")]);
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         "Member                7 added to cluster               ab\n\n\
          ETCD_NAME=\"new\"\n\
          ETCD_INITIAL_CLUSTER=\"old=http://o:2380,new=http://n:2380\"\n\
@@ -267,7 +273,7 @@ fn member_add_prints_how_to_start_the_member() {
 }
 
 #[test]
-fn ctl_02_mistakes_in_arguments_of_keys_and_connections() {
+fn ctl_02_usage_errors_of_key_commands_and_connection_flags() {
     for (line, code, message) in [
         ("put", 128, "put command needs 1 argument and input from stdin or 2 arguments"),
         ("put a", 128, "put command needs 1 argument and input from stdin or 2 arguments"),
@@ -313,12 +319,12 @@ fn ctl_02_mistakes_in_arguments_of_keys_and_connections() {
         ("get f --cert=", 128, "empty string is passed to --cert option"),
         ("get f --cert x", 128, "KeyFile and CertFile must both be present[key: , cert: x]"),
     ] {
-        fails(line, code, message);
+        assert_fails(line, code, message);
     }
 }
 
 #[test]
-fn ctl_02_mistakes_in_arguments_of_the_other_commands() {
+fn ctl_02_usage_errors_of_the_other_commands() {
     const ID: &str = "(strconv.ParseUint: parsing \"zz\": invalid syntax), expecting ID in Hex";
     const LEASE: &str = "(strconv.ParseInt: parsing \"zz\": invalid syntax), expecting ID in Hex";
     let bad_member = format!("bad member ID arg {ID}");
@@ -363,7 +369,7 @@ fn ctl_02_mistakes_in_arguments_of_the_other_commands() {
         ("watch a b --prefix", 128, "`range_end` and `--prefix` are mutually exclusive"),
         ("watch a --", 128, "bad number of arguments (found separator --, but no commands)"),
     ] {
-        fails(line, code, message);
+        assert_fails(line, code, message);
     }
 }
 
@@ -380,8 +386,8 @@ fn ctl_02_errors_of_the_server_are_printed_unchanged() {
             .map(|request| (request, not_found()));
         let mut errors = errors.to_vec();
         errors.push(("LeaseTimeToLiveRequest", not_found()));
-        let ran = run(line, Script { errors, ..Default::default() });
-        assert_eq!((ran.code, ran.stderr), (code, format!("Error: {message}\n")), "{line}");
+        let result = run(line, Script { errors, ..Default::default() });
+        assert_eq!((result.code, result.stderr), (code, format!("Error: {message}\n")), "{line}");
     }
 }
 
@@ -396,10 +402,10 @@ fn ctl_02_errors_without_a_code_are_printed_like_those_of_gos_client() {
         ("endpoint hashkv", "HashKvRequest", "Failed to get the hash of endpoint 127.0.0.1:2379"),
     ] {
         let errors = vec![(request, error(2, "disk is on fire"))];
-        let ran = run(line, Script { errors, ..Default::default() });
+        let result = run(line, Script { errors, ..Default::default() });
         let text = "rpc error: code = Unknown desc = disk is on fire";
-        assert!(ran.stderr.starts_with(&format!("{message} ({text})\n")), "{}", ran.stderr);
-        assert_eq!(ran.code, 1);
+        assert!(result.stderr.starts_with(&format!("{message} ({text})\n")), "{}", result.stderr);
+        assert_eq!(result.code, 1);
     }
 }
 
@@ -414,17 +420,17 @@ fn cc_01_a_lease_without_a_time_to_live_gets_go_s_default() {
 
 #[test]
 fn ctl_01_the_error_for_an_unknown_command_suggests_similar_ones() {
-    let ran = run("gett foo", Script::default());
-    assert_eq!(ran.code, 1);
+    let result = run("gett foo", Script::default());
+    assert_eq!(result.code, 1);
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "Error: unknown command \"gett\" for \"etcdctl\"\n\nDid you mean this?\n\tget\n\n\
          Run 'etcdctl --help' for usage.\n\
          Error: unknown command \"gett\" for \"etcdctl\"\n\nDid you mean this?\n\tget\n\n"
     );
-    let ran = run("foo", Script::default());
+    let result = run("foo", Script::default());
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "Error: unknown command \"foo\" for \"etcdctl\"\nRun 'etcdctl --help' for usage.\n\
          Error: unknown command \"foo\" for \"etcdctl\"\n"
     );
@@ -432,8 +438,8 @@ fn ctl_01_the_error_for_an_unknown_command_suggests_similar_ones() {
 
 #[test]
 fn ctl_01_groups_and_invalid_flags_print_help() {
-    let ran = run("lease", Script::default());
-    assert_eq!(ran.code, 0);
+    let result = run("lease", Script::default());
+    assert_eq!(result.code, 0);
     let expected = "NAME:\n\tlease - Lease related commands\n\n\
                     USAGE:\n\tetcdctl lease <subcommand> [flags]\n\n\
                     API VERSION:\n\t3.7\n\n\n\
@@ -445,59 +451,59 @@ fn ctl_01_groups_and_invalid_flags_print_help() {
                     \ttimetolive\tGet lease information\n\n\
                     OPTIONS:\n  -h, --help[=false]\thelp for lease\n\n\
                     GLOBAL OPTIONS:\n";
-    assert_eq!(ran.stdout.get(..expected.len()), Some(expected));
-    assert_eq!(run("help lease", Script::default()).stdout, ran.stdout);
+    assert_eq!(result.stdout.get(..expected.len()), Some(expected));
+    assert_eq!(run("help lease", Script::default()).stdout, result.stdout);
     assert_eq!(run("lease list -h", Script::default()).code, 0);
 
-    let ran = run("get f --bogus", Script::default());
-    assert_eq!(ran.code, 1);
-    assert!(ran.stdout.starts_with("NAME:\n\tget - "), "{}", ran.stdout);
-    assert_eq!(ran.stderr, "Error: unknown flag: --bogus\n\nError: unknown flag: --bogus\n");
+    let result = run("get f --bogus", Script::default());
+    assert_eq!(result.code, 1);
+    assert!(result.stdout.starts_with("NAME:\n\tget - "), "{}", result.stdout);
+    assert_eq!(result.stderr, "Error: unknown flag: --bogus\n\nError: unknown flag: --bogus\n");
     let option = "      --consistency=\"l\"\t\t\tLinearizable(l) or Serializable(s)\n";
-    assert!(ran.stdout.contains(option), "{}", ran.stdout);
+    assert!(result.stdout.contains(option), "{}", result.stdout);
 }
 
 #[test]
 fn ctl_01_endpoints_and_credentials_reach_the_host() {
-    let ran = run("get a --endpoints=x:1,y:2 --user root:pw", Script::default());
-    assert_eq!(ran.log[..2], ["connect x:1 y:2", "as (\"root\", \"pw\")"]);
-    let ran = run("get a --user root --password p:w", Script::default());
-    assert_eq!(ran.log[0], "as (\"root\", \"p:w\")");
-    let ran = run("get a --user root", Script::default());
-    assert_eq!(ran.log[0], "as (\"root\", \"secret\")");
+    let result = run("get a --endpoints=x:1,y:2 --user root:pw", Script::default());
+    assert_eq!(result.log[..2], ["connect x:1 y:2", "as (\"root\", \"pw\")"]);
+    let result = run("get a --user root --password p:w", Script::default());
+    assert_eq!(result.log[0], "as (\"root\", \"p:w\")");
+    let result = run("get a --user root", Script::default());
+    assert_eq!(result.log[0], "as (\"root\", \"secret\")");
     let variables = vec![("ETCDCTL_ENDPOINTS", "z:3")];
-    let ran = run("get a", Script { variables, ..Default::default() });
-    assert_eq!(ran.log[0], "connect z:3");
-    let ran = run("get a --auth-jwt-token t.o.k", Script::default());
-    assert_eq!(ran.log[0], "with t.o.k");
-    let ran = run("get a --auth-jwt-token t.o.k --user root:pw", Script::default());
-    let refused = "Error: --auth-jwt-token and --user cannot be used together\n";
-    assert_eq!((ran.code, ran.stderr.as_str()), (128, refused));
+    let result = run("get a", Script { variables, ..Default::default() });
+    assert_eq!(result.log[0], "connect z:3");
+    let result = run("get a --auth-jwt-token t.o.k", Script::default());
+    assert_eq!(result.log[0], "with t.o.k");
+    let result = run("get a --auth-jwt-token t.o.k --user root:pw", Script::default());
+    let expected_error = "Error: --auth-jwt-token and --user cannot be used together\n";
+    assert_eq!((result.code, result.stderr.as_str()), (128, expected_error));
 }
 
 #[test]
 fn ctl_01_endpoints_are_found_by_dns() {
-    let ran = run("get a -d x.org --discovery-srv-name blue", Script::default());
+    let result = run("get a -d x.org --discovery-srv-name blue", Script::default());
     let all = ["discover x.org blue", "connect https://m1.x.org:1 http://m2.x.org:2"];
-    assert_eq!(ran.log[..2], all);
-    let ran = run("get a --discovery-srv x.org --insecure-discovery=false", Script::default());
-    assert_eq!(ran.log[..2], ["discover x.org ", "connect https://m1.x.org:1"]);
-    assert_eq!(ran.stderr, "ignoring discovered insecure endpoint \"http://m2.x.org:2\"\n");
-    let ran = run("get a --discovery-srv nowhere", Script::default());
-    let refused = "Error: dns lookup errors: no such host\n";
-    assert_eq!((ran.code, ran.stderr.as_str()), (1, refused));
+    assert_eq!(result.log[..2], all);
+    let result = run("get a --discovery-srv x.org --insecure-discovery=false", Script::default());
+    assert_eq!(result.log[..2], ["discover x.org ", "connect https://m1.x.org:1"]);
+    assert_eq!(result.stderr, "ignoring discovered insecure endpoint \"http://m2.x.org:2\"\n");
+    let result = run("get a --discovery-srv nowhere", Script::default());
+    let expected_error = "Error: dns lookup errors: no such host\n";
+    assert_eq!((result.code, result.stderr.as_str()), (1, expected_error));
 }
 
 #[test]
-fn an_unreachable_cluster_is_tried_until_the_timeout() {
+fn an_unreachable_cluster_is_retried_until_the_timeout() {
     let script = || Script { unreachable: vec!["a:1"], ..Default::default() };
-    let ran = run("get x --endpoints a:1 --command-timeout 3s", script());
-    assert_eq!((ran.code, ran.took), (1, Duration::from_secs(3)));
-    assert_eq!(ran.stderr, "a:1 refuses\nError: context deadline exceeded\n");
+    let result = run("get x --endpoints a:1 --command-timeout 3s", script());
+    assert_eq!((result.code, result.took), (1, Duration::from_secs(3)));
+    assert_eq!(result.stderr, "a:1 refuses\nError: context deadline exceeded\n");
 }
 
 #[test]
-fn endpoints_answer_one_by_one_and_failures_count_at_the_end() {
+fn all_endpoints_are_queried_and_any_failure_sets_the_exit_code() {
     let header = Some(ResponseHeader { member_id: 7, ..Default::default() });
     let status = StatusResponse { header, version: "3.7.0".into(), ..Default::default() };
     let script = || Script {
@@ -505,39 +511,39 @@ fn endpoints_answer_one_by_one_and_failures_count_at_the_end() {
         status: vec![status.clone()].into(),
         ..Default::default()
     };
-    let ran = run("endpoint status --endpoints a:1,b:2", script());
-    assert_eq!(ran.code, 1);
-    assert_eq!(ran.stdout, "a:1, 7, 3.7.0, 0 B, false, false, 0, 0, 0, \n");
+    let result = run("endpoint status --endpoints a:1,b:2", script());
+    assert_eq!(result.code, 1);
+    assert_eq!(result.stdout, "a:1, 7, 3.7.0, 0 B, false, false, 0, 0, 0, \n");
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "b:2 refuses\n\
          Failed to get the status of endpoint b:2 (context deadline exceeded)\n"
     );
-    let ran = run("endpoint health --endpoints a:1,b:2", script());
-    assert_eq!(ran.code, 1);
-    assert_eq!(ran.stdout, "a:1 is healthy: successfully committed proposal: took = 0s\n");
+    let result = run("endpoint health --endpoints a:1,b:2", script());
+    assert_eq!(result.code, 1);
+    assert_eq!(result.stdout, "a:1 is healthy: successfully committed proposal: took = 0s\n");
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "b:2 refuses\n\
          b:2 is unhealthy: failed to commit proposal: context deadline exceeded\n\
          Error: unhealthy cluster\n"
     );
-    let ran = run("defrag --endpoints b:2,a:1", script());
+    let result = run("defrag --endpoints b:2,a:1", script());
     assert_eq!(
-        (ran.code, ran.stdout.as_str()),
+        (result.code, result.stdout.as_str()),
         (1, "Finished defragmenting etcd member[a:1]. took 0s\n")
     );
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "b:2 refuses\nFailed to defragment etcd member[b:2]. took 0s. (context deadline exceeded)\n"
     );
 }
 
 #[test]
-fn an_alarm_or_a_failed_read_is_bad_health_but_a_refused_permission_is_not() {
+fn an_alarm_or_a_failed_read_is_unhealthy_but_permission_denied_is_not() {
     let health = |script| {
-        let ran = run("endpoint health -w json", script);
-        (ran.code, ran.stdout)
+        let result = run("endpoint health -w json", script);
+        (result.code, result.stdout)
     };
     let (code, text) = health(Script {
         alarms: vec![AlarmMember { member_id: 1, alarm: AlarmType::Nospace.into() }],
@@ -565,14 +571,14 @@ fn alarms_are_disarmed_one_by_one() {
         alarms: vec![alarm(1, AlarmType::Nospace), alarm(2, AlarmType::Corrupt)],
         ..Default::default()
     };
-    let ran = run("alarm disarm", script);
-    assert_eq!(ran.log.len(), 3);
-    assert!(ran.log[2].contains("Deactivate, member_id: 2, alarm: Corrupt"), "{:?}", ran.log);
-    assert_eq!(ran.stdout, "memberID:1 alarm:NOSPACE \nmemberID:2 alarm:CORRUPT \n");
+    let result = run("alarm disarm", script);
+    assert_eq!(result.log.len(), 3);
+    assert!(result.log[2].contains("Deactivate, member_id: 2, alarm: Corrupt"), "{:?}", result.log);
+    assert_eq!(result.stdout, "memberID:1 alarm:NOSPACE \nmemberID:2 alarm:CORRUPT \n");
 }
 
 #[test]
-fn the_leader_is_searched_among_the_endpoints() {
+fn move_leader_finds_the_leader_among_the_endpoints() {
     let status = |member_id| StatusResponse {
         header: Some(ResponseHeader { member_id, ..Default::default() }),
         leader: 0xb,
@@ -582,24 +588,28 @@ fn the_leader_is_searched_among_the_endpoints() {
         status: vec![status(0xa), status(0xb), status(0xc)].into(),
         ..Default::default()
     };
-    let ran = run("move-leader c --endpoints a:1,b:2,c:3", script());
-    assert_eq!(ran.stdout, "Leadership transferred from b to c\n");
-    assert_eq!(ran.log[2], "connect b:2");
-    assert_eq!(ran.log[4..], ["MoveLeaderRequest { target_id: 12 }"]);
-    let ran = run("move-leader c --endpoints a:1", script());
-    assert_eq!(ran.code, 128);
-    assert_eq!(ran.stderr, "Error: no leader endpoint given at [a:1]\n");
+    let result = run("move-leader c --endpoints a:1,b:2,c:3", script());
+    assert_eq!(result.stdout, "Leadership transferred from b to c\n");
+    assert_eq!(result.log[2], "connect b:2");
+    assert_eq!(result.log[4..], ["MoveLeaderRequest { target_id: 12 }"]);
+    let result = run("move-leader c --endpoints a:1", script());
+    assert_eq!(result.code, 128);
+    assert_eq!(result.stderr, "Error: no leader endpoint given at [a:1]\n");
 }
 
 #[cfg(feature = "native")]
 #[test]
-fn ctl_08_deleting_the_written_keys_has_a_separate_limit() {
+fn ctl_08_deleting_the_written_keys_has_a_separate_timeout() {
     for (seconds, code) in [(29, 0), (31, 1)] {
         let slow = vec![("DeleteRangeRequest", Duration::from_secs(seconds))];
-        let ran = run("check perf --command-timeout=1s", Script { slow, ..Script::default() });
-        assert_eq!((ran.code, ran.stdout.ends_with("PASS\n")), (code, code == 0), "{seconds}");
-        // The writing before takes a minute.
-        assert!(ran.took > Duration::from_secs(59 + seconds.min(30)), "{:?}", ran.took);
+        let result = run("check perf --command-timeout=1s", Script { slow, ..Script::default() });
+        assert_eq!(
+            (result.code, result.stdout.ends_with("PASS\n")),
+            (code, code == 0),
+            "{seconds}"
+        );
+        // The write phase before the deletion takes a minute.
+        assert!(result.took > Duration::from_secs(59 + seconds.min(30)), "{:?}", result.took);
     }
 }
 
@@ -607,7 +617,12 @@ fn ctl_08_deleting_the_written_keys_has_a_separate_limit() {
 fn the_help_marks_the_commands_that_etcdctl_lacks() {
     let mut commands = vec![&super::ROOT];
     while let Some(command) = commands.pop() {
-        assert_eq!(command.is_own(), command.short.ends_with("(not in etcd)"), "{}", command.name);
+        assert_eq!(
+            command.is_extension(),
+            command.short.ends_with("(not in etcd)"),
+            "{}",
+            command.name
+        );
         commands.extend(command.subcommands);
     }
 }

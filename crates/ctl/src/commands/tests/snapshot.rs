@@ -15,17 +15,20 @@ fn streaming(bytes: usize) -> Script {
 #[test]
 fn a_snapshot_on_standard_output_is_not_mixed_with_messages() {
     for line in ["snapshot save -", "snapshot save /dev/stdout"] {
-        let ran = run(line, streaming(544));
-        assert_eq!(ran.log, ["SnapshotRequest", "finish 544 bytes"]);
-        assert_eq!((ran.code, ran.stdout.as_str()), (0, ""));
-        assert_eq!(ran.stderr, "Snapshot saved to standard output\nServer version 3.7.0\n");
+        let result = run(line, streaming(544));
+        assert_eq!(result.log, ["SnapshotRequest", "finish 544 bytes"]);
+        assert_eq!((result.code, result.stdout.as_str()), (0, ""));
+        assert_eq!(result.stderr, "Snapshot saved to standard output\nServer version 3.7.0\n");
     }
 }
 
 #[test]
 fn a_terminal_or_a_truncated_stream_fails_the_snapshot() {
-    let ran = run("snapshot save -", Script { is_stdout_a_terminal: true, ..streaming(544) });
-    assert!(ran.code == 128 && ran.log.is_empty() && ran.stderr.contains("redirect"), "{ran:?}");
-    let ran = run("snapshot save -", streaming(512));
-    assert!(ran.code == 5 && !ran.stderr.contains("saved"), "{ran:?}");
+    let result = run("snapshot save -", Script { is_stdout_a_terminal: true, ..streaming(544) });
+    assert!(
+        result.code == 128 && result.log.is_empty() && result.stderr.contains("redirect"),
+        "{result:?}"
+    );
+    let result = run("snapshot save -", streaming(512));
+    assert!(result.code == 5 && !result.stderr.contains("saved"), "{result:?}");
 }

@@ -8,7 +8,7 @@ use coracle_api::etcdserverpb::*;
 use coracle_api::mvccpb::{Event, KeyValue, event::EventType};
 
 use super::error;
-use super::host::{Ran, Script, run};
+use super::host::{RunResult, Script, run};
 use crate::client::RpcError;
 
 type Stream<T> = Vec<Result<T, RpcError>>;
@@ -50,7 +50,7 @@ fn compacted(watch_id: i64) -> Result<WatchResponse, RpcError> {
     })
 }
 
-fn watching(line: &str, streams: Vec<Stream<WatchResponse>>, stdin: &[&'static str]) -> Ran {
+fn run_watch(line: &str, streams: Vec<Stream<WatchResponse>>, stdin: &[&'static str]) -> RunResult {
     let script = Script {
         watches: RefCell::new(streams.into()),
         stdin: RefCell::new(stdin.iter().map(|line| line.as_bytes().to_vec()).collect()),
@@ -76,7 +76,7 @@ fn request(watch_id: i64, key: &'static str, range_end: &'static str) -> WatchCr
 
 #[test]
 fn ctl_06_watch_s_flags_become_a_create_request() {
-    for (line, wanted) in [
+    for (line, expected) in [
         ("watch foo", request(1, "foo", "")),
         ("watch a b", request(1, "a", "b")),
         ("watch foo --prefix", request(1, "foo", "fop")),
@@ -91,9 +91,9 @@ fn ctl_06_watch_s_flags_become_a_create_request() {
             },
         ),
     ] {
-        let ran = watching(line, vec![], &[]);
-        assert_eq!(ran.log, [create(wanted)], "{line}");
-        assert_eq!(ran.code, 130, "interrupted");
+        let result = run_watch(line, vec![], &[]);
+        assert_eq!(result.log, [create(expected)], "{line}");
+        assert_eq!(result.code, 130, "interrupted");
     }
 }
 
@@ -115,18 +115,18 @@ fn ctl_06_the_range_may_come_from_the_environment() {
         ),
         ("watch", &[end], "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\"b\""),
     ] {
-        let ran = with(line, variables);
-        assert_eq!((ran.code, ran.stderr), (128, format!("Error: {message}\n")), "{line}");
+        let result = with(line, variables);
+        assert_eq!((result.code, result.stderr), (128, format!("Error: {message}\n")), "{line}");
     }
 }
 
 #[test]
 fn ctl_06_a_canceled_watch_ends_the_command() {
-    let ran = watching("watch foo --rev 3", vec![vec![created(1, 9), compacted(1)]], &[]);
-    assert_eq!(ran.code, 5);
-    assert_eq!(ran.stdout, "");
+    let result = run_watch("watch foo --rev 3", vec![vec![created(1, 9), compacted(1)]], &[]);
+    assert_eq!(result.code, 5);
+    assert_eq!(result.stdout, "");
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "watch was canceled (etcdserver: mvcc: required revision has been compacted)\n\
          Error: watch is canceled by the server\n"
     );
@@ -135,7 +135,7 @@ fn ctl_06_a_canceled_watch_ends_the_command() {
 #[test]
 fn ctl_06_a_broken_stream_resumes_after_the_last_received_revision() {
     let broken = || Err(error(14, "transport is closing"));
-    let ran = watching(
+    let result = run_watch(
         "watch foo",
         vec![
             vec![created(1, 9), broken()],
@@ -145,11 +145,11 @@ fn ctl_06_a_broken_stream_resumes_after_the_last_received_revision() {
         ],
         &[],
     );
-    assert_eq!(ran.code, 5);
-    assert_eq!(ran.stdout, "PUT\nfoo\nv\nprogress notify: 20\nPUT\nfoo\nv\n");
+    assert_eq!(result.code, 5);
+    assert_eq!(result.stdout, "PUT\nfoo\nv\nprogress notify: 20\nPUT\nfoo\nv\n");
     let from =
         |start_revision| create(WatchCreateRequest { start_revision, ..request(1, "foo", "") });
-    assert_eq!(ran.log, [from(0), from(10), from(13), from(21)]);
+    assert_eq!(result.log, [from(0), from(10), from(13), from(21)]);
 }
 
 /// A service may be started before its cluster, so the watch waits for it.
@@ -161,10 +161,14 @@ fn ctl_06_a_watch_waits_until_a_member_is_reachable() {
         reachable_from: Duration::from_secs(60),
         ..Script::default()
     };
-    let ran = run("watch foo", script());
-    assert_eq!((ran.code, ran.took), (5, Duration::from_secs(60)));
-    assert!(ran.stderr.starts_with("127.0.0.1:2379 refuses\nwatch was canceled"), "{}", ran.stderr);
-    // Other commands do not wait for that long.
+    let result = run("watch foo", script());
+    assert_eq!((result.code, result.took), (5, Duration::from_secs(60)));
+    assert!(
+        result.stderr.starts_with("127.0.0.1:2379 refuses\nwatch was canceled"),
+        "{}",
+        result.stderr
+    );
+    // Short-running commands give up after the command timeout.
     assert_eq!(run("get foo", script()).took, Duration::from_secs(5));
 }
 
@@ -175,32 +179,32 @@ fn a_tls_failure_starts_the_timeout_of_a_command_that_waits_for_a_member() {
     let script = |trusted_from| Script {
         watches: RefCell::new([vec![created(1, 9), compacted(1)]].into()),
         reachable_from: seconds(60),
-        untrusted: Duration::ZERO..trusted_from,
+        tls_failure_period: Duration::ZERO..trusted_from,
         ..Script::default()
     };
     for line in ["watch a", "watch -i", "lock a", "elect a b", "elect -l a", "make-mirror a:1"] {
-        let ran = run(line, script(Duration::MAX));
-        assert_eq!((ran.code, ran.took), (1, seconds(65)), "{line}");
+        let result = run(line, script(Duration::MAX));
+        assert_eq!((result.code, result.took), (1, seconds(65)), "{line}");
         let expected = "127.0.0.1:2379 refuses\nauthentication handshake failed\n\
                         Error: context deadline exceeded\n";
-        assert_eq!(ran.stderr, expected, "{line}");
+        assert_eq!(result.stderr, expected, "{line}");
     }
-    let ran = run("watch a --command-timeout=20s", script(seconds(70)));
-    assert_eq!((ran.code, ran.took), (5, seconds(70)), "{ran:?}");
+    let result = run("watch a --command-timeout=20s", script(seconds(70)));
+    assert_eq!((result.code, result.took), (5, seconds(70)), "{result:?}");
 }
 
 #[test]
 fn ctl_06_an_error_of_the_stream_cancels_the_watch() {
     let denied = Err(error(7, "etcdserver: permission denied"));
-    let ran = watching("watch foo -w json", vec![vec![denied]], &[]);
-    assert_eq!(ran.code, 5);
+    let result = run_watch("watch foo -w json", vec![vec![denied]], &[]);
+    assert_eq!(result.code, 5);
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         "{\"Header\":{},\"Events\":[],\"CompactRevision\":0,\"Canceled\":true,\"Created\":false,\
          \"CancelReason\":\"\"}\n"
     );
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "watch was canceled (etcdserver: permission denied)\n\
          Error: watch is canceled by the server\n"
     );
@@ -209,10 +213,10 @@ fn ctl_06_an_error_of_the_stream_cancels_the_watch() {
 #[test]
 fn ctl_06_a_watch_ends_when_its_member_has_no_leader() {
     let lost = Err(error(14, "etcdserver: no leader"));
-    let ran = watching("watch foo", vec![vec![created(1, 9), lost]], &[]);
-    assert_eq!((ran.code, ran.log.len()), (5, 1));
+    let result = run_watch("watch foo", vec![vec![created(1, 9), lost]], &[]);
+    assert_eq!((result.code, result.log.len()), (5, 1));
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "watch was canceled (etcdserver: no leader)\nError: watch is canceled by the server\n"
     );
 }
@@ -220,22 +224,23 @@ fn ctl_06_a_watch_ends_when_its_member_has_no_leader() {
 #[test]
 #[cfg(feature = "native")]
 fn ctl_06_a_command_that_fails_ends_the_watch() {
-    let with = |program_ends| {
+    let with = |program_exit_code| {
         let watches = RefCell::new([vec![put(1, "foo", 12)]].into());
-        run("watch foo -- echo hi", Script { watches, program_ends, ..Default::default() })
+        run("watch foo -- echo hi", Script { watches, program_exit_code, ..Default::default() })
     };
     for (code, text) in [(7, "exit status 7"), (-9, "signal: killed")] {
-        let ran = with(code);
-        let complaint = format!("command [\"echo\" \"hi\"] error ({text})\n");
-        assert_eq!((ran.code, ran.stderr), (1, complaint));
+        let result = with(code);
+        let expected = format!("command [\"echo\" \"hi\"] error ({text})\n");
+        assert_eq!((result.code, result.stderr), (1, expected));
     }
 }
 
 #[test]
 fn ctl_06_events_run_a_command() {
-    let ran = watching("watch foo -- echo hi", vec![vec![put(1, "f\"oo", 12), compacted(1)]], &[]);
+    let result =
+        run_watch("watch foo -- echo hi", vec![vec![put(1, "f\"oo", 12), compacted(1)]], &[]);
     assert_eq!(
-        ran.log[1],
+        result.log[1],
         "execute [\"echo\", \"hi\"] [(\"ETCD_WATCH_REVISION\", \"12\"), \
          (\"ETCD_WATCH_EVENT_TYPE\", \"\\\"PUT\\\"\"), \
          (\"ETCD_WATCH_KEY\", \"\\\"f\\\\\\\"oo\\\"\"), (\"ETCD_WATCH_VALUE\", \"\\\"v\\\"\")]"
@@ -252,7 +257,7 @@ fn ctl_06_interactive_watches_share_a_stream() {
         compacted(1),
         put(2, "bar", 13),
     ];
-    let ran = watching(
+    let result = run_watch(
         "watch -i",
         vec![stream],
         &[
@@ -266,18 +271,18 @@ fn ctl_06_interactive_watches_share_a_stream() {
             "...",
         ],
     );
-    assert_eq!(ran.code, 3);
+    assert_eq!(result.code, 3);
     let bar = WatchCreateRequest { start_revision: 3, ..request(2, "bar", "") };
-    assert_eq!(ran.log[..2], [create(request(1, "foo", "")), create(bar.clone())]);
-    assert!(ran.log[2].contains("ProgressRequest"), "{:?}", ran.log);
+    assert_eq!(result.log[..2], [create(request(1, "foo", "")), create(bar.clone())]);
+    assert!(result.log[2].contains("ProgressRequest"), "{:?}", result.log);
     // The script's stream has ended, so the remaining watch continues after its last event.
-    assert_eq!(ran.log[3], create(WatchCreateRequest { start_revision: 14, ..bar }));
+    assert_eq!(result.log[3], create(WatchCreateRequest { start_revision: 14, ..bar }));
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         "PUT\nfoo\nv\nPUT\nbar\nv\nprogress notify: 12\nprogress notify: 12\nPUT\nbar\nv\n"
     );
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "Invalid command foo (only support watch)\n\
          Invalid command:  (watch and progress supported)\n\
          Invalid command watch (command type or key is not provided)\n\
@@ -287,72 +292,76 @@ fn ctl_06_interactive_watches_share_a_stream() {
     );
 }
 
-fn keeping_alive(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> Ran {
+fn run_keep_alive(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> RunResult {
     run(line, Script { keep_alives: RefCell::new(streams.into()), ..Default::default() })
 }
 
-fn alive(ttl: i64) -> Result<LeaseKeepAliveResponse, RpcError> {
+fn renewed(ttl: i64) -> Result<LeaseKeepAliveResponse, RpcError> {
     Ok(LeaseKeepAliveResponse { header: None, id: 31, ttl })
 }
 
 #[test]
 fn a_lease_is_renewed_at_thirds_of_its_ttl_until_it_expires() {
     let broken = Err(error(14, "transport is closing"));
-    let ran = keeping_alive(
+    let result = run_keep_alive(
         "lease keep-alive 1f",
-        vec![vec![alive(60), alive(60), broken], vec![alive(60), alive(0)]],
+        vec![vec![renewed(60), renewed(60), broken], vec![renewed(60), renewed(0)]],
     );
-    assert_eq!(ran.code, 0);
+    assert_eq!(result.code, 0);
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         format!(
             "{}lease 000000000000001f expired or revoked.\n",
             "lease 000000000000001f keepalived with TTL(60)\n".repeat(3)
         )
     );
-    assert_eq!(ran.took, Duration::from_millis(60_500));
-    assert_eq!(ran.log.len(), 5);
+    assert_eq!(result.took, Duration::from_millis(60_500));
+    assert_eq!(result.log.len(), 5);
 }
 
 #[test]
 fn only_the_simple_format_prints_that_a_lease_has_expired() {
-    let ran = keeping_alive("lease keep-alive 1f -w json", vec![vec![alive(0)]]);
-    assert_eq!((ran.code, ran.stdout.as_str()), (0, ""));
+    let result = run_keep_alive("lease keep-alive 1f -w json", vec![vec![renewed(0)]]);
+    assert_eq!((result.code, result.stdout.as_str()), (0, ""));
 }
 
 #[test]
 fn a_lease_is_kept_alive_through_errors_for_as_long_as_it_lives() {
     let failed = |code, text: &str| vec![Err(error(code, text))];
     let streams = vec![
-        vec![alive(60)],
+        vec![renewed(60)],
         failed(14, "etcdserver: no leader"),
         failed(16, "etcdserver: invalid auth token"),
-        vec![alive(60)],
+        vec![renewed(60)],
         failed(5, "etcdserver: requested lease not found"),
     ];
-    let ran = keeping_alive("lease keep-alive 1f", streams);
-    assert_eq!(ran.stdout.matches("keepalived").count(), 2);
-    assert_eq!(ran.took, Duration::from_millis(20_000 + 3 * 500 + 20_000 + 500));
-    let refused = (0..1000).map(|_| failed(7, "etcdserver: permission denied"));
-    let ran = keeping_alive("lease keep-alive 1f", refused.collect());
-    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(3)), "the dial timeout and a second");
+    let result = run_keep_alive("lease keep-alive 1f", streams);
+    assert_eq!(result.stdout.matches("keepalived").count(), 2);
+    assert_eq!(result.took, Duration::from_millis(20_000 + 3 * 500 + 20_000 + 500));
+    let denied = (0..1000).map(|_| failed(7, "etcdserver: permission denied"));
+    let result = run_keep_alive("lease keep-alive 1f", denied.collect());
+    assert_eq!(
+        (result.code, result.took),
+        (2, Duration::from_secs(3)),
+        "the dial timeout and a second"
+    );
     let expected = "Error: cannot renew lease 000000000000001f: etcdserver: permission denied\n";
-    assert_eq!((&*ran.stdout, &*ran.stderr), ("", expected));
+    assert_eq!((&*result.stdout, &*result.stderr), ("", expected));
 }
 
-fn hedging(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> Ran {
+fn run_with_hedging(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> RunResult {
     let keep_alives = RefCell::new(streams.into());
     run(line, Script { keep_alives, hedges: true, ..Default::default() })
 }
 
 #[test]
-fn a_lease_is_called_expired_only_after_a_linearizable_read() {
-    let streams = vec![vec![alive(0)], vec![alive(60), alive(0)], vec![alive(0)]];
-    let ran = hedging("lease keep-alive 1f", streams);
+fn a_lease_is_reported_expired_only_after_a_linearizable_read() {
+    let streams = vec![vec![renewed(0)], vec![renewed(60), renewed(0)], vec![renewed(0)]];
+    let result = run_with_hedging("lease keep-alive 1f", streams);
     let expected = "lease 000000000000001f keepalived with TTL(60)\n\
                     lease 000000000000001f expired or revoked.\n";
-    assert_eq!((ran.code, &*ran.stdout), (0, expected));
-    assert_eq!(ran.log[1], "MemberListRequest { linearizable: true }");
+    assert_eq!((result.code, &*result.stdout), (0, expected));
+    assert_eq!(result.log[1], "MemberListRequest { linearizable: true }");
 }
 
 #[test]
@@ -360,9 +369,9 @@ fn a_keep_alive_that_only_learners_receive_fails() {
     let learner = || vec![Err(error(14, "etcdserver: rpc not supported for learner"))];
     let streams = || Vec::from_iter(std::iter::repeat_with(learner).take(100));
     for line in ["lease keep-alive 1f", "lease keep-alive 1f --once --endpoints=a:1,b:1"] {
-        let ran = hedging(line, streams());
-        assert_eq!((ran.code, &*ran.stdout), (2, ""), "{line}");
-        assert!(ran.stderr.ends_with("rpc not supported for learner\n"), "{}", ran.stderr);
+        let result = run_with_hedging(line, streams());
+        assert_eq!((result.code, &*result.stdout), (2, ""), "{line}");
+        assert!(result.stderr.ends_with("rpc not supported for learner\n"), "{}", result.stderr);
     }
 }
 
@@ -370,46 +379,53 @@ fn a_keep_alive_that_only_learners_receive_fails() {
 fn a_watch_with_several_endpoints_waits_for_a_leader_until_the_timeout() {
     let lost = || vec![Err(error(14, "etcdserver: no leader"))];
     let watches = RefCell::new(std::iter::repeat_with(lost).take(100).collect());
-    let ran =
+    let result =
         run("watch a --endpoints=a:1,b:1", Script { watches, hedges: true, ..Default::default() });
-    assert_eq!((ran.code, ran.took), (5, Duration::from_secs(5)));
-    assert!(ran.stderr.starts_with("watch was canceled (etcdserver: no leader)"), "{ran:?}");
+    assert_eq!((result.code, result.took), (5, Duration::from_secs(5)));
+    assert!(result.stderr.starts_with("watch was canceled (etcdserver: no leader)"), "{result:?}");
 }
 
 #[test]
-fn a_progress_report_that_overtakes_events_does_not_skip_them() {
+fn a_progress_notification_that_overtakes_events_does_not_skip_them() {
     let first = vec![created(1, 9), progress(-1, 20), progress(-1, 20), put(1, "a", 12)];
     let watches = RefCell::new([first, vec![compacted(1)]].into());
-    let ran =
+    let result =
         run("watch a --endpoints=a:1,b:1", Script { watches, hedges: true, ..Default::default() });
-    assert_eq!(ran.stdout, "PUT\na\nv\n");
+    assert_eq!(result.stdout, "PUT\na\nv\n");
     let resumed = WatchCreateRequest { start_revision: 13, ..request(1, "a", "") };
-    assert_eq!(ran.log.last(), Some(&create(resumed)));
+    assert_eq!(result.log.last(), Some(&create(resumed)));
 }
 
 #[test]
-fn renewing_ends_when_a_lease_cannot_be_renewed_in_time() {
-    let ran = keeping_alive("lease keep-alive 1f", vec![vec![alive(60)]]);
-    assert_eq!(ran.code, 0);
-    assert_eq!(ran.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
-    assert!(ran.stderr.starts_with("Warning: giving up on lease 000000000000001f"), "{ran:?}");
-    assert_eq!(ran.took, Duration::from_secs(60));
-    let ran = keeping_alive("lease keep-alive 1f", vec![]);
-    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(3)), "the dial timeout and a second");
+fn keep_alive_exits_when_a_lease_cannot_be_renewed_in_time() {
+    let result = run_keep_alive("lease keep-alive 1f", vec![vec![renewed(60)]]);
+    assert_eq!(result.code, 0);
+    assert_eq!(result.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
+    assert!(
+        result.stderr.starts_with("Warning: giving up on lease 000000000000001f"),
+        "{result:?}"
+    );
+    assert_eq!(result.took, Duration::from_secs(60));
+    let result = run_keep_alive("lease keep-alive 1f", vec![]);
+    assert_eq!(
+        (result.code, result.took),
+        (2, Duration::from_secs(3)),
+        "the dial timeout and a second"
+    );
 }
 
 #[test]
 fn a_lease_is_renewed_once() {
-    let ran = keeping_alive("lease keep-alive --once 1f", vec![vec![alive(60)]]);
-    assert_eq!((ran.code, ran.log.len()), (0, 1));
-    assert_eq!(ran.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
-    let ran = keeping_alive("lease keep-alive --once 1f", vec![vec![alive(0)]]);
-    assert_eq!(ran.code, 2);
-    assert_eq!(ran.stderr, "Error: etcdserver: requested lease not found\n");
+    let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![renewed(60)]]);
+    assert_eq!((result.code, result.log.len()), (0, 1));
+    assert_eq!(result.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
+    let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![renewed(0)]]);
+    assert_eq!(result.code, 2);
+    assert_eq!(result.stderr, "Error: etcdserver: requested lease not found\n");
 }
 
 #[test]
-fn a_snapshot_is_saved_whole_or_not_at_all() {
+fn a_snapshot_is_saved_atomically() {
     let blob = |bytes: usize, version: &str| SnapshotResponse {
         blob: vec![0; bytes].into(),
         version: version.into(),
@@ -418,14 +434,14 @@ fn a_snapshot_is_saved_whole_or_not_at_all() {
     let save = |blobs: Vec<SnapshotResponse>| {
         run("snapshot save s.db", Script { snapshot: RefCell::new(blobs), ..Default::default() })
     };
-    let ran = save(vec![blob(4096, "3.7.0"), blob(512, "3.7.0"), blob(32, "")]);
-    assert_eq!(ran.code, 0);
-    assert_eq!(ran.log, ["create s.db", "SnapshotRequest", "finish 4640 bytes"]);
-    assert_eq!(ran.stdout, "Snapshot saved at s.db\nServer version 3.7.0\n");
-    let ran = save(vec![blob(4096, ""), blob(32, "")]);
-    assert_eq!(ran.stdout, "Snapshot saved at s.db\n");
+    let result = save(vec![blob(4096, "3.7.0"), blob(512, "3.7.0"), blob(32, "")]);
+    assert_eq!(result.code, 0);
+    assert_eq!(result.log, ["create s.db", "SnapshotRequest", "finish 4640 bytes"]);
+    assert_eq!(result.stdout, "Snapshot saved at s.db\nServer version 3.7.0\n");
+    let result = save(vec![blob(4096, ""), blob(32, "")]);
+    assert_eq!(result.stdout, "Snapshot saved at s.db\n");
 
-    let ran = save(vec![blob(4096, "")]);
-    assert_eq!((ran.code, ran.log.len()), (5, 2));
-    assert_eq!(ran.stderr, "Error: sha256 checksum not found [bytes: 4096]\n");
+    let result = save(vec![blob(4096, "")]);
+    assert_eq!((result.code, result.log.len()), (5, 2));
+    assert_eq!(result.stderr, "Error: sha256 checksum not found [bytes: 4096]\n");
 }

@@ -1,6 +1,6 @@
 //! `txn` executes all of its input, or none of it.
 
-use super::host::{Script, run, typed};
+use super::host::{Script, run, stdin_from};
 use super::run_txn;
 
 #[test]
@@ -24,18 +24,21 @@ fn ctl_07_input_that_would_be_dropped_is_rejected_with_its_line() {
     ] {
         let utf16 = format!("\u{feff}{input}");
         let utf16 = Vec::from_iter(utf16.encode_utf16().flat_map(u16::to_le_bytes));
-        for ran in [run_txn(input.as_bytes()), run_txn(&utf16)] {
+        for result in [run_txn(input.as_bytes()), run_txn(&utf16)] {
             let line = input.split('\n').nth(number - 1).unwrap().trim().replace('\r', "\\r");
-            assert!(ran.stderr.starts_with(&format!("Error: line {number}: {reason}")), "{ran:?}");
-            assert!(ran.stderr.ends_with(&format!(": {line}\n")), "{ran:?}");
-            assert!(ran.code == 3 && ran.log.is_empty(), "{ran:?}");
+            assert!(
+                result.stderr.starts_with(&format!("Error: line {number}: {reason}")),
+                "{result:?}"
+            );
+            assert!(result.stderr.ends_with(&format!(": {line}\n")), "{result:?}");
+            assert!(result.code == 3 && result.log.is_empty(), "{result:?}");
         }
     }
 }
 
 fn assert_same_request(input: &str, plain: &str) {
-    let (ran, expected) = (run_txn(input.as_bytes()), run_txn(plain.as_bytes()));
-    assert_eq!((ran.code, &ran.log), (0, &expected.log), "{input:?}: {ran:?}");
+    let (result, expected) = (run_txn(input.as_bytes()), run_txn(plain.as_bytes()));
+    assert_eq!((result.code, &result.log), (0, &expected.log), "{input:?}: {result:?}");
 }
 
 #[test]
@@ -82,6 +85,7 @@ fn ctl_07_unicode_spaces_around_a_line_are_trimmed() {
 
 #[test]
 fn ctl_07_a_transaction_does_not_wait_for_the_end_of_its_input() {
-    let ran = run("txn", Script { stdin: typed("\nput a 1\n\n\n..."), ..Script::default() });
-    assert!(ran.code == 0 && ran.took.is_zero(), "{ran:?}");
+    let result =
+        run("txn", Script { stdin: stdin_from("\nput a 1\n\n\n..."), ..Script::default() });
+    assert!(result.code == 0 && result.took.is_zero(), "{result:?}");
 }

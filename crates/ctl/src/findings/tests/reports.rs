@@ -2,12 +2,12 @@
 
 use super::*;
 
-/// Healthy members `m1`, `m2` and so on. The first one leads.
+/// A healthy test cluster with members `m1`, `m2` and so on. The first one is the leader.
 struct Members(Vec<Member>);
 
 impl Members {
     fn new(size: u64) -> Members {
-        let contact = |peer| Contact {
+        let contact = |peer| PeerContact {
             peer,
             has_answered: true,
             quiet_ms: 500,
@@ -31,11 +31,11 @@ impl Members {
         self.0[id as usize - 1].report.as_mut().unwrap()
     }
 
-    fn contact(&mut self, from: u64, to: u64) -> &mut Contact {
+    fn contact(&mut self, from: u64, to: u64) -> &mut PeerContact {
         self.report(from).contacts.iter_mut().find(|it| it.peer == to).unwrap()
     }
 
-    /// The links have been dead for five minutes.
+    /// Marks the links between `one` and `others` as broken for the last five minutes.
     fn cut(mut self, one: u64, others: &[u64]) -> Members {
         for (from, to) in others.iter().flat_map(|&other| [(one, other), (other, one)]) {
             self.report(from).unreachable.push(to);
@@ -52,7 +52,7 @@ impl Members {
         self
     }
 
-    fn found_at(&mut self, viewpoint: u64) -> Vec<Warning> {
+    fn findings_at(&mut self, viewpoint: u64) -> Vec<Warning> {
         let mut members = self.0.clone();
         for id in &self.report(viewpoint).unreachable {
             members[*id as usize - 1].report = None;
@@ -62,20 +62,23 @@ impl Members {
         warnings(&Observer::default().observe(cluster, 0.0))
     }
 
-    fn only_at(&mut self, viewpoint: u64) -> Warning {
-        let [warning] = self.found_at(viewpoint).try_into().unwrap();
+    fn only_finding_at(&mut self, viewpoint: u64) -> Warning {
+        let [warning] = self.findings_at(viewpoint).try_into().unwrap();
         warning
     }
 
     fn offers_removal_at(&mut self, viewpoint: u64) -> bool {
-        self.found_at(viewpoint).iter().flat_map(|it| &it.commands).any(|it| it.contains("remove"))
+        self.findings_at(viewpoint)
+            .iter()
+            .flat_map(|it| &it.commands)
+            .any(|it| it.contains("remove"))
     }
 }
 
 #[test]
-fn every_member_names_a_dead_link_between_followers() {
+fn every_member_reports_a_dead_link_between_followers() {
     for viewpoint in 1..=3 {
-        let found = Members::new(3).cut(2, &[3]).only_at(viewpoint);
+        let found = Members::new(3).cut(2, &[3]).only_finding_at(viewpoint);
         assert_eq!(found.title, "m3 has no connection to m2");
         assert!(found.advice.starts_with("If m1 fails,") && found.commands.is_empty(), "{found:?}");
         assert_eq!(found.severity, Severity::Critical);
@@ -84,62 +87,65 @@ fn every_member_names_a_dead_link_between_followers() {
 
 #[test]
 fn a_dead_link_is_critical_only_if_requests_or_the_next_election_need_it() {
-    assert_eq!(Members::new(5).cut(2, &[3]).only_at(2).severity, Severity::Warning);
-    assert_eq!(Members::new(5).cut(1, &[3]).only_at(2).severity, Severity::Critical);
+    assert_eq!(Members::new(5).cut(2, &[3]).only_finding_at(2).severity, Severity::Warning);
+    assert_eq!(Members::new(5).cut(1, &[3]).only_finding_at(2).severity, Severity::Critical);
     let mut two_pairs = Members::new(5).cut(2, &[4, 5]).cut(3, &[4, 5]);
-    assert_eq!(two_pairs.found_at(1)[0].severity, Severity::Critical);
+    assert_eq!(two_pairs.findings_at(1)[0].severity, Severity::Critical);
     let mut with_learner = Members::new(4).cut(2, &[4]);
     with_learner.0[3].is_learner = true;
     for viewpoint in 1..=4 {
-        assert_eq!(with_learner.only_at(viewpoint).severity, Severity::Warning);
+        assert_eq!(with_learner.only_finding_at(viewpoint).severity, Severity::Warning);
     }
-    let found = Members::new(3).cut(1, &[3]).found_at(3);
+    let found = Members::new(3).cut(1, &[3]).findings_at(3);
     assert_eq!(found[0].title, "m3 cannot reach the leader m1");
 }
 
 #[test]
-fn a_removal_needs_the_evidence_of_all_that_answer() {
+fn removal_is_suggested_only_if_all_responding_members_agree() {
     assert!(!Members::new(3).cut(3, &[1]).offers_removal_at(1));
     assert!(!Members::new(5).cut(5, &[1, 2, 3]).offers_removal_at(1));
     let mut older = Members::new(3).cut(3, &[2]);
     older.report(1).contacts.clear();
-    assert!(older.only_at(2).advice.contains("still connected to m1"));
+    assert!(older.only_finding_at(2).advice.contains("still connected to m1"));
     assert!(!older.offers_removal_at(2));
     older.0[0].report = None;
     assert!(!older.offers_removal_at(2));
 
     let mut down = Members::new(3).cut(3, &[1, 2]);
     assert!(down.offers_removal_at(2) && !down.offers_removal_at(3));
-    // A member that has started later does not shorten the time.
-    *down.contact(2, 3) = Contact { peer: 3, quiet_ms: 9_000, ..Contact::default() };
-    assert!(down.only_at(2).advice.contains("m3 has not responded for 5 min, since 07:55 UTC."));
+    // A member that started later must not shorten the reported downtime.
+    *down.contact(2, 3) = PeerContact { peer: 3, quiet_ms: 9_000, ..PeerContact::default() };
+    assert!(
+        down.only_finding_at(2).advice.contains("m3 has not responded for 5 min, since 07:55 UTC.")
+    );
 }
 
 #[test]
-fn a_member_that_has_just_hung_is_no_dead_link() {
+fn a_member_that_has_just_hung_is_not_reported_as_a_dead_link() {
     let mut members = Members::new(3).cut(3, &[1]);
     members.contact(1, 3).quiet_ms = 4_000;
     members.contact(2, 3).quiet_ms = 3_000;
-    assert_eq!(members.only_at(1).title, "m3 does not respond to m1");
+    assert_eq!(members.only_finding_at(1).title, "m3 does not respond to m1");
 }
 
 #[test]
 fn a_link_that_only_one_side_can_open_is_a_warning() {
     let mut members = Members::new(3);
     members.contact(1, 3).is_one_way = true;
-    let Warning { title, severity, .. } = members.only_at(2);
+    let Warning { title, severity, .. } = members.only_finding_at(2);
     assert_eq!((&*title, severity), ("m1 cannot open a connection to m3", Severity::Warning));
 }
 
 #[test]
-fn every_member_blames_the_clock_that_most_contradict() {
+fn every_member_blames_the_clock_that_disagrees_with_the_majority() {
     for viewpoint in 1..=3 {
-        let title = |id, ahead_ms| Members::new(3).skew(id, ahead_ms).only_at(viewpoint).title;
+        let title =
+            |id, ahead_ms| Members::new(3).skew(id, ahead_ms).only_finding_at(viewpoint).title;
         assert_eq!(title(3, 599_990), "The clock of m3 is 10 min ahead of those of m1 and m2");
         assert_eq!(title(1, -5_000), "The clock of m1 is 5 s behind those of m2 and m3");
     }
-    assert_eq!(Members::new(3).skew(2, 900).found_at(1), []);
-    let title = Members::new(2).skew(2, 9_000).only_at(1).title;
+    assert_eq!(Members::new(3).skew(2, 900).findings_at(1), []);
+    let title = Members::new(2).skew(2, 9_000).only_finding_at(1).title;
     assert_eq!(title, "The clocks of m1 and m2 differ by 9 s");
 }
 
@@ -147,11 +153,11 @@ fn every_member_blames_the_clock_that_most_contradict() {
 fn a_wrong_clock_does_not_make_old_requests_recent() {
     let mut members = Members::new(3).skew(3, 600_000);
     members.report(3).slow_requests = vec![SlowRequest { at_ms: NOW_MS, ..<_>::default() }];
-    assert_eq!(members.only_at(1).kind, "clock");
+    assert_eq!(members.only_finding_at(1).kind, "clock");
 }
 
 #[test]
-fn the_advice_about_space_follows_what_fills_it() {
+fn space_advice_depends_on_what_fills_the_database() {
     let found = |[size, size_in_use]: [u64; 2], history| {
         let mut members = Members::new(1);
         members.report(1).disk = Disk {
@@ -161,7 +167,7 @@ fn the_advice_about_space_follows_what_fills_it() {
             history_percent: Some(history),
             ..Disk::default()
         };
-        members.only_at(1)
+        members.only_finding_at(1)
     };
     let advice = found([900, 900], 99).advice;
     assert!(advice.contains("--auto-compaction-mode") && !advice.contains("Delete"), "{advice}");
@@ -174,7 +180,7 @@ fn the_advice_about_space_follows_what_fills_it() {
 fn many_leases_without_a_known_holder_are_a_note() {
     let mut members = Members::new(1);
     members.report(1).leases = 30_000;
-    assert_eq!(members.only_at(1).title, "The cluster has 30,000 leases");
+    assert_eq!(members.only_finding_at(1).title, "The cluster has 30,000 leases");
 }
 
 #[test]
@@ -184,15 +190,15 @@ fn a_certificate_warns_in_the_last_part_of_its_lifetime() {
         let expires = (NOW_MS / 1_000) as i64 + left * 86_400;
         let begins = expires - days * 86_400;
         members.report(1).certificates = vec![Certificate { expires, begins, ..<_>::default() }];
-        !members.found_at(1).is_empty()
+        !members.findings_at(1).is_empty()
     };
     assert_eq!([[7, 7], [7, 2], [90, 29], [3_650, 31]].map(warns), [false; 4]);
     assert_eq!([[7, 1], [7, -1], [3_650, 29]].map(warns), [true; 3]);
 }
 
-/// The findings if the user `ada` is in this state at the only member.
+/// The findings for a single-member cluster whose caller `ada` has the state that `change` sets.
 fn with_caller(change: impl FnOnce(&mut CallerState)) -> Vec<Warning> {
-    let who = Who { user: "ada".into(), address: "::1".into(), ..Who::default() };
+    let who = CallerId { user: "ada".into(), address: "::1".into(), ..CallerId::default() };
     let mut state = CallerState { who, recent_ms: 30_000, ..CallerState::default() };
     change(&mut state);
     let mut members = Members::new(1);
@@ -202,11 +208,11 @@ fn with_caller(change: impl FnOnce(&mut CallerState)) -> Vec<Warning> {
         callers: vec![state],
         ..Callers::default()
     });
-    members.found_at(1)
+    members.findings_at(1)
 }
 
 #[test]
-fn the_holder_of_a_leak_is_named() {
+fn a_leaking_caller_is_identified() {
     let busy = with_caller(|it| {
         it.connections = 300;
         it.watchers = 3_000;
@@ -233,7 +239,7 @@ fn the_holder_of_a_leak_is_named() {
 }
 
 #[test]
-fn a_name_neither_reverses_a_finding_nor_reaches_a_shell() {
+fn a_user_name_is_escaped_in_findings_and_omitted_from_commands() {
     let found = &with_caller(|it| {
         it.who.user = "a\u{202e}\u{9b}\n$(id)".into();
         it.watchers = 30_000;
@@ -243,16 +249,16 @@ fn a_name_neither_reverses_a_finding_nor_reaches_a_shell() {
 }
 
 #[test]
-fn a_leak_from_several_addresses_is_named() {
+fn a_leak_from_several_addresses_is_reported() {
     let state = |address: &str| CallerState {
-        who: Who { user: "ada".into(), address: address.into(), ..Who::default() },
+        who: CallerId { user: "ada".into(), address: address.into(), ..CallerId::default() },
         watchers: 7_500,
         ..CallerState::default()
     };
     let mut members = Members::new(1);
     let callers = vec![state("::1"), state("::2")];
     members.report(1).callers = Some(Callers { callers, ..Callers::default() });
-    assert_eq!(members.only_at(1).title, "User ada holds at least 15,000 watchers");
+    assert_eq!(members.only_finding_at(1).title, "User ada holds at least 15,000 watchers");
 }
 
 /// The findings about 12,000 watchers on 200 connections.
@@ -266,7 +272,7 @@ fn with_fleet(crowded_watchers: Option<u64>, limit: Option<u64>) -> Vec<Warning>
 }
 
 #[test]
-fn watchers_that_are_spread_over_connections_are_no_leak() {
+fn watchers_spread_over_connections_are_not_a_leak() {
     for crowded_watchers in [Some(0), Some(1_500), None] {
         let [found] = with_fleet(crowded_watchers, None).try_into().unwrap();
         assert_eq!(found.severity, Severity::Note);
@@ -275,7 +281,7 @@ fn watchers_that_are_spread_over_connections_are_no_leak() {
 }
 
 #[test]
-fn a_leak_behind_a_load_balancer_is_named_but_the_balancer_is_not_disconnected() {
+fn a_leak_behind_a_load_balancer_is_reported_without_a_disconnect_command() {
     let [found] = with_fleet(Some(10_000), None).try_into().unwrap();
     assert_eq!(found.severity, Severity::Warning);
     assert!(found.advice.starts_with("10,000 of them are on connections with 1,000 or more"));
@@ -284,44 +290,45 @@ fn a_leak_behind_a_load_balancer_is_named_but_the_balancer_is_not_disconnected()
 }
 
 #[test]
-fn what_a_limit_allows_is_no_finding() {
+fn usage_within_a_configured_limit_is_not_reported() {
     assert_eq!(with_fleet(Some(12_000), Some(50_000)), []);
     assert_eq!(with_fleet(Some(12_000), Some(11_000))[0].severity, Severity::Warning);
     let kinds = |allowed| {
-        let who = Who { address: "::1".into(), ..Who::default() };
+        let who = CallerId { address: "::1".into(), ..CallerId::default() };
         let state = CallerState { who, allowed, recent_ms: 30_000, ..CallerState::default() };
         let busy =
             CallerState { connections: 10_000, leases: 10_000, granted_leases: 3_000, ..state };
         let mut members = Members::new(1);
         members.report(1).callers = Some(Callers { callers: vec![busy], ..Callers::default() });
-        Vec::from_iter(members.found_at(1).iter().map(|found| found.kind))
+        Vec::from_iter(members.findings_at(1).iter().map(|found| found.kind))
     };
     let many = Some(20_000);
-    let all = Allowed { connections: many, watchers: None, leases: many, leases_per_second: many };
+    let all =
+        AllowedLimits { connections: many, watchers: None, leases: many, leases_per_second: many };
     assert!(kinds(all).is_empty());
-    assert_eq!(kinds(Allowed { connections: None, ..all }), ["client-connections"]);
-    assert_eq!(kinds(Allowed { leases: None, ..all }), ["many-leases"]);
-    assert_eq!(kinds(Allowed { leases_per_second: None, ..all }), ["many-leases"]);
+    assert_eq!(kinds(AllowedLimits { connections: None, ..all }), ["client-connections"]);
+    assert_eq!(kinds(AllowedLimits { leases: None, ..all }), ["many-leases"]);
+    assert_eq!(kinds(AllowedLimits { leases_per_second: None, ..all }), ["many-leases"]);
 }
 
 #[test]
-fn a_rule_without_effect_is_one_finding_for_all_members() {
+fn an_unused_rule_is_one_finding_for_all_members() {
     let mut members = Members::new(3);
     for id in 1..=3 {
         let file = LimitsFile { unused_rules: vec!["Rule 2 is hidden.".into()], ..<_>::default() };
         members.report(id).callers = Some(Callers { limits: Some(file), ..Callers::default() });
     }
-    let found = members.only_at(1);
+    let found = members.only_finding_at(1);
     assert_eq!(found.title, "A rule in the --limits-file of m1, m2 and m3 matches no caller");
     assert_eq!(found.advice, "Rule 2 is hidden.");
 }
 
 #[test]
-fn a_limit_warns_only_if_it_refuses() {
+fn a_limit_warns_only_if_it_rejects_calls() {
     assert_eq!(with_caller(|it| it.delayed = 9)[0].severity, Severity::Note);
     assert_eq!(with_caller(|it| it.refused = 9)[0].severity, Severity::Warning);
     let mut members = Members::new(1);
     let limits = Some(LimitsFile { error: Some("line 3".into()), ..LimitsFile::default() });
     members.report(1).callers = Some(Callers { limits, ..Callers::default() });
-    assert!(members.only_at(1).advice.ends_with("line 3"));
+    assert!(members.only_finding_at(1).advice.ends_with("line 3"));
 }

@@ -1,42 +1,48 @@
-//! Members whose data differs: which of them agree, since when, and what the operator can do.
+//! Findings about members whose data has diverged: which members agree, since when, and what the
+//! operator can do.
 
 use std::collections::BTreeMap;
 
-use coracle_api::console::{Difference, Member};
+use coracle_api::console::{Divergence, Member};
 
+use super::display::{format_seconds, join_list, member_name};
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
-use super::words::{duration, list, name};
 
-/// One warning for each member that refuses clients, or that a majority has outvoted.
-pub(super) fn all(seen: &Observation) -> Vec<Warning> {
+/// One warning for each member that rejects clients, or that a majority has outvoted.
+pub(super) fn all(observation: &Observation) -> Vec<Warning> {
     let mut found = BTreeMap::new();
-    for (member, report) in seen.reports() {
+    for (member, report) in observation.reports() {
         // The outvoted member may be down, or unable to report.
-        for it in report.differences.iter().filter(|it| it.is_outvoted || is_learner(seen, it)) {
-            found.entry(it.member).or_insert_with(|| outvoted(seen, member, it));
+        for it in
+            report.differences.iter().filter(|it| it.is_outvoted || is_learner(observation, it))
+        {
+            found.entry(it.member).or_insert_with(|| outvoted(observation, member, it));
         }
     }
-    for (member, report) in seen.reports().filter(|(_, report)| report.refuses_clients) {
+    for (member, report) in observation.reports().filter(|(_, report)| report.refuses_clients) {
         let open: Vec<_> = report.differences.iter().filter(|it| !it.is_outvoted).collect();
         if let Some(first) = open.first() {
-            found.entry(member.id).or_insert_with(|| refusing(seen, member, first, &open));
+            found
+                .entry(member.id)
+                .or_insert_with(|| rejecting_clients(observation, member, first, &open));
         }
     }
     found.into_values().collect()
 }
 
-/// Whether this explains why `member` lags or has no leader.
-pub(super) fn concerns(seen: &Observation, member: &Member) -> bool {
-    let is_named = |it: &Difference| it.member == member.id && it.is_outvoted;
+/// Whether `member` has diverged, which explains why it lags or has no leader.
+pub(super) fn has_diverged(observation: &Observation, member: &Member) -> bool {
+    let is_named = |it: &Divergence| it.member == member.id && it.is_outvoted;
     member.report.as_ref().is_some_and(|report| report.refuses_clients)
-        || seen.reports().any(|(_, report)| report.differences.iter().any(is_named))
+        || observation.reports().any(|(_, report)| report.differences.iter().any(is_named))
 }
 
-fn outvoted(seen: &Observation, reporter: &Member, found: &Difference) -> Warning {
-    let other = name_of(seen, found);
-    let title = format!("{other} has diverged from {}", side(seen, reporter, found));
-    let unlisted = match seen.member(found.member) {
+fn outvoted(observation: &Observation, reporter: &Member, found: &Divergence) -> Warning {
+    let other = diverged_member_name(observation, found);
+    let title =
+        format!("{other} has diverged from {}", agreeing_names(observation, reporter, found));
+    let unlisted = match observation.member(found.member) {
         Some(_) => "",
         None => " It is not a member of this cluster, so this warning clears once it is stopped.",
     };
@@ -45,26 +51,26 @@ fn outvoted(seen: &Observation, reporter: &Member, found: &Difference) -> Warnin
          the others lack. Stop it and compare its directory with a snapshot of the cluster. If the \
          cluster has the right data, the last command makes {other} set its files aside and fetch \
          that data.{unlisted}",
-        evidence(seen, found)
+        evidence(observation, found)
     );
     let mut found = warning("differs", title, advice).critical();
-    found = found.command(&[reporter], "snapshot save cluster.db");
+    found = found.with_command(&[reporter], "snapshot save cluster.db");
     found.commands.push("etcdutl diff DATA_DIR cluster.db".to_owned());
     found.commands.push("etcdutl replace-data --data-dir=DATA_DIR".to_owned());
     found
 }
 
-fn refusing(
-    seen: &Observation,
+fn rejecting_clients(
+    observation: &Observation,
     member: &Member,
-    first: &Difference,
-    open: &[&Difference],
+    first: &Divergence,
+    open: &[&Divergence],
 ) -> Warning {
-    let others: Vec<String> = open.iter().map(|it| name_of(seen, it)).collect();
+    let others: Vec<String> = open.iter().map(|it| diverged_member_name(observation, it)).collect();
     let title = format!(
         "{} is rejecting clients: its data has diverged from {}",
-        name(member),
-        list(&others)
+        member_name(member),
+        join_list(&others)
     );
     let advice = format!(
         "{} Only {} can confirm its data, which is not a majority. Also run diagnose on the other \
@@ -72,8 +78,8 @@ fn refusing(
          right data, the last command makes this member fetch it. If no side has a majority, stop \
          the members, compare their directories, and continue from the right one with \
          --force-new-cluster.",
-        evidence(seen, first),
-        side(seen, member, first)
+        evidence(observation, first),
+        agreeing_names(observation, member, first)
     );
     let mut found = warning("differs", title, advice).critical();
     found.commands.push("etcdutl inspect DATA_DIR".to_owned());
@@ -82,26 +88,26 @@ fn refusing(
     found
 }
 
-fn evidence(seen: &Observation, found: &Difference) -> String {
-    let age = duration(seen.cluster.now_ms.saturating_sub(found.since_ms) / 1_000);
+fn evidence(observation: &Observation, found: &Divergence) -> String {
+    let age = format_seconds(observation.cluster.now_ms.saturating_sub(found.since_ms) / 1_000);
     format!("Found {age} ago: {}.", found.evidence)
 }
 
-/// `member`, and those that agree with it.
-fn side(seen: &Observation, member: &Member, found: &Difference) -> String {
-    let agreeing = found.agreeing.iter().filter_map(|id| seen.member(*id));
-    let mut names: Vec<String> = agreeing.chain([member]).map(name).collect();
+/// Lists the names of `member` and of the members that agree with it.
+fn agreeing_names(observation: &Observation, member: &Member, found: &Divergence) -> String {
+    let agreeing = found.agreeing.iter().filter_map(|id| observation.member(*id));
+    let mut names: Vec<String> = agreeing.chain([member]).map(member_name).collect();
     names.sort();
-    list(&names)
+    join_list(&names)
 }
 
-fn is_learner(seen: &Observation, found: &Difference) -> bool {
-    seen.member(found.member).is_some_and(|member| member.is_learner)
+fn is_learner(observation: &Observation, found: &Divergence) -> bool {
+    observation.member(found.member).is_some_and(|member| member.is_learner)
 }
 
-fn name_of(seen: &Observation, found: &Difference) -> String {
+fn diverged_member_name(observation: &Observation, found: &Divergence) -> String {
     let unlisted = Member { id: found.member, name: found.name.clone(), ..Member::default() };
-    name(seen.member(found.member).unwrap_or(&unlisted))
+    member_name(observation.member(found.member).unwrap_or(&unlisted))
 }
 
 #[cfg(test)]
@@ -111,13 +117,14 @@ mod tests {
     use super::super::observation::Observer;
     use super::*;
 
-    /// The titles for `a` and `c`, which differ. `b` is down, and has agreed with `a` or not.
+    /// The titles of the findings when `a` and `c` have diverged. `b` is down; `has_agreed` says
+    /// whether it agreed with `a`.
     fn titles(has_agreed: bool) -> Vec<String> {
         let member =
             |id, name: &str, report| Member { id, name: name.into(), report, ..<_>::default() };
         let report = |member, is_outvoted: bool| {
             let agreeing = Vec::from_iter(is_outvoted.then_some(2));
-            let differences = vec![Difference { member, agreeing, is_outvoted, ..<_>::default() }];
+            let differences = vec![Divergence { member, agreeing, is_outvoted, ..<_>::default() }];
             Some(Report { differences, refuses_clients: !is_outvoted, ..Report::default() })
         };
         let members = vec![

@@ -5,27 +5,27 @@ use std::collections::VecDeque;
 use crate::environment::Environment;
 use crate::text;
 
-/// The lines of standard input, without their terminators and a byte-order mark.
-pub(super) struct Script<'a> {
+/// Reads standard input line by line, stripping line terminators and a byte-order mark.
+pub(super) struct LineReader<'a> {
     environment: &'a dyn Environment,
-    is_begun: bool,
-    /// Lines that were read ahead: UTF-16 cannot be split into lines as bytes, so it is read to its
-    /// end.
-    ahead: VecDeque<Vec<u8>>,
+    has_read_first_line: bool,
+    /// Buffered lines. UTF-16 cannot be split into lines bytewise, so such input is read to its end
+    /// at once.
+    buffered: VecDeque<Vec<u8>>,
 }
 
-impl<'a> Script<'a> {
-    pub(super) fn new(environment: &'a dyn Environment) -> Script<'a> {
-        Script { environment, is_begun: false, ahead: VecDeque::new() }
+impl<'a> LineReader<'a> {
+    pub(super) fn new(environment: &'a dyn Environment) -> LineReader<'a> {
+        LineReader { environment, has_read_first_line: false, buffered: VecDeque::new() }
     }
 
     /// The next line; `None` at the end. The last one may lack its terminator.
     pub(super) async fn line(&mut self) -> Result<Option<Vec<u8>>, String> {
-        if let Some(line) = self.ahead.pop_front() {
+        if let Some(line) = self.buffered.pop_front() {
             return Ok(Some(line));
         }
         let Some(mut line) = self.environment.read_line().await? else { return Ok(None) };
-        if std::mem::replace(&mut self.is_begun, true) {
+        if std::mem::replace(&mut self.has_read_first_line, true) {
             return Ok(Some(without_terminator(&line)));
         }
         if text::is_utf16(&line) {
@@ -34,15 +34,15 @@ impl<'a> Script<'a> {
             }
         }
         let text = text::decode(&line);
-        self.ahead.extend(text.split_inclusive(|byte| *byte == b'\n').map(without_terminator));
-        Ok(self.ahead.pop_front())
+        self.buffered.extend(text.split_inclusive(|byte| *byte == b'\n').map(without_terminator));
+        Ok(self.buffered.pop_front())
     }
 
-    /// The further lines that have arrived. It does not wait for the end of the input.
+    /// The remaining lines that have already arrived. Does not wait for the end of the input.
     pub(super) async fn pending_lines(&mut self) -> Result<Vec<Vec<u8>>, String> {
         let pending = self.environment.read_pending().await?;
         let pending = pending.split_inclusive(|byte| *byte == b'\n').map(without_terminator);
-        Ok(self.ahead.drain(..).chain(pending).collect())
+        Ok(self.buffered.drain(..).chain(pending).collect())
     }
 }
 
