@@ -1,7 +1,7 @@
-//! Three nodes of the laboratory in this thread, and the network between them.
+//! Three laboratory nodes that run in this thread, and the network between them.
 //!
-//! The laboratory's conductor steps only its own kinds of clients, and records much that a search
-//! does not need.
+//! The laboratory's conductor is not used: it can step only its own kinds of clients, and records
+//! much that a search for a failing schedule does not need.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,23 +21,23 @@ use coracle_lab::protocol::{
 use prost::Message;
 
 use crate::Millis;
-use crate::store::{Store, Write};
+use crate::store::{ExerciseWrite, StoreState};
 
 pub(crate) const NODES: [NodeNumber; 3] = [1, 2, 3];
-/// The client that reads each new revision without a delay.
+/// The internal client that reads each new revision with no network delay.
 const OBSERVER: NodeNumber = CLIENT;
-/// The client that makes the exercise's own writes.
+/// The internal client that makes the exercise's own writes, such as its initial keys.
 const OPERATOR: NodeNumber = 99;
 const PEER_DELAY: Millis = 2;
-/// Heartbeats take most of a run's real time, so they are rarer than in etcd.
-const HEARTBEAT: Millis = 200;
-/// As in etcd, which makes 2 s the shortest lease.
-const ELECTION: Millis = 1_000;
+/// Longer than etcd's heartbeat interval, because heartbeats take most of a run's wall-clock time.
+const HEARTBEAT_INTERVAL: Millis = 200;
+/// etcd's default election timeout, which makes the minimum lease TTL 2 s.
+const ELECTION_TIMEOUT: Millis = 1_000;
 
-/// What the nodes have done.
-pub(crate) enum Seen {
-    /// Each revision is reported once, in order, and before any client can know of it.
-    Revision(Store),
+/// An output of the cluster: a new revision, or the response to a call.
+pub(crate) enum ClusterEvent {
+    /// A new revision. Each is reported once, in order, and before any client can observe it.
+    Revision(StoreState),
     Reply {
         call: u64,
         data: Vec<u8>,
@@ -53,7 +53,7 @@ pub(crate) enum Seen {
 struct Node {
     disk: MemoryDisk,
     process: Option<NodeProcess>,
-    starts: u32,
+    start_count: u32,
     inputs: BTreeMap<Millis, Vec<Input>>,
     timer: Option<Millis>,
     status: NodeStatus,
@@ -61,7 +61,7 @@ struct Node {
 }
 
 impl Node {
-    fn due(&self) -> Option<Millis> {
+    fn next_due(&self) -> Option<Millis> {
         self.inputs.keys().next().copied().into_iter().chain(self.timer).min()
     }
 }
@@ -93,12 +93,12 @@ impl Cluster {
         let node = self.node(number);
         let setup = NodeSetup {
             number,
-            seed: seed << 16 | u64::from(node.starts) << 8 | u64::from(number),
-            incarnation: node.starts,
+            seed: seed << 16 | u64::from(node.start_count) << 8 | u64::from(number),
+            incarnation: node.start_count,
             initial: NODES.into(),
             existing: false,
-            heartbeat_ms: HEARTBEAT,
-            election_ms: ELECTION,
+            heartbeat_ms: HEARTBEAT_INTERVAL,
+            election_ms: ELECTION_TIMEOUT,
             snapshot_count: 100_000,
             tuning: Tuning { batch_interval_ms: 1_000, ..Tuning::default() },
             disk: DiskFaults::default(),
@@ -107,17 +107,17 @@ impl Cluster {
             is_wiped: false,
             self_healing: false,
         };
-        node.starts += 1;
+        node.start_count += 1;
         node.process = Some(NodeProcess::new(Arc::new(node.disk.clone())));
         node.inputs.insert(now, vec![Input::Start(setup.into())]);
     }
 
     pub(crate) fn crash(&mut self, number: NodeNumber) {
         let node = self.node(number);
-        *node = Node { disk: node.disk.clone(), starts: node.starts, ..Node::default() };
+        *node = Node { disk: node.disk.clone(), start_count: node.start_count, ..Node::default() };
     }
 
-    /// Cuts or repairs the links to the other nodes. Clients still reach the node.
+    /// Cuts or restores a node's links to its peers. Clients can still reach the node.
     pub(crate) fn isolate(&mut self, number: NodeNumber, is_isolated: bool) {
         self.node(number).is_isolated = is_isolated;
     }
@@ -126,11 +126,11 @@ impl Cluster {
         self.nodes[usize::from(number) - 1].process.is_some()
     }
 
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.nodes.iter().all(|node| node.process.is_some() && !node.is_isolated)
     }
 
-    /// The leader of the newest term.
+    /// The leader with the highest term.
     pub(crate) fn leader(&self) -> Option<NodeNumber> {
         let all = NODES.into_iter().zip(&self.nodes);
         let leaders = all.filter(|(_, node)| node.status.role == Role::Leader);
@@ -143,7 +143,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn write(&mut self, now: Millis, writes: Vec<Write>) {
+    pub(crate) fn write(&mut self, now: Millis, writes: Vec<ExerciseWrite>) {
         let put = |key: String, value: String| PutRequest {
             key: key.into(),
             value: value.into(),
@@ -151,18 +151,18 @@ impl Cluster {
         };
         for write in writes {
             match write {
-                Write::Put { key, value } => {
-                    self.operate(now, Method::Put, put(key, value).encode_to_vec());
+                ExerciseWrite::Put { key, value } => {
+                    self.send_as_operator(now, Method::Put, put(key, value).encode_to_vec());
                 }
-                Write::PutTogether { keys, value } => {
+                ExerciseWrite::PutInTxn { keys, value } => {
                     let puts = keys.into_iter().map(|key| RequestPut(put(key, value.clone())));
                     let success = puts.map(|put| RequestOp { request: Some(put) }).collect();
                     let txn = TxnRequest { success, ..Default::default() };
-                    self.operate(now, Method::Txn, txn.encode_to_vec());
+                    self.send_as_operator(now, Method::Txn, txn.encode_to_vec());
                 }
-                Write::Delete { key } => {
+                ExerciseWrite::Delete { key } => {
                     let delete = DeleteRangeRequest { key: key.into(), ..Default::default() };
-                    self.operate(now, Method::DeleteRange, delete.encode_to_vec());
+                    self.send_as_operator(now, Method::DeleteRange, delete.encode_to_vec());
                 }
             }
         }
@@ -170,11 +170,12 @@ impl Cluster {
 
     pub(crate) fn compact(&mut self, now: Millis) {
         let request = CompactionRequest { revision: self.revision, physical: false };
-        self.operate(now, Method::Compact, request.encode_to_vec());
+        self.send_as_operator(now, Method::Compact, request.encode_to_vec());
     }
 
-    /// A fault may lose this request. Checkers therefore compare with the store's real content.
-    fn operate(&mut self, now: Millis, method: Method, data: Vec<u8>) {
+    /// Sends one of the exercise's own requests to the leader. A fault may lose the request, so
+    /// checkers compare against the store's actual content.
+    fn send_as_operator(&mut self, now: Millis, method: Method, data: Vec<u8>) {
         self.operator_calls += 1;
         if let Some(leader) = self.leader() {
             self.send(now, OPERATOR, leader, Body::Rpc { call: self.operator_calls, method, data });
@@ -182,29 +183,29 @@ impl Cluster {
     }
 
     /// When [`Cluster::advance`] must be called next.
-    pub(crate) fn due(&self) -> Millis {
-        self.nodes.iter().filter_map(Node::due).min().unwrap_or(Millis::MAX)
+    pub(crate) fn next_due(&self) -> Millis {
+        self.nodes.iter().filter_map(Node::next_due).min().unwrap_or(Millis::MAX)
     }
 
-    pub(crate) fn advance(&mut self, now: Millis) -> Vec<Seen> {
-        let mut seen = Vec::new();
+    pub(crate) fn advance(&mut self, now: Millis) -> Vec<ClusterEvent> {
+        let mut events = Vec::new();
         for number in NODES {
-            if self.node(number).due().is_none_or(|due| due > now) {
+            if self.node(number).next_due().is_none_or(|due| due > now) {
                 continue;
             }
-            self.step(number, now, &mut seen);
+            self.step(number, now, &mut events);
             while self.revision < self.node(number).status.revision {
                 self.revision += 1;
                 self.send(now, OBSERVER, number, read_all(self.revision));
-                self.step(number, now, &mut seen);
+                self.step(number, now, &mut events);
             }
         }
-        // The journal needs a change before the answers and watches that report it.
-        seen.sort_by_key(|it| !matches!(it, Seen::Revision(_)));
-        seen
+        // The journal must record a revision before the responses and watch events that report it.
+        events.sort_by_key(|it| !matches!(it, ClusterEvent::Revision(_)));
+        events
     }
 
-    fn step(&mut self, number: NodeNumber, now: Millis, seen: &mut Vec<Seen>) {
+    fn step(&mut self, number: NodeNumber, now: Millis, events: &mut Vec<ClusterEvent>) {
         let node = self.node(number);
         let Some(process) = &mut node.process else { return };
         let at = u64::from(now) * MILLISECOND;
@@ -216,12 +217,18 @@ impl Cluster {
             match (packet.to, packet.body) {
                 (OBSERVER, Body::RpcReply { call, data }) => {
                     let all = RangeResponse::decode(&*data).unwrap_or_default();
-                    seen.push(Seen::Revision(Store::new(call as i64, &all)));
+                    events.push(ClusterEvent::Revision(StoreState::new(call as i64, &all)));
                 }
                 (OBSERVER | OPERATOR, _) => {}
-                (_, Body::RpcReply { call, data }) => seen.push(Seen::Reply { call, data }),
+                (_, Body::RpcReply { call, data }) => {
+                    events.push(ClusterEvent::Reply { call, data })
+                }
                 (_, Body::RpcEnd { call, error }) => {
-                    seen.extend(error.map(|(code, message)| Seen::Error { call, code, message }));
+                    events.extend(error.map(|(code, message)| ClusterEvent::Error {
+                        call,
+                        code,
+                        message,
+                    }));
                 }
                 (peer, _) if self.node(number).is_isolated || self.node(peer).is_isolated => {}
                 (peer, body) => self.send(now + PEER_DELAY, number, peer, body),
@@ -230,7 +237,7 @@ impl Cluster {
     }
 }
 
-/// The number of the call is the revision.
+/// A request for all keys at `revision`. The revision doubles as the call ID.
 fn read_all(revision: i64) -> Body {
     let request = RangeRequest {
         key: vec![0].into(),

@@ -1,4 +1,4 @@
-//! Requests, answers and calls in a few words, with the names of the JavaScript client.
+//! Short descriptions of requests, responses and calls, in the JavaScript client's terms.
 
 use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
@@ -11,28 +11,28 @@ use coracle_lab::protocol::Method;
 use prost::Message;
 use serde_json::Value;
 
-use crate::event::Words;
-use crate::label::{self, CACHE};
+use crate::event::EventText;
+use crate::label::{self, CACHE_PREFIX};
 use crate::sandbox::{Argument, CacheChange, Client, Tool};
 
-pub(crate) const VALUE_LETTERS_MAX: usize = 40;
+pub(crate) const VALUE_CHARS_MAX: usize = 40;
 
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-pub(crate) fn clipped(text: &str, letters: usize) -> String {
-    match text.char_indices().nth(letters) {
+pub(crate) fn truncated(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }
 }
 
 pub(crate) fn quoted(value: &str) -> String {
-    format!("\"{}\"", clipped(value, VALUE_LETTERS_MAX))
+    format!("\"{}\"", truncated(value, VALUE_CHARS_MAX))
 }
 
-/// For messages that the gateway or a node has encoded, which are well-formed.
+/// Decodes a message that the gateway or a node has encoded, and that is therefore well-formed.
 pub(crate) fn decoded<T: Message + Default>(data: &[u8]) -> T {
     T::decode(data).unwrap_or_default()
 }
@@ -91,7 +91,7 @@ fn txn(request: &TxnRequest) -> String {
     words
 }
 
-pub(crate) fn sign(compare: &Compare) -> &'static str {
+pub(crate) fn operator_symbol(compare: &Compare) -> &'static str {
     match compare.result() {
         CompareResult::Equal => "=",
         CompareResult::NotEqual => "≠",
@@ -102,7 +102,7 @@ pub(crate) fn sign(compare: &Compare) -> &'static str {
 
 fn comparison(compare: &Compare) -> String {
     let key = text(&compare.key);
-    let sign = sign(compare);
+    let sign = operator_symbol(compare);
     match &compare.target_union {
         Some(TargetUnion::Value(it)) => format!("{key} {sign} {}", quoted(&text(it))),
         Some(TargetUnion::Version(it)) => format!("version({key}) {sign} {it}"),
@@ -113,9 +113,9 @@ fn comparison(compare: &Compare) -> String {
     }
 }
 
-pub(crate) fn reply(method: Method, request: &[u8], data: &[u8]) -> Words {
-    Words::same(&match method {
-        Method::Range => return found(&decoded(request), decoded(data)),
+pub(crate) fn reply(method: Method, request: &[u8], data: &[u8]) -> EventText {
+    EventText::unabridged(&match method {
+        Method::Range => return range_response(&decoded(request), decoded(data)),
         Method::Txn if decoded::<TxnResponse>(data).succeeded => "succeeded".to_owned(),
         Method::Txn => "failed".to_owned(),
         Method::DeleteRange => format!("{} deleted", decoded::<DeleteRangeResponse>(data).deleted),
@@ -123,11 +123,11 @@ pub(crate) fn reply(method: Method, request: &[u8], data: &[u8]) -> Words {
     })
 }
 
-fn found(request: &RangeRequest, response: RangeResponse) -> Words {
+fn range_response(request: &RangeRequest, response: RangeResponse) -> EventText {
     match &response.kvs[..] {
-        [] => Words::same("nothing"),
+        [] => EventText::unabridged("nothing"),
         [one] if request.range_end.is_empty() => {
-            Words::new(&quoted(&text(&one.value)), &label::value(&one.value))
+            EventText::new(&quoted(&text(&one.value)), &label::value(&one.value))
         }
         all => {
             let revision = response.header.unwrap_or_default().revision;
@@ -135,20 +135,20 @@ fn found(request: &RangeRequest, response: RangeResponse) -> Words {
             let name =
                 |kv: &KeyValue| text(kv.key.strip_prefix(&request.key[..]).unwrap_or(&kv.key));
             let label = match all.len() {
-                ..=2 => format!("[{}]", clipped(&joined(all, ", ", name), VALUE_LETTERS_MAX)),
+                ..=2 => format!("[{}]", truncated(&joined(all, ", ", name), VALUE_CHARS_MAX)),
                 count => format!("{count} keys, revision {revision}"),
             };
-            Words::new(&format!("{keys} at revision {revision}"), &label)
+            EventText::new(&format!("{keys} at revision {revision}"), &label)
         }
     }
 }
 
-/// What a watch reports, unless that is only its creation or its progress.
-pub(crate) fn events(data: &[u8], subject: &str) -> Option<Words> {
+/// Describes a watch response. Returns `None` if it only reports the watch's creation or progress.
+pub(crate) fn watch_events(data: &[u8], subject: &str) -> Option<EventText> {
     let WatchResponse { compact_revision, events, .. } = decoded(data);
     if compact_revision > 0 {
         let text = format!("that the history before revision {compact_revision} is compacted");
-        return Some(Words::new(&text, "watch: compacted"));
+        return Some(EventText::new(&text, "watch: compacted"));
     }
     let changes: Vec<KeyValue> = events.into_iter().filter_map(|event| event.kv).collect();
     let list = |name: &dyn Fn(&[u8]) -> String| {
@@ -156,11 +156,12 @@ pub(crate) fn events(data: &[u8], subject: &str) -> Option<Words> {
         joined(&changes, ", ", |kv| format!("{} {}", verb(kv), name(&kv.key)))
     };
     let label = format!("watch: {}", list(&|key| label::key(key, subject)));
-    (!changes.is_empty()).then(|| Words::new(&list(&text), &label))
+    (!changes.is_empty()).then(|| EventText::new(&list(&text), &label))
 }
 
-/// The picture has no room for the arguments that are equal in all calls.
-pub(crate) fn call(client: Client, name: &str, given: &[Argument], subject: &str) -> Words {
+/// Describes a call of the student's function. To save space, the label omits the arguments that
+/// are the same in all calls.
+pub(crate) fn call(client: Client, name: &str, arguments: &[Argument], subject: &str) -> EventText {
     let argument = |argument: &Argument| match argument {
         Argument::Value(value) => value.to_string(),
         Argument::Work => "work".to_owned(),
@@ -168,15 +169,15 @@ pub(crate) fn call(client: Client, name: &str, given: &[Argument], subject: &str
         Argument::Disk => "disk".to_owned(),
         Argument::Cache => "cache".to_owned(),
     };
-    let text = format!("{client} calls {name}(etcd, {})", joined(given, ", ", argument));
-    let label = match given {
+    let text = format!("{client} calls {name}(etcd, {})", joined(arguments, ", ", argument));
+    let label = match arguments {
         [Argument::Value(from), Argument::Value(to), Argument::Value(amount), _] => {
             let short = |key: &Value| label::key(key.as_str().unwrap_or("").as_bytes(), subject);
             format!("{name} {amount}: {} → {}", short(from), short(to))
         }
         _ => format!("{name}(…)"),
     };
-    Words::new(&text, &label)
+    EventText::new(&text, &label)
 }
 
 pub(crate) fn tool(tool: &Tool) -> String {
@@ -192,17 +193,17 @@ pub(crate) fn tool(tool: &Tool) -> String {
     }
 }
 
-pub(crate) fn cache_change(change: &CacheChange, subject: &str) -> Words {
+pub(crate) fn cache_change(change: &CacheChange, subject: &str) -> EventText {
     let short = |key: &str| label::key(key.as_bytes(), subject);
     match change {
-        CacheChange::Set { key, value } => Words::new(
+        CacheChange::Set { key, value } => EventText::new(
             &format!("cache.set({}, {})", quoted(key), quoted(value)),
-            &format!("{CACHE}set {}", short(key)),
+            &format!("{CACHE_PREFIX}set {}", short(key)),
         ),
-        CacheChange::Delete { key } => Words::new(
+        CacheChange::Delete { key } => EventText::new(
             &format!("cache.delete({})", quoted(key)),
-            &format!("{CACHE}delete {}", short(key)),
+            &format!("{CACHE_PREFIX}delete {}", short(key)),
         ),
-        CacheChange::Clear => Words::new("cache.clear()", &format!("{CACHE}clear")),
+        CacheChange::Clear => EventText::new("cache.clear()", &format!("{CACHE_PREFIX}clear")),
     }
 }

@@ -3,49 +3,49 @@
 use serde::Serialize;
 
 use crate::Millis;
-use crate::describe::clipped;
+use crate::describe::truncated;
 use crate::sandbox::Client;
-use crate::store::Change;
+use crate::store::KeyChange;
 
-pub(crate) const LETTERS_MAX: usize = 400;
-const LABEL_LETTERS_MAX: usize = 120;
+pub(crate) const TEXT_CHARS_MAX: usize = 400;
+const LABEL_CHARS_MAX: usize = 120;
 
 #[derive(Clone, Serialize)]
 pub(crate) struct Event {
     pub(crate) time_ms: Millis,
     #[serde(flatten)]
-    pub(crate) kind: Kind,
+    pub(crate) kind: EventKind,
     pub(crate) client: Option<Client>,
     #[serde(flatten)]
-    pub(crate) words: Words,
-    /// The line of the code that caused it.
+    pub(crate) words: EventText,
+    /// The line of the student's code that caused the event.
     pub(crate) line: Option<u32>,
     pub(crate) blame: Option<Blame>,
 }
 
 #[derive(Clone, PartialEq, Serialize)]
-pub(crate) struct Words {
-    /// A sentence that can be understood without the picture.
+pub(crate) struct EventText {
+    /// A full sentence that can be understood without the diagram.
     pub(crate) text: String,
-    /// What the picture shows.
+    /// The short label in the diagram.
     pub(crate) label: String,
 }
 
 #[derive(Clone, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub(crate) enum Kind {
+pub(crate) enum EventKind {
     Call,
     Return,
     Request {
         to: Lane,
-        course: Course,
+        course: Delivery,
     },
-    /// A delayed request reaches the store. `request` is the index of its event.
+    /// A delayed request reaches the store. `request` is the index of the event that sent it.
     Arrival {
         request: usize,
         is_late: bool,
     },
-    /// It is also what a watch reports.
+    /// A response, or a notification from a watch.
     Answer {
         from: Lane,
         is_lost: bool,
@@ -58,26 +58,26 @@ pub(crate) enum Kind {
     Cache,
     Revision {
         revision: i64,
-        changes: Vec<Change>,
-        /// Those of the keys in [`crate::checkers::Plan::shown`].
+        changes: Vec<KeyChange>,
+        /// The values at this revision of the keys in [`crate::checkers::Plan::shown_keys`].
         values: Vec<Option<String>>,
-        /// Whether the event before it is the request that has caused it.
+        /// Whether the preceding event is the request that created this revision.
         is_requested: bool,
     },
-    /// The state of the resource from now on. It has no lines while it is idle.
+    /// The new state of the external resource. `lines` is empty while the resource is idle.
     Resource {
         lines: Vec<String>,
     },
-    /// A client crashes, and its call ends.
+    /// A client crashes, which aborts its call.
     Crash,
-    /// A client is paused or cut off.
+    /// A client is paused or isolated.
     Absence,
-    /// The end of a crash or an absence.
+    /// A client recovers from a crash, a pause or isolation.
     Recovery,
-    /// A fault of the nodes.
+    /// A fault in the cluster, as opposed to a client.
     Fault,
     Note,
-    /// The check fails, and not for a revision or for a state of the resource.
+    /// A failed check that is not attributed to a revision or to a state of the resource.
     Failure,
 }
 
@@ -90,13 +90,13 @@ pub(crate) enum Lane {
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Course {
-    /// It takes effect before the next event.
+pub(crate) enum Delivery {
+    /// The request takes effect before the next event.
     Direct,
-    /// It takes effect at its [`Kind::Arrival`].
+    /// The request takes effect at its [`EventKind::Arrival`].
     Delayed,
     Lost,
-    /// No node has answered it.
+    /// No node has responded to the request.
     Open,
 }
 
@@ -105,37 +105,41 @@ pub(crate) enum Course {
 pub(crate) enum Blame {
     /// The check fails at this event.
     Fails,
-    /// The check fails later, for a key that this revision has changed last.
+    /// The check fails later, on a key that this revision was the last to change.
     Suspect,
 }
 
-impl Words {
-    pub(crate) fn new(text: &str, label: &str) -> Words {
-        Words { text: clipped(text, LETTERS_MAX), label: clipped(label, LABEL_LETTERS_MAX) }
+impl EventText {
+    pub(crate) fn new(text: &str, label: &str) -> EventText {
+        EventText {
+            text: truncated(text, TEXT_CHARS_MAX),
+            label: truncated(label, LABEL_CHARS_MAX),
+        }
     }
 
-    pub(crate) fn same(text: &str) -> Words {
-        Words::new(text, text)
+    pub(crate) fn unabridged(text: &str) -> EventText {
+        EventText::new(text, text)
     }
 
-    /// In the picture, the client's lane shows who acts.
-    pub(crate) fn about(client: Client, phrase: &str) -> Words {
-        Words::new(&format!("{client} {phrase}"), phrase)
+    /// Prefixes the sentence with the client's name. The label omits the name, because the client's
+    /// lane in the diagram shows it.
+    pub(crate) fn with_subject(client: Client, phrase: &str) -> EventText {
+        EventText::new(&format!("{client} {phrase}"), phrase)
     }
 
-    /// The words of a request, as this client sends it.
-    pub(crate) fn sent_by(&self, client: Client) -> Words {
-        Words::new(&format!("{client}: {}", self.text), &self.label)
+    /// This request's text, attributed to the client that sends it.
+    pub(crate) fn sent_by(&self, client: Client) -> EventText {
+        EventText::new(&format!("{client}: {}", self.text), &self.label)
     }
 
-    /// The words of an answer, as this client gets it for `request`.
-    pub(crate) fn answering(&self, client: Client, request: &str) -> Words {
-        Words::new(&format!("Response to {client}: {request} → {}", self.text), &self.label)
+    /// This response's text, as `client` receives it for `request`.
+    pub(crate) fn as_response_to(&self, client: Client, request: &str) -> EventText {
+        EventText::new(&format!("Response to {client}: {request} → {}", self.text), &self.label)
     }
 }
 
 impl Event {
-    pub(crate) fn new(time_ms: Millis, kind: Kind, words: Words) -> Event {
+    pub(crate) fn new(time_ms: Millis, kind: EventKind, words: EventText) -> Event {
         Event { time_ms, kind, client: None, words, line: None, blame: None }
     }
 }

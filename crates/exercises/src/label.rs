@@ -1,41 +1,42 @@
-//! Requests in the few words that fit on an arrow. The event's sentence has the rest.
+//! Request labels that are short enough for an arrow in the diagram. The event's full sentence has
+//! the details.
 //!
-//! `subject` is the key or the prefix that heads the store's lane, so a label can leave it out.
+//! `subject` is the key or prefix in the heading of the store's lane, so labels can omit it.
 
 use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
 use coracle_core::api::etcdserverpb::request_op::Request;
 use coracle_core::api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
 use coracle_lab::protocol::Method;
 
-use crate::describe::{self, clipped, decoded, joined, quoted, text};
+use crate::describe::{self, decoded, joined, quoted, text, truncated};
 use crate::sandbox::Tool;
 
-/// The beginning of the label for a change of the cache.
-pub(crate) const CACHE: &str = "cache: ";
-const KEY_LETTERS_MAX: usize = 24;
-/// A longer part of a key is usually the ID of a lease, of which four digits are enough.
-const PART_LETTERS_MAX: usize = 14;
+/// The prefix of the label for a cache change.
+pub(crate) const CACHE_PREFIX: &str = "cache: ";
+const KEY_CHARS_MAX: usize = 24;
+/// A longer key segment is usually a lease ID, which is abbreviated to four digits.
+const SEGMENT_CHARS_MAX: usize = 14;
 
 pub(crate) fn key(key: &[u8], subject: &str) -> String {
     let key = text(key);
     let is_prefix = subject.ends_with('/');
     let rest = key.strip_prefix(subject).filter(|rest| is_prefix != rest.is_empty());
     let short = |part: &str| {
-        let is_id = part.len() > PART_LETTERS_MAX && part.bytes().all(|it| it.is_ascii_hexdigit());
-        if is_id { clipped(part, 4) } else { part.to_owned() }
+        let is_id = part.len() > SEGMENT_CHARS_MAX && part.bytes().all(|it| it.is_ascii_hexdigit());
+        if is_id { truncated(part, 4) } else { part.to_owned() }
     };
     let parts: Vec<String> = rest.unwrap_or(&key).split('/').map(short).collect();
-    clipped(&parts.join("/"), KEY_LETTERS_MAX)
+    truncated(&parts.join("/"), KEY_CHARS_MAX)
 }
 
-/// A number needs no quotes.
+/// Formats a value, in quotes unless it is a number.
 pub(crate) fn value(value: &[u8]) -> String {
     let value = text(value);
     if value.parse::<i32>().is_ok() { value } else { quoted(&value) }
 }
 
-/// The words that are not empty.
-fn phrase(words: &[&str]) -> String {
+/// Joins the non-empty words with spaces.
+fn join_words(words: &[&str]) -> String {
     words.iter().filter(|word| !word.is_empty()).copied().collect::<Vec<_>>().join(" ")
 }
 
@@ -53,22 +54,22 @@ pub(crate) fn tool(tool: &Tool) -> String {
         Tool::Write { text, token } => (format!("write {}", quoted(text)), token),
         Tool::Work | Tool::Run { .. } => return describe::tool(tool),
     };
-    phrase(&[&words, &token.map(|token| format!("with token {token}")).unwrap_or_default()])
+    join_words(&[&words, &token.map(|token| format!("with token {token}")).unwrap_or_default()])
 }
 
-/// The revision in the store's lane shows a long value.
+/// The label of a put. It omits a long value, which the revision in the store's lane shows.
 fn put(request: &PutRequest, subject: &str) -> String {
     let key = key(&request.key, subject);
     let value = Some(value(&request.value)).filter(|it| key.is_empty() || !it.starts_with('"'));
     let lease = if request.lease == 0 { "" } else { "with lease" };
-    phrase(&["put", &key, &value.unwrap_or_default(), lease])
+    join_words(&["put", &key, &value.unwrap_or_default(), lease])
 }
 
 fn txn(request: &TxnRequest, subject: &str) -> String {
     let operation = |operation: &&RequestOp| match &operation.request {
         Some(Request::RequestRange(it)) => describe::range(it),
         Some(Request::RequestPut(it)) => put(it, subject),
-        Some(Request::RequestDeleteRange(it)) => phrase(&["delete", &key(&it.key, subject)]),
+        Some(Request::RequestDeleteRange(it)) => join_words(&["delete", &key(&it.key, subject)]),
         _ => "txn".to_owned(),
     };
     let writes_subject = |operation: &&RequestOp| match &operation.request {
@@ -81,22 +82,22 @@ fn txn(request: &TxnRequest, subject: &str) -> String {
     }
     let conditions = joined(&request.compare, " and ", |it| comparison(it, subject));
     let joint = if conditions.is_empty() { "" } else { "if" };
-    phrase(&["txn:", &joined(&shown, ", ", operation), joint, &conditions])
+    join_words(&["txn:", &joined(&shown, ", ", operation), joint, &conditions])
 }
 
 fn comparison(compare: &Compare, subject: &str) -> String {
     let key = key(&compare.key, subject);
     let is_equal = compare.result() == CompareResult::Equal;
-    let sign = if is_equal { "" } else { describe::sign(compare) };
+    let sign = if is_equal { "" } else { describe::operator_symbol(compare) };
     let numbered = |name, number: &i64| match number {
-        0 if is_equal => phrase(&[&key, "absent"]),
-        _ => phrase(&[&key, name, sign, &number.to_string()]),
+        0 if is_equal => join_words(&[&key, "absent"]),
+        _ => join_words(&[&key, name, sign, &number.to_string()]),
     };
     match &compare.target_union {
-        Some(TargetUnion::Value(it)) => phrase(&[&key, "value", sign, &value(it)]),
+        Some(TargetUnion::Value(it)) => join_words(&[&key, "value", sign, &value(it)]),
         Some(TargetUnion::Version(it)) => numbered("version", it),
         Some(TargetUnion::CreateRevision(it)) => numbered("created at", it),
         Some(TargetUnion::ModRevision(it)) => numbered("revision", it),
-        Some(TargetUnion::Lease(_)) | None => phrase(&[&key, "lease"]),
+        Some(TargetUnion::Lease(_)) | None => join_words(&[&key, "lease"]),
     }
 }

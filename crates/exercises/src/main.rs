@@ -1,20 +1,20 @@
-//! Runs copies of a student's code as clients of three real nodes, and judges what they do.
+//! Runs copies of a student's code as clients of three real nodes, and checks their behaviour.
 //!
-//! A run depends only on the exercise, the code and the number of its schedule. The code can
-//! replace anything in its interpreter, so checkers see only the store and the calls that leave the
-//! interpreter. `www/exercises/search.js` calls this program once for each run.
+//! A run depends only on the exercise, the code and the schedule number. The code can overwrite
+//! anything in its interpreter, so checkers observe only the store and the calls that leave the
+//! interpreter. `www/exercises/search.js` calls this program once per run.
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`schedule`] | the clients and the faults of each run |
-//! | [`scripts`] | the runs for single demands of an exercise |
+//! | [`scripts`] | scripted runs that test specific requirements of an exercise |
 //! | [`mod@run`] | virtual time, the clients, and their connections to the nodes |
 //! | [`sandbox`] | the messages to and from a client's interpreter |
 //! | [`cluster`], [`store`] | the nodes; their keys at one revision |
-//! | [`checkers`] | each kind of exercise: its calls and its properties |
+//! | [`checkers`] | each kind of exercise: its calls and its invariants |
 //! | [`journal`], [`event`] | the record of a run; one of its events |
-//! | [`diagram`] | the order of the events in the picture |
-//! | [`describe`], [`label`] | requests and answers in sentences; in the picture |
+//! | [`diagram`] | the order of the events in the run's diagram |
+//! | [`describe`], [`label`] | requests and responses as sentences; as diagram labels |
 
 mod checkers;
 mod cluster;
@@ -46,7 +46,8 @@ pub fn runs() -> u32 {
     RUNS
 }
 
-/// Tries one schedule, and returns a verdict in JSON. Schedules from [`runs`] on are random.
+/// Runs one schedule, and returns the verdict as JSON. Schedules numbered [`runs`] or higher are
+/// random.
 ///
 /// # Errors
 /// If `exercise` is not an exercise in JSON, or the nodes do not start.

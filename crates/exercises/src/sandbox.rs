@@ -7,8 +7,9 @@ use wasm_bindgen::prelude::*;
 
 use crate::Millis;
 
-const NAMES: [&str; 3] = ["ada", "bob", "cem"];
-/// The clients' clocks differ by this time, so that they cannot replace revisions.
+const CLIENT_NAMES: [&str; 3] = ["ada", "bob", "cem"];
+/// The offset between the clients' clocks, so that solutions cannot use timestamps instead of
+/// revisions.
 const CLOCK_SKEW: Millis = 3_600_000;
 
 #[wasm_bindgen]
@@ -20,7 +21,8 @@ extern "C" {
 }
 
 impl Sandboxes {
-    /// Runs a client until it waits. Returns `None` if its outputs are malformed.
+    /// Delivers an input, and runs the client until it blocks. Returns `None` if its outputs are
+    /// malformed.
     pub(crate) fn deliver(&self, to: Client, now: Millis, input: &Input) -> Option<Vec<Output>> {
         let input = serde_json::to_string(input).ok()?;
         let clock = now + CLOCK_SKEW * to.0 as Millis;
@@ -28,12 +30,12 @@ impl Sandboxes {
     }
 }
 
-/// A copy of the student's code, counted from 0.
+/// The zero-based index of a copy of the student's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Client(pub(crate) usize);
 
 impl Client {
-    /// Its number in the network.
+    /// The client's address in the simulated network.
     pub(crate) fn number(self) -> NodeNumber {
         FIRST_CLIENT + self.0 as NodeNumber
     }
@@ -41,7 +43,7 @@ impl Client {
 
 impl std::fmt::Display for Client {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str(NAMES[self.0])
+        out.write_str(CLIENT_NAMES[self.0])
     }
 }
 
@@ -62,14 +64,14 @@ pub(crate) enum Input {
     },
     /// Fires the earliest timer, if it is due.
     Timer,
-    /// A part of an HTTP response.
+    /// A chunk of an HTTP response.
     Answer {
         id: u32,
         status: u16,
         body: String,
         is_last: bool,
     },
-    /// The connection has failed. A refused request has certainly had no effect.
+    /// The connection failed. If it was refused, the request certainly had no effect.
     Broken {
         id: u32,
         is_refused: bool,
@@ -80,7 +82,8 @@ pub(crate) enum Input {
     },
 }
 
-/// A value, or an object whose use the checker sees as a [`Tool`] or a [`CacheChange`].
+/// An argument of the student's function: a value, or an object whose use is reported to the
+/// checker as a [`Tool`] call or a [`CacheChange`].
 #[derive(Serialize)]
 #[serde(tag = "type", content = "value", rename_all = "snake_case")]
 pub(crate) enum Argument {
@@ -128,12 +131,12 @@ pub(crate) enum Output {
         text: String,
         line: Option<u32>,
     },
-    /// The interpreter was stopped from outside.
+    /// The interpreter was terminated for exceeding a sandbox limit.
     Stopped {
-        limit: Limit,
+        limit: SandboxLimit,
         line: Option<u32>,
     },
-    /// The time until the earliest timer.
+    /// The client is idle. `millis` is the time until its earliest timer.
     Waits {
         millis: Option<Millis>,
     },
@@ -147,11 +150,11 @@ pub(crate) struct Request {
     pub(crate) path: String,
     pub(crate) body: String,
     pub(crate) line: Option<u32>,
-    /// Whether `etcd.lock` makes it.
+    /// Whether `etcd.lock` made the request.
     pub(crate) is_of_lock: bool,
 }
 
-/// A call to something outside etcd, which takes time.
+/// A tool call: a call to a resource outside etcd, which takes virtual time.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Tool {
@@ -171,7 +174,7 @@ pub(crate) enum CacheChange {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Limit {
+pub(crate) enum SandboxLimit {
     Steps,
     Outputs,
     Memory,

@@ -1,7 +1,8 @@
 //! The clients and the faults of each run, with the fewest faults first.
 //!
-//! Faults at random times would miss the few milliseconds between two requests, so each one is
-//! aimed at a request. The list is fixed, so that a verdict does not depend on the machine's speed.
+//! Faults at random times would miss the few milliseconds between two requests, so each fault is
+//! triggered by a specific request. The list is fixed, so that a verdict does not depend on the
+//! machine's speed.
 
 use coracle_core::platform::SplitMix64;
 use coracle_lessons::exercise::{Exercise, Fault, RUNS};
@@ -10,152 +11,171 @@ use crate::Millis;
 use crate::sandbox::Client;
 use crate::scripts::{Script, scripts};
 
-/// The first schedules with one fault, with two, and with a script.
-const FIRST_SINGLE: u32 = 4;
-const FIRST_DOUBLE: u32 = 24;
+/// The numbers of the first schedule with one fault, with two faults, and with a script.
+const FIRST_SINGLE_FAULT: u32 = 4;
+const FIRST_DOUBLE_FAULT: u32 = 24;
 const FIRST_SCRIPT: u32 = 30;
 
 pub(crate) struct Schedule {
     pub(crate) number: u32,
     pub(crate) clients: usize,
-    /// How often each client calls the function, if the exercise repeats it.
+    /// How many times each client calls the function, in exercises that call it repeatedly.
     pub(crate) rounds: usize,
-    /// Whether the first work or job takes longer than a lease lasts.
+    /// Whether the first `work()` or job outlasts a lease.
     pub(crate) has_long_work: bool,
-    /// Whether the clients start one after the other, so that a script knows who comes first.
+    /// Whether the clients start one after the other, so that a script can rely on their order.
     pub(crate) is_staggered: bool,
-    pub(crate) rival: Option<Rival>,
-    /// The faults that have not happened yet.
-    pub(crate) strikes: Vec<Strike>,
+    pub(crate) rival: Option<RivalTiming>,
+    /// The faults that have not been injected yet.
+    pub(crate) injections: Vec<Injection>,
 }
 
-/// When the second client makes a call, if it makes none by itself.
+/// When the second client is made to call the function, in runs where it otherwise stays idle.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Rival {
+pub(crate) enum RivalTiming {
     BeforeWrites,
     InPauses,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Strike {
-    pub(crate) aim: Aim,
-    pub(crate) effect: Effect,
+pub(crate) struct Injection {
+    pub(crate) trigger: Trigger,
+    pub(crate) effect: FaultEffect,
 }
 
-/// Counts the calls of all clients from 1, without renewals and probes.
+/// The call at which a fault is injected. Calls are counted across all clients from 1, excluding
+/// keep-alives and probes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Aim {
+pub(crate) enum Trigger {
     Request(usize),
     Write(usize),
     Tool(usize),
-    /// The first write, to etcd or the disk, of a client that has used a tool. A pause begins
-    /// before this write leaves, and so after any check that the code has made.
+    /// The first write, to etcd or the disk, of a client that has made a tool call. A pause starts
+    /// just before this write is sent, and so after any check that the code has made.
     WriteAfterTool,
-    /// It counts only the writes of this client.
+    /// The `nth` write of one client.
     WriteOf {
         client: Client,
         nth: usize,
     },
-    /// A pause begins before that write leaves.
+    /// Pauses the client just before its `nth` write is sent.
     BeforeWriteOf {
         client: Client,
         nth: usize,
     },
-    /// A pause begins before the client's next write to the disk.
+    /// Pauses the client just before its next write to the disk.
     BeforeDiskWriteOf(Client),
     /// The client's next read.
     ReadOf(Client),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
-    Connection(Loss),
+pub(crate) enum FaultEffect {
+    Connection(ConnectionLoss),
     Outage(Outage),
-    /// A pause that ends before the tool answers, so the code has noticed the end of its lease.
+    /// A pause that ends before the tool call returns, so the code has noticed that its lease
+    /// expired.
     NoticedPause,
-    /// The request needs long to reach its node. This is no fault.
-    Slow,
-    /// The work or the job takes this long. This is no fault.
-    Lasts(Millis),
+    /// The request is slow to reach its node. This does not count as a fault.
+    SlowRequest,
+    /// The `work()` or job takes this long. This does not count as a fault.
+    WorkDuration(Millis),
 }
 
-/// What becomes of a write whose connection breaks.
+/// What is lost or delayed when the connection of a write breaks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Loss {
-    Answer,
+pub(crate) enum ConnectionLoss {
+    Response,
     Request,
     /// The request arrives after its client has seen the error.
     Delay,
 }
 
-/// It begins when a node answers the request, or when the call of a tool begins.
+/// An outage of a client or node. It starts when a node responds to the triggering request, or when
+/// the triggering tool call starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outage {
     ClientCrash,
-    /// A crash after which even a service starts again, and does so within its lease.
+    /// A crash after which even a service restarts, before its lease expires.
     Restart,
     Pause,
-    ClientCut,
+    ClientIsolation,
     Compaction,
     LeaderCrash,
-    LeaderCut,
+    LeaderIsolation,
 }
 
-fn effects(fault: &Fault) -> Vec<Effect> {
+fn effects(fault: &Fault) -> Vec<FaultEffect> {
     match fault {
         Fault::LostAnswers => {
-            [Loss::Answer, Loss::Request, Loss::Delay].map(Effect::Connection).into()
+            [ConnectionLoss::Response, ConnectionLoss::Request, ConnectionLoss::Delay]
+                .map(FaultEffect::Connection)
+                .into()
         }
-        Fault::Partitions => [Outage::ClientCut, Outage::LeaderCut].map(Effect::Outage).into(),
-        Fault::ClientCrashes => vec![Effect::Outage(Outage::ClientCrash)],
-        Fault::Pauses => vec![Effect::Outage(Outage::Pause)],
-        Fault::NodeCrashes => vec![Effect::Outage(Outage::LeaderCrash)],
-        Fault::Compactions => vec![Effect::Outage(Outage::Compaction)],
-        // Only scripts cause these.
+        Fault::Partitions => {
+            [Outage::ClientIsolation, Outage::LeaderIsolation].map(FaultEffect::Outage).into()
+        }
+        Fault::ClientCrashes => vec![FaultEffect::Outage(Outage::ClientCrash)],
+        Fault::Pauses => vec![FaultEffect::Outage(Outage::Pause)],
+        Fault::NodeCrashes => vec![FaultEffect::Outage(Outage::LeaderCrash)],
+        Fault::Compactions => vec![FaultEffect::Outage(Outage::Compaction)],
+        // Only scripted schedules inject these faults.
         Fault::Conflicts | Fault::Restarts => Vec::new(),
     }
 }
 
 impl Schedule {
-    /// `aims` are the places for outages, the most revealing first.
-    pub(crate) fn new(number: u32, exercise: &Exercise, aims: &[Aim]) -> Schedule {
-        let is_named = |script: &Script| script.needs.iter().all(|it| exercise.faults.contains(it));
+    /// Builds schedule `number`. `triggers` are the points at which outages are injected, those
+    /// most likely to expose a bug first.
+    pub(crate) fn new(number: u32, exercise: &Exercise, triggers: &[Trigger]) -> Schedule {
+        let is_named =
+            |script: &Script| script.required_faults.iter().all(|it| exercise.faults.contains(it));
         let mut scripts = scripts(exercise.checker).into_iter().filter(is_named);
         let script = number.checked_sub(FIRST_SCRIPT).and_then(|nth| scripts.nth(nth as usize));
-        let Some(Script { clients, rival, strikes, .. }) = script else {
-            return Schedule::generated(number, &exercise.faults, aims);
+        let Some(Script { clients, rival, injections, .. }) = script else {
+            return Schedule::generated(number, &exercise.faults, triggers);
         };
         assert!(number < RUNS, "a test has room for all scripts");
         let has_long_work = false;
-        Schedule { number, clients, rounds: 1, has_long_work, is_staggered: true, rival, strikes }
+        Schedule {
+            number,
+            clients,
+            rounds: 1,
+            has_long_work,
+            is_staggered: true,
+            rival,
+            injections,
+        }
     }
 
-    fn generated(number: u32, faults: &[Fault], aims: &[Aim]) -> Schedule {
-        let effects: Vec<Effect> = faults.iter().flat_map(effects).collect();
+    fn generated(number: u32, faults: &[Fault], triggers: &[Trigger]) -> Schedule {
+        let effects: Vec<FaultEffect> = faults.iter().flat_map(effects).collect();
         let kinds = effects.len();
-        // Tries all effects at one place before the next place.
-        let strike = |index: usize| {
+        // Try every effect at one trigger before moving to the next trigger.
+        let injection = |index: usize| {
             let effect = effects[index % kinds];
-            let place = index / kinds % aims.len();
+            let trigger_index = index / kinds % triggers.len();
             match effect {
-                Effect::Connection(_) => Strike { aim: Aim::Write(place + 1), effect },
-                _ => Strike { aim: aims[place], effect },
+                FaultEffect::Connection(_) => {
+                    Injection { trigger: Trigger::Write(trigger_index + 1), effect }
+                }
+                _ => Injection { trigger: triggers[trigger_index], effect },
             }
         };
         let mut random = SplitMix64(number.into());
         let indexes = match number {
             _ if kinds == 0 => Vec::new(),
-            0..FIRST_SINGLE => Vec::new(),
-            FIRST_SINGLE..FIRST_DOUBLE => vec![(number - FIRST_SINGLE) as usize],
-            FIRST_DOUBLE..FIRST_SCRIPT => {
-                let first = (number - FIRST_DOUBLE) as usize;
+            0..FIRST_SINGLE_FAULT => Vec::new(),
+            FIRST_SINGLE_FAULT..FIRST_DOUBLE_FAULT => vec![(number - FIRST_SINGLE_FAULT) as usize],
+            FIRST_DOUBLE_FAULT..FIRST_SCRIPT => {
+                let first = (number - FIRST_DOUBLE_FAULT) as usize;
                 vec![first, first + kinds]
             }
             _ => (0..=random.below(3)).map(|_| random.below(1 << 16) as usize).collect(),
         };
-        // A small run is easier to read, so each place is first tried with two calls.
+        // A small run is easier to read, so each trigger is first tried with only two calls.
         let is_large = match indexes.first() {
-            Some(index) => index / kinds / aims.len() % 2 == 1,
+            Some(index) => index / kinds / triggers.len() % 2 == 1,
             None => number > 1,
         };
         Schedule {
@@ -165,19 +185,20 @@ impl Schedule {
             has_long_work: number == 1 || number >= FIRST_SCRIPT && random.chance(10),
             is_staggered: false,
             rival: None,
-            strikes: indexes.into_iter().map(strike).collect(),
+            injections: indexes.into_iter().map(injection).collect(),
         }
     }
 
-    /// Removes this fault, and returns whether it was planned.
-    pub(crate) fn remove(&mut self, strike: Strike) -> bool {
-        let index = self.strikes.iter().position(|planned| *planned == strike);
-        index.map(|index| self.strikes.remove(index)).is_some()
+    /// Removes this fault from the schedule, and returns whether it was scheduled.
+    pub(crate) fn remove(&mut self, injection: Injection) -> bool {
+        let index = self.injections.iter().position(|planned| *planned == injection);
+        index.map(|index| self.injections.remove(index)).is_some()
     }
 
-    /// Removes the first fault that has one of these aims.
-    pub(crate) fn take(&mut self, aims: &[Aim]) -> Option<Effect> {
-        let index = self.strikes.iter().position(|strike| aims.contains(&strike.aim))?;
-        Some(self.strikes.remove(index).effect)
+    /// Removes the first fault with one of these triggers, and returns its effect.
+    pub(crate) fn take_triggered(&mut self, triggers: &[Trigger]) -> Option<FaultEffect> {
+        let index =
+            self.injections.iter().position(|injection| triggers.contains(&injection.trigger))?;
+        Some(self.injections.remove(index).effect)
     }
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use coracle_core::api::etcdserverpb::RangeResponse;
 use serde::Serialize;
 
-use crate::describe::{VALUE_LETTERS_MAX, clipped, quoted, text};
+use crate::describe::{VALUE_CHARS_MAX, quoted, text, truncated};
 
 #[derive(Default)]
-pub(crate) struct Store {
+pub(crate) struct StoreState {
     pub(crate) revision: i64,
     pub(crate) entries: BTreeMap<String, Entry>,
 }
@@ -16,13 +16,13 @@ pub(crate) struct Store {
 pub(crate) struct Entry {
     pub(crate) value: String,
     pub(crate) mod_revision: i64,
-    /// It is 0 for a key without one.
+    /// The key's lease ID, or 0 if it has no lease.
     pub(crate) lease: i64,
 }
 
 /// What a revision does to one key.
 #[derive(Clone, Serialize)]
-pub(crate) struct Change {
+pub(crate) struct KeyChange {
     pub(crate) key: String,
     /// `None` if the key is deleted.
     value: Option<String>,
@@ -31,18 +31,18 @@ pub(crate) struct Change {
     lease: i64,
 }
 
-impl Change {
-    fn new(key: &str, value: Option<&str>, lease: i64) -> Change {
-        let value = value.map(|value| clipped(value, VALUE_LETTERS_MAX));
-        Change { key: key.to_owned(), value, has_lease: lease != 0, lease }
+impl KeyChange {
+    fn new(key: &str, value: Option<&str>, lease: i64) -> KeyChange {
+        let value = value.map(|value| truncated(value, VALUE_CHARS_MAX));
+        KeyChange { key: key.to_owned(), value, has_lease: lease != 0, lease }
     }
 
-    /// Whether it deletes a key of this lease.
-    pub(crate) fn ends(&self, lease: i64) -> bool {
+    /// Whether this change deletes a key that is attached to `lease`.
+    pub(crate) fn deletes_leased_key(&self, lease: i64) -> bool {
         self.value.is_none() && self.lease == lease
     }
 
-    pub(crate) fn phrase(&self) -> String {
+    pub(crate) fn description(&self) -> String {
         let key = &self.key;
         match &self.value {
             Some(value) => format!("{key} = \"{value}\""),
@@ -52,36 +52,36 @@ impl Change {
     }
 }
 
-/// A write of the exercise itself, and not of the student's code.
-pub(crate) enum Write {
+/// A write made by the exercise itself, not by the student's code.
+pub(crate) enum ExerciseWrite {
     Put { key: String, value: String },
     Delete { key: String },
-    PutTogether { keys: Vec<String>, value: String },
+    PutInTxn { keys: Vec<String>, value: String },
 }
 
-impl Write {
-    pub(crate) fn put(key: impl ToString, value: impl ToString) -> Write {
-        Write::Put { key: key.to_string(), value: value.to_string() }
+impl ExerciseWrite {
+    pub(crate) fn put(key: impl ToString, value: impl ToString) -> ExerciseWrite {
+        ExerciseWrite::Put { key: key.to_string(), value: value.to_string() }
     }
 }
 
-impl Store {
-    pub(crate) fn new(revision: i64, all: &RangeResponse) -> Store {
+impl StoreState {
+    pub(crate) fn new(revision: i64, all: &RangeResponse) -> StoreState {
         let mut entries = BTreeMap::new();
         for kv in &all.kvs {
             let value = text(&kv.value);
             let entry = Entry { value, mod_revision: kv.mod_revision, lease: kv.lease };
             entries.insert(text(&kv.key), entry);
         }
-        Store { revision, entries }
+        StoreState { revision, entries }
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.entries.get(key).map(|entry| entry.value.as_str())
     }
 
-    /// An error is a sentence.
-    pub(crate) fn number(&self, key: &str) -> Result<i64, String> {
+    /// Parses the key's value as an integer. The error is a message for the student.
+    pub(crate) fn parse_number(&self, key: &str) -> Result<i64, String> {
         let value = self.get(key).ok_or_else(|| format!("{key} was deleted."))?;
         let number = value.parse::<i32>().map(i64::from);
         number.map_err(|_| format!("{key} is {}, which is not an integer.", quoted(value)))
@@ -91,11 +91,11 @@ impl Store {
         self.entries.iter().map(|(key, entry)| key.len() + entry.value.len()).sum()
     }
 
-    /// What has changed since an earlier revision.
-    pub(crate) fn changes(&self, before: &Store) -> Vec<Change> {
+    /// The changes since the earlier revision `before`.
+    pub(crate) fn changes(&self, before: &StoreState) -> Vec<KeyChange> {
         let written = self.entries.iter().filter(|(_, it)| it.mod_revision > before.revision);
-        let written = written.map(|(key, it)| Change::new(key, Some(&it.value), it.lease));
+        let written = written.map(|(key, it)| KeyChange::new(key, Some(&it.value), it.lease));
         let deleted = before.entries.iter().filter(|(key, _)| !self.entries.contains_key(*key));
-        written.chain(deleted.map(|(key, it)| Change::new(key, None, it.lease))).collect()
+        written.chain(deleted.map(|(key, it)| KeyChange::new(key, None, it.lease))).collect()
     }
 }

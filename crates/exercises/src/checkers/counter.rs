@@ -2,55 +2,61 @@
 
 use std::collections::BTreeSet;
 
-use super::{Call, Calls, Check, Checker, Occasion, Plan};
+use super::{Call, CallMode, Check, Checker, Plan, WritePoint};
 use crate::sandbox::Argument;
-use crate::schedule::Aim::{self, Request};
-use crate::store::{Store, Write};
+use crate::schedule::Trigger::{self, Request};
+use crate::store::{ExerciseWrite, StoreState};
 
 const KEY: &str = "/counter";
 
 #[derive(Default)]
-pub(super) struct Counter {
-    begun: BTreeSet<Call>,
-    returned: i64,
+pub(super) struct CounterChecker {
+    started_calls: BTreeSet<Call>,
+    returned_calls: i64,
 }
 
-impl Checker for Counter {
+impl Checker for CounterChecker {
     fn plan(&self) -> Plan {
-        let aims = &[Aim::Write(1), Aim::Write(2), Aim::Write(3), Request(1), Request(2)];
-        Plan { subject: KEY, shown: &[KEY], ..Plan::new("increment", Calls::Repeated, aims) }
+        let triggers =
+            &[Trigger::Write(1), Trigger::Write(2), Trigger::Write(3), Request(1), Request(2)];
+        Plan {
+            subject: KEY,
+            shown_keys: &[KEY],
+            ..Plan::new("increment", CallMode::RetriedAfterCrash, triggers)
+        }
     }
 
-    fn writes(&mut self, occasion: Occasion) -> Vec<Write> {
-        Vec::from_iter((occasion == Occasion::Start).then(|| Write::put(KEY, 0)))
+    fn writes_at(&mut self, write_point: WritePoint) -> Vec<ExerciseWrite> {
+        Vec::from_iter((write_point == WritePoint::Start).then(|| ExerciseWrite::put(KEY, 0)))
     }
 
-    fn begin(&mut self, call: Call) -> Vec<Argument> {
-        self.begun.insert(call);
+    fn begin_call(&mut self, call: Call) -> Vec<Argument> {
+        self.started_calls.insert(call);
         vec![Argument::Value(call.id().into())]
     }
 
-    fn returned(&mut self, _: Call, _: Option<bool>, store: &Store) -> Check {
-        self.returned += 1;
-        self.changed(store)
+    fn on_return(&mut self, _: Call, _: Option<bool>, store: &StoreState) -> Check {
+        self.returned_calls += 1;
+        self.on_revision(store)
     }
 
-    /// A call that has not returned may count or not.
-    fn changed(&mut self, store: &Store) -> Check {
-        let value = store.number(KEY)?;
-        let begun = self.begun.len() as i64;
-        if value < self.returned {
-            let calls = calls_have(self.returned);
+    /// Checks the counter's bounds. A call that is still in flight may or may not have incremented
+    /// it.
+    fn on_revision(&mut self, store: &StoreState) -> Check {
+        let value = store.parse_number(KEY)?;
+        let started_calls = self.started_calls.len() as i64;
+        if value < self.returned_calls {
+            let calls = count_phrase(self.returned_calls);
             return Err(format!("An increment is lost: {calls} returned, but {KEY} is {value}."));
         }
-        if value > begun {
-            let calls = calls_have(begun);
+        if value > started_calls {
+            let calls = count_phrase(started_calls);
             return Err(format!("The count is too high: {calls} started, but {KEY} is {value}."));
         }
         Ok(())
     }
 }
 
-fn calls_have(count: i64) -> String {
+fn count_phrase(count: i64) -> String {
     if count == 1 { "1 call has".to_owned() } else { format!("{count} calls have") }
 }

@@ -1,28 +1,28 @@
-//! `append(etcd, disk, word)`: adds a word to a text outside etcd.
+//! `append(etcd, disk, word)`: appends a word to a string stored outside etcd.
 //!
-//! No lock excludes a holder that is paused beyond its lease. So two holders are allowed, and only
-//! the writes that the disk accepts are judged.
+//! No lock can exclude a holder that is paused beyond its lease's TTL. So two holders are allowed,
+//! and only the writes that the disk accepts are checked.
 
 use std::collections::BTreeSet;
 
-use super::{Call, Calls, Check, Checker, NO_SUCH_TOOL, Plan, ToolResult};
+use super::{Call, CallMode, Check, Checker, NO_SUCH_TOOL, Plan, ToolResult};
 use crate::describe::quoted;
 use crate::sandbox::{Argument, Tool};
-use crate::schedule::Aim::{self, Request, Write};
-use crate::store::Store;
+use crate::schedule::Trigger::{self, Request, Write};
+use crate::store::StoreState;
 
 #[derive(Default)]
-pub(super) struct Disk {
+pub(super) struct FencedDisk {
     text: String,
     highest_token: f64,
-    written: BTreeSet<Call>,
+    completed_writes: BTreeSet<Call>,
 }
 
 fn word(call: Call) -> String {
     format!("[{}]", call.id())
 }
 
-impl Disk {
+impl FencedDisk {
     fn write(&mut self, call: Call, text: String) -> Check {
         let client = call.client;
         let change = format!("{client} writes {} over {}", quoted(&text), quoted(&self.text));
@@ -31,7 +31,7 @@ impl Disk {
             None => Err(format!("A word is lost: {change}, and the disk accepts it.")),
             Some("") => Ok(()),
             Some(added) if added != word(call) => Err(format!("A wrong word is added: {change}.")),
-            Some(_) if !self.written.insert(call) => {
+            Some(_) if !self.completed_writes.insert(call) => {
                 Err(format!("A word is added twice: {change}."))
             }
             Some(_) => Ok(()),
@@ -39,12 +39,12 @@ impl Disk {
     }
 }
 
-impl Checker for Disk {
+impl Checker for FencedDisk {
     fn plan(&self) -> Plan {
-        let aims = &[
-            Aim::Tool(1),
-            Aim::Tool(2),
-            Aim::WriteAfterTool,
+        let triggers = &[
+            Trigger::Tool(1),
+            Trigger::Tool(2),
+            Trigger::WriteAfterTool,
             Write(1),
             Write(2),
             Request(1),
@@ -54,17 +54,17 @@ impl Checker for Disk {
             Request(8),
         ];
         Plan {
-            withheld: &[],
+            withheld_methods: &[],
             resource: Some("disk"),
-            ..Plan::new("append", Calls::Abandoned, aims)
+            ..Plan::new("append", CallMode::SkippedAfterCrash, triggers)
         }
     }
 
-    fn begin(&mut self, call: Call) -> Vec<Argument> {
+    fn begin_call(&mut self, call: Call) -> Vec<Argument> {
         vec![Argument::Disk, Argument::Value(word(call).into())]
     }
 
-    fn tool(&mut self, call: Call, tool: Tool) -> Check<ToolResult> {
+    fn call_tool(&mut self, call: Call, tool: Tool) -> Check<ToolResult> {
         let (Tool::Read { token } | Tool::Write { token, .. }) = tool else {
             return Err(NO_SUCH_TOOL.to_owned());
         };
@@ -80,13 +80,13 @@ impl Checker for Disk {
         Ok(Ok(self.text.clone()))
     }
 
-    fn resource(&self) -> Vec<String> {
+    fn resource_state(&self) -> Vec<String> {
         let token = (self.highest_token > 0.0).then(|| format!("token {}", self.highest_token));
         [quoted(&self.text)].into_iter().chain(token).collect()
     }
 
-    fn returned(&mut self, call: Call, _: Option<bool>, _: &Store) -> Check {
-        match self.written.contains(&call) {
+    fn on_return(&mut self, call: Call, _: Option<bool>, _: &StoreState) -> Check {
+        match self.completed_writes.contains(&call) {
             true => Ok(()),
             false => Err(format!(
                 "A word is missing: {}'s call returns, but the disk lacks {}.",

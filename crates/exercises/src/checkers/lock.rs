@@ -1,24 +1,24 @@
-//! `withLock(etcd, work, id)`: each call does its work once, and no two living clients work at the
+//! `withLock(etcd, work, id)`: each call does its work once, and no two live clients work at the
 //! same time.
 
 use std::collections::BTreeSet;
 
-use super::{Call, Calls, Check, Checker, Plan, ToolResult};
+use super::{Call, CallMode, Check, Checker, Plan, ToolResult};
 use crate::sandbox::{Argument, Client, Tool};
-use crate::schedule::Aim::{self, Request, Write};
-use crate::store::Store;
+use crate::schedule::Trigger::{self, Request, Write};
+use crate::store::StoreState;
 
 #[derive(Default)]
-pub(super) struct Lock {
-    working: Vec<Client>,
-    worked: BTreeSet<Call>,
+pub(super) struct LockChecker {
+    working_clients: Vec<Client>,
+    calls_with_work: BTreeSet<Call>,
 }
 
-impl Checker for Lock {
+impl Checker for LockChecker {
     fn plan(&self) -> Plan {
-        let aims = &[
-            Aim::Tool(1),
-            Aim::Tool(2),
+        let triggers = &[
+            Trigger::Tool(1),
+            Trigger::Tool(2),
             Write(1),
             Write(2),
             Write(3),
@@ -28,20 +28,23 @@ impl Checker for Lock {
             Request(6),
             Request(7),
         ];
-        Plan { resource: Some("work"), ..Plan::new("withLock", Calls::Abandoned, aims) }
+        Plan {
+            resource: Some("work"),
+            ..Plan::new("withLock", CallMode::SkippedAfterCrash, triggers)
+        }
     }
 
-    fn begin(&mut self, call: Call) -> Vec<Argument> {
+    fn begin_call(&mut self, call: Call) -> Vec<Argument> {
         vec![Argument::Work, Argument::Value(call.id().into())]
     }
 
-    fn tool(&mut self, call: Call, _: Tool) -> Check<ToolResult> {
+    fn call_tool(&mut self, call: Call, _: Tool) -> Check<ToolResult> {
         let client = call.client;
-        self.working.push(client);
-        if !self.worked.insert(call) {
+        self.working_clients.push(client);
+        if !self.calls_with_work.insert(call) {
             return Err(format!("{client} calls work() twice in one call of withLock."));
         }
-        match self.working[..] {
+        match self.working_clients[..] {
             [other, _, ..] => Err(format!(
                 "Two clients hold the lock: {client} starts its work while {other} is still \
                  working."
@@ -54,20 +57,20 @@ impl Checker for Lock {
         true
     }
 
-    fn tool_ended(&mut self, client: Client) {
-        self.working.retain(|working| *working != client);
+    fn on_tool_end(&mut self, client: Client) {
+        self.working_clients.retain(|working_clients| *working_clients != client);
     }
 
-    fn resource(&self) -> Vec<String> {
-        self.working.iter().map(|client| format!("{client} works")).collect()
+    fn resource_state(&self) -> Vec<String> {
+        self.working_clients.iter().map(|client| format!("{client} works")).collect()
     }
 
-    fn crashed(&mut self, client: Client) {
-        self.tool_ended(client);
+    fn on_crash(&mut self, client: Client) {
+        self.on_tool_end(client);
     }
 
-    fn returned(&mut self, call: Call, _: Option<bool>, _: &Store) -> Check {
-        match self.worked.contains(&call) && !self.working.contains(&call.client) {
+    fn on_return(&mut self, call: Call, _: Option<bool>, _: &StoreState) -> Check {
+        match self.calls_with_work.contains(&call) && !self.working_clients.contains(&call.client) {
             true => Ok(()),
             false => Err(format!("{}'s call returns before its work is done.", call.client)),
         }

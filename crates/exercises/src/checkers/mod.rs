@@ -1,4 +1,5 @@
-//! The kinds of exercises. Each says how the student's function is called, and what must hold.
+//! One checker per kind of exercise. Each defines how the student's function is called, and which
+//! invariants must hold.
 //!
 //! `docs/lessons.md` states these contracts for the authors of exercises.
 
@@ -13,61 +14,69 @@ mod transfer;
 use coracle_lessons::exercise::{Checker as Kind, Exercise, Fault};
 
 use crate::sandbox::{Argument, CacheChange, Client, Tool};
-use crate::schedule::{Aim, Schedule};
-use crate::store::{Store, Write};
+use crate::schedule::{Schedule, Trigger};
+use crate::store::{ExerciseWrite, StoreState};
 
-/// An error is the sentence about the broken property.
+/// The result of a check. The error describes the violated invariant.
 pub(crate) type Check<T = ()> = Result<T, String>;
-/// What a tool returns to the student's code, or the message of the error that it throws.
+/// What a tool call returns to the student's code, or the message of the error that it throws.
 pub(crate) type ToolResult = Result<String, String>;
 
-/// The client's methods that would solve most exercises by themselves.
+/// The client library's recipes, which would solve most exercises outright.
 const RECIPES: &[&str] = &["lock", "elect", "transact", "mirror"];
 const NO_SUCH_TOOL: &str = "The code uses a function that this exercise does not provide.";
 
 pub(crate) struct Plan {
     /// The name under which the code exports its function.
     pub(crate) function: &'static str,
-    pub(crate) calls: Calls,
-    /// The client's methods that throw an error.
-    pub(crate) withheld: &'static [&'static str],
-    /// The places for outages, the most revealing first.
-    pub(crate) aims: &'static [Aim],
-    /// The key or the prefix that the exercise is about, or nothing.
+    pub(crate) calls: CallMode,
+    /// The client methods that are disabled, and throw an error if called.
+    pub(crate) withheld_methods: &'static [&'static str],
+    /// The points at which outages are injected, those most likely to expose a bug first.
+    pub(crate) triggers: &'static [Trigger],
+    /// The key or prefix that the exercise is about, or an empty string.
     pub(crate) subject: &'static str,
-    /// The keys whose values the picture shows at every revision.
-    pub(crate) shown: &'static [&'static str],
-    /// The name of the picture's lane for the tools.
+    /// The keys whose values the diagram shows at every revision.
+    pub(crate) shown_keys: &'static [&'static str],
+    /// The name of the diagram's lane for tool calls.
     pub(crate) resource: Option<&'static str>,
 }
 
 impl Plan {
-    fn new(function: &'static str, calls: Calls, aims: &'static [Aim]) -> Plan {
-        Plan { function, calls, withheld: RECIPES, aims, subject: "", shown: &[], resource: None }
+    fn new(function: &'static str, calls: CallMode, triggers: &'static [Trigger]) -> Plan {
+        Plan {
+            function,
+            calls,
+            withheld_methods: RECIPES,
+            triggers,
+            subject: "",
+            shown_keys: &[],
+            resource: None,
+        }
     }
 }
 
-/// What is wrong at the end of a run.
-pub(crate) struct Flaw {
-    pub(crate) sentence: String,
+/// An invariant that is violated at the end of a run.
+pub(crate) struct Violation {
+    pub(crate) message: String,
     pub(crate) client: Option<Client>,
-    /// The key whose last change helps to explain it.
+    /// The key whose last change helps to explain the violation.
     pub(crate) key: Option<String>,
 }
 
-impl Flaw {
-    fn of(client: Option<Client>, key: &str, sentence: String) -> Result<(), Flaw> {
-        Err(Flaw { sentence, client, key: Some(key.to_owned()) })
+impl Violation {
+    fn at_key(client: Option<Client>, key: &str, message: String) -> Result<(), Violation> {
+        Err(Violation { message, client, key: Some(key.to_owned()) })
     }
 }
 
 /// How each client calls the function.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Calls {
-    /// In rounds. After a crash, it repeats the interrupted call.
-    Repeated,
-    /// In rounds. After a crash, it goes on with the next call.
-    Abandoned,
+pub(crate) enum CallMode {
+    /// Once per round. After a crash, the client retries the interrupted call.
+    RetriedAfterCrash,
+    /// Once per round. After a crash, the client continues with the next call.
+    SkippedAfterCrash,
     /// Once, and again after a crash.
     Worker,
     /// Once. The call need not return, and a crashed client stays down unless it is restarted.
@@ -81,88 +90,91 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// It is unique in a run, and stays the same if the call is repeated.
+    /// The call's ID. It is unique within a run, and stays the same if the call is retried.
     fn id(self) -> String {
         format!("{}-{}", self.client, self.round + 1)
     }
 }
 
-/// A moment at which the exercise itself may write.
+/// A point in a run at which the exercise itself may write to the store.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum WritePoint {
     Start,
-    /// A node has just answered a client's read.
-    Read,
-    /// A client was just paused or cut off.
-    Absence,
+    /// A node has just responded to a client's read.
+    AfterRead,
+    /// A client was just paused or isolated.
+    ClientUnavailable,
     End,
 }
 
 pub(crate) trait Checker {
     fn plan(&self) -> Plan;
 
-    /// Is called before the run begins.
+    /// Called before the run starts.
     fn prepare(&mut self, _schedule: &Schedule) {}
 
-    /// Returns the call's arguments after the etcd client.
-    fn begin(&mut self, call: Call) -> Vec<Argument>;
+    /// Called when a call starts. Returns the arguments that follow the etcd client.
+    fn begin_call(&mut self, call: Call) -> Vec<Argument>;
 
-    fn writes(&mut self, _occasion: Occasion) -> Vec<Write> {
+    fn writes_at(&mut self, _occasion: WritePoint) -> Vec<ExerciseWrite> {
         Vec::new()
     }
 
-    /// `value` is the call's result, if that is a boolean.
-    fn returned(&mut self, _call: Call, _value: Option<bool>, _store: &Store) -> Check {
+    /// Called when a call returns. `value` is its result, if that is a boolean.
+    fn on_return(&mut self, _call: Call, _value: Option<bool>, _store: &StoreState) -> Check {
         Ok(())
     }
 
-    /// Is called for every revision.
-    fn changed(&mut self, _store: &Store) -> Check {
+    /// Called for every new revision.
+    fn on_revision(&mut self, _store: &StoreState) -> Check {
         Ok(())
     }
 
-    fn tool(&mut self, _call: Call, _tool: Tool) -> Check<ToolResult> {
+    fn call_tool(&mut self, _call: Call, _tool: Tool) -> Check<ToolResult> {
         Err(NO_SUCH_TOOL.to_owned())
     }
 
-    fn tool_ended(&mut self, _client: Client) {}
+    fn on_tool_end(&mut self, _client: Client) {}
 
     /// The state of [`Plan::resource`] in a few short lines.
-    fn resource(&self) -> Vec<String> {
+    fn resource_state(&self) -> Vec<String> {
         Vec::new()
     }
 
-    fn cached(&mut self, _client: Client, _change: CacheChange) {}
+    fn on_cache_change(&mut self, _client: Client, _change: CacheChange) {}
 
-    fn watches(&mut self, _client: Client) {}
+    fn on_watch(&mut self, _client: Client) {}
 
-    /// Whether some requests are slow, for exercises in which no pause can open a gap.
+    /// Whether to delay some requests. This exposes races in exercises that do not allow pauses.
     fn has_slow_requests(&self) -> bool {
         false
     }
 
-    /// A fault other than its own crash has hit this client, or the nodes.
-    fn disturbed(&mut self, _client: Client) {}
+    /// Called when a fault other than its own crash hits this client or the cluster.
+    fn on_fault(&mut self, _client: Client) {}
 
-    fn crashed(&mut self, _client: Client) {}
+    fn on_crash(&mut self, _client: Client) {}
 
-    /// A restarted service has had the time for a few requests, or a client asks for a deletion.
-    fn settled(&mut self, _client: Client) {}
+    /// Called when a restarted service has had time for a few requests, or a client requests a
+    /// deletion.
+    fn on_settled(&mut self, _client: Client) {}
 
-    /// Is called when all faults have ended, and the clients have had time to recover.
-    fn finish(&self, _store: &Store) -> Result<(), Flaw> {
+    /// Called when all faults have ended, and the clients have had time to recover.
+    fn check_final_state(&self, _store: &StoreState) -> Result<(), Violation> {
         Ok(())
     }
 }
 
 pub(crate) fn new(exercise: &Exercise) -> Box<dyn Checker> {
     match exercise.checker {
-        Kind::Counter => Box::<counter::Counter>::default(),
-        Kind::Transfer => Box::new(transfer::Bank::new()),
-        Kind::Registration => Box::<registration::Registry>::default(),
-        Kind::Lock => Box::<lock::Lock>::default(),
-        Kind::Fencing => Box::<fencing::Disk>::default(),
-        Kind::Cache => Box::<cache::Caches>::default(),
-        Kind::Queue => Box::new(queue::Queue::new(exercise.faults.contains(&Fault::ClientCrashes))),
+        Kind::Counter => Box::<counter::CounterChecker>::default(),
+        Kind::Transfer => Box::new(transfer::TransferChecker::new()),
+        Kind::Registration => Box::<registration::RegistrationChecker>::default(),
+        Kind::Lock => Box::<lock::LockChecker>::default(),
+        Kind::Fencing => Box::<fencing::FencedDisk>::default(),
+        Kind::Cache => Box::<cache::CacheChecker>::default(),
+        Kind::Queue => {
+            Box::new(queue::QueueChecker::new(exercise.faults.contains(&Fault::ClientCrashes)))
+        }
     }
 }

@@ -1,97 +1,107 @@
 //! `drain(etcd, run, id)`: runs all jobs, and stores the result of each one once.
 //!
-//! A worker can die between a job and its record, so after a fault a job may run again.
+//! A worker can crash between running a job and storing its result, so after a fault a job may run
+//! again.
 
 use std::collections::BTreeMap;
 
-use super::{Call, Calls, Check, Checker, Flaw, NO_SUCH_TOOL, Occasion, Plan, ToolResult};
+use super::{
+    Call, CallMode, Check, Checker, NO_SUCH_TOOL, Plan, ToolResult, Violation, WritePoint,
+};
 use crate::describe::quoted;
 use crate::sandbox::{Argument, Client, Tool};
-use crate::schedule::Aim::{self, Request};
-use crate::store::{Store, Write};
+use crate::schedule::Trigger::{self, Request};
+use crate::store::{ExerciseWrite, StoreState};
 
 const JOBS: [&str; 2] = ["mail", "scan"];
 
 #[derive(Default)]
 struct Job {
-    /// One for each run.
+    /// The result of each run of the job.
     results: Vec<String>,
     stored_at: Option<i64>,
 }
 
-struct Running {
+struct RunningJob {
     client: Client,
     job: &'static str,
 }
 
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct QueueChecker {
     jobs: BTreeMap<&'static str, Job>,
-    running: Vec<Running>,
+    running: Vec<RunningJob>,
     has_faults: bool,
-    /// If so, a worker must not leave a job to another one.
+    /// Whether clients can crash. If so, a worker must not return while any job remains.
     can_crash: bool,
 }
 
-impl Queue {
-    pub(super) fn new(can_crash: bool) -> Queue {
-        Queue { can_crash, ..Queue::default() }
+impl QueueChecker {
+    pub(super) fn new(can_crash: bool) -> QueueChecker {
+        QueueChecker { can_crash, ..QueueChecker::default() }
     }
 }
 
-fn left_job(store: &Store) -> Option<String> {
+fn remaining_job(store: &StoreState) -> Option<String> {
     JOBS.into_iter().map(|name| format!("/jobs/{name}")).find(|key| store.get(key).is_some())
 }
 
-impl Checker for Queue {
+impl Checker for QueueChecker {
     fn plan(&self) -> Plan {
-        let aims = &[
-            Aim::Tool(1),
-            Aim::Tool(2),
-            Aim::WriteAfterTool,
-            Aim::Write(1),
-            Aim::Write(3),
-            Aim::Write(4),
-            Aim::Write(5),
-            Aim::Write(6),
+        let triggers = &[
+            Trigger::Tool(1),
+            Trigger::Tool(2),
+            Trigger::WriteAfterTool,
+            Trigger::Write(1),
+            Trigger::Write(3),
+            Trigger::Write(4),
+            Trigger::Write(5),
+            Trigger::Write(6),
             Request(1),
             Request(3),
         ];
-        Plan { resource: Some("run"), ..Plan::new("drain", Calls::Worker, aims) }
+        Plan { resource: Some("run"), ..Plan::new("drain", CallMode::Worker, triggers) }
     }
 
-    fn writes(&mut self, occasion: Occasion) -> Vec<Write> {
-        match occasion {
-            Occasion::Start => JOBS.map(|name| Write::put(format!("/jobs/{name}"), name)).into(),
+    fn writes_at(&mut self, write_point: WritePoint) -> Vec<ExerciseWrite> {
+        match write_point {
+            WritePoint::Start => {
+                JOBS.map(|name| ExerciseWrite::put(format!("/jobs/{name}"), name)).into()
+            }
             _ => Vec::new(),
         }
     }
 
-    fn begin(&mut self, call: Call) -> Vec<Argument> {
+    fn begin_call(&mut self, call: Call) -> Vec<Argument> {
         vec![Argument::Run, Argument::Value(call.id().into())]
     }
 
-    fn disturbed(&mut self, _: Client) {
+    fn on_fault(&mut self, _: Client) {
         self.has_faults = true;
     }
 
-    fn crashed(&mut self, client: Client) {
+    fn on_crash(&mut self, client: Client) {
         self.has_faults = true;
         self.running.retain(|running| running.client != client);
     }
 
-    fn tool_ended(&mut self, client: Client) {
+    fn on_tool_end(&mut self, client: Client) {
         if let Some(first) = self.running.iter().position(|running| running.client == client) {
             self.running.remove(first);
         }
     }
 
-    fn resource(&self) -> Vec<String> {
-        self.running.iter().map(|Running { client, job }| format!("{client}: {job}")).collect()
+    fn resource_state(&self) -> Vec<String> {
+        self.running.iter().map(|RunningJob { client, job }| format!("{client}: {job}")).collect()
     }
 
-    fn returned(&mut self, Call { client, .. }: Call, _: Option<bool>, store: &Store) -> Check {
-        match left_job(store).filter(|_| self.can_crash) {
+    fn on_return(
+        &mut self,
+        Call { client, .. }: Call,
+        _: Option<bool>,
+        store: &StoreState,
+    ) -> Check {
+        match remaining_job(store).filter(|_| self.can_crash) {
             Some(key) => {
                 Err(format!("A job is left over: {client} returns, but {key} still exists."))
             }
@@ -99,12 +109,12 @@ impl Checker for Queue {
         }
     }
 
-    fn tool(&mut self, Call { client, .. }: Call, tool: Tool) -> Check<ToolResult> {
+    fn call_tool(&mut self, Call { client, .. }: Call, tool: Tool) -> Check<ToolResult> {
         let Tool::Run { job } = tool else { return Err(NO_SUCH_TOOL.to_owned()) };
         let Some(name) = JOBS.into_iter().find(|name| *name == job) else {
             return Err(format!("There is no job {}: pass the value of its key.", quoted(&job)));
         };
-        self.running.push(Running { client, job: name });
+        self.running.push(RunningJob { client, job: name });
         let results = &mut self.jobs.entry(name).or_default().results;
         if !results.is_empty() && !self.has_faults {
             return Err(format!("A job runs twice without a fault: {client} repeats {name}."));
@@ -114,7 +124,7 @@ impl Checker for Queue {
         Ok(Ok(result))
     }
 
-    fn changed(&mut self, store: &Store) -> Check {
+    fn on_revision(&mut self, store: &StoreState) -> Check {
         for name in JOBS {
             let key = format!("/results/{name}");
             let Some(entry) = store.entries.get(&key) else { continue };
@@ -138,11 +148,11 @@ impl Checker for Queue {
         Ok(())
     }
 
-    fn finish(&self, store: &Store) -> Result<(), Flaw> {
-        if let Some(key) = left_job(store) {
+    fn check_final_state(&self, store: &StoreState) -> Result<(), Violation> {
+        if let Some(key) = remaining_job(store) {
             let sentence =
                 format!("A job is left over: all workers have returned, but {key} still exists.");
-            return Flaw::of(None, &key, sentence);
+            return Violation::at_key(None, &key, sentence);
         }
         for name in JOBS {
             let job = format!("/jobs/{name}");
@@ -150,7 +160,7 @@ impl Checker for Queue {
             if store.get(&result).is_none() {
                 let sentence =
                     format!("A job is lost: {job} is gone, but {result} does not exist.");
-                return Flaw::of(None, &job, sentence);
+                return Violation::at_key(None, &job, sentence);
             }
         }
         Ok(())

@@ -1,29 +1,29 @@
 //! `register(etcd, key, address)`: the key exists while its service lives, and not long after.
 //!
-//! A service that is cut off loses its key, and the key of a dead one outlasts it. Both are
-//! therefore judged only at the end.
+//! An isolated service loses its key, and a crashed service's key remains until its lease expires.
+//! Both cases are therefore checked only at the end.
 
 use std::collections::BTreeMap;
 
-use super::{Call, Calls, Check, Checker, Flaw, Plan};
+use super::{Call, CallMode, Check, Checker, Plan, Violation};
 use crate::describe::quoted;
 use crate::sandbox::{Argument, Client};
-use crate::schedule::Aim::{Request, Write};
-use crate::store::Store;
+use crate::schedule::Trigger::{Request, Write};
+use crate::store::StoreState;
 
 #[derive(Default)]
 struct Service {
     was_listed: bool,
-    is_disturbed: bool,
+    had_fault: bool,
     is_dead: bool,
     has_crashed: bool,
-    /// From a crash until shortly after the restart, the former lease may take the key with it.
-    /// That does not excuse a service that deletes the key itself.
+    /// True from a crash until shortly after the restart, while the old lease may expire and delete
+    /// the key. This does not excuse a service that deletes the key itself.
     is_starting: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Registry {
+pub(super) struct RegistrationChecker {
     services: BTreeMap<Client, Service>,
 }
 
@@ -35,41 +35,41 @@ fn address(client: Client) -> String {
     format!("{client}.example:80")
 }
 
-impl Checker for Registry {
+impl Checker for RegistrationChecker {
     fn plan(&self) -> Plan {
-        // The third write is the first one after a loss, so two faults hit the same service.
-        let aims = &[Write(2), Write(3), Write(1), Request(1), Request(2)];
-        Plan::new("register", Calls::Service, aims)
+        // The third write is the first one after a key is lost, so two faults hit the same service.
+        let triggers = &[Write(2), Write(3), Write(1), Request(1), Request(2)];
+        Plan::new("register", CallMode::Service, triggers)
     }
 
-    fn begin(&mut self, Call { client, .. }: Call) -> Vec<Argument> {
+    fn begin_call(&mut self, Call { client, .. }: Call) -> Vec<Argument> {
         self.services.entry(client).or_default().is_dead = false;
         vec![Argument::Value(key(client).into()), Argument::Value(address(client).into())]
     }
 
-    fn disturbed(&mut self, client: Client) {
-        self.services.entry(client).or_default().is_disturbed = true;
+    fn on_fault(&mut self, client: Client) {
+        self.services.entry(client).or_default().had_fault = true;
     }
 
-    fn crashed(&mut self, client: Client) {
+    fn on_crash(&mut self, client: Client) {
         let service = self.services.entry(client).or_default();
         service.is_dead = true;
         service.is_starting = true;
         service.has_crashed = true;
     }
 
-    fn settled(&mut self, client: Client) {
+    fn on_settled(&mut self, client: Client) {
         self.services.entry(client).or_default().is_starting = false;
     }
 
-    fn changed(&mut self, store: &Store) -> Check {
+    fn on_revision(&mut self, store: &StoreState) -> Check {
         for (&client, service) in &mut self.services {
             let key = key(client);
             let is_listed = store.get(&key).is_some();
             if let Some(value) = store.get(&key).filter(|value| *value != address(client)) {
                 return Err(format!("{key} is {}, not the service's address.", quoted(value)));
             }
-            if service.was_listed && !is_listed && !service.is_disturbed && !service.is_starting {
+            if service.was_listed && !is_listed && !service.had_fault && !service.is_starting {
                 let state = match service.has_crashed {
                     true => format!("{client} runs again after its restart"),
                     false => format!("no fault hit {client}"),
@@ -83,7 +83,7 @@ impl Checker for Registry {
         Ok(())
     }
 
-    fn finish(&self, store: &Store) -> Result<(), Flaw> {
+    fn check_final_state(&self, store: &StoreState) -> Result<(), Violation> {
         for (&client, service) in &self.services {
             let key = key(client);
             let sentence = match store.get(&key) {
@@ -96,7 +96,7 @@ impl Checker for Registry {
                 ),
                 _ => continue,
             };
-            return Flaw::of(Some(client), &key, sentence);
+            return Violation::at_key(Some(client), &key, sentence);
         }
         Ok(())
     }

@@ -1,18 +1,20 @@
-//! `transfer(etcd, from, to, amount, id)`: moves money at one revision, or refuses for lack of it.
+//! `transfer(etcd, from, to, amount, id)`: moves money atomically, or rejects the transfer for
+//! insufficient funds.
 
 use std::collections::BTreeMap;
 
-use super::{Call, Calls, Check, Checker, Occasion, Plan};
+use super::{Call, CallMode, Check, Checker, Plan, WritePoint};
 use crate::sandbox::Argument;
-use crate::schedule::Aim::{self, Request};
 use crate::schedule::Schedule;
-use crate::store::{Store, Write};
+use crate::schedule::Trigger::{self, Request};
+use crate::store::{ExerciseWrite, StoreState};
 
 const ACCOUNTS: [&str; 3] = ["/accounts/a", "/accounts/b", "/accounts/c"];
-const OPENING: i64 = 100;
-const TOTAL: i64 = OPENING * ACCOUNTS.len() as i64;
-/// Neighbours run at the same time. They share their source, which cannot pay both, or their
-/// target, or have opposite directions. The amounts differ, so a revision shows whose it is.
+const OPENING_BALANCE: i64 = 100;
+const TOTAL: i64 = OPENING_BALANCE * ACCOUNTS.len() as i64;
+/// Adjacent orders run concurrently. They share their source, which cannot pay both, or their
+/// target, or have opposite directions. The amounts are distinct, so each revision can be
+/// attributed to one order.
 const ORDERS: [Order; 7] = [
     Order { from: 0, to: 1, amount: 70 },
     Order { from: 0, to: 2, amount: 60 },
@@ -22,7 +24,8 @@ const ORDERS: [Order; 7] = [
     Order { from: 1, to: 0, amount: 45 },
     Order { from: 2, to: 0, amount: 15 },
 ];
-/// A rival changes both accounts of the first order, and leaves enough money for it.
+/// The rival client's order. It changes both accounts of the first order, and leaves enough money
+/// for that order.
 const RIVAL_ORDER: Order = Order { from: 1, to: 0, amount: 2 };
 
 type Balances = [i64; ACCOUNTS.len()];
@@ -46,29 +49,29 @@ struct Transfer {
     order: Order,
     has_moved: bool,
     /// Whether the source had too little money at some time since the call began.
-    may_refuse: bool,
+    may_reject: bool,
 }
 
-pub(super) struct Bank {
+pub(super) struct TransferChecker {
     next_order: usize,
     has_rival: bool,
     balances: Balances,
-    /// The calls that have not returned, also those of crashed clients.
-    open: BTreeMap<Call, Transfer>,
+    /// The calls that have not returned, including those of crashed clients.
+    in_flight: BTreeMap<Call, Transfer>,
 }
 
-impl Bank {
-    pub(super) fn new() -> Bank {
-        let balances = [OPENING; ACCOUNTS.len()];
-        Bank { next_order: 0, has_rival: false, balances, open: BTreeMap::new() }
+impl TransferChecker {
+    pub(super) fn new() -> TransferChecker {
+        let balances = [OPENING_BALANCE; ACCOUNTS.len()];
+        TransferChecker { next_order: 0, has_rival: false, balances, in_flight: BTreeMap::new() }
     }
 }
 
-impl Checker for Bank {
+impl Checker for TransferChecker {
     fn plan(&self) -> Plan {
-        let aims = &[Aim::Write(1), Request(1), Request(3), Aim::Write(2), Request(4)];
-        let plan = Plan::new("transfer", Calls::Abandoned, aims);
-        Plan { subject: "/accounts/", shown: &ACCOUNTS, ..plan }
+        let triggers = &[Trigger::Write(1), Request(1), Request(3), Trigger::Write(2), Request(4)];
+        let plan = Plan::new("transfer", CallMode::SkippedAfterCrash, triggers);
+        Plan { subject: "/accounts/", shown_keys: &ACCOUNTS, ..plan }
     }
 
     fn prepare(&mut self, schedule: &Schedule) {
@@ -76,14 +79,16 @@ impl Checker for Bank {
         self.has_rival = schedule.rival.is_some();
     }
 
-    fn writes(&mut self, occasion: Occasion) -> Vec<Write> {
-        match occasion {
-            Occasion::Start => ACCOUNTS.map(|key| Write::put(key, OPENING)).into(),
+    fn writes_at(&mut self, write_point: WritePoint) -> Vec<ExerciseWrite> {
+        match write_point {
+            WritePoint::Start => {
+                ACCOUNTS.map(|key| ExerciseWrite::put(key, OPENING_BALANCE)).into()
+            }
             _ => Vec::new(),
         }
     }
 
-    fn begin(&mut self, call: Call) -> Vec<Argument> {
+    fn begin_call(&mut self, call: Call) -> Vec<Argument> {
         let order = match (self.has_rival, call.client.0) {
             (true, 0) => ORDERS[0],
             (true, _) => RIVAL_ORDER,
@@ -91,16 +96,17 @@ impl Checker for Bank {
         };
         self.next_order += 1;
         let Order { from, to, amount } = order;
-        let may_refuse = self.balances[from] < amount;
-        self.open.insert(call, Transfer { order, has_moved: false, may_refuse });
-        let given = [ACCOUNTS[from].into(), ACCOUNTS[to].into(), amount.into(), call.id().into()];
-        given.map(Argument::Value).into()
+        let may_reject = self.balances[from] < amount;
+        self.in_flight.insert(call, Transfer { order, has_moved: false, may_reject });
+        let arguments =
+            [ACCOUNTS[from].into(), ACCOUNTS[to].into(), amount.into(), call.id().into()];
+        arguments.map(Argument::Value).into()
     }
 
-    fn changed(&mut self, store: &Store) -> Check {
+    fn on_revision(&mut self, store: &StoreState) -> Check {
         let before = self.balances;
         for (balance, key) in self.balances.iter_mut().zip(ACCOUNTS) {
-            *balance = store.number(key)?;
+            *balance = store.parse_number(key)?;
             if *balance < 0 {
                 return Err(format!("An account is overdrawn: {key} is {balance}."));
             }
@@ -114,9 +120,9 @@ impl Checker for Bank {
             ));
         }
         let mut is_explained = after == before;
-        for transfer in self.open.values_mut().filter(|transfer| !transfer.has_moved) {
+        for transfer in self.in_flight.values_mut().filter(|transfer| !transfer.has_moved) {
             transfer.has_moved = transfer.order.applied_to(before) == after;
-            transfer.may_refuse |= after[transfer.order.from] < transfer.order.amount;
+            transfer.may_reject |= after[transfer.order.from] < transfer.order.amount;
             is_explained |= transfer.has_moved;
         }
         match is_explained {
@@ -128,13 +134,13 @@ impl Checker for Bank {
         }
     }
 
-    fn returned(&mut self, call: Call, value: Option<bool>, _: &Store) -> Check {
-        let Some(transfer) = self.open.remove(&call) else { return Ok(()) };
+    fn on_return(&mut self, call: Call, value: Option<bool>, _: &StoreState) -> Check {
+        let Some(transfer) = self.in_flight.remove(&call) else { return Ok(()) };
         let wrong = match value {
             None => "neither true nor false",
             Some(true) if !transfer.has_moved => "true, but the money has not moved",
             Some(false) if transfer.has_moved => "false, but the money has moved",
-            Some(false) if !transfer.may_refuse => "false, but the account had enough money",
+            Some(false) if !transfer.may_reject => "false, but the account had enough money",
             Some(_) => return Ok(()),
         };
         let amount = transfer.order.amount;

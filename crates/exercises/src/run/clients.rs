@@ -4,25 +4,26 @@ use std::collections::BTreeMap;
 
 use coracle_lessons::exercise::Failure;
 
-use super::{Checked, Due, HeldWrite, PATIENCE, Run, broken};
-use crate::checkers::{Call, Calls};
+use super::{HeldWrite, PROGRESS_TIMEOUT, Run, RunResult, ScheduledEvent, failure};
+use crate::checkers::{Call, CallMode};
 use crate::cluster::NODES;
-use crate::event::{Course, Kind, Lane, Words};
-use crate::sandbox::{Client, Input, Limit, Output, Tool};
-use crate::schedule::{Aim, Effect, Outage};
+use crate::event::{Delivery, EventKind, EventText, Lane};
+use crate::sandbox::{Client, Input, Output, SandboxLimit, Tool};
+use crate::schedule::{FaultEffect, Outage, Trigger};
 use crate::{Millis, describe, label};
 
-/// The least time of a message between a client and a node. A client may need twice as long.
-const DELAY: Millis = 10;
-/// The time between the starts of clients in a script. It is enough for two requests.
-const STAGGER: Millis = 100;
+/// The minimum one-way latency between a client and a node. A client's latency can be up to twice
+/// this.
+const NETWORK_DELAY: Millis = 10;
+/// The interval between client starts in a scripted run, long enough for two requests.
+const START_STAGGER: Millis = 100;
 const DISK_TIME: Millis = 40;
 const WORK_TIME: Millis = 200;
-/// The outputs of all clients in a run. Each timer causes one.
+/// The maximum number of outputs from all clients in a run. Each timer causes one.
 const OUTPUTS_MAX: usize = 30_000;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum ClientStage {
     #[default]
     Starting,
     Calling,
@@ -30,21 +31,21 @@ pub(super) enum Stage {
 }
 
 #[derive(Default)]
-pub(super) struct Process {
-    pub(super) stage: Stage,
+pub(super) struct ClientProcess {
+    pub(super) stage: ClientStage,
     pub(super) round: usize,
-    /// The number of its calls in this run.
+    /// How many times the client calls the function in this run.
     pub(super) rounds: usize,
     pub(super) writes: usize,
     pub(super) delay: Millis,
     pub(super) is_up: bool,
     pub(super) has_crashed: bool,
-    pub(super) is_cut: bool,
-    /// The calls of tools whose answers are not recorded yet, by their IDs.
-    pub(super) tools: BTreeMap<u32, Pending>,
+    pub(super) is_isolated: bool,
+    /// The tool calls whose responses are not yet recorded, by ID.
+    pub(super) pending_tools: BTreeMap<u32, PendingToolResponse>,
     pub(super) has_used_tool: bool,
-    /// During a pause, the inputs that wait for its end.
-    pub(super) held: Option<Vec<Input>>,
+    /// While the client is paused, the inputs to deliver when it resumes.
+    pub(super) buffered_inputs: Option<Vec<Input>>,
     timer: Option<Millis>,
 }
 
@@ -54,135 +55,145 @@ pub(super) struct ToolCall {
     line: Option<u32>,
 }
 
-pub(super) struct Pending {
-    answer: Words,
+pub(super) struct PendingToolResponse {
+    response: EventText,
     line: Option<u32>,
 }
 
-impl Process {
-    pub(super) fn runs(&self) -> bool {
-        self.is_up && self.held.is_none()
+impl ClientProcess {
+    pub(super) fn is_running(&self) -> bool {
+        self.is_up && self.buffered_inputs.is_none()
     }
 
-    pub(super) fn due(&self) -> Option<Millis> {
-        self.timer.filter(|_| self.runs())
+    pub(super) fn next_due(&self) -> Option<Millis> {
+        self.timer.filter(|_| self.is_running())
     }
 }
 
 impl Run {
     pub(super) fn add_clients(&mut self) {
         for client in (0..self.schedule.clients).map(Client) {
-            let delay = DELAY + self.random_below(DELAY);
+            let delay = NETWORK_DELAY + self.random_below(NETWORK_DELAY);
             let rounds = match self.plan.calls {
-                Calls::Repeated | Calls::Abandoned => self.own_rounds(client),
-                Calls::Worker | Calls::Service => 1,
+                CallMode::RetriedAfterCrash | CallMode::SkippedAfterCrash => {
+                    self.unprompted_rounds(client)
+                }
+                CallMode::Worker | CallMode::Service => 1,
             };
-            self.processes.push(Process { delay, rounds, ..Process::default() });
-            let gap = if self.schedule.is_staggered { STAGGER } else { self.random_below(DELAY) };
-            self.after(client.0 as Millis * gap, Due::Start(client));
+            self.processes.push(ClientProcess { delay, rounds, ..ClientProcess::default() });
+            let gap = if self.schedule.is_staggered {
+                START_STAGGER
+            } else {
+                self.random_below(NETWORK_DELAY)
+            };
+            self.schedule_in(client.0 as Millis * gap, ScheduledEvent::Start(client));
         }
     }
 
-    pub(super) fn start(&mut self, client: Client) -> Checked {
+    pub(super) fn start(&mut self, client: Client) -> RunResult {
         self.processes[client.0].is_up = true;
         if self.processes[client.0].has_crashed {
-            self.tell(client, Kind::Recovery, "restarts");
+            self.record_client_action(client, EventKind::Recovery, "restarts");
         }
         let start = Input::Start {
             code: self.code.clone(),
             seed: self.random_below(u32::MAX),
             first_node: NODES[(client.0 + self.schedule.number as usize) % NODES.len()],
-            withheld: self.plan.withheld,
+            withheld: self.plan.withheld_methods,
         };
         self.deliver(client, start)?;
         self.call_next(client);
         Ok(())
     }
 
-    fn call_of(&self, client: Client) -> Call {
+    fn current_call(&self, client: Client) -> Call {
         Call { client, round: self.processes[client.0].round }
     }
 
     pub(super) fn call_next(&mut self, client: Client) {
-        let call = self.call_of(client);
+        let call = self.current_call(client);
         if call.round >= self.processes[client.0].rounds {
-            self.processes[client.0].stage = Stage::Finished;
+            self.processes[client.0].stage = ClientStage::Finished;
             return;
         }
-        self.processes[client.0].stage = Stage::Calling;
+        self.processes[client.0].stage = ClientStage::Calling;
         let name = self.plan.function;
-        let given = self.checker.begin(call);
-        let words = describe::call(client, name, &given, self.plan.subject);
-        self.record_of(client, Kind::Call, words, None);
-        self.after(0, Due::Input(client, Input::Call { name, given }));
+        let arguments = self.checker.begin_call(call);
+        let words = describe::call(client, name, &arguments, self.plan.subject);
+        self.record_for_client(client, EventKind::Call, words, None);
+        self.schedule_in(0, ScheduledEvent::Input(client, Input::Call { name, given: arguments }));
     }
 
-    pub(super) fn deliver(&mut self, client: Client, input: Input) -> Checked {
+    pub(super) fn deliver(&mut self, client: Client, input: Input) -> RunResult {
         let process = &mut self.processes[client.0];
-        if !process.runs() {
-            if let Some(held) = &mut process.held {
+        if !process.is_running() {
+            if let Some(held) = &mut process.buffered_inputs {
                 held.push(input);
             }
             return Ok(());
         }
         process.timer = None;
-        self.acting = Some(client);
+        self.active_client = Some(client);
         if let Input::ToolResult { id, .. } = input {
-            self.record_tool_answer(client, id);
-            self.checker.tool_ended(client);
+            self.record_tool_response(client, id);
+            self.checker.on_tool_end(client);
             self.record_resource();
         }
         let outputs = self.sandboxes.deliver(client, self.now, &input).ok_or_else(|| {
-            broken("The code has replaced a built-in function that the client needs.".to_owned())
+            failure("The code has replaced a built-in function that the client needs.".to_owned())
         })?;
         self.counts.outputs += outputs.len();
         for output in outputs {
-            self.take_output(client, output)?;
+            self.handle_output(client, output)?;
         }
         if self.counts.outputs > OUTPUTS_MAX {
-            return Err(stopped(Limit::Outputs, self.journal.last_line(client)));
+            return Err(limit_failure(SandboxLimit::Outputs, self.journal.last_line(client)));
         }
-        self.acting = None;
+        self.active_client = None;
         Ok(())
     }
 
-    fn take_output(&mut self, client: Client, output: Output) -> Checked {
+    fn handle_output(&mut self, client: Client, output: Output) -> RunResult {
         match output {
-            Output::Request(request) => self.request(client, &request)?,
+            Output::Request(request) => self.handle_request(client, &request)?,
             Output::Cancel { id } => self.cancel(client, id),
             Output::Tool { id, tool, line } => {
                 let call = ToolCall { id, tool, line };
-                let aim = Aim::BeforeDiskWriteOf(client);
-                match matches!(call.tool, Tool::Write { .. }) && self.pauses_before(client, aim) {
-                    true => {
-                        self.after(self.beyond_leases(), Due::Write(client, HeldWrite::Disk(call)))
-                    }
-                    false => self.use_tool(client, call)?,
+                let trigger = Trigger::BeforeDiskWriteOf(client);
+                match matches!(call.tool, Tool::Write { .. })
+                    && self.pause_if_triggered(client, trigger)
+                {
+                    true => self.schedule_in(
+                        self.lease_expiry_time(),
+                        ScheduledEvent::Write(client, HeldWrite::Disk(call)),
+                    ),
+                    false => self.call_tool(client, call)?,
                 }
             }
             Output::Cache { change, line } => {
                 let words = describe::cache_change(&change, self.plan.subject).sent_by(client);
-                self.record_of(client, Kind::Cache, words, line);
-                self.checker.cached(client, change);
+                self.record_for_client(client, EventKind::Cache, words, line);
+                self.checker.on_cache_change(client, change);
             }
             Output::Log { text, line } => {
-                let words = Words::about(client, &format!("logs: {text}"));
-                self.record_of(client, Kind::Log, words, line);
+                let words = EventText::with_subject(client, &format!("logs: {text}"));
+                self.record_for_client(client, EventKind::Log, words, line);
             }
             Output::Rejected { text, line } => {
-                let words = Words::new(&format!("{client} gets {text}"), &text);
-                self.record_of(client, Kind::Error, words, line);
+                let words = EventText::new(&format!("{client} gets {text}"), &text);
+                self.record_for_client(client, EventKind::Error, words, line);
             }
             Output::Locked { token, line } => {
-                let words = Words::about(client, &format!("has the lock, token {token}"));
-                self.record_of(client, Kind::Note, words, line);
+                let words =
+                    EventText::with_subject(client, &format!("has the lock, token {token}"));
+                self.record_for_client(client, EventKind::Note, words, line);
             }
-            Output::Returned { value } => self.take_return(client, value)?,
+            Output::Returned { value } => self.handle_return(client, value)?,
             Output::Threw { text, line } => {
                 let sentence = format!("{client} stops with an uncaught {text}");
                 return Err(Failure { sentence, line });
             }
-            Output::Stopped { limit, line } => return Err(stopped(limit, line)),
+            Output::Stopped { limit, line } => return Err(limit_failure(limit, line)),
             Output::Waits { millis } => {
                 self.processes[client.0].timer = millis.map(|it| self.now.saturating_add(it));
             }
@@ -190,94 +201,110 @@ impl Run {
         Ok(())
     }
 
-    fn take_return(&mut self, client: Client, value: Option<bool>) -> Checked {
-        if self.processes[client.0].stage != Stage::Calling {
+    fn handle_return(&mut self, client: Client, value: Option<bool>) -> RunResult {
+        if self.processes[client.0].stage != ClientStage::Calling {
             return Ok(());
         }
         let shown = value.map(|value| format!(" {value}")).unwrap_or_default();
         let text = format!("{client}'s call returns{shown}");
-        let words = Words::new(&text, &format!("the call returns{shown}"));
-        self.record_of(client, Kind::Return, words, None);
-        if let Err(sentence) = self.checker.returned(self.call_of(client), value, &self.store) {
-            if let [only] = self.plan.shown {
-                self.journal.suspect(only);
+        let words = EventText::new(&text, &format!("the call returns{shown}"));
+        self.record_for_client(client, EventKind::Return, words, None);
+        if let Err(sentence) = self.checker.on_return(self.current_call(client), value, &self.store)
+        {
+            if let [only] = self.plan.shown_keys {
+                self.journal.mark_suspect(only);
             }
-            return Err(broken(sentence));
+            return Err(failure(sentence));
         }
         self.processes[client.0].round += 1;
-        self.note_return(client);
+        self.release_after_rival(client);
         self.call_next(client);
         Ok(())
     }
 
-    pub(super) fn use_tool(&mut self, client: Client, call: ToolCall) -> Checked {
+    pub(super) fn call_tool(&mut self, client: Client, call: ToolCall) -> RunResult {
         let ToolCall { id, tool, line } = call;
         self.processes[client.0].has_used_tool = true;
         self.counts.tools += 1;
-        let effect = self.schedule.take(&[Aim::Tool(self.counts.tools)]);
+        let effect = self.schedule.take_triggered(&[Trigger::Tool(self.counts.tools)]);
         let is_disk = matches!(tool, Tool::Read { .. } | Tool::Write { .. });
         let duration = if is_disk { DISK_TIME } else { self.work_time(client, effect) };
         let is_write = matches!(tool, Tool::Write { .. });
         let text = describe::tool(&tool);
-        let kind = Kind::Request { to: Lane::Resource, course: Course::Direct };
-        self.record_of(client, kind, Words::new(&text, &label::tool(&tool)).sent_by(client), line);
-        let result = self.checker.tool(self.call_of(client), tool);
+        let kind = EventKind::Request { to: Lane::Resource, course: Delivery::Direct };
+        self.record_for_client(
+            client,
+            kind,
+            EventText::new(&text, &label::tool(&tool)).sent_by(client),
+            line,
+        );
+        let result = self.checker.call_tool(self.current_call(client), tool);
         self.record_resource();
         let result = result.inspect_err(|_| self.journal.blame_last());
         let result = result.map_err(|sentence| Failure { sentence, line })?;
-        let answer = Words::same(&match &result {
+        let response = EventText::unabridged(&match &result {
             Ok(_) if is_write => "OK".to_owned(),
             Ok(value) => describe::quoted(value),
-            Err(refusal) => format!("refused: {refusal}"),
+            Err(rejection) => format!("refused: {rejection}"),
         });
-        let answer = answer.answering(client, &text);
-        self.processes[client.0].tools.insert(id, Pending { answer, line });
-        // The disk acts at once, and its answer must not stand below a later state of it.
+        let response = response.as_response_to(client, &text);
+        self.processes[client.0].pending_tools.insert(id, PendingToolResponse { response, line });
+        // A disk call takes effect immediately, so record its response before any later disk state.
         if is_disk {
-            self.record_tool_answer(client, id);
+            self.record_tool_response(client, id);
         }
         let (duration, outage) = match effect {
-            Some(Effect::Outage(outage)) => (duration, Some(outage)),
-            Some(Effect::NoticedPause) => (duration + self.beyond_leases(), Some(Outage::Pause)),
+            Some(FaultEffect::Outage(outage)) => (duration, Some(outage)),
+            Some(FaultEffect::NoticedPause) => {
+                (duration + self.lease_expiry_time(), Some(Outage::Pause))
+            }
             _ => (duration, None),
         };
-        self.after(duration, Due::Input(client, Input::ToolResult { id, result }));
+        self.schedule_in(duration, ScheduledEvent::Input(client, Input::ToolResult { id, result }));
         if let Some(outage) = outage {
-            self.strike(client, outage);
+            self.schedule_outage(client, outage);
         }
         Ok(())
     }
 
-    fn work_time(&mut self, client: Client, effect: Option<Effect>) -> Millis {
+    fn work_time(&mut self, client: Client, effect: Option<FaultEffect>) -> Millis {
         let long = match effect {
-            Some(Effect::Lasts(time)) => time,
+            Some(FaultEffect::WorkDuration(time)) => time,
             _ if !self.schedule.has_long_work || self.counts.tools > 1 => return WORK_TIME,
-            // Code without leases may have a timeout of its own.
-            _ if self.longest_lease == 0 => PATIENCE,
-            _ => self.beyond_leases(),
+            // Code that uses no leases may rely on a timeout of its own instead.
+            _ if self.longest_lease == 0 => PROGRESS_TIMEOUT,
+            _ => self.lease_expiry_time(),
         };
-        self.calm_from = self.calm_from.max(self.now + long);
-        self.tell(client, Kind::Note, &format!("needs {} s this time", long / 1000));
+        self.faults_end = self.faults_end.max(self.now + long);
+        self.record_client_action(
+            client,
+            EventKind::Note,
+            &format!("needs {} s this time", long / 1000),
+        );
         long
     }
 
-    fn record_tool_answer(&mut self, client: Client, id: u32) {
-        if let Some(Pending { answer, line }) = self.processes[client.0].tools.remove(&id) {
-            let kind = Kind::Answer { from: Lane::Resource, is_lost: false };
-            self.record_of(client, kind, answer, line);
+    fn record_tool_response(&mut self, client: Client, id: u32) {
+        if let Some(PendingToolResponse { response, line }) =
+            self.processes[client.0].pending_tools.remove(&id)
+        {
+            let kind = EventKind::Answer { from: Lane::Resource, is_lost: false };
+            self.record_for_client(client, kind, response, line);
         }
     }
 }
 
-fn stopped(limit: Limit, line: Option<u32>) -> Failure {
+fn limit_failure(limit: SandboxLimit, line: Option<u32>) -> Failure {
     let reason = match limit {
         // QuickJS knows only the line of the last call before the interruption.
-        Limit::Steps if line.is_some() => {
+        SandboxLimit::Steps if line.is_some() => {
             "it is stuck in an infinite loop, on this line or a later one"
         }
-        Limit::Steps => "it is stuck in an infinite loop. Look for a loop that never awaits",
-        Limit::Outputs => "it makes too many or too large requests, timers or lines of output",
-        Limit::Memory => "it needs too much memory, or nests calls too deeply",
+        SandboxLimit::Steps => "it is stuck in an infinite loop. Look for a loop that never awaits",
+        SandboxLimit::Outputs => {
+            "it makes too many or too large requests, timers or lines of output"
+        }
+        SandboxLimit::Memory => "it needs too much memory, or nests calls too deeply",
     };
     Failure { sentence: format!("The code was stopped because {reason}."), line }
 }

@@ -1,7 +1,8 @@
-//! One run: advances virtual time from event to event, until a property breaks or the run ends.
+//! One run: advances virtual time from event to event, until an invariant is violated or the run
+//! ends.
 //!
-//! Every fault ends, and the clients then have a fixed time to finish. So code that does nothing
-//! fails, although it breaks no other property.
+//! Every fault ends, and the clients then have a fixed time to finish. This liveness check fails
+//! code that does nothing, and so violates no other invariant.
 
 mod clients;
 mod outages;
@@ -14,47 +15,47 @@ use std::collections::{BTreeMap, VecDeque};
 use coracle_core::platform::SplitMix64;
 use coracle_lessons::exercise::{CODE_BYTES_MAX, Exercise, Failure, Verdict};
 
-use self::clients::{Process, Stage, ToolCall};
-use self::outages::Change;
+use self::clients::{ClientProcess, ClientStage, ToolCall};
+use self::outages::Transition;
 use self::requests::Connection;
-use self::rival::Contest;
+use self::rival::RivalState;
 use crate::Millis;
-use crate::checkers::{self, Calls, Checker, Flaw, Occasion, Plan};
-use crate::cluster::{Cluster, Seen};
-use crate::describe::clipped;
+use crate::checkers::{self, CallMode, Checker, Plan, Violation, WritePoint};
+use crate::cluster::{Cluster, ClusterEvent};
+use crate::describe::truncated;
 use crate::diagram::diagram;
-use crate::event::LETTERS_MAX;
+use crate::event::TEXT_CHARS_MAX;
 use crate::journal::Journal;
 use crate::sandbox::{Client, Input, Sandboxes};
 use crate::schedule::Schedule;
-use crate::store::Store;
+use crate::store::StoreState;
 
 /// The time after the last fault in which all calls must return.
-const PATIENCE: Millis = 20_000;
-/// The time that a service gets after the last fault, besides that of its longest lease.
-const RECOVERY: Millis = 4_000;
-/// The time at the end in which the last writes arrive, and watches report them.
-const LINGER: Millis = 600;
-/// The time in which healthy nodes answer a request.
-const ANSWER_TIME: Millis = 50;
+const PROGRESS_TIMEOUT: Millis = 20_000;
+/// How long a service gets to recover after the last fault, in addition to its longest lease TTL.
+const RECOVERY_TIME: Millis = 4_000;
+/// How long the run continues at the end, so that the last writes arrive and watches report them.
+const DRAIN_TIME: Millis = 600;
+/// The time within which healthy nodes respond to a request.
+const RESPONSE_TIME: Millis = 50;
 const FIRST_ELECTION_MAX: Millis = 30_000;
-/// Each revision is read whole, so the store must stay small.
+/// All keys are read at every revision, so the store must stay small.
 const KEYS_MAX: usize = 100;
 const STORE_BYTES_MAX: usize = 32 * 1024;
 
-/// An error ends the run.
-type Checked = Result<(), Failure>;
+/// The result of a step of the run. An error ends the run.
+type RunResult = Result<(), Failure>;
 
-fn broken(sentence: String) -> Failure {
+fn failure(sentence: String) -> Failure {
     Failure { sentence, line: None }
 }
 
-enum Due {
+enum ScheduledEvent {
     Start(Client),
     Input(Client, Input),
-    /// A write that was held back goes on its way.
+    /// A write that was held back is sent.
     Write(Client, HeldWrite),
-    Change(Change),
+    Transition(Transition),
 }
 
 enum HeldWrite {
@@ -62,7 +63,7 @@ enum HeldWrite {
     Disk(ToolCall),
 }
 
-/// What the clients have done so far, for aims and limits.
+/// Counts of the clients' actions so far, for fault triggers and limits.
 #[derive(Default)]
 struct Counts {
     connections: u64,
@@ -80,30 +81,30 @@ pub(crate) struct Run {
     schedule: Schedule,
     random: SplitMix64,
     now: Millis,
-    agenda: BTreeMap<Millis, VecDeque<Due>>,
+    event_queue: BTreeMap<Millis, VecDeque<ScheduledEvent>>,
     cluster: Cluster,
-    store: Store,
-    processes: Vec<Process>,
-    /// By the number of their call at the node.
+    store: StoreState,
+    processes: Vec<ClientProcess>,
+    /// The open connections, by call ID.
     connections: BTreeMap<u64, Connection>,
-    /// The requests whose connections have ended, and which a node may still carry out.
-    abandoned: BTreeMap<u64, Connection>,
-    contest: Contest,
+    /// Requests whose connections have closed, but which a node may still execute.
+    closed_connections: BTreeMap<u64, Connection>,
+    rival_state: RivalState,
     counts: Counts,
     longest_lease: Millis,
-    /// When the last fault so far ends.
-    calm_from: Millis,
-    /// When the clients start. The student sees times from then on.
+    /// When the last of the faults injected so far ends.
+    faults_end: Millis,
+    /// When the clients start. Times shown to the student are relative to this.
     start: Millis,
-    /// The client whose code is running, or has broken a property.
-    acting: Option<Client>,
-    /// The state of the resource that the journal has.
+    /// The client whose code is running, or has violated an invariant.
+    active_client: Option<Client>,
+    /// The resource state that the journal recorded last.
     resource: Vec<String>,
     journal: Journal,
 }
 
 impl Run {
-    /// Elects a leader, and writes the exercise's first keys.
+    /// Elects a leader, and writes the exercise's initial keys.
     pub(crate) fn new(
         exercise: &Exercise,
         code: &str,
@@ -112,7 +113,7 @@ impl Run {
     ) -> Result<Run, &'static str> {
         let mut checker = checkers::new(exercise);
         let plan = checker.plan();
-        let schedule = Schedule::new(number, exercise, plan.aims);
+        let schedule = Schedule::new(number, exercise, plan.triggers);
         checker.prepare(&schedule);
         let mut run = Run {
             code: code.to_owned(),
@@ -122,18 +123,18 @@ impl Run {
             plan,
             random: SplitMix64(number.into()),
             now: 0,
-            agenda: BTreeMap::new(),
+            event_queue: BTreeMap::new(),
             cluster: Cluster::new(number.into()),
-            store: Store::default(),
+            store: StoreState::default(),
             processes: Vec::new(),
             connections: BTreeMap::new(),
-            abandoned: BTreeMap::new(),
-            contest: Contest::default(),
+            closed_connections: BTreeMap::new(),
+            rival_state: RivalState::default(),
             counts: Counts::default(),
             longest_lease: 0,
-            calm_from: 0,
+            faults_end: 0,
             start: 0,
-            acting: None,
+            active_client: None,
             resource: Vec::new(),
             journal: Journal::default(),
         };
@@ -141,27 +142,27 @@ impl Run {
             if run.now > FIRST_ELECTION_MAX {
                 return Err("the nodes did not elect a leader");
             }
-            run.let_nodes_answer();
+            run.drain_cluster();
         }
-        run.let_nodes_answer();
-        run.write(Occasion::Start);
-        run.let_nodes_answer();
-        // The picture shows all first keys in one revision.
+        run.drain_cluster();
+        run.write_as_exercise(WritePoint::Start);
+        run.drain_cluster();
+        // The diagram shows all initial keys as one revision.
         run.journal = Journal::default();
         let first = std::mem::take(&mut run.store);
         run.record_revision(first);
         run.record_resource();
         run.start = run.now;
-        run.calm_from = run.now;
+        run.faults_end = run.now;
         Ok(run)
     }
 
     pub(crate) fn judge(mut self) -> Verdict {
-        let mut failure = self.play().err();
+        let mut failure = self.execute().err();
         if let Some(Failure { sentence, line }) = &mut failure {
-            *sentence = clipped(sentence, LETTERS_MAX);
+            *sentence = truncated(sentence, TEXT_CHARS_MAX);
             self.record_failure(*line);
-            self.let_nodes_answer();
+            self.drain_cluster();
         }
         self.journal.shorten();
         Verdict {
@@ -171,124 +172,128 @@ impl Run {
         }
     }
 
-    /// Runs the nodes without clients and checks, and records what open requests do.
-    fn let_nodes_answer(&mut self) {
-        let end = self.now + ANSWER_TIME;
-        while self.cluster.due() <= end {
-            self.now = self.cluster.due();
-            for seen in self.cluster.advance(self.now) {
-                self.record_seen(seen);
+    /// Runs the nodes without clients or checks, and records the effects of in-flight requests.
+    fn drain_cluster(&mut self) {
+        let end = self.now + RESPONSE_TIME;
+        while self.cluster.next_due() <= end {
+            self.now = self.cluster.next_due();
+            for cluster_event in self.cluster.advance(self.now) {
+                self.record_cluster_event(cluster_event);
             }
         }
         self.now = end;
     }
 
-    fn play(&mut self) -> Checked {
+    fn execute(&mut self) -> RunResult {
         if self.code.len() > CODE_BYTES_MAX {
-            return Err(broken(format!("The code is longer than {CODE_BYTES_MAX} bytes.")));
+            return Err(failure(format!("The code is longer than {CODE_BYTES_MAX} bytes.")));
         }
         self.add_clients();
-        while self.now < self.end() {
-            self.step(self.end())?;
+        while self.now < self.deadline() {
+            self.step(self.deadline())?;
         }
-        if let Some(client) = self.unfinished().filter(|_| self.plan.calls != Calls::Service) {
-            let sentence = format!(
+        if let Some(client) =
+            self.unfinished_client().filter(|_| self.plan.calls != CallMode::Service)
+        {
+            let message = format!(
                 "No progress: {client}'s call of {} has not returned after {} s without a fault.",
                 self.plan.function,
-                PATIENCE / 1000
+                PROGRESS_TIMEOUT / 1000
             );
-            self.acting = Some(client);
-            return Err(Failure { sentence, line: self.journal.last_line(client) });
+            self.active_client = Some(client);
+            return Err(Failure { sentence: message, line: self.journal.last_line(client) });
         }
-        self.schedule.strikes.clear();
+        self.schedule.injections.clear();
         for connection in self.connections.values_mut() {
             connection.effect = None;
         }
-        self.write(Occasion::End);
-        let end = self.now + LINGER;
+        self.write_as_exercise(WritePoint::End);
+        let end = self.now + DRAIN_TIME;
         while self.now < end {
             self.step(end)?;
         }
-        self.checker.finish(&self.store).map_err(|Flaw { sentence, client, key }| {
-            self.acting = client;
-            key.inspect(|key| self.journal.suspect(key));
-            broken(sentence)
+        self.checker.check_final_state(&self.store).map_err(|Violation { message, client, key }| {
+            self.active_client = client;
+            key.inspect(|key| self.journal.mark_suspect(key));
+            failure(message)
         })
     }
 
-    fn unfinished(&self) -> Option<Client> {
-        self.processes.iter().position(|process| process.stage != Stage::Finished).map(Client)
+    fn unfinished_client(&self) -> Option<Client> {
+        self.processes.iter().position(|process| process.stage != ClientStage::Finished).map(Client)
     }
 
-    /// When the clients' time is over, unless another fault comes first.
-    fn end(&self) -> Millis {
+    /// The clients' deadline. Another fault extends it.
+    fn deadline(&self) -> Millis {
         match self.plan.calls {
-            Calls::Service => self.calm_from + self.longest_lease + RECOVERY,
-            _ if self.unfinished().is_some() => self.calm_from + PATIENCE,
-            _ => self.calm_from,
+            CallMode::Service => self.faults_end + self.longest_lease + RECOVERY_TIME,
+            _ if self.unfinished_client().is_some() => self.faults_end + PROGRESS_TIMEOUT,
+            _ => self.faults_end,
         }
     }
 
-    /// Handles the next moment at which something is due, or advances to `limit`.
-    fn step(&mut self, limit: Millis) -> Checked {
-        let timers = self.processes.iter().filter_map(Process::due);
-        let times = timers.chain(self.agenda.keys().next().copied());
-        self.now = times.fold(limit.min(self.cluster.due()), Millis::min).max(self.now);
+    /// Handles the next events that are due, or advances time to `limit`.
+    fn step(&mut self, limit: Millis) -> RunResult {
+        let timers = self.processes.iter().filter_map(ClientProcess::next_due);
+        let times = timers.chain(self.event_queue.keys().next().copied());
+        self.now = times.fold(limit.min(self.cluster.next_due()), Millis::min).max(self.now);
         let mut all = self.cluster.advance(self.now).into_iter();
-        while let Some(seen) = all.next() {
-            match seen {
-                Seen::Revision(store) => {
-                    if let Err(sentence) = self.take_revision(store) {
-                        all.for_each(|seen| self.record_seen(seen));
-                        return Err(broken(sentence));
+        while let Some(cluster_event) = all.next() {
+            match cluster_event {
+                ClusterEvent::Revision(store) => {
+                    if let Err(sentence) = self.handle_revision(store) {
+                        all.for_each(|cluster_event| self.record_cluster_event(cluster_event));
+                        return Err(failure(sentence));
                     }
                 }
-                Seen::Reply { call, data } => self.take_reply(call, &data),
-                Seen::Error { call, code, message } => self.take_error(call, code, &message),
+                ClusterEvent::Reply { call, data } => self.handle_reply(call, &data),
+                ClusterEvent::Error { call, code, message } => {
+                    self.handle_error(call, code, &message)
+                }
             }
         }
-        while let Some(due) = self.agenda.get_mut(&self.now).and_then(VecDeque::pop_front) {
+        while let Some(due) = self.event_queue.get_mut(&self.now).and_then(VecDeque::pop_front) {
             match due {
-                Due::Start(client) => self.start(client)?,
-                Due::Input(client, input) => self.deliver(client, input)?,
-                Due::Write(client, write) => self.release(client, write)?,
-                Due::Change(change) => self.change(change),
+                ScheduledEvent::Start(client) => self.start(client)?,
+                ScheduledEvent::Input(client, input) => self.deliver(client, input)?,
+                ScheduledEvent::Write(client, write) => self.release_write(client, write)?,
+                ScheduledEvent::Transition(change) => self.apply_transition(change),
             }
         }
-        self.agenda.remove(&self.now);
+        self.event_queue.remove(&self.now);
         for client in (0..self.processes.len()).map(Client) {
-            if self.processes[client.0].due().is_some_and(|due| due <= self.now) {
+            if self.processes[client.0].next_due().is_some_and(|due| due <= self.now) {
                 self.deliver(client, Input::Timer)?;
             }
         }
         Ok(())
     }
 
-    fn take_revision(&mut self, store: Store) -> Result<(), String> {
+    fn handle_revision(&mut self, store: StoreState) -> Result<(), String> {
         self.record_revision(store);
         let checked =
             match self.store.entries.len() > KEYS_MAX || self.store.bytes() > STORE_BYTES_MAX {
                 true => Err(format!(
                     "An exercise may store at most {KEYS_MAX} keys and {STORE_BYTES_MAX} bytes."
                 )),
-                false => self.checker.changed(&self.store),
+                false => self.checker.on_revision(&self.store),
             };
         checked.inspect_err(|_| self.journal.blame_last())
     }
 
-    fn release(&mut self, client: Client, write: HeldWrite) -> Checked {
+    fn release_write(&mut self, client: Client, write: HeldWrite) -> RunResult {
         match write {
             HeldWrite::Request(connection) => self.submit(connection),
-            HeldWrite::Disk(call) => self.use_tool(client, call),
+            HeldWrite::Disk(call) => self.call_tool(client, call),
         }
     }
 
-    fn write(&mut self, occasion: Occasion) {
-        self.cluster.write(self.now, self.checker.writes(occasion));
+    fn write_as_exercise(&mut self, write_point: WritePoint) {
+        self.cluster.write(self.now, self.checker.writes_at(write_point));
     }
 
-    fn after(&mut self, delay: Millis, due: Due) {
-        self.agenda.entry(self.now + delay).or_default().push_back(due);
+    fn schedule_in(&mut self, delay: Millis, due: ScheduledEvent) {
+        self.event_queue.entry(self.now + delay).or_default().push_back(due);
     }
 
     fn random_below(&mut self, bound: u32) -> u32 {

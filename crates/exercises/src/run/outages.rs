@@ -1,33 +1,34 @@
-//! Crashes, pauses and cuts, and their ends.
+//! Injects crashes, pauses and network partitions, and recovers from them.
 
 use coracle_lab::protocol::NodeNumber;
 
-use super::clients::Stage;
-use super::{Due, Run};
+use super::clients::ClientStage;
+use super::{Run, ScheduledEvent};
 use crate::Millis;
-use crate::checkers::{Calls, Occasion};
-use crate::event::Kind;
+use crate::checkers::{CallMode, WritePoint};
+use crate::event::EventKind;
 use crate::sandbox::Client;
-use crate::schedule::{Aim, Effect, Outage, Rival, Strike};
+use crate::schedule::{FaultEffect, Injection, Outage, RivalTiming, Trigger};
 
-const CLIENT_RESTART: Millis = 1_000;
-/// It is much shorter than the shortest lease.
-const SERVICE_RESTART: Millis = 300;
-/// The time in which a restarted service can make its first requests.
-const SETTLING: Millis = 500;
-/// It is long enough for the other nodes to elect a leader.
+const CLIENT_RESTART_DELAY: Millis = 1_000;
+/// How long a restarting service is down. This is much shorter than the minimum lease TTL.
+const SERVICE_RESTART_DELAY: Millis = 300;
+/// The time that a restarted service gets to make its first requests.
+const SETTLE_TIME: Millis = 500;
+/// How long a node is down or isolated. This is long enough for the others to elect a leader.
 const NODE_OUTAGE: Millis = 3_000;
 /// The time in which the leader notices an expired lease, and other clients act on that.
-const AFTER_EXPIRY: Millis = 2_000;
-/// The time from a cut to the compaction. The writes that the client misses come in between.
+const EXPIRY_MARGIN: Millis = 2_000;
+/// The time from isolating a client to the compaction. The writes that the client misses happen in
+/// between.
 const COMPACTION_DELAY: Millis = 1_000;
 
-pub(super) enum Change {
-    Begin(Client, Outage),
+pub(super) enum Transition {
+    BeginOutage(Client, Outage),
     Resume(Client),
     Reconnect(Client),
     Settle(Client),
-    /// Contains the number of the hold.
+    /// Releases the held-back write with this sequence number.
     EndHold(usize),
     Compact,
     RestartNode(NodeNumber),
@@ -35,137 +36,153 @@ pub(super) enum Change {
 }
 
 impl Run {
-    /// A time after which no lease is left, unless it is renewed.
-    pub(super) fn beyond_leases(&self) -> Millis {
-        self.longest_lease + AFTER_EXPIRY
+    /// The time after which every lease has expired, unless it is renewed.
+    pub(super) fn lease_expiry_time(&self) -> Millis {
+        self.longest_lease + EXPIRY_MARGIN
     }
 
-    /// Notes that a fault lasts this long. Without a client, it affects all of them.
-    pub(super) fn disturb(&mut self, client: Option<Client>, duration: Millis) {
-        self.calm_from = self.calm_from.max(self.now + duration);
+    /// Records a fault that lasts for `duration`. If `client` is `None`, it affects all clients.
+    pub(super) fn record_fault(&mut self, client: Option<Client>, duration: Millis) {
+        self.faults_end = self.faults_end.max(self.now + duration);
         for each in (0..self.processes.len()).map(Client) {
             if client.is_none_or(|client| client == each) {
-                self.checker.disturbed(each);
+                self.checker.on_fault(each);
             }
         }
     }
 
-    /// Plans an outage while an answer is on its way to the client. A crash or a pause comes before
-    /// the client can act on the answer, and the others hit its next request.
-    pub(super) fn strike(&mut self, client: Client, outage: Outage) {
+    /// Schedules an outage while a response is in flight to the client. A crash or a pause starts
+    /// before the client can act on the response. Other outages hit its next request.
+    pub(super) fn schedule_outage(&mut self, client: Client, outage: Outage) {
         let delay = match outage {
             Outage::ClientCrash | Outage::Restart | Outage::Pause => {
                 self.processes[client.0].delay - 1
             }
             _ => 2 * self.processes[client.0].delay + 5,
         };
-        self.calm_from = self.calm_from.max(self.now + delay);
-        self.after(delay, Due::Change(Change::Begin(client, outage)));
+        self.faults_end = self.faults_end.max(self.now + delay);
+        self.schedule_in(
+            delay,
+            ScheduledEvent::Transition(Transition::BeginOutage(client, outage)),
+        );
     }
 
-    /// Begins a pause that is aimed at this write, or at [`Aim::WriteAfterTool`]. The caller holds
-    /// the write back.
-    pub(super) fn pauses_before(&mut self, client: Client, aim: Aim) -> bool {
+    /// Pauses the client if a pause is scheduled for `trigger` or for [`Trigger::WriteAfterTool`],
+    /// and returns whether it did. The caller must then hold the write back.
+    pub(super) fn pause_if_triggered(&mut self, client: Client, trigger: Trigger) -> bool {
         let process = &self.processes[client.0];
-        let mut aims =
-            [aim].into_iter().chain(process.has_used_tool.then_some(Aim::WriteAfterTool));
-        let effect = Effect::Outage(Outage::Pause);
-        let is_possible = process.runs() && !process.is_cut;
-        let is_planned =
-            is_possible && aims.any(|aim| self.schedule.remove(Strike { aim, effect }));
+        let mut triggers =
+            [trigger].into_iter().chain(process.has_used_tool.then_some(Trigger::WriteAfterTool));
+        let effect = FaultEffect::Outage(Outage::Pause);
+        let is_possible = process.is_running() && !process.is_isolated;
+        let is_planned = is_possible
+            && triggers.any(|trigger| self.schedule.remove(Injection { trigger, effect }));
         if is_planned {
-            self.tell(client, Kind::Note, "is about to write");
-            self.begin(client, Outage::Pause);
+            self.record_client_action(client, EventKind::Note, "is about to write");
+            self.begin_outage(client, Outage::Pause);
         }
         is_planned
     }
 
-    pub(super) fn change(&mut self, change: Change) {
-        match change {
-            Change::Begin(client, outage) => self.begin(client, outage),
-            Change::Resume(client) => {
-                self.tell(client, Kind::Recovery, "continues");
-                for input in self.processes[client.0].held.take().unwrap_or_default() {
-                    self.after(0, Due::Input(client, input));
+    pub(super) fn apply_transition(&mut self, transition: Transition) {
+        match transition {
+            Transition::BeginOutage(client, outage) => self.begin_outage(client, outage),
+            Transition::Resume(client) => {
+                self.record_client_action(client, EventKind::Recovery, "continues");
+                for input in self.processes[client.0].buffered_inputs.take().unwrap_or_default() {
+                    self.schedule_in(0, ScheduledEvent::Input(client, input));
                 }
             }
-            Change::Reconnect(client) => {
-                self.tell(client, Kind::Recovery, "reconnects");
-                self.processes[client.0].is_cut = false;
+            Transition::Reconnect(client) => {
+                self.record_client_action(client, EventKind::Recovery, "reconnects");
+                self.processes[client.0].is_isolated = false;
             }
-            Change::Settle(client) => self.checker.settled(client),
-            Change::EndHold(nth) => self.end_hold(nth),
-            Change::Compact => {
+            Transition::Settle(client) => self.checker.on_settled(client),
+            Transition::EndHold(nth) => self.end_hold(nth),
+            Transition::Compact => {
                 self.record(
-                    Kind::Fault,
+                    EventKind::Fault,
                     &format!("Compaction up to revision {}", self.store.revision),
                 );
                 self.cluster.compact(self.now);
             }
-            Change::RestartNode(node) => {
-                self.record(Kind::Note, &format!("Node {node} restarts"));
+            Transition::RestartNode(node) => {
+                self.record(EventKind::Note, &format!("Node {node} restarts"));
                 self.cluster.start(node, self.now);
             }
-            Change::ReconnectNode(node) => {
-                self.record(Kind::Note, &format!("Node {node} reconnects"));
+            Transition::ReconnectNode(node) => {
+                self.record(EventKind::Note, &format!("Node {node} reconnects"));
                 self.cluster.isolate(node, false);
             }
         }
     }
 
-    /// Each client has one outage at a time, and so have the nodes together.
-    fn begin(&mut self, client: Client, outage: Outage) {
+    /// Starts an outage. Each client has at most one at a time, and so does the cluster.
+    fn begin_outage(&mut self, client: Client, outage: Outage) {
         let process = &self.processes[client.0];
-        let leader = self.cluster.leader().filter(|_| self.cluster.is_whole());
+        let leader = self.cluster.leader().filter(|_| self.cluster.is_healthy());
         match (outage, leader) {
             (Outage::LeaderCrash, Some(leader)) => self.crash_node(leader),
-            (Outage::LeaderCut, Some(leader)) => {
+            (Outage::LeaderIsolation, Some(leader)) => {
                 self.record(
-                    Kind::Fault,
+                    EventKind::Fault,
                     &format!("Leader {leader} is isolated from its followers"),
                 );
-                self.disturb(None, NODE_OUTAGE);
+                self.record_fault(None, NODE_OUTAGE);
                 self.cluster.isolate(leader, true);
-                self.after(NODE_OUTAGE, Due::Change(Change::ReconnectNode(leader)));
+                self.schedule_in(
+                    NODE_OUTAGE,
+                    ScheduledEvent::Transition(Transition::ReconnectNode(leader)),
+                );
             }
-            (Outage::LeaderCrash | Outage::LeaderCut, None) => {}
-            _ if !process.runs() || process.is_cut => {}
+            (Outage::LeaderCrash | Outage::LeaderIsolation, None) => {}
+            _ if !process.is_running() || process.is_isolated => {}
             (Outage::ClientCrash, _) => {
-                self.crash_client(client, CLIENT_RESTART);
-                if self.plan.calls != Calls::Service {
-                    self.after(CLIENT_RESTART, Due::Start(client));
+                self.crash_client(client, CLIENT_RESTART_DELAY);
+                if self.plan.calls != CallMode::Service {
+                    self.schedule_in(CLIENT_RESTART_DELAY, ScheduledEvent::Start(client));
                 }
             }
             (Outage::Restart, _) => {
-                self.crash_client(client, SERVICE_RESTART);
+                self.crash_client(client, SERVICE_RESTART_DELAY);
                 self.processes[client.0].round = 0;
-                self.after(SERVICE_RESTART, Due::Start(client));
-                self.after(SERVICE_RESTART + SETTLING, Due::Change(Change::Settle(client)));
+                self.schedule_in(SERVICE_RESTART_DELAY, ScheduledEvent::Start(client));
+                self.schedule_in(
+                    SERVICE_RESTART_DELAY + SETTLE_TIME,
+                    ScheduledEvent::Transition(Transition::Settle(client)),
+                );
             }
             (Outage::Pause, _) => {
-                self.processes[client.0].held = Some(Vec::new());
-                self.keep_away(client, "paused", Change::Resume(client));
-                if self.schedule.rival == Some(Rival::InPauses) {
+                self.processes[client.0].buffered_inputs = Some(Vec::new());
+                self.make_unavailable(client, "paused", Transition::Resume(client));
+                if self.schedule.rival == Some(RivalTiming::InPauses) {
                     self.call_rival();
                 }
             }
-            (Outage::ClientCut | Outage::Compaction, _) => {
-                self.processes[client.0].is_cut = true;
+            (Outage::ClientIsolation | Outage::Compaction, _) => {
+                self.processes[client.0].is_isolated = true;
                 self.disconnect(client);
-                self.keep_away(client, "isolated", Change::Reconnect(client));
+                self.make_unavailable(client, "isolated", Transition::Reconnect(client));
                 if outage == Outage::Compaction {
-                    self.after(COMPACTION_DELAY, Due::Change(Change::Compact));
+                    self.schedule_in(
+                        COMPACTION_DELAY,
+                        ScheduledEvent::Transition(Transition::Compact),
+                    );
                 }
             }
         }
     }
 
-    fn keep_away(&mut self, client: Client, state: &'static str, end: Change) {
-        let duration = self.beyond_leases();
-        self.tell(client, Kind::Absence, &format!("is {state} for {} s", duration / 1000));
-        self.disturb(Some(client), duration);
-        self.write(Occasion::Absence);
-        self.after(duration, Due::Change(end));
+    fn make_unavailable(&mut self, client: Client, state: &'static str, end: Transition) {
+        let duration = self.lease_expiry_time();
+        self.record_client_action(
+            client,
+            EventKind::Absence,
+            &format!("is {state} for {} s", duration / 1000),
+        );
+        self.record_fault(Some(client), duration);
+        self.write_as_exercise(WritePoint::ClientUnavailable);
+        self.schedule_in(duration, ScheduledEvent::Transition(end));
     }
 
     fn disconnect(&mut self, client: Client) {
@@ -175,34 +192,35 @@ impl Run {
     }
 
     fn crash_client(&mut self, client: Client, duration: Millis) {
-        self.tell(client, Kind::Crash, "crashes");
-        self.calm_from = self.calm_from.max(self.now + duration);
-        self.checker.crashed(client);
+        self.record_client_action(client, EventKind::Crash, "crashes");
+        self.faults_end = self.faults_end.max(self.now + duration);
+        self.checker.on_crash(client);
         self.record_resource();
         self.disconnect(client);
-        self.journal.interrupt(client, self.now);
-        // The next process must not receive the answers to this one.
-        for dues in self.agenda.values_mut() {
+        self.journal.drop_in_flight_responses(client, self.now);
+        // The restarted process must not receive responses meant for the crashed one.
+        for dues in self.event_queue.values_mut() {
             dues.retain(|due| match due {
-                Due::Input(to, _) | Due::Change(Change::Settle(to)) => *to != client,
+                ScheduledEvent::Input(to, _)
+                | ScheduledEvent::Transition(Transition::Settle(to)) => *to != client,
                 _ => true,
             });
         }
         let process = &mut self.processes[client.0];
         process.is_up = false;
         process.has_crashed = true;
-        process.tools.clear();
-        process.stage = Stage::Starting;
-        process.round += usize::from(self.plan.calls == Calls::Abandoned);
+        process.pending_tools.clear();
+        process.stage = ClientStage::Starting;
+        process.round += usize::from(self.plan.calls == CallMode::SkippedAfterCrash);
     }
 
     fn crash_node(&mut self, node: NodeNumber) {
-        self.record(Kind::Fault, &format!("Leader {node} crashes"));
-        self.disturb(None, NODE_OUTAGE);
+        self.record(EventKind::Fault, &format!("Leader {node} crashes"));
+        self.record_fault(None, NODE_OUTAGE);
         self.cluster.crash(node);
         for call in self.calls_where(|it| it.node == node) {
             self.break_connection(call);
         }
-        self.after(NODE_OUTAGE, Due::Change(Change::RestartNode(node)));
+        self.schedule_in(NODE_OUTAGE, ScheduledEvent::Transition(Transition::RestartNode(node)));
     }
 }

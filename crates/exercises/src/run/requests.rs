@@ -1,24 +1,24 @@
-//! Carries the clients' requests to the nodes and the answers back, as etcd's JSON gateway does.
+//! Forwards the clients' requests to the nodes and the responses back, like etcd's JSON gateway.
 
 use coracle_core::api::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestRange};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{
     LeaseGrantRequest, RangeRequest, TxnRequest, TxnResponse, WatchRequest,
 };
-use coracle_gateway::{ErrorForm, error_line, http_status};
+use coracle_gateway::{ErrorFormat, error_line, http_status};
 use coracle_lab::protocol::{Body, Method, NodeNumber};
 use coracle_lessons::exercise::Failure;
 
-use super::{Checked, Due, HeldWrite, Run};
+use super::{HeldWrite, Run, RunResult, ScheduledEvent};
 use crate::Millis;
-use crate::checkers::Occasion;
+use crate::checkers::WritePoint;
 use crate::cluster::NODES;
 use crate::describe::{self, decoded};
-use crate::event::{Course, Kind, Lane, Words};
+use crate::event::{Delivery, EventKind, EventText, Lane};
 use crate::journal::Exchange;
 use crate::label;
 use crate::sandbox::{Client, Input, Request};
-use crate::schedule::{Aim, Effect, Loss};
+use crate::schedule::{ConnectionLoss, FaultEffect, Trigger};
 
 const METHODS: [Method; 8] = [
     Method::Range,
@@ -31,41 +31,43 @@ const METHODS: [Method; 8] = [
     Method::LeaseKeepAlive,
 ];
 const CONNECTIONS_MAX: u64 = 3_000;
-/// Outages outlast all leases, so longer leases would make the search slow.
+/// The maximum lease TTL in seconds. Outages outlast all leases, so longer TTLs would slow down the
+/// runs.
 const TTL_MAX: i64 = 5;
-/// The nodes grant no shorter lease.
+/// The minimum lease TTL that the nodes grant, in seconds.
 const TTL_MIN: i64 = 2;
 const JITTER: Millis = 5;
-/// It is longer than short work, and too short for the client to try another node.
-const SLOW_TIME: Millis = 600;
-/// After this time, a client notices a broken connection. Other clients can write meanwhile.
-const BREAK_TIME: Millis = 150;
+/// The extra delay of a slow request: longer than a short `work()`, but too short for the client to
+/// fail over to another node.
+const SLOW_REQUEST_DELAY: Millis = 600;
+/// How long a client takes to notice a broken connection. Other clients can write meanwhile.
+const BREAK_DETECTION_TIME: Millis = 150;
 
-/// An HTTP request whose response has not ended.
+/// An HTTP request whose response is not complete yet.
 pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) node: NodeNumber,
-    /// The fault that is aimed at it, until that happens.
-    pub(super) effect: Option<Effect>,
+    /// The fault to inject into this request, until it has been injected.
+    pub(super) effect: Option<FaultEffect>,
     id: u32,
     line: Option<u32>,
-    pub(super) is_of_lock: bool,
+    pub(super) is_lock_request: bool,
     pub(super) method: Method,
     gateway: &'static coracle_gateway::Method,
     pub(super) data: Vec<u8>,
-    /// Its row in the journal. Requests that the client library makes by itself have none.
+    /// The request's journal row. `None` for background requests of the client library.
     pub(super) row: Option<usize>,
 }
 
 impl Connection {
-    /// An error is a sentence.
+    /// Parses a gateway request. The error is a message for the student.
     fn new(client: Client, request: &Request) -> Result<Connection, String> {
-        let Request { id, node, ref path, line, is_of_lock, .. } = *request;
-        let refusal = || format!("Exercises support keys, leases and watches, but not {path}.");
+        let Request { id, node, ref path, line, is_of_lock: is_lock_request, .. } = *request;
+        let rejection = || format!("Exercises support keys, leases and watches, but not {path}.");
         let gateway = coracle_gateway::find(path).filter(|_| NODES.contains(&node));
-        let gateway = gateway.ok_or_else(refusal)?;
+        let gateway = gateway.ok_or_else(rejection)?;
         let method = METHODS.into_iter().find(|method| method.name() == gateway.name());
-        let method = method.ok_or_else(refusal)?;
+        let method = method.ok_or_else(rejection)?;
         let data = gateway.request(request.body.as_bytes());
         let data = data.map_err(|error| format!("etcd cannot parse this request: {error}."))?;
         Ok(Connection {
@@ -74,7 +76,7 @@ impl Connection {
             effect: None,
             id,
             line,
-            is_of_lock,
+            is_lock_request,
             method,
             gateway,
             data,
@@ -108,12 +110,15 @@ impl Connection {
 }
 
 impl Run {
-    pub(super) fn request(&mut self, client: Client, request: &Request) -> Checked {
+    pub(super) fn handle_request(&mut self, client: Client, request: &Request) -> RunResult {
         let connection = Connection::new(client, request);
         let connection = connection.map_err(|sentence| Failure { sentence, line: request.line })?;
-        let aim = Aim::BeforeWriteOf { client, nth: self.processes[client.0].writes + 1 };
-        if connection.is_write() && self.pauses_before(client, aim) {
-            self.after(self.beyond_leases(), Due::Write(client, HeldWrite::Request(connection)));
+        let trigger = Trigger::BeforeWriteOf { client, nth: self.processes[client.0].writes + 1 };
+        if connection.is_write() && self.pause_if_triggered(client, trigger) {
+            self.schedule_in(
+                self.lease_expiry_time(),
+                ScheduledEvent::Write(client, HeldWrite::Request(connection)),
+            );
         } else if connection.is_write() && self.waits_for_rival(client) {
             self.hold_for_rival(HeldWrite::Request(connection));
         } else {
@@ -122,57 +127,64 @@ impl Run {
         Ok(())
     }
 
-    pub(super) fn submit(&mut self, mut connection: Connection) -> Checked {
+    pub(super) fn submit(&mut self, mut connection: Connection) -> RunResult {
         let Connection { client, id, line, method, .. } = connection;
-        self.admit(&connection).map_err(|sentence| Failure { sentence, line })?;
+        self.check_limits(&connection).map_err(|sentence| Failure { sentence, line })?;
         if !self.is_background(&connection) {
             let request = describe::request(method, &connection.data);
-            let label = match connection.is_of_lock && connection.is_write() {
+            let label = match connection.is_lock_request && connection.is_write() {
                 true => "ask for the lock".to_owned(),
                 false => label::request(method, &connection.data, self.plan.subject),
             };
-            let is_detail = connection.is_of_lock && !connection.is_write();
-            let kind = Kind::Request { to: Lane::Store, course: Course::Open };
-            let row =
-                self.record_of(client, kind, Words::new(&request, &label).sent_by(client), line);
-            row.exchange = Some(Exchange { request, is_detail, ..Exchange::default() });
+            let is_lock_internal = connection.is_lock_request && !connection.is_write();
+            let kind = EventKind::Request { to: Lane::Store, course: Delivery::Open };
+            let row = self.record_for_client(
+                client,
+                kind,
+                EventText::new(&request, &label).sent_by(client),
+                line,
+            );
+            row.exchange = Some(Exchange { request, is_lock_internal, ..Exchange::default() });
             connection.row = Some(row.number);
         }
-        if self.processes[client.0].is_cut || !self.cluster.is_up(connection.node) {
+        if self.processes[client.0].is_isolated || !self.cluster.is_up(connection.node) {
             let delay = 2 * self.processes[client.0].delay;
-            self.journal.fail(connection.row, self.now + delay, "no connection");
-            self.after(delay, Due::Input(client, Input::Broken { id, is_refused: true }));
+            self.journal.record_error(connection.row, self.now + delay, "no connection");
+            self.schedule_in(
+                delay,
+                ScheduledEvent::Input(client, Input::Broken { id, is_refused: true }),
+            );
             return Ok(());
         }
         if connection.row.is_some() {
             if connection.may_delete() {
-                self.checker.settled(client);
+                self.checker.on_settled(client);
             }
-            let aims = self.count(&connection);
-            connection.effect = self.schedule.take(&aims);
+            let triggers = self.count_request(&connection);
+            connection.effect = self.schedule.take_triggered(&triggers);
         }
         self.send(connection);
         Ok(())
     }
 
-    /// Counts a request, and returns the aims that hit it.
-    fn count(&mut self, connection: &Connection) -> Vec<Aim> {
+    /// Counts a request, and returns the fault triggers that it matches.
+    fn count_request(&mut self, connection: &Connection) -> Vec<Trigger> {
         let client = connection.client;
         let process = &mut self.processes[client.0];
         self.counts.requests += 1;
-        let mut aims = vec![Aim::Request(self.counts.requests)];
-        aims.extend((connection.method == Method::Range).then_some(Aim::ReadOf(client)));
+        let mut triggers = vec![Trigger::Request(self.counts.requests)];
+        triggers.extend((connection.method == Method::Range).then_some(Trigger::ReadOf(client)));
         if connection.is_write() {
             self.counts.writes += 1;
             process.writes += 1;
-            aims.push(Aim::Write(self.counts.writes));
-            aims.push(Aim::WriteOf { client, nth: process.writes });
-            aims.extend(process.has_used_tool.then_some(Aim::WriteAfterTool));
+            triggers.push(Trigger::Write(self.counts.writes));
+            triggers.push(Trigger::WriteOf { client, nth: process.writes });
+            triggers.extend(process.has_used_tool.then_some(Trigger::WriteAfterTool));
         }
-        aims
+        triggers
     }
 
-    fn admit(&mut self, connection: &Connection) -> Result<(), String> {
+    fn check_limits(&mut self, connection: &Connection) -> Result<(), String> {
         self.counts.connections += 1;
         if self.counts.connections > CONNECTIONS_MAX {
             return Err(format!(
@@ -191,7 +203,8 @@ impl Run {
         Ok(())
     }
 
-    /// Whether it renews a lease or revokes a lost one, probes a node, or tests an open watch.
+    /// Whether the client library made this request in the background: to renew a lease, revoke a
+    /// lost one, probe a node, or test an open watch.
     fn is_background(&self, new: &Connection) -> bool {
         match new.method {
             Method::LeaseKeepAlive => true,
@@ -208,8 +221,8 @@ impl Run {
     fn send(&mut self, connection: Connection) {
         let Connection { client, node, method, effect, row, .. } = connection;
         let call = self.counts.connections;
-        let is_lost = effect == Some(Effect::Connection(Loss::Request));
-        let is_late = effect == Some(Effect::Connection(Loss::Delay));
+        let is_lost = effect == Some(FaultEffect::Connection(ConnectionLoss::Request));
+        let is_late = effect == Some(FaultEffect::Connection(ConnectionLoss::Delay));
         let delay = self.processes[client.0].delay;
         let mut arrives = self.now + delay + self.random_below(JITTER);
         let is_slow = match self.schedule.has_long_work {
@@ -217,17 +230,20 @@ impl Run {
             false => method == Method::Watch && self.schedule.number == 0,
         };
         let is_slow = is_slow && row.is_some() && self.checker.has_slow_requests()
-            || effect == Some(Effect::Slow);
+            || effect == Some(FaultEffect::SlowRequest);
         if is_slow {
-            arrives += SLOW_TIME;
+            arrives += SLOW_REQUEST_DELAY;
         }
         if is_late {
-            // The client has time to read once more, but its second request comes later.
-            arrives += BREAK_TIME + delay + JITTER;
+            // The delayed write arrives after the client's next read, but before the request after
+            // that.
+            arrives += BREAK_DETECTION_TIME + delay + JITTER;
         }
         if let Some(exchange) = self.journal.exchange(row) {
             exchange.is_slow = is_slow;
-            exchange.loss = is_lost.then_some(Loss::Request).or(is_late.then_some(Loss::Delay));
+            exchange.loss = is_lost
+                .then_some(ConnectionLoss::Request)
+                .or(is_late.then_some(ConnectionLoss::Delay));
         }
         if !is_lost {
             let body = Body::Rpc { call, method, data: connection.data.clone() };
@@ -236,23 +252,23 @@ impl Run {
         }
         self.connections.insert(call, connection);
         if is_lost || is_late {
-            self.disturb(Some(client), arrives - self.now);
+            self.record_fault(Some(client), arrives - self.now);
             self.break_connection(call);
         }
     }
 
     pub(super) fn cancel(&mut self, client: Client, id: u32) {
         for call in self.calls_where(|it| it.client == client && it.id == id) {
-            self.journal.fail(self.connections[&call].row, self.now, "no response");
+            self.journal.record_error(self.connections[&call].row, self.now, "no response");
             self.close(call);
         }
     }
 
-    pub(super) fn calls_where(&self, wanted: impl Fn(&Connection) -> bool) -> Vec<u64> {
-        self.connections.iter().filter(|(_, it)| wanted(it)).map(|(call, _)| *call).collect()
+    pub(super) fn calls_where(&self, predicate: impl Fn(&Connection) -> bool) -> Vec<u64> {
+        self.connections.iter().filter(|(_, it)| predicate(it)).map(|(call, _)| *call).collect()
     }
 
-    /// Ends a watch at its node. Other requests may still take effect.
+    /// Closes a connection. This cancels a watch at its node; other requests may still take effect.
     fn close(&mut self, call: u64) {
         let Some(connection) = self.connections.remove(&call) else { return };
         let Connection { client, node, method, .. } = connection;
@@ -260,7 +276,7 @@ impl Run {
             let arrives = self.now + self.processes[client.0].delay + JITTER;
             self.cluster.send(arrives, client.number(), node, Body::RpcCancel { call });
         }
-        self.abandoned.insert(call, connection);
+        self.closed_connections.insert(call, connection);
     }
 
     pub(super) fn break_connection(&mut self, call: u64) {
@@ -268,24 +284,27 @@ impl Run {
         let Connection { client, id, row, .. } = *connection;
         let text = if connection.is_write() { "error: outcome unknown" } else { "no response" };
         self.close(call);
-        self.journal.fail(row, self.now + BREAK_TIME, text);
-        self.after(BREAK_TIME, Due::Input(client, Input::Broken { id, is_refused: false }));
+        self.journal.record_error(row, self.now + BREAK_DETECTION_TIME, text);
+        self.schedule_in(
+            BREAK_DETECTION_TIME,
+            ScheduledEvent::Input(client, Input::Broken { id, is_refused: false }),
+        );
     }
 
-    pub(super) fn take_reply(&mut self, call: u64, data: &[u8]) {
+    pub(super) fn handle_reply(&mut self, call: u64, data: &[u8]) {
         self.record_reply(call, data);
         let Some(connection) = self.connections.get(&call) else { return };
-        let Connection { client, id, method, gateway, row, is_of_lock, .. } = *connection;
+        let Connection { client, id, method, gateway, row, is_lock_request, .. } = *connection;
         match (method, row) {
-            (Method::Range, Some(_)) => self.write(Occasion::Read),
+            (Method::Range, Some(_)) => self.write_as_exercise(WritePoint::AfterRead),
             (Method::Watch, Some(row)) => {
-                self.checker.watches(client);
-                if !is_of_lock {
-                    self.record_report(client, row, data);
+                self.checker.on_watch(client);
+                if !is_lock_request {
+                    self.record_watch_events(client, row, data);
                 }
             }
             (Method::Txn, _) if !decoded::<TxnResponse>(data).succeeded => {
-                self.note_conflict(client)
+                self.record_conflict(client)
             }
             _ => {}
         }
@@ -294,30 +313,33 @@ impl Run {
             body = format!("{{\"result\":{body}}}\n");
         }
         let is_last = method != Method::Watch;
-        self.answer(call, Input::Answer { id, status: http_status(0), body, is_last });
+        self.respond(call, Input::Answer { id, status: http_status(0), body, is_last });
     }
 
-    pub(super) fn take_error(&mut self, call: u64, code: u32, message: &str) {
+    pub(super) fn handle_error(&mut self, call: u64, code: u32, message: &str) {
         self.record_error(call, message);
         let Some(&Connection { id, .. }) = self.connections.get(&call) else { return };
-        let body = error_line(code, message, ErrorForm::Current);
-        self.answer(call, Input::Answer { id, status: http_status(code), body, is_last: true });
+        let body = error_line(code, message, ErrorFormat::Current);
+        self.respond(call, Input::Answer { id, status: http_status(code), body, is_last: true });
     }
 
-    fn answer(&mut self, call: u64, answer: Input) {
+    fn respond(&mut self, call: u64, response: Input) {
         let Some(connection) = self.connections.get_mut(&call) else { return };
         let client = connection.client;
         match connection.effect.take() {
-            Some(Effect::Connection(_)) => {
-                self.disturb(Some(client), BREAK_TIME);
+            Some(FaultEffect::Connection(_)) => {
+                self.record_fault(Some(client), BREAK_DETECTION_TIME);
                 return self.break_connection(call);
             }
-            Some(Effect::Outage(outage)) => self.strike(client, outage),
-            Some(Effect::Slow | Effect::Lasts(_) | Effect::NoticedPause) | None => {}
+            Some(FaultEffect::Outage(outage)) => self.schedule_outage(client, outage),
+            Some(
+                FaultEffect::SlowRequest | FaultEffect::WorkDuration(_) | FaultEffect::NoticedPause,
+            )
+            | None => {}
         }
-        if matches!(answer, Input::Answer { is_last: true, .. }) {
+        if matches!(response, Input::Answer { is_last: true, .. }) {
             self.connections.remove(&call);
         }
-        self.after(self.processes[client.0].delay, Due::Input(client, answer));
+        self.schedule_in(self.processes[client.0].delay, ScheduledEvent::Input(client, response));
     }
 }

@@ -1,80 +1,93 @@
-//! Causes conflicts: each write of a slow client waits until a fast one has made a whole call.
+//! Causes write conflicts: each write of a slow client is held back until a fast rival client has
+//! completed a call.
 //!
 //! The fast client runs the student's code too. If the checker wrote the keys itself, it would
-//! break right solutions that protect them with a lock of their own.
+//! break correct solutions that protect them with a lock of their own.
 
-use super::clients::Stage;
-use super::outages::Change;
-use super::{Due, HeldWrite, Run};
+use super::clients::ClientStage;
+use super::outages::Transition;
+use super::{HeldWrite, Run, ScheduledEvent};
 use crate::Millis;
-use crate::event::Kind;
+use crate::event::EventKind;
 use crate::sandbox::Client;
-use crate::schedule::Rival;
+use crate::schedule::RivalTiming;
 use crate::scripts::CONFLICTS;
 
-const SLOW: Client = Client(0);
-const FAST: Client = Client(1);
-/// The fast client may wait for a lock of the slow one. This time is too short for a timeout.
+const SLOW_CLIENT: Client = Client(0);
+const FAST_CLIENT: Client = Client(1);
+/// The longest time that a write is held back, since the fast client may be waiting for the slow
+/// one's lock. It is too short to cause a timeout.
 const HOLD_TIME: Millis = 600;
-/// An attempt can have several writes, and code with a lock has no conflicts.
+/// The maximum number of held-back writes. An attempt can have several writes, and code that uses a
+/// lock never conflicts.
 const HOLDS_MAX: usize = 3 * CONFLICTS;
 
 #[derive(Default)]
-pub(super) struct Contest {
-    held: Option<HeldWrite>,
+pub(super) struct RivalState {
+    held_write: Option<HeldWrite>,
     holds: usize,
     conflicts: usize,
 }
 
 impl Run {
-    /// How many calls a client makes by itself.
-    pub(super) fn own_rounds(&self, client: Client) -> usize {
-        if self.schedule.rival.is_some() && client == FAST { 0 } else { self.schedule.rounds }
+    /// How many calls a client makes on its own, rather than as a rival.
+    pub(super) fn unprompted_rounds(&self, client: Client) -> usize {
+        if self.schedule.rival.is_some() && client == FAST_CLIENT {
+            0
+        } else {
+            self.schedule.rounds
+        }
     }
 
     pub(super) fn waits_for_rival(&self, client: Client) -> bool {
-        let Contest { ref held, holds, conflicts } = self.contest;
-        let goes_on = conflicts < CONFLICTS && holds < HOLDS_MAX && held.is_none();
-        self.schedule.rival == Some(Rival::BeforeWrites) && client == SLOW && goes_on
+        let RivalState { ref held_write, holds, conflicts } = self.rival_state;
+        let needs_more_conflicts =
+            conflicts < CONFLICTS && holds < HOLDS_MAX && held_write.is_none();
+        self.schedule.rival == Some(RivalTiming::BeforeWrites)
+            && client == SLOW_CLIENT
+            && needs_more_conflicts
     }
 
     pub(super) fn hold_for_rival(&mut self, write: HeldWrite) {
-        if self.contest.holds == 0 {
-            self.tell(SLOW, Kind::Note, "is slow in this run");
+        if self.rival_state.holds == 0 {
+            self.record_client_action(SLOW_CLIENT, EventKind::Note, "is slow in this run");
         }
-        self.contest.held = Some(write);
-        self.contest.holds += 1;
-        self.calm_from = self.calm_from.max(self.now + HOLD_TIME);
-        self.after(HOLD_TIME, Due::Change(Change::EndHold(self.contest.holds)));
+        self.rival_state.held_write = Some(write);
+        self.rival_state.holds += 1;
+        self.faults_end = self.faults_end.max(self.now + HOLD_TIME);
+        self.schedule_in(
+            HOLD_TIME,
+            ScheduledEvent::Transition(Transition::EndHold(self.rival_state.holds)),
+        );
         self.call_rival();
     }
 
-    /// Does nothing while the rival's last call goes on.
+    /// Makes the rival call the function, unless its last call is still running.
     pub(super) fn call_rival(&mut self) {
-        if self.processes[FAST.0].stage != Stage::Calling {
-            self.processes[FAST.0].rounds = self.processes[FAST.0].round + 1;
+        if self.processes[FAST_CLIENT.0].stage != ClientStage::Calling {
+            self.processes[FAST_CLIENT.0].rounds = self.processes[FAST_CLIENT.0].round + 1;
         }
-        if self.processes[FAST.0].stage == Stage::Finished {
-            self.call_next(FAST);
+        if self.processes[FAST_CLIENT.0].stage == ClientStage::Finished {
+            self.call_next(FAST_CLIENT);
         }
     }
 
-    /// Sends the write, if it is still the one that was held as the `nth`.
+    /// Sends the held-back write, if it is still the `nth` one.
     pub(super) fn end_hold(&mut self, nth: usize) {
-        let is_current = nth == self.contest.holds;
-        if let Some(write) = self.contest.held.take_if(|_| is_current) {
-            self.after(0, Due::Write(SLOW, write));
+        let is_current = nth == self.rival_state.holds;
+        if let Some(write) = self.rival_state.held_write.take_if(|_| is_current) {
+            self.schedule_in(0, ScheduledEvent::Write(SLOW_CLIENT, write));
         }
     }
 
-    pub(super) fn note_return(&mut self, client: Client) {
-        if client == FAST {
-            self.end_hold(self.contest.holds);
+    pub(super) fn release_after_rival(&mut self, client: Client) {
+        if client == FAST_CLIENT {
+            self.end_hold(self.rival_state.holds);
         }
     }
 
-    /// Is called for each transaction whose comparisons fail.
-    pub(super) fn note_conflict(&mut self, client: Client) {
-        self.contest.conflicts += usize::from(client == SLOW);
+    /// Called for each transaction whose comparisons fail.
+    pub(super) fn record_conflict(&mut self, client: Client) {
+        self.rival_state.conflicts += usize::from(client == SLOW_CLIENT);
     }
 }
