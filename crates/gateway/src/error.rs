@@ -3,9 +3,9 @@
 use http::StatusCode;
 use serde_json::{Map, Value};
 
-/// The fields of an error in JSON.
+/// The JSON format of an error, which depends on the etcd version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ErrorForm {
+pub enum ErrorFormat {
     /// `{"code":…,"message":…}`, as in etcd 3.6 and later.
     #[default]
     Current,
@@ -33,15 +33,15 @@ pub fn http_status(code: u32) -> u16 {
 }
 
 /// Returns the body of a response that consists of an error.
-pub fn error_reply(code: u32, message: &str, form: ErrorForm) -> String {
-    object(code, message, form).to_string()
+pub fn error_reply(code: u32, message: &str, form: ErrorFormat) -> String {
+    error_object(code, message, form).to_string()
 }
 
 /// Returns the last line of a stream that failed.
-pub fn error_line(code: u32, message: &str, form: ErrorForm) -> String {
+pub fn error_line(code: u32, message: &str, form: ErrorFormat) -> String {
     let mut line = Map::new();
-    let mut error = object(code, message, ErrorForm::Current);
-    if let (ErrorForm::WithErrorKey, Some(fields)) = (form, error.as_object_mut()) {
+    let mut error = error_object(code, message, ErrorFormat::Current);
+    if let (ErrorFormat::WithErrorKey, Some(fields)) = (form, error.as_object_mut()) {
         let status = match http_status(code) {
             // etcd 3.5 reports a cancelled call as a timeout.
             499 => 408,
@@ -56,10 +56,11 @@ pub fn error_line(code: u32, message: &str, form: ErrorForm) -> String {
     Value::Object(line).to_string() + "\n"
 }
 
-/// Fields with their default value are omitted, as in every message.
-fn object(code: u32, message: &str, form: ErrorForm) -> Value {
+/// Builds the JSON object of an error. Fields with their default value are omitted, as in every
+/// message.
+fn error_object(code: u32, message: &str, form: ErrorFormat) -> Value {
     let mut fields = Map::new();
-    if form == ErrorForm::WithErrorKey {
+    if form == ErrorFormat::WithErrorKey {
         fields.insert("error".to_owned(), message.into());
     }
     if code != 0 {

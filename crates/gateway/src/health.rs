@@ -1,4 +1,5 @@
-//! `/health`, `/livez` and `/readyz`, with etcd's answers to the byte (H-01, H-02).
+//! `/health`, `/livez` and `/readyz`, with responses that are byte-identical to etcd's (H-01,
+//! H-02).
 //!
 //! The log lines are etcd's as well, because alerts match them.
 
@@ -19,12 +20,12 @@ const CANNOT_COMMIT: &str = "reads work, but writes have not been committed for 
                              timeouts; check the members' disks and the links between them";
 
 /// Whether `path` is a health check.
-pub fn knows(path: &str) -> bool {
+pub fn is_health_path(path: &str) -> bool {
     path == "/health" || checks(path).is_some()
 }
 
-/// Logs a request for the health check `path` with another method than GET.
-fn log_refusal(path: &str) {
+/// Logs the rejection of a non-GET request for the health check `path`.
+fn log_method_not_allowed(path: &str) {
     let status_code = StatusCode::METHOD_NOT_ALLOWED.as_u16();
     if path == "/health" {
         warn!(status_code, "/health error");
@@ -33,8 +34,8 @@ fn log_refusal(path: &str) {
     }
 }
 
-/// Answers the health check `path`.
-pub async fn page(
+/// Serves the health check `path`.
+pub async fn serve(
     node: &Node,
     counters: &HealthCounters,
     method: &Method,
@@ -42,7 +43,7 @@ pub async fn page(
     query: &Query<'_>,
 ) -> Response<Bytes> {
     if *method != Method::GET {
-        log_refusal(path);
+        log_method_not_allowed(path);
         return method_not_allowed();
     }
     let Some((probe, checks)) = checks(path) else {
@@ -54,18 +55,18 @@ pub async fn page(
     };
     // A check that is requested by name cannot be excluded.
     let is_whole = path.len() == 1 + probe.name().len();
-    let checks = if is_whole { remaining(checks, query) } else { checks };
+    let checks = if is_whole { without_excluded(checks, query) } else { checks };
     let mut results = Vec::new();
     for check in checks {
         let result = check.run(node).await;
-        counters.of(probe, check).record(result.is_ok());
+        counters.for_check(probe, check).record(result.is_ok());
         results.push((check, result));
     }
     probe_response(path, &results, query.all("verbose").next().is_some())
 }
 
 /// The checks that `query` does not exclude. Unknown names exclude nothing.
-fn remaining(checks: Vec<Check>, query: &Query<'_>) -> Vec<Check> {
+fn without_excluded(checks: Vec<Check>, query: &Query<'_>) -> Vec<Check> {
     let mut excluded: Vec<_> = query.all("exclude").filter(|name| !name.is_empty()).collect();
     excluded.sort();
     excluded.dedup();
@@ -82,7 +83,7 @@ fn remaining(checks: Vec<Check>, query: &Query<'_>) -> Vec<Check> {
 /// Results of health checks, for `/metrics`.
 #[derive(Default)]
 pub struct HealthCounters {
-    /// Requests for `/health`.
+    /// Number of successful `/health` requests.
     pub(crate) successes: AtomicU64,
     pub(crate) failures: AtomicU64,
     livez: [CheckCounters; CHECKS.len()],
@@ -92,22 +93,22 @@ pub struct HealthCounters {
 /// The results of one check of one probe.
 #[derive(Default)]
 pub struct CheckCounters {
-    /// The last result.
-    pub(crate) good: AtomicBool,
+    /// Whether the last run passed.
+    pub(crate) last_passed: AtomicBool,
     pub(crate) successes: AtomicU64,
     pub(crate) failures: AtomicU64,
 }
 
 impl CheckCounters {
     fn record(&self, good: bool) {
-        self.good.store(good, Ordering::Relaxed);
+        self.last_passed.store(good, Ordering::Relaxed);
         let counter = if good { &self.successes } else { &self.failures };
         counter.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 impl HealthCounters {
-    fn of(&self, probe: Probe, check: Check) -> &CheckCounters {
+    fn for_check(&self, probe: Probe, check: Check) -> &CheckCounters {
         let counters = match probe {
             Probe::Livez => &self.livez,
             Probe::Readyz => &self.readyz,
@@ -121,36 +122,39 @@ impl HealthCounters {
     ) -> impl Iterator<Item = (&'static str, &'static str, &CheckCounters)> {
         [Probe::Livez, Probe::Readyz].into_iter().flat_map(move |probe| {
             let checks = probe.checks().iter();
-            checks.map(move |check| (probe.name(), check.name(), self.of(probe, *check)))
+            checks.map(move |check| (probe.name(), check.name(), self.for_check(probe, *check)))
         })
     }
 
     /// Runs every check once, so that the metrics have results before the first request.
-    pub async fn fill(&self, node: &Node) {
+    pub async fn initialize(&self, node: &Node) {
         for probe in [Probe::Livez, Probe::Readyz] {
             for check in probe.checks() {
                 let good = check.run(node).await.is_ok();
-                self.of(probe, *check).record(good);
+                self.for_check(probe, *check).record(good);
             }
         }
     }
 }
 
-/// `/health`: alarms, then the leader, then a read.
+/// Serves `/health`: checks for alarms, then for a leader, then tries a read.
 async fn health(node: &Node, query: &Query<'_>) -> Response<Bytes> {
     let serializable = query.all("serializable").next().as_deref() == Some("true");
     let excluded: Vec<_> = query.all("exclude").collect();
     let excluded: Vec<_> = excluded.iter().map(AsRef::as_ref).collect();
-    // Older manifests probe with `serializable`, and a restart would not help this member.
-    let differs = node.refusal().filter(|_| !serializable).map(|_| "DATA DIFFERS".to_owned());
-    let reason = match differs.or_else(|| fault(&node.info(), serializable, &excluded)) {
-        Some(reason) => Some(reason),
-        None => range_fault(read(node, serializable).await),
-    };
+    // Ignore divergence for `serializable`: older manifests probe with it, and a restart would not
+    // help this member.
+    let divergence =
+        node.client_rejection().filter(|_| !serializable).map(|_| "DATA DIFFERS".to_owned());
+    let reason =
+        match divergence.or_else(|| unhealthy_reason(&node.info(), serializable, &excluded)) {
+            Some(reason) => Some(reason),
+            None => range_failure_reason(read(node, serializable).await),
+        };
     health_response(reason.as_deref())
 }
 
-fn range_fault(read: Result<(), String>) -> Option<String> {
+fn range_failure_reason(read: Result<(), String>) -> Option<String> {
     let Err(error) = read else {
         debug!("serving /health true");
         return None;
@@ -159,7 +163,7 @@ fn range_fault(read: Result<(), String>) -> Option<String> {
     Some(format!("RANGE ERROR:{error}"))
 }
 
-/// The answer of `/health` for a member that is unhealthy for this reason, or healthy.
+/// The `/health` response: unhealthy for the given `reason`, or healthy if there is none.
 pub fn health_response(reason: Option<&str>) -> Response<Bytes> {
     let Some(reason) = reason else {
         debug!(status_code = StatusCode::OK.as_u16(), "/health OK");
@@ -172,10 +176,10 @@ pub fn health_response(reason: Option<&str>) -> Response<Bytes> {
 }
 
 /// The reason why the member is unhealthy, according to its own state.
-fn fault(info: &NodeInfo, serializable: bool, excluded: &[&str]) -> Option<String> {
+fn unhealthy_reason(info: &NodeInfo, serializable: bool, excluded: &[&str]) -> Option<String> {
     for alarm in &info.alarms {
         let name = alarm_name(alarm);
-        // Go's text of the message, which ends in a space.
+        // Go's text format of the protobuf message, which has a trailing space.
         let text = format!("memberID:{} alarm:{name} ", alarm.member_id);
         if excluded.contains(&name) {
             debug!(alarm = text, "/health excluded alarm");
@@ -212,7 +216,7 @@ async fn read(node: &Node, serializable: bool) -> Result<(), String> {
     }
 }
 
-/// One check of a probe.
+/// One named check of `/livez` or `/readyz`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     DataCorruption,
@@ -223,10 +227,10 @@ enum Check {
 
 use Check::{DataCorruption, LinearizableRead, NonLearner, SerializableRead};
 
-/// All checks, in the order of their numbers.
+/// All checks, in discriminant order.
 const CHECKS: [Check; 4] = [DataCorruption, SerializableRead, LinearizableRead, NonLearner];
 
-/// A path that runs several checks.
+/// An endpoint that runs several checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Probe {
     Livez,
@@ -266,7 +270,8 @@ impl Check {
                 if node.info().alarms.iter().any(corrupt) {
                     return Err("alarm activated: CORRUPT".to_owned());
                 }
-                node.refusal().map_or(Ok(()), |refusal| Err(refusal.message().to_owned()))
+                node.client_rejection()
+                    .map_or(Ok(()), |rejection| Err(rejection.message().to_owned()))
             }
             SerializableRead => read(node, true).await,
             LinearizableRead => read(node, false).await,
@@ -276,7 +281,7 @@ impl Check {
     }
 }
 
-/// The checks of `/livez` or `/readyz`, or the one that the path names.
+/// The checks of `/livez` or `/readyz`, or the single check that the path names.
 fn checks(path: &str) -> Option<(Probe, Vec<Check>)> {
     let mut parts = path.strip_prefix('/')?.split('/');
     let name = parts.next()?;
@@ -315,11 +320,11 @@ fn probe_response(
         return error(status, &lines);
     }
     debug!(path, reason = lines, status_code = StatusCode::OK.as_u16(), "Health check OK");
-    passed(if verbose { &lines } else { "" })
+    passed_response(if verbose { &lines } else { "" })
 }
 
-/// The answer of `/livez` or `/readyz` when all checks pass, after these `lines`.
-pub fn passed(lines: &str) -> Response<Bytes> {
+/// The response of `/livez` or `/readyz` when all checks pass: `lines`, followed by `ok`.
+pub fn passed_response(lines: &str) -> Response<Bytes> {
     let mut response = content(TEXT, format!("{lines}ok\n"));
     response.headers_mut().insert(CONTENT_TYPE_OPTIONS, NO_SNIFF);
     response
@@ -341,15 +346,15 @@ mod tests {
             (healthy.status().as_u16(), &healthy.body()[..]),
             (200, &br#"{"health":"true","reason":""}"#[..])
         );
-        let ill = health_response(Some("ALARM NOSPACE"));
-        assert_eq!(ill.status().as_u16(), 503);
-        assert_eq!(ill.body(), "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
+        let unhealthy = health_response(Some("ALARM NOSPACE"));
+        assert_eq!(unhealthy.status().as_u16(), 503);
+        assert_eq!(unhealthy.body(), "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
     }
 
     #[test]
     fn h_01_order_of_checks() {
         let reason = |info: &NodeInfo, serializable, excluded: &[&str]| {
-            fault(info, serializable, excluded).unwrap_or_default()
+            unhealthy_reason(info, serializable, excluded).unwrap_or_default()
         };
         assert_eq!(reason(&info(1, &[]), false, &[]), "");
         assert_eq!(reason(&info(0, &[]), false, &[]), "RAFT NO LEADER");
@@ -361,7 +366,7 @@ mod tests {
     }
 
     /// The lines that `work` logs: level, text and fields of each.
-    fn logged(work: impl FnOnce()) -> Vec<String> {
+    fn capture_logs(work: impl FnOnce()) -> Vec<String> {
         use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
         #[derive(Default)]
@@ -392,12 +397,12 @@ mod tests {
 
     #[test]
     fn h_01_failures_are_logged_with_etcds_lines() {
-        let lines = logged(|| {
-            fault(&info(1, &[AlarmType::Nospace]), false, &[]);
-            fault(&info(0, &[]), false, &[]);
-            range_fault(Err("x".to_owned()));
+        let lines = capture_logs(|| {
+            unhealthy_reason(&info(1, &[AlarmType::Nospace]), false, &[]);
+            unhealthy_reason(&info(0, &[]), false, &[]);
+            range_failure_reason(Err("x".to_owned()));
             health_response(Some("RANGE ERROR:x"));
-            log_refusal("/health");
+            log_method_not_allowed("/health");
         });
         assert_eq!(
             lines,
@@ -416,12 +421,12 @@ mod tests {
 
     #[test]
     fn h_02_failures_are_logged_with_etcds_lines() {
-        let lines = logged(|| {
+        let lines = capture_logs(|| {
             let query = Query("exclude=foo&exclude=&exclude=non_learner&exclude=bar&exclude=foo");
-            let left = remaining(CHECKS.to_vec(), &query);
+            let left = without_excluded(CHECKS.to_vec(), &query);
             assert_eq!(left, [DataCorruption, SerializableRead, LinearizableRead]);
             probe_response("/readyz", &[(NonLearner, Err("x".to_owned()))], false);
-            log_refusal("/livez");
+            log_method_not_allowed("/livez");
         });
         assert_eq!(
             lines,
@@ -443,7 +448,7 @@ mod tests {
         assert_eq!(found("/readyz/non_learner"), Some(vec![NonLearner]));
         assert_eq!(found("/livez/non_learner"), None);
         assert_eq!(found("/readyz/non_learner/x"), None);
-        assert!(!knows("/readyz/"));
+        assert!(!is_health_path("/readyz/"));
         let good = [(DataCorruption, Ok(())), (SerializableRead, Ok(()))];
         assert_eq!(probe_response("/readyz", &good, false).body(), "ok\n");
         assert_eq!(

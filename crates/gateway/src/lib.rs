@@ -1,4 +1,4 @@
-//! etcd's HTTP API for any host, without sockets: the pages of [`health`] and [`metrics`], and the
+//! etcd's HTTP API for any host, without sockets: the [`health`] and [`metrics`] endpoints, and the
 //! JSON gateway, which converts JSON requests to gRPC messages, and the replies to JSON.
 //!
 //! ```text
@@ -18,10 +18,10 @@
 
 mod error;
 pub mod health;
+mod json_splitter;
 pub mod metrics;
 pub mod openapi;
 pub mod pages;
-mod reader;
 mod reply_writer;
 mod routes;
 mod timeout;
@@ -35,8 +35,8 @@ use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions,
 };
 
-pub use error::{ErrorForm, error_line, error_reply, http_status};
-pub use reader::Reader;
+pub use error::{ErrorFormat, error_line, error_reply, http_status};
+pub use json_splitter::JsonSplitter;
 pub use reply_writer::ReplyWriter;
 pub use timeout::parse_timeout;
 
@@ -63,7 +63,7 @@ static METHODS: LazyLock<HashMap<&'static str, Method>> = LazyLock::new(|| {
     ROUTES.iter().filter_map(|route| Some((route.path, method(route)?))).collect()
 });
 
-/// The RPC behind a path of the gateway.
+/// The RPC that a gateway path maps to.
 #[derive(Debug)]
 pub struct Method {
     service: &'static str,
@@ -75,10 +75,10 @@ pub struct Method {
     server_streams: bool,
 }
 
-/// The JSON of a request or reply does not fit its message.
+/// The JSON of a request or reply does not match its protobuf message.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Malformed(String);
+pub struct MalformedMessage(String);
 
 /// The RPC for `path`, if there is one.
 pub fn find(path: &str) -> Option<&'static Method> {
@@ -120,8 +120,8 @@ impl Method {
         self.name
     }
 
-    /// The kind of the RPC, as metrics name it.
-    pub fn kind(&self) -> &'static str {
+    /// The RPC's type (unary or streaming), as labelled in metrics.
+    pub fn rpc_type(&self) -> &'static str {
         match (self.client_streams, self.server_streams) {
             (false, false) => "unary",
             (true, false) => "client_stream",
@@ -143,47 +143,47 @@ impl Method {
     /// Encodes a request from its JSON. Empty input is an empty request.
     ///
     /// # Errors
-    /// If `json` is not JSON, or does not fit the message.
-    pub fn request(&self, json: &[u8]) -> Result<Vec<u8>, Malformed> {
+    /// If `json` is not JSON, or does not match the message.
+    pub fn request(&self, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
         if json.trim_ascii().is_empty() {
             return Ok(Vec::new());
         }
-        read(&self.input, json)
+        from_json(&self.input, json)
     }
 
     /// Converts an encoded request to JSON, for clients.
     ///
     /// # Errors
     /// If `request` is not a message of this method.
-    pub fn request_json(&self, request: &[u8]) -> Result<String, Malformed> {
-        write(&self.input, request)
+    pub fn request_json(&self, request: &[u8]) -> Result<String, MalformedMessage> {
+        to_json(&self.input, request)
     }
 
     /// Encodes a reply from its JSON, for clients.
     ///
     /// # Errors
-    /// If `json` is not JSON, or does not fit the message.
-    pub fn read_reply(&self, json: &[u8]) -> Result<Vec<u8>, Malformed> {
-        read(&self.output, json)
+    /// If `json` is not JSON, or does not match the message.
+    pub fn read_reply(&self, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
+        from_json(&self.output, json)
     }
 
     /// Converts an encoded reply to JSON.
     ///
     /// # Errors
     /// If `reply` is not a message of this method, which is a bug of the host.
-    pub fn reply(&self, reply: &[u8]) -> Result<String, Malformed> {
-        write(&self.output, reply)
+    pub fn reply(&self, reply: &[u8]) -> Result<String, MalformedMessage> {
+        to_json(&self.output, reply)
     }
 
-    /// Converts replies that may arrive in pieces.
+    /// Returns an incremental converter for replies that may arrive in chunks.
     pub fn reply_writer(&self) -> ReplyWriter {
         ReplyWriter::new(self.output.clone())
     }
 }
 
 /// Encodes a message from its JSON.
-fn read(kind: &MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, Malformed> {
-    let malformed = |error: serde_json::Error| Malformed(error.to_string());
+fn from_json(kind: &MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
+    let malformed = |error: serde_json::Error| MalformedMessage(error.to_string());
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     let mut json = serde_json::Deserializer::from_slice(json);
     let message = DynamicMessage::deserialize_with_options(kind.clone(), &mut json, &options)
@@ -193,8 +193,8 @@ fn read(kind: &MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, Malformed> {
 }
 
 /// Converts an encoded message to JSON.
-fn write(kind: &MessageDescriptor, message: impl Buf) -> Result<String, Malformed> {
-    let broken = |error: &dyn std::error::Error| Malformed(error.to_string());
+fn to_json(kind: &MessageDescriptor, message: impl Buf) -> Result<String, MalformedMessage> {
+    let broken = |error: &dyn std::error::Error| MalformedMessage(error.to_string());
     let length = message.remaining();
     let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| broken(&error))?;
     let options = SerializeOptions::new()

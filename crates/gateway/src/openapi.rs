@@ -9,10 +9,10 @@ use serde_json::{Map, Value, json};
 use crate::routes::ROUTES;
 use crate::{Method, find};
 
-/// The name of the schema of errors.
-const ERROR: &str = "Error";
+/// The name of the error schema.
+const ERROR_SCHEMA: &str = "Error";
 
-/// The document for an API of this `version`, as JSON.
+/// Renders the OpenAPI document for this API `version`, as JSON.
 pub fn document(version: &str) -> String {
     let mut paths = Map::new();
     let mut operations = BTreeSet::new();
@@ -58,11 +58,11 @@ fn operation(id: String, tag: &str, method: &Method) -> Value {
             "type": "object",
             "properties": {
                 "result": reference(method.output.full_name()),
-                "error": reference(ERROR),
+                "error": reference(ERROR_SCHEMA),
             },
         }),
     };
-    let (request, answer) = match (method.client_streams(), method.server_streams()) {
+    let (request, response) = match (method.client_streams(), method.server_streams()) {
         (true, _) => ("Any number of these objects.", "Any number of these objects, one per line."),
         (false, true) => ("The request.", "Any number of these objects, one per line."),
         (false, false) => ("The request.", "The response."),
@@ -76,8 +76,8 @@ fn operation(id: String, tag: &str, method: &Method) -> Value {
             "content": content(reference(method.input.full_name())),
         },
         "responses": {
-            "200": { "description": answer, "content": content(result) },
-            "default": { "description": "An error.", "content": content(reference(ERROR)) },
+            "200": { "description": response, "content": content(result) },
+            "default": { "description": "An error.", "content": content(reference(ERROR_SCHEMA)) },
         },
     })
 }
@@ -89,42 +89,42 @@ fn reference(schema: &str) -> Value {
 /// The messages and enums that the document uses.
 #[derive(Default)]
 struct Schemas {
-    named: BTreeMap<String, Value>,
+    by_name: BTreeMap<String, Value>,
 }
 
 impl Schemas {
     /// Adds `message`, and all messages and enums that it contains.
     fn add(&mut self, message: &MessageDescriptor) {
-        if self.named.contains_key(message.full_name()) {
+        if self.by_name.contains_key(message.full_name()) {
             return;
         }
         // Added before its fields, because messages may contain each other.
-        self.named.insert(message.full_name().to_owned(), Value::Null);
+        self.by_name.insert(message.full_name().to_owned(), Value::Null);
         let mut properties = Map::new();
         for field in message.fields() {
-            properties.insert(field.name().to_owned(), self.of_field(&field));
+            properties.insert(field.name().to_owned(), self.field_schema(&field));
         }
         let schema = json!({ "type": "object", "properties": properties });
-        self.named.insert(message.full_name().to_owned(), schema);
+        self.by_name.insert(message.full_name().to_owned(), schema);
     }
 
-    fn of_field(&mut self, field: &FieldDescriptor) -> Value {
-        let of_item = self.of_kind(&field.kind());
+    fn field_schema(&mut self, field: &FieldDescriptor) -> Value {
+        let item_schema = self.kind_schema(&field.kind());
         match field.is_list() {
-            true => json!({ "type": "array", "items": of_item }),
-            false => of_item,
+            true => json!({ "type": "array", "items": item_schema }),
+            false => item_schema,
         }
     }
 
-    fn of_kind(&mut self, kind: &Kind) -> Value {
+    fn kind_schema(&mut self, kind: &Kind) -> Value {
         match kind {
             Kind::Message(message) => {
                 self.add(message);
                 reference(message.full_name())
             }
-            Kind::Enum(of_enum) => {
-                self.add_enum(of_enum);
-                reference(of_enum.full_name())
+            Kind::Enum(descriptor) => {
+                self.add_enum(descriptor);
+                reference(descriptor.full_name())
             }
             Kind::Bool => json!({ "type": "boolean" }),
             Kind::String => json!({ "type": "string" }),
@@ -142,14 +142,14 @@ impl Schemas {
         }
     }
 
-    fn add_enum(&mut self, of_enum: &EnumDescriptor) {
-        let names: Vec<_> = of_enum.values().map(|value| value.name().to_owned()).collect();
+    fn add_enum(&mut self, descriptor: &EnumDescriptor) {
+        let names: Vec<_> = descriptor.values().map(|value| value.name().to_owned()).collect();
         let schema = json!({
             "type": "string",
             "enum": names,
-            "default": of_enum.default_value().name(),
+            "default": descriptor.default_value().name(),
         });
-        self.named.insert(of_enum.full_name().to_owned(), schema);
+        self.by_name.insert(descriptor.full_name().to_owned(), schema);
     }
 
     fn finish(mut self) -> BTreeMap<String, Value> {
@@ -160,7 +160,7 @@ impl Schemas {
                 "message": { "type": "string" },
             },
         });
-        self.named.insert(ERROR.to_owned(), error);
-        self.named
+        self.by_name.insert(ERROR_SCHEMA.to_owned(), error);
+        self.by_name
     }
 }

@@ -1,4 +1,4 @@
-//! Helpers for HTTP pages, and the page `/version`. All hosts use them.
+//! Helpers for HTTP responses, and the `/version` endpoint. All hosts use them.
 
 use std::borrow::Cow;
 
@@ -13,14 +13,14 @@ pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
 pub const CONTENT_TYPE_OPTIONS: HeaderName = HeaderName::from_static("x-content-type-options");
 pub const NO_SNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
-/// A page with this content type.
+/// A 200 response with this content type and body.
 pub fn content(content_type: HeaderValue, body: impl Into<Bytes>) -> Response<Bytes> {
     let mut response = Response::new(body.into());
     response.headers_mut().insert(CONTENT_TYPE, content_type);
     response
 }
 
-/// An error in the form of Go's `http.Error`: the text and a line break.
+/// An error response in the format of Go's `http.Error`: the text and a newline.
 pub fn error(status: StatusCode, text: &str) -> Response<Bytes> {
     let mut response = content(TEXT, format!("{text}\n"));
     *response.status_mut() = status;
@@ -32,7 +32,7 @@ pub fn not_found() -> Response<Bytes> {
     error(StatusCode::NOT_FOUND, "404 page not found")
 }
 
-/// The result of `page` for the method GET, and an error for other methods.
+/// Returns `page()` for a GET request, and 405 for other methods.
 pub fn only_get(method: &Method, page: impl FnOnce() -> Response<Bytes>) -> Response<Bytes> {
     if *method == Method::GET { page() } else { method_not_allowed() }
 }
@@ -44,35 +44,37 @@ pub fn method_not_allowed() -> Response<Bytes> {
     response
 }
 
-/// The content of the page `/version` for `node`.
-pub fn version_of(node: &Node) -> String {
+/// The body of `/version` for `node`.
+pub fn version_body(node: &Node) -> String {
     version(node.reporter().cluster_version(), &node.reporter().storage_version())
 }
 
-/// The cluster's version is "not_decided" until the first leader has recorded it.
+/// Formats the body of `/version`. The cluster version is "not_decided" until the first leader has
+/// recorded it.
 fn version(cluster: Option<Version>, storage: &str) -> String {
-    let cluster = cluster.map_or_else(|| "not_decided".to_owned(), Version::full);
+    let cluster = cluster.map_or_else(|| "not_decided".to_owned(), Version::to_semver);
     format!(
         "{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{cluster}\",\
          \"storage\":\"{storage}\"}}"
     )
 }
 
-/// The parameters after `?`.
+/// A URL's query string, without the `?`.
 pub struct Query<'a>(pub &'a str);
 
 impl<'a> Query<'a> {
-    /// The values of the parameter `name`; empty for one without a value.
+    /// All values of the parameter `name`. A parameter without a value yields an empty string.
     pub fn all(&self, name: &str) -> impl Iterator<Item = Cow<'a, str>> {
         self.0.split('&').filter_map(move |pair| {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            if unescaped(key)? == name { unescaped(value) } else { None }
+            if percent_decode(key)? == name { percent_decode(value) } else { None }
         })
     }
 }
 
-/// Decodes a text from a query; `None` if a `%` is not followed by two hexadecimal digits.
-fn unescaped(text: &str) -> Option<Cow<'_, str>> {
+/// Percent-decodes a query string component; `None` if a `%` is not followed by two hexadecimal
+/// digits.
+fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains(['%', '+']) {
         return Some(Cow::Borrowed(text));
     }
@@ -110,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_gos() {
+    fn errors_match_gos_format() {
         let response = not_found();
         assert_eq!(response.body(), "404 page not found\n");
         assert_eq!(response.headers()["x-content-type-options"], "nosniff");

@@ -1,79 +1,83 @@
-//! Converts a long reply to JSON piece by piece.
+//! Converts a long reply to JSON chunk by chunk.
 //!
-//! Fields that a piece has whole are converted like a message of their own, and spliced into the
-//! JSON. A nested message that continues in the next piece becomes an open object.
+//! Fields that are complete within a chunk are converted as a message of their own, and spliced
+//! into the JSON. A nested message that continues in the next chunk becomes an open object.
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
 
-use crate::{Malformed, write};
+use crate::{MalformedMessage, to_json};
 
-/// Converts the replies of one call. Their fields must be in the order of their numbers. A piece
-/// must end after a field, or after the length of a nested message.
+/// Converts the replies of one call to JSON. Their fields must be in field-number order. A chunk
+/// must end after a field, or after the length prefix of a nested message.
 pub struct ReplyWriter {
-    kind: MessageDescriptor,
-    /// The messages that have begun, the outermost first.
-    open: Vec<Object>,
+    descriptor: MessageDescriptor,
+    /// Stack of the messages that are still open, outermost first.
+    open: Vec<OpenObject>,
 }
 
-struct Object {
-    kind: MessageDescriptor,
-    /// The encoded bytes that it still has.
-    left: usize,
+struct OpenObject {
+    descriptor: MessageDescriptor,
+    /// Encoded bytes of the message that remain to be converted.
+    remaining: usize,
     /// The last field that was written.
-    last: Option<FieldDescriptor>,
+    last_field: Option<FieldDescriptor>,
 }
 
-impl Object {
-    /// Writes what precedes a value of `field`.
+impl OpenObject {
+    /// Writes the separator and field name that precede a value of `field`.
     fn begin_value(&mut self, field: FieldDescriptor, json: &mut String) {
-        match self.last.replace(field.clone()) {
+        match self.last_field.replace(field.clone()) {
             Some(last) if last == field => return json.push(','),
             Some(last) => json.push_str(if last.is_list() { "]," } else { "," }),
             None => {}
         }
-        json.push_str(&name_of(&field));
+        json.push_str(&field_prefix(&field));
     }
 
     fn end(self, json: &mut String) {
-        json.push_str(if self.last.is_some_and(|last| last.is_list()) { "]}" } else { "}" });
+        json.push_str(if self.last_field.is_some_and(|last| last.is_list()) { "]}" } else { "}" });
     }
 }
 
 /// The JSON before the first value of `field`.
-fn name_of(field: &FieldDescriptor) -> String {
+fn field_prefix(field: &FieldDescriptor) -> String {
     format!("\"{}\":{}", field.name(), if field.is_list() { "[" } else { "" })
 }
 
 impl ReplyWriter {
-    pub(crate) fn new(kind: MessageDescriptor) -> ReplyWriter {
-        ReplyWriter { kind, open: Vec::new() }
+    pub(crate) fn new(descriptor: MessageDescriptor) -> ReplyWriter {
+        ReplyWriter { descriptor, open: Vec::new() }
     }
 
-    /// Whether a reply has begun and not ended.
-    pub fn has_begun(&self) -> bool {
+    /// Whether a reply is partially written.
+    pub fn is_mid_reply(&self) -> bool {
         !self.open.is_empty()
     }
 
-    /// The JSON that follows that of the reply's earlier pieces.
+    /// Converts the next chunk of a reply, and returns the JSON to append.
     ///
     /// # Errors
-    /// If `piece` does not continue a reply of the method, which is a bug of the host.
-    pub fn write(&mut self, mut piece: Bytes, is_last: bool) -> Result<String, Malformed> {
-        if is_last && !self.has_begun() {
-            return write(&self.kind, piece);
+    /// If `chunk` does not continue a reply of the method, which is a bug in the host.
+    pub fn write(&mut self, mut chunk: Bytes, is_last: bool) -> Result<String, MalformedMessage> {
+        if is_last && !self.is_mid_reply() {
+            return to_json(&self.descriptor, chunk);
         }
         let mut json = String::new();
-        if !self.has_begun() {
+        if !self.is_mid_reply() {
             json.push('{');
-            self.open.push(Object { kind: self.kind.clone(), left: usize::MAX, last: None });
+            self.open.push(OpenObject {
+                descriptor: self.descriptor.clone(),
+                remaining: usize::MAX,
+                last_field: None,
+            });
         }
-        while !piece.is_empty() {
-            self.write_fields(&mut piece, &mut json).ok_or_else(|| {
-                Malformed(format!("a piece does not continue a {}", self.kind.name()))
+        while !chunk.is_empty() {
+            self.write_fields(&mut chunk, &mut json).ok_or_else(|| {
+                MalformedMessage(format!("a piece does not continue a {}", self.descriptor.name()))
             })?;
-            while let Some(object) = self.open.pop_if(|object| object.left == 0) {
+            while let Some(object) = self.open.pop_if(|object| object.remaining == 0) {
                 object.end(&mut json);
             }
         }
@@ -83,46 +87,52 @@ impl ReplyWriter {
         Ok(json)
     }
 
-    /// As [`ReplyWriter::write`] for a stream, in which each reply is a line with a `result`.
+    /// Like [`ReplyWriter::write`], but for a stream, in which each reply is a line with a
+    /// `result`.
     ///
     /// # Errors
-    /// As that method.
-    pub fn write_line(&mut self, piece: Bytes, is_last: bool) -> Result<String, Malformed> {
-        let start = if self.has_begun() { "" } else { "{\"result\":" };
-        let mut line = self.write(piece, is_last)?;
+    /// The same as for `write`.
+    pub fn write_line(&mut self, chunk: Bytes, is_last: bool) -> Result<String, MalformedMessage> {
+        let start = if self.is_mid_reply() { "" } else { "{\"result\":" };
+        let mut line = self.write(chunk, is_last)?;
         line.insert_str(0, start);
         line.push_str(if is_last { "}\n" } else { "" });
         Ok(line)
     }
 
-    /// Takes the first fields with the same number from `piece`, or the beginning of a message.
-    fn write_fields(&mut self, piece: &mut Bytes, json: &mut String) -> Option<()> {
+    /// Consumes and converts the leading fields of `chunk` that have the same number, or the start
+    /// of a nested message.
+    fn write_fields(&mut self, chunk: &mut Bytes, json: &mut String) -> Option<()> {
         let object = self.open.last_mut()?;
-        let own = &piece[..piece.len().min(object.left)];
+        let own = &chunk[..chunk.len().min(object.remaining)];
         let mut after_key = own;
         let (number, _) = decode_key(&mut after_key).ok()?;
-        let field = object.kind.get_field(number)?;
+        let field = object.descriptor.get_field(number)?;
         object.begin_value(field.clone(), json);
-        let whole = whole_fields(own, number);
+        let whole = complete_fields_len(own, number);
         if whole == 0 {
-            let left = usize::try_from(decode_varint(&mut after_key).ok()?).ok()?;
+            let remaining = usize::try_from(decode_varint(&mut after_key).ok()?).ok()?;
             let head = own.len() - after_key.len();
-            object.left = object.left.checked_sub(head + left)?;
-            piece.advance(head);
+            object.remaining = object.remaining.checked_sub(head + remaining)?;
+            chunk.advance(head);
             json.push('{');
-            self.open.push(Object { kind: field.kind().as_message()?.clone(), left, last: None });
+            self.open.push(OpenObject {
+                descriptor: field.kind().as_message()?.clone(),
+                remaining,
+                last_field: None,
+            });
             return Some(());
         }
-        object.left -= whole;
-        let written = write(&object.kind, piece.split_to(whole)).ok()?;
+        object.remaining -= whole;
+        let written = to_json(&object.descriptor, chunk.split_to(whole)).ok()?;
         let end = if field.is_list() { "]}" } else { "}" };
-        json.push_str(written[1..].strip_prefix(&name_of(&field))?.strip_suffix(end)?);
+        json.push_str(written[1..].strip_prefix(&field_prefix(&field))?.strip_suffix(end)?);
         Some(())
     }
 }
 
 /// The length of the complete fields with `number` at the beginning of `bytes`.
-fn whole_fields(bytes: &[u8], number: u32) -> usize {
+fn complete_fields_len(bytes: &[u8], number: u32) -> usize {
     let (mut rest, mut whole) = (bytes, 0);
     let skip = |kind: WireType, rest: &mut &[u8]| {
         skip_field(kind, number, rest, DecodeContext::default()).is_ok()

@@ -1,9 +1,9 @@
-//! The paths of the RPCs (GW-01), from their table in `coracle-api`.
+//! The HTTP paths of the RPCs (GW-01), generated from the RPC table in `coracle-api`.
 
-/// A path of the gateway.
+/// Maps an HTTP path to an RPC.
 pub(crate) struct Route {
     pub(crate) path: &'static str,
-    /// With its package.
+    /// The service name, with its package.
     pub(crate) service: &'static str,
     pub(crate) rpc: &'static str,
 }

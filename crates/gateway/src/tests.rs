@@ -1,4 +1,4 @@
-//! Compares the converted JSON with the messages.
+//! Tests the conversion between JSON and protobuf messages.
 
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::api::mvccpb;
@@ -83,7 +83,7 @@ fn gw_03_requests_in_every_spelling() {
         assert_eq!(request("/v3/kv/range", json), Ok(expected.clone()), "{json}");
     }
     assert_eq!(request("/v3/kv/range", " \n"), Ok(pb::RangeRequest::default()));
-    // As in etcd since 3.6, an unknown name of an enum counts as an unknown number.
+    // As in etcd since 3.6, an unknown enum name is treated like an unknown enum number.
     let sideways = r#"{"sort_order":"SIDEWAYS"}"#;
     assert_eq!(request("/v3/kv/range", sideways), Ok(pb::RangeRequest::default()));
     assert_eq!(request("/v3/kv/range", r#"{"key":null}"#), Ok(pb::RangeRequest::default()));
@@ -128,9 +128,9 @@ fn gw_05_status_mapping() {
 
 #[test]
 fn gw_04_error_bodies() {
-    let form = ErrorForm::Current;
+    let form = ErrorFormat::Current;
     assert_eq!(error_reply(5, "Not Found", form), r#"{"code":5,"message":"Not Found"}"#);
-    let old = error_reply(5, "Not Found", ErrorForm::WithErrorKey);
+    let old = error_reply(5, "Not Found", ErrorFormat::WithErrorKey);
     assert_eq!(old, r#"{"code":5,"error":"Not Found","message":"Not Found"}"#);
     assert_eq!(error_line(14, "x", form), "{\"error\":{\"code\":14,\"message\":\"x\"}}\n");
 }
@@ -140,7 +140,7 @@ fn gw_06_stream_errors_for_old_clients_have_the_http_status() {
     for (code, status, text) in
         [(14, 503, "Service Unavailable"), (16, 401, "Unauthorized"), (1, 408, "Request Timeout")]
     {
-        let line = error_line(code, "x", ErrorForm::WithErrorKey);
+        let line = error_line(code, "x", ErrorFormat::WithErrorKey);
         let expected = format!(
             "{{\"error\":{{\"code\":{code},\"grpc_code\":{code},\"http_code\":{status},\
              \"http_status\":\"{text}\",\"message\":\"x\"}}}}\n"
@@ -150,28 +150,28 @@ fn gw_06_stream_errors_for_old_clients_have_the_http_status() {
 }
 
 #[test]
-fn gw_06_values_are_found_in_pieces_of_any_length() {
+fn gw_06_values_are_split_from_chunks_of_any_length() {
     let body = br#" {"a":"}\"{"}{"b":[{},{}]}
         7 "x{" {"c":"\\"}"#;
     let expected = [r#"{"a":"}\"{"}"#, r#"{"b":[{},{}]}"#, "7", r#""x{""#, r#"{"c":"\\"}"#];
     for size in 1..=body.len() {
-        let mut reader = Reader::default();
+        let mut reader = JsonSplitter::default();
         let mut values = Vec::new();
-        for piece in body.chunks(size) {
-            reader.push(piece, usize::MAX).unwrap();
+        for chunk in body.chunks(size) {
+            reader.push(chunk, usize::MAX).unwrap();
             while let Some(value) = reader.take() {
                 values.push(String::from_utf8(value.to_vec()).unwrap());
             }
         }
         assert_eq!(values, expected, "in pieces of {size}");
-        assert_eq!(reader.rest(), None);
+        assert_eq!(reader.take_remainder(), None);
     }
-    let mut reader = Reader::default();
+    let mut reader = JsonSplitter::default();
     reader.push(b" {\"a\":", 6).unwrap();
-    let refusal = "grpc: received message larger than max (7 bytes of JSON vs. 6)";
-    assert_eq!(reader.push(b"1", 6), Err(refusal.to_owned()));
+    let rejection = "grpc: received message larger than max (7 bytes of JSON vs. 6)";
+    assert_eq!(reader.push(b"1", 6), Err(rejection.to_owned()));
     assert_eq!(reader.take(), None);
-    assert_eq!(reader.rest().as_deref(), Some(&b"{\"a\":"[..]));
+    assert_eq!(reader.take_remainder().as_deref(), Some(&b"{\"a\":"[..]));
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn gw_10_the_document_has_every_path_and_its_messages() {
 }
 
 #[test]
-fn a_reply_in_pieces_has_the_json_of_the_whole_one() {
+fn a_chunked_reply_has_the_same_json_as_an_unchunked_one() {
     use pb::response_op::Response;
     let kv = mvccpb::KeyValue { key: "k".into(), version: 1, ..Default::default() };
     let header = Some(pb::ResponseHeader { revision: 3, ..Default::default() });
@@ -216,7 +216,7 @@ fn a_reply_in_pieces_has_the_json_of_the_whole_one() {
     let responses = [responses, vec![op(Response::ResponseTxn(nested))]].concat();
     let txn = pb::TxnResponse { header, succeeded: true, responses };
     let (encoded, expected) = (bytes::Bytes::from(txn.encode_to_vec()), reply("/v3/kv/txn", &txn));
-    // Every field here has two bytes before its content, and only a key has content that is no
+    // Every field here has a two-byte tag and length, and only a key's content is not itself a
     // field.
     let (mut ends, mut at) = (Vec::new(), 0);
     while at < encoded.len() {

@@ -1,8 +1,8 @@
-//! Reads the header `grpc-timeout`, in which a client states how long it waits (GW-04).
+//! Parses the `grpc-timeout` header, which carries a client's deadline (GW-04).
 
 use std::time::Duration;
 
-/// Reads a duration in gRPC's format: a number with a unit.
+/// Parses a duration in gRPC's format: a number with a unit.
 pub fn parse_timeout(text: &str) -> Option<Duration> {
     let (unit_at, unit) = text.char_indices().next_back()?;
     let amount = text[..unit_at].parse().ok()?;
@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gw_04_times_are_grpcs() {
+    fn gw_04_timeouts_use_grpcs_format() {
         for (text, nanos) in [
             ("2H", 7_200_000_000_000),
             ("3M", 180_000_000_000),

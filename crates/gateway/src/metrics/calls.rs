@@ -1,12 +1,12 @@
-//! `grpc_server_*` and other counters of clients' calls.
+//! `grpc_server_*` and other metrics about client calls.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use coracle_core::meters::Histogram;
+use coracle_core::metrics::Histogram;
 
 use super::client_versions::ClientVersions;
-use super::page::Page;
+use super::page::MetricsPage;
 
 /// gRPC codes by number, as go-grpc-prometheus names them.
 const CODES: [&str; 17] = [
@@ -29,38 +29,39 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// Upper bounds of [`Handling`]'s buckets in seconds: the defaults of Prometheus' libraries.
-const HANDLING_BOUNDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+/// Upper bounds of [`LatencyHistogram`]'s buckets in seconds: the defaults of Prometheus'
+/// libraries.
+const LATENCY_BOUNDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// An RPC with its counters.
-pub struct Rpc<'a> {
-    /// With its package: `etcdserverpb.KV`.
+pub struct RpcMetrics<'a> {
+    /// The service name, with its package: `etcdserverpb.KV`.
     pub service: &'static str,
     pub name: &'static str,
     /// `unary`, `client_stream`, `server_stream` or `bidi_stream`.
     pub kind: &'static str,
-    pub counters: &'a Counters,
+    pub counters: &'a RpcCounters,
 }
 
 /// The counters of one RPC.
 #[derive(Default)]
-pub struct Counters {
+pub struct RpcCounters {
     pub started: AtomicU64,
     /// Finished calls by gRPC code; 0 is OK.
     pub handled: [AtomicU64; CODES.len()],
     pub received: AtomicU64,
     pub sent: AtomicU64,
-    /// Bytes of the messages in both directions.
+    /// Total bytes of the messages received and sent.
     pub received_bytes: AtomicU64,
     pub sent_bytes: AtomicU64,
-    /// Durations of failed calls, then of successful ones.
-    pub handling: [Handling; 2],
-    /// Messages of streams that could not be read, and streams that ended without a status.
+    /// Latency histograms: failed calls at index 0, successful calls at index 1.
+    pub latency: [LatencyHistogram; 2],
+    /// Stream messages that could not be read, and streams that ended without a status.
     pub receive_failures: AtomicU64,
     pub send_failures: AtomicU64,
 }
 
-impl Counters {
+impl RpcCounters {
     pub fn count_received(&self, bytes: usize) {
         self.received.fetch_add(1, Ordering::Relaxed);
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -71,7 +72,7 @@ impl Counters {
         self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Counts the end of a call with this code.
+    /// Counts a call that completed with this gRPC code.
     pub fn count_handled(&self, code: usize) {
         if let Some(counter) = self.handled.get(code) {
             counter.fetch_add(1, Ordering::Relaxed);
@@ -79,19 +80,19 @@ impl Counters {
     }
 }
 
-/// A histogram of durations.
+/// A histogram of call latencies.
 #[derive(Default)]
-pub struct Handling {
-    /// Each bucket excludes the ones below it.
-    buckets: [AtomicU64; HANDLING_BOUNDS.len()],
+pub struct LatencyHistogram {
+    /// Counts per bucket, not cumulative.
+    buckets: [AtomicU64; LATENCY_BOUNDS.len()],
     count: AtomicU64,
     sum_nanos: AtomicU64,
 }
 
-impl Handling {
+impl LatencyHistogram {
     pub fn observe(&self, duration: Duration) {
         let seconds = duration.as_secs_f64();
-        let bucket = HANDLING_BOUNDS.iter().position(|bound| seconds <= *bound);
+        let bucket = LATENCY_BOUNDS.iter().position(|bound| seconds <= *bound);
         if let Some(bucket) = bucket {
             self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         }
@@ -102,8 +103,13 @@ impl Handling {
 }
 
 /// Writes the metrics about calls.
-pub fn write(page: &mut Page, rpcs: &[Rpc<'_>], versions: &ClientVersions, extensive: bool) {
-    let total = |counter: fn(&Counters) -> &AtomicU64| -> u64 {
+pub fn write(
+    page: &mut MetricsPage,
+    rpcs: &[RpcMetrics<'_>],
+    versions: &ClientVersions,
+    extensive: bool,
+) {
+    let total = |counter: fn(&RpcCounters) -> &AtomicU64| -> u64 {
         rpcs.iter().map(|rpc| read(counter(rpc.counters))).sum()
     };
     page.counter(
@@ -116,9 +122,13 @@ pub fn write(page: &mut Page, rpcs: &[Rpc<'_>], versions: &ClientVersions, exten
         total(|counters| &counters.sent_bytes),
         "Bytes of messages sent to clients.",
     );
-    clients(page, versions);
+    write_client_versions(page, versions);
     for (name, help, counter) in [
-        ("started", "RPCs started.", (|counters| &counters.started) as fn(&Counters) -> &AtomicU64),
+        (
+            "started",
+            "RPCs started.",
+            (|counters| &counters.started) as fn(&RpcCounters) -> &AtomicU64,
+        ),
         ("msg_received", "Messages received.", |counters| &counters.received),
         ("msg_sent", "Messages sent.", |counters| &counters.sent),
     ] {
@@ -130,15 +140,15 @@ pub fn write(page: &mut Page, rpcs: &[Rpc<'_>], versions: &ClientVersions, exten
     }
     handled(page, rpcs);
     if page.measures_time() {
-        requests(page, rpcs);
+        write_request_durations(page, rpcs);
         if extensive {
             handling(page, rpcs);
         }
     }
-    stream_failures(page, rpcs);
+    write_stream_failures(page, rpcs);
 }
 
-fn clients(page: &mut Page, versions: &ClientVersions) {
+fn write_client_versions(page: &mut MetricsPage, versions: &ClientVersions) {
     let name = "etcd_server_client_requests_total";
     page.family(name, "counter", "Client requests by API version.");
     for (kind, version, count) in versions.list() {
@@ -146,7 +156,7 @@ fn clients(page: &mut Page, versions: &ClientVersions) {
     }
 }
 
-fn handled(page: &mut Page, rpcs: &[Rpc<'_>]) {
+fn handled(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
     let name = "grpc_server_handled_total";
     page.family(name, "counter", "RPCs completed, successfully or not.");
     for rpc in rpcs {
@@ -159,22 +169,22 @@ fn handled(page: &mut Page, rpcs: &[Rpc<'_>]) {
     }
 }
 
-fn handling(page: &mut Page, rpcs: &[Rpc<'_>]) {
+fn handling(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
     let name = "grpc_server_handling_seconds";
     page.family(name, "histogram", "RPC latency.");
     for rpc in rpcs {
-        let both: Vec<_> = rpc.counters.handling.iter().collect();
+        let both: Vec<_> = rpc.counters.latency.iter().collect();
         page.distribution(name, &labels(rpc), &cumulative(&both));
     }
 }
 
-/// Durations of unary calls, by method.
-fn requests(page: &mut Page, rpcs: &[Rpc<'_>]) {
+/// Writes the latency of unary calls, by method.
+fn write_request_durations(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
     let name = "etcd_server_request_duration_seconds";
     page.family(name, "histogram", "Request latency.");
     for rpc in rpcs {
         let Some(request) = request_type(rpc) else { continue };
-        for (success, handling) in ["false", "true"].into_iter().zip(&rpc.counters.handling) {
+        for (success, handling) in ["false", "true"].into_iter().zip(&rpc.counters.latency) {
             let labels = [("success", success), ("type", &request[..])];
             page.distribution(name, &labels, &cumulative(&[handling]));
         }
@@ -182,7 +192,7 @@ fn requests(page: &mut Page, rpcs: &[Rpc<'_>]) {
 }
 
 /// etcd's name for the requests of `rpc`; `None` if etcd does not measure them.
-fn request_type(rpc: &Rpc<'_>) -> Option<String> {
+fn request_type(rpc: &RpcMetrics<'_>) -> Option<String> {
     match (rpc.service, rpc.name) {
         ("etcdserverpb.KV", "Compact") => Some("Compaction".to_owned()),
         ("etcdserverpb.KV", name) if rpc.kind == "unary" => Some(name.to_owned()),
@@ -194,7 +204,7 @@ fn request_type(rpc: &Rpc<'_>) -> Option<String> {
     }
 }
 
-fn stream_failures(page: &mut Page, rpcs: &[Rpc<'_>]) {
+fn write_stream_failures(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
     let name = "etcd_network_server_stream_failures_total";
     page.family(name, "counter", "Failed streams.");
     for rpc in rpcs {
@@ -212,13 +222,13 @@ fn stream_failures(page: &mut Page, rpcs: &[Rpc<'_>]) {
     }
 }
 
-/// The sum of several histograms.
-fn cumulative(handlings: &[&Handling]) -> Histogram {
-    let total = |counter: &dyn Fn(&Handling) -> u64| -> u64 {
-        handlings.iter().map(|handling| counter(handling)).sum()
+/// Merges several histograms into one with cumulative buckets.
+fn cumulative(histograms: &[&LatencyHistogram]) -> Histogram {
+    let total = |counter: &dyn Fn(&LatencyHistogram) -> u64| -> u64 {
+        histograms.iter().map(|handling| counter(handling)).sum()
     };
     let mut below = 0;
-    let buckets = HANDLING_BOUNDS.iter().enumerate().map(|(index, bound)| {
+    let buckets = LATENCY_BOUNDS.iter().enumerate().map(|(index, bound)| {
         below += total(&|handling| read(&handling.buckets[index]));
         (*bound, below)
     });
@@ -227,7 +237,7 @@ fn cumulative(handlings: &[&Handling]) -> Histogram {
     Histogram { buckets, count: total(&|handling| read(&handling.count)), sum: nanos as f64 / 1e9 }
 }
 
-fn labels(rpc: &Rpc<'_>) -> [(&'static str, &'static str); 3] {
+fn labels(rpc: &RpcMetrics<'_>) -> [(&'static str, &'static str); 3] {
     [("grpc_method", rpc.name), ("grpc_service", rpc.service), ("grpc_type", rpc.kind)]
 }
 

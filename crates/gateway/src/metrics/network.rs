@@ -2,67 +2,67 @@
 
 use std::sync::Arc;
 
-use coracle_core::meters::PeerMeters;
+use coracle_core::metrics::PeerMetrics;
 use coracle_core::node::Node;
 
-use super::page::Page;
+use super::page::MetricsPage;
 
-/// The traffic with another member.
+/// Traffic counters for one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerCounts {
-    /// Bytes.
+    /// Bytes sent to the peer.
     pub sent: u64,
     pub received: u64,
     /// Messages that could not be read.
     pub receive_failures: u64,
     /// How many times the connection was lost.
     pub disconnects: u64,
-    /// Whether the member is reachable.
+    /// Whether the peer is reachable.
     pub active: bool,
 }
 
-/// Another member.
+/// The ID and metrics of one peer.
 struct Peer {
     id: String,
     counts: PeerCounts,
-    meters: Arc<PeerMeters>,
+    meters: Arc<PeerMetrics>,
 }
 
-type Value = fn(&Peer) -> u64;
+type PeerMetricFn = fn(&Peer) -> u64;
 
-pub(super) fn write(page: &mut Page, node: &Node, counts: &dyn Fn(u64) -> PeerCounts) {
-    let peers = node.others().into_iter().map(|id| Peer {
+pub(super) fn write(page: &mut MetricsPage, node: &Node, counts: &dyn Fn(u64) -> PeerCounts) {
+    let peers = node.peer_ids().into_iter().map(|id| Peer {
         id: format!("{id:x}"),
         counts: counts(id),
         meters: node.meters().peer(id),
     });
     let peers: Vec<_> = peers.collect();
     let local = format!("{:x}", node.member_id());
-    known(page, &local, node);
-    connections(page, &local, &peers);
-    exchanged(page, &peers);
-    snapshots(page, &peers);
+    write_known_peers(page, &local, node);
+    write_connections(page, &local, &peers);
+    write_peer_traffic(page, &peers);
+    write_snapshots(page, &peers);
 }
 
-/// All members of the cluster, this one included, and the removed ones.
-fn known(page: &mut Page, local: &str, node: &Node) {
+/// Writes a sample for each member of the cluster, including this one, and for each removed member.
+fn write_known_peers(page: &mut MetricsPage, local: &str, node: &Node) {
     let name = "etcd_network_known_peers";
     page.family(name, "gauge", "1 for each current member, 0 for removed members.");
-    let mut members: Vec<_> = node.others().into_iter().map(|id| (id, 1)).collect();
+    let mut members: Vec<_> = node.peer_ids().into_iter().map(|id| (id, 1)).collect();
     members.push((node.member_id(), 1));
-    members.extend(node.reporter().removed().into_iter().map(|id| (id, 0)));
+    members.extend(node.reporter().removed_members().into_iter().map(|id| (id, 0)));
     for (id, value) in members {
         page.sample(name, &[("Local", local), ("Remote", &format!("{id:x}"))], value);
     }
 }
 
-fn connections(page: &mut Page, local: &str, peers: &[Peer]) {
+fn write_connections(page: &mut MetricsPage, local: &str, peers: &[Peer]) {
     for (name, kind, help, value) in [
         (
             "active_peers",
             "gauge",
             "Whether a peer is connected.",
-            (|peer| u64::from(peer.counts.active)) as Value,
+            (|peer| u64::from(peer.counts.active)) as PeerMetricFn,
         ),
         ("disconnected_peers_total", "counter", "Peer disconnections.", |peer| {
             peer.counts.disconnects
@@ -76,9 +76,14 @@ fn connections(page: &mut Page, local: &str, peers: &[Peer]) {
     }
 }
 
-fn exchanged(page: &mut Page, peers: &[Peer]) {
+fn write_peer_traffic(page: &mut MetricsPage, peers: &[Peer]) {
     for (name, label, help, value) in [
-        ("sent_bytes_total", "To", "Bytes sent to a peer.", (|peer| peer.counts.sent) as Value),
+        (
+            "sent_bytes_total",
+            "To",
+            "Bytes sent to a peer.",
+            (|peer| peer.counts.sent) as PeerMetricFn,
+        ),
         ("received_bytes_total", "From", "Bytes received from a peer.", |peer| {
             peer.counts.received
         }),
@@ -102,14 +107,14 @@ fn exchanged(page: &mut Page, peers: &[Peer]) {
     }
 }
 
-fn snapshots(page: &mut Page, peers: &[Peer]) {
+fn write_snapshots(page: &mut MetricsPage, peers: &[Peer]) {
     for (name, kind, label, help, value) in [
         (
             "send_success",
             "counter",
             "To",
             "Snapshots sent.",
-            (|peer| peer.meters.snapshots_sent.get()) as Value,
+            (|peer| peer.meters.snapshots_sent.get()) as PeerMetricFn,
         ),
         ("send_failures", "counter", "To", "Snapshots that could not be sent.", |peer| {
             peer.meters.snapshots_failed.get()

@@ -2,55 +2,58 @@
 
 use std::fmt::{Display, Write};
 
-use coracle_core::meters::Histogram;
+use coracle_core::metrics::Histogram;
 
-/// How a host's clock behaves while the node computes.
+/// Whether a host's clock advances while the node is computing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Time {
-    Runs,
-    /// As in a Durable Object. Durations of computations would all be 0, so they are omitted.
-    StandsStill,
+pub enum ClockMode {
+    Running,
+    /// The clock stops during computation, as in a Durable Object. CPU-bound durations would all be
+    /// 0, so they are omitted.
+    Frozen,
 }
 
-/// The text so far.
-pub struct Page {
+/// A `/metrics` response being rendered.
+pub struct MetricsPage {
     text: String,
-    time: Time,
+    clock: ClockMode,
 }
 
 /// The labels of a sample, sorted by name.
 pub(super) type Labels<'a> = &'a [(&'a str, &'a str)];
 
-impl Page {
-    pub fn new(time: Time) -> Page {
-        Page { text: String::new(), time }
+impl MetricsPage {
+    pub fn new(clock: ClockMode) -> MetricsPage {
+        MetricsPage { text: String::new(), clock }
     }
 
     pub(super) fn into_text(self) -> String {
         self.text
     }
 
-    /// Whether the durations of the node's computations are known.
+    /// Whether the host can measure the duration of computations.
     pub(super) fn measures_time(&self) -> bool {
-        self.time == Time::Runs
+        self.clock == ClockMode::Running
     }
 
-    /// A histogram of the durations of a computation, if they are known.
+    /// Writes a histogram of computation durations, unless the host cannot measure them.
     pub fn durations(&mut self, name: &str, histogram: &Histogram, help: &str) {
         if self.measures_time() {
             self.histogram(name, histogram, help);
         }
     }
 
-    /// Begins a family of metrics; its samples follow.
+    /// Writes the header of a metric family; its samples must follow.
     pub fn family(&mut self, name: &str, kind: &str, help: &str) {
         // Writing to a String cannot fail.
         _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
     pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
-        let labels: Vec<_> =
-            labels.iter().map(|(key, value)| format!("{key}=\"{}\"", escaped(value))).collect();
+        let labels: Vec<_> = labels
+            .iter()
+            .map(|(key, value)| format!("{key}=\"{}\"", escape_label_value(value)))
+            .collect();
         let labels =
             if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         _ = writeln!(self.text, "{name}{labels} {value}");
@@ -71,7 +74,7 @@ impl Page {
         self.distribution(name, &[], histogram);
     }
 
-    /// The samples of one histogram in a family.
+    /// Writes the samples of one histogram in a family.
     pub(super) fn distribution(&mut self, name: &str, labels: Labels<'_>, histogram: &Histogram) {
         let bucket = format!("{name}_bucket");
         let with_bound = |bound: &str| {
@@ -91,8 +94,8 @@ impl Page {
     }
 }
 
-/// A label's value with escapes.
-fn escaped(value: &str) -> String {
+/// Escapes a label value.
+fn escape_label_value(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
@@ -102,7 +105,7 @@ mod tests {
 
     #[test]
     fn families_are_in_prometheus_text_format() {
-        let mut page = Page::new(Time::Runs);
+        let mut page = MetricsPage::new(ClockMode::Running);
         let wal_fsync = Histogram { buckets: vec![(0.001, 2), (0.5, 3)], count: 4, sum: 1.5 };
         page.histogram("name", &wal_fsync, "Help.");
         page.sample("other", &[("a", "x\"\\\n"), ("b", "ü")], 7);

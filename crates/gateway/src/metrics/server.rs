@@ -2,24 +2,24 @@
 
 use coracle_core::api::etcdserverpb::AlarmType;
 use coracle_core::cluster::Version;
-use coracle_core::meters::Meters;
+use coracle_core::metrics::NodeMetrics;
 use coracle_core::node::{ETCD_VERSION, NodeInfo};
 
-use super::page::Page;
+use super::page::MetricsPage;
 
-pub(super) fn write(page: &mut Page, info: &NodeInfo, meters: &Meters) {
-    identity(page, info);
-    progress(page, info);
-    counted(page, info, meters);
-    leases(page, meters);
-    alarms(page, info);
+pub(super) fn write(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
+    write_identity(page, info);
+    write_raft_status(page, info);
+    write_counters(page, info, meters);
+    write_leases(page, meters);
+    write_alarms(page, info);
     if page.measures_time() {
-        durations(page, info, meters);
+        write_durations(page, info, meters);
     }
 }
 
 /// The cluster's version. There is no sample until the first leader has recorded one.
-pub(super) fn cluster_version(page: &mut Page, version: Option<Version>) {
+pub(super) fn cluster_version(page: &mut MetricsPage, version: Option<Version>) {
     let name = "etcd_cluster_version";
     page.family(name, "gauge", "Always 1; the label holds the cluster version.");
     if let Some(version) = version {
@@ -27,9 +27,9 @@ pub(super) fn cluster_version(page: &mut Page, version: Option<Version>) {
     }
 }
 
-fn identity(page: &mut Page, info: &NodeInfo) {
+fn write_identity(page: &mut MetricsPage, info: &NodeInfo) {
     let id = format!("{:x}", info.member_id);
-    // The minimum version of Rust, in place of Go's version.
+    // Report the minimum supported Rust version in place of Go's version.
     let toolchain = concat!("rust", env!("CARGO_PKG_RUST_VERSION"));
     for (name, label, value) in [
         ("etcd_server_id", "server_id", id.as_str()),
@@ -41,7 +41,7 @@ fn identity(page: &mut Page, info: &NodeInfo) {
     }
 }
 
-fn progress(page: &mut Page, info: &NodeInfo) {
+fn write_raft_status(page: &mut MetricsPage, info: &NodeInfo) {
     let yes = u64::from;
     for (name, value, help) in [
         ("has_leader", yes(info.leader != 0), "Whether or not a leader exists."),
@@ -59,7 +59,7 @@ fn progress(page: &mut Page, info: &NodeInfo) {
     page.gauge(name, info.auth_revision, "The current auth store revision.");
 }
 
-fn counted(page: &mut Page, info: &NodeInfo, meters: &Meters) {
+fn write_counters(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
     for (name, value, help) in [
         ("leader_changes_seen_total", info.leader_changes_seen, "Leader changes seen."),
         ("proposals_failed_total", info.proposals_failed, "Failed proposals seen."),
@@ -84,14 +84,14 @@ fn counted(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     }
     let name = "etcd_server_learner_promote_failures";
     page.family(name, "counter", "Promotions rejected while this member was leader.");
-    let refused = meters.learner_promotions_failed.get();
-    page.sample(name, &[("Reason", "learner not ready")], refused);
+    let rejected = meters.learner_promotions_failed.get();
+    page.sample(name, &[("Reason", "learner not ready")], rejected);
     let name = "etcd_server_snapshot_apply_in_progress_total";
     let applying = meters.snapshot_apply_in_progress.get();
     page.gauge(name, applying, "1 while a received snapshot replaces this member's state.");
 }
 
-fn leases(page: &mut Page, meters: &Meters) {
+fn write_leases(page: &mut MetricsPage, meters: &NodeMetrics) {
     for (name, value, help) in [
         ("lease_granted_total", meters.leases_granted.get(), "Leases granted."),
         ("lease_revoked_total", meters.leases_revoked.get(), "Leases revoked or expired."),
@@ -104,7 +104,7 @@ fn leases(page: &mut Page, meters: &Meters) {
     page.histogram("etcd_debugging_lease_ttl_total", &ttl, "Lease TTLs, in seconds.");
 }
 
-fn alarms(page: &mut Page, info: &NodeInfo) {
+fn write_alarms(page: &mut MetricsPage, info: &NodeInfo) {
     let name = "etcd_debugging_server_alarms";
     page.family(name, "gauge", "1 for each active alarm.");
     for alarm in &info.alarms {
@@ -118,12 +118,12 @@ fn alarms(page: &mut Page, info: &NodeInfo) {
     }
 }
 
-fn durations(page: &mut Page, info: &NodeInfo, meters: &Meters) {
+fn write_durations(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
     let slow = info.slow_applies;
     page.counter("etcd_server_slow_apply_total", slow, "Slow applies.");
     let name = "etcd_server_apply_duration_seconds";
     page.family(name, "histogram", "Apply latency.");
-    for (operation, success, took) in meters.applies() {
+    for (operation, success, took) in meters.apply_histograms() {
         let success = if success { "true" } else { "false" };
         let labels = [("op", operation), ("success", success), ("version", "v3")];
         page.distribution(name, &labels, &took);
@@ -131,6 +131,6 @@ fn durations(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     let name = "etcd_server_range_duration_seconds";
     page.family(name, "histogram", "Range latency.");
     for (success, label) in [(true, "true"), (false, "false")] {
-        page.distribution(name, &[("success", label)], &meters.ranges(success));
+        page.distribution(name, &[("success", label)], &meters.range_histogram(success));
     }
 }

@@ -1,21 +1,21 @@
 //! `etcd_disk_*`, `etcd_snap_*`, `etcd_mvcc_*`: files and the store.
 
 use coracle_core::journal::{Action, Journal};
-use coracle_core::meters::{Distribution, Histogram, Meters};
-use coracle_core::node::{NodeInfo, Standing};
+use coracle_core::metrics::{ExponentialHistogram, Histogram, NodeMetrics};
+use coracle_core::node::{DivergenceStatus, NodeInfo};
 
-use super::page::Page;
+use super::page::MetricsPage;
 
-pub(super) fn write(page: &mut Page, info: &NodeInfo, meters: &Meters) {
-    disk(page, info, meters);
-    snapshots(page, meters);
-    store(page, info);
-    watchers(page, info);
-    compaction(page, info, meters);
-    absent(page);
+pub(super) fn write(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
+    write_disk(page, info, meters);
+    write_snapshots(page, meters);
+    write_store(page, info);
+    write_watchers(page, info);
+    write_compaction(page, info, meters);
+    write_placeholders(page);
 }
 
-pub(super) fn self_healing(page: &mut Page, journal: &Journal) {
+pub(super) fn write_self_healing(page: &mut MetricsPage, journal: &Journal) {
     let name = "coracle_self_healing_total";
     page.family(name, "counter", "Self-healing actions taken by this member.");
     for action in Action::ALL.into_iter().filter(|action| *action != Action::Backup) {
@@ -23,14 +23,14 @@ pub(super) fn self_healing(page: &mut Page, journal: &Journal) {
     }
 }
 
-pub(super) fn comparison(page: &mut Page, standing: &Standing) {
+pub(super) fn write_divergence(page: &mut MetricsPage, status: &DivergenceStatus) {
     let help = "Whether this member rejects clients because no majority agrees with its data.";
-    page.gauge("coracle_member_differs", u64::from(standing.is_refusing), help);
+    page.gauge("coracle_member_differs", u64::from(status.is_rejecting), help);
     let help = "Number of peers whose data has diverged from this member's.";
-    page.gauge("coracle_differing_peers", standing.differences.len() as u64, help);
+    page.gauge("coracle_differing_peers", status.divergences.len() as u64, help);
 }
 
-fn disk(page: &mut Page, info: &NodeInfo, meters: &Meters) {
+fn write_disk(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
     for (name, histogram, help) in [
         ("wal_fsync_duration_seconds", &info.wal_fsync, "WAL fsync latency."),
         ("wal_write_duration_seconds", &info.wal_write, "WAL write latency."),
@@ -54,18 +54,18 @@ fn disk(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     if let Some(free) = info.disk_free_bytes {
         page.gauge("coracle_disk_free_bytes", free, "Free bytes on the database's disk.");
     }
-    // A commit of redb has no phases before writing, so this is the whole commit.
+    // A redb commit has no phases before the write, so this metric covers the whole commit.
     let name = "etcd_debugging_disk_backend_commit_write_duration_seconds";
     page.durations(name, &commit, "Write latency of backend commits.");
 }
 
-fn snapshots(page: &mut Page, meters: &Meters) {
+fn write_snapshots(page: &mut MetricsPage, meters: &NodeMetrics) {
     let name = "etcd_snap_db_save_total_duration_seconds";
     let saved = meters.snapshot_db_save.histogram();
     page.durations(name, &saved, "Time taken to install received snapshots.");
 }
 
-fn store(page: &mut Page, info: &NodeInfo) {
+fn write_store(page: &mut MetricsPage, info: &NodeInfo) {
     for (name, value, help) in [
         ("db_total_size_in_bytes", info.db_size, "Bytes allocated by the database."),
         ("db_total_size_in_use_in_bytes", info.db_size_in_use, "Database bytes in use."),
@@ -97,7 +97,7 @@ fn store(page: &mut Page, info: &NodeInfo) {
     }
 }
 
-fn watchers(page: &mut Page, info: &NodeInfo) {
+fn write_watchers(page: &mut MetricsPage, info: &NodeInfo) {
     for (name, value, help) in [
         ("watcher_total", info.watchers, "Total number of watchers."),
         ("watch_stream_total", info.watch_streams, "Total number of watch streams."),
@@ -111,15 +111,15 @@ fn watchers(page: &mut Page, info: &NodeInfo) {
     page.counter(name, info.watch_events, "Events sent to watchers.");
 }
 
-fn compaction(page: &mut Page, info: &NodeInfo, meters: &Meters) {
+fn write_compaction(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
     let keys = info.compacted_keys;
     let name = "etcd_debugging_mvcc_db_compaction_keys_total";
     page.counter(name, keys, "Revisions removed by compaction.");
     let last = meters.compaction_last.get();
     let name = "etcd_debugging_mvcc_db_compaction_last";
     page.gauge(name, last, "Time of the last compaction, in Unix seconds.");
-    // A step compacts index and backend together, so both pauses are as long as the step. etcd's
-    // histogram for the index has one smaller bucket.
+    // One compaction step covers both the key index and the backend, so both pauses equal the
+    // step's duration. etcd's histogram for the index has one additional, smaller bucket.
     let fine = meters.compaction_pause.histogram();
     let pause = Histogram { buckets: fine.buckets[1..].to_vec(), ..fine.clone() };
     for (name, histogram, help) in [
@@ -138,10 +138,11 @@ fn compaction(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     }
 }
 
-/// Metrics for parts that this server does not have. They never change.
-fn absent(page: &mut Page) {
-    let never =
-        |first_bound, bounds| -> Histogram { Distribution::new(first_bound, bounds).histogram() };
+/// Writes constant metrics for the etcd components that this server does not have.
+fn write_placeholders(page: &mut MetricsPage) {
+    let never = |first_bound, bounds| -> Histogram {
+        ExponentialHistogram::new(first_bound, bounds).histogram()
+    };
     for (name, help) in [
         ("etcd_snap_fsync_duration_seconds", "Syncs of .snap files: there are none."),
         ("etcd_snap_db_fsync_duration_seconds", "Counted with the saving of a snapshot."),

@@ -1,20 +1,20 @@
-//! Splits a body into its JSON values while it arrives.
+//! Incrementally splits a streamed body into its JSON values.
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// A buffer that has never had more bytes than this is kept for the next values.
-const KEPT_BYTES: usize = 4 * 1024;
+/// A buffer that has never exceeded this size is reused for the next values.
+const MAX_REUSED_BUFFER_BYTES: usize = 4 * 1024;
 
 /// Finds the ends of JSON values in a growing buffer, and reads every byte only once.
 ///
 /// It does not check whether the values are valid JSON. The parser does that.
 #[derive(Debug, Default)]
-pub struct Reader {
+pub struct JsonSplitter {
     buffer: BytesMut,
-    /// The most bytes that `buffer` has had since it was allocated.
-    most: usize,
-    /// The number of bytes in `buffer` that were read.
-    seen: usize,
+    /// Peak length of `buffer` since it was allocated.
+    peak_len: usize,
+    /// The number of bytes in `buffer` that have been scanned.
+    scanned: usize,
     /// The number of open brackets and braces.
     depth: usize,
     in_string: bool,
@@ -22,12 +22,12 @@ pub struct Reader {
     escaped: bool,
 }
 
-impl Reader {
-    /// Adds a piece of the body.
+impl JsonSplitter {
+    /// Appends a chunk of the body.
     ///
     /// # Errors
-    /// Returns gRPC's text for a message that is too large if the buffer would contain more than
-    /// `limit` bytes.
+    /// Returns gRPC's "message larger than max" error if the buffer would contain more than `limit`
+    /// bytes.
     pub fn push(&mut self, bytes: &[u8], limit: usize) -> Result<(), String> {
         let length = self.buffer.len() + bytes.len();
         if length > limit {
@@ -36,40 +36,42 @@ impl Reader {
             ));
         }
         self.buffer.extend_from_slice(bytes);
-        self.most = self.most.max(length);
+        self.peak_len = self.peak_len.max(length);
         Ok(())
     }
 
-    /// The number of bytes that [`Reader::take`] has neither returned nor skipped.
+    /// The number of bytes that [`JsonSplitter::push_block`] has neither returned nor skipped.
     pub fn buffered(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next complete value.
+    /// Removes and returns the next complete value.
     pub fn take(&mut self) -> Option<Bytes> {
-        if self.seen == 0 {
+        if self.scanned == 0 {
             self.begin_value();
         }
         loop {
-            // Strings hold the keys and values, which are most of a body.
+            // Fast path: skip through strings, which hold the keys and values and so most of a
+            // body.
             if self.in_string && !self.escaped {
-                let unread = &self.buffer[self.seen..];
-                self.seen += memchr::memchr2(b'"', b'\\', unread).unwrap_or(unread.len());
+                let unread = &self.buffer[self.scanned..];
+                self.scanned += memchr::memchr2(b'"', b'\\', unread).unwrap_or(unread.len());
             }
-            let byte = *self.buffer.get(self.seen)?;
-            // A number or a word outside of braces ends at white space.
-            if self.depth == 0 && !self.in_string && self.seen > 0 && byte.is_ascii_whitespace() {
-                return Some(self.cut());
+            let byte = *self.buffer.get(self.scanned)?;
+            // A top-level number or literal ends at whitespace.
+            if self.depth == 0 && !self.in_string && self.scanned > 0 && byte.is_ascii_whitespace()
+            {
+                return Some(self.split_value());
             }
-            self.seen += 1;
-            if self.look(byte) {
-                return Some(self.cut());
+            self.scanned += 1;
+            if self.scan_byte(byte) {
+                return Some(self.split_value());
             }
         }
     }
 
-    /// Whether `byte` ends a value.
-    fn look(&mut self, byte: u8) -> bool {
+    /// Updates the scanner's state with `byte`, and returns whether it ends a value.
+    fn scan_byte(&mut self, byte: u8) -> bool {
         if self.in_string {
             self.in_string = self.escaped || byte != b'"';
             self.escaped = !self.escaped && byte == b'\\';
@@ -88,26 +90,26 @@ impl Reader {
     }
 
     /// Returns the incomplete value at the end of the body, if there is one.
-    pub fn rest(&mut self) -> Option<Bytes> {
+    pub fn take_remainder(&mut self) -> Option<Bytes> {
         let rest = std::mem::take(self).buffer.freeze();
         (!rest.trim_ascii().is_empty()).then_some(rest)
     }
 
-    fn cut(&mut self) -> Bytes {
-        let value = self.buffer.split_to(self.seen).freeze();
-        self.seen = 0;
+    fn split_value(&mut self) -> Bytes {
+        let value = self.buffer.split_to(self.scanned).freeze();
+        self.scanned = 0;
         self.begin_value();
         value
     }
 
-    /// Skips white space, and replaces a large buffer that is mostly unused: its rest would keep
-    /// the whole allocation for as long as the stream lasts.
+    /// Skips whitespace, and reallocates a large buffer that is mostly unused: its remaining bytes
+    /// would pin the whole allocation for the lifetime of the stream.
     fn begin_value(&mut self) {
         let blanks = self.buffer.len() - self.buffer.trim_ascii_start().len();
         self.buffer.advance(blanks);
-        if self.most > KEPT_BYTES && self.buffer.len() <= self.most / 4 {
+        if self.peak_len > MAX_REUSED_BUFFER_BYTES && self.buffer.len() <= self.peak_len / 4 {
             self.buffer = BytesMut::from(&self.buffer[..]);
-            self.most = self.buffer.len();
+            self.peak_len = self.buffer.len();
         }
     }
 }
@@ -118,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_large_value_leaves_no_large_buffer_behind() {
-        let mut reader = Reader::default();
+        let mut reader = JsonSplitter::default();
         let text = format!("\"{}\"\n{{\"a\":", "x".repeat(100_000));
         reader.push(text.as_bytes(), usize::MAX).unwrap();
         assert!(reader.take().unwrap().is_unique(), "the reader shares the value's memory");
