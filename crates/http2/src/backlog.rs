@@ -1,24 +1,24 @@
-//! Limits the responses that wait for a client.
+//! Limits the response data that is queued for a client.
 //!
-//! The server cannot stop reading from a client whose windows are closed, because the frames that
-//! open them arrive behind its requests. It stops beginning new requests instead.
+//! The server cannot stop reading from a client whose flow-control windows are closed, because the
+//! frames that open them arrive behind its requests. It stops accepting new requests instead.
 
-/// The data of this many streams is not limited here, so that some large responses, or some
-/// streams that the client does not read, do not stop its other requests.
-const FEW_STREAMS: usize = 16;
-/// From this many bytes on, a stream adds a message only to an empty queue.
-const GATHER_BYTES: usize = 1024 * 1024;
-/// From this many bytes on, new requests wait.
+/// The limits apply only if more streams than this have queued data, so that a few large responses,
+/// or a few streams that the client does not read, do not block its other requests.
+const EXEMPT_STREAMS: usize = 16;
+/// At this backlog size, batching stops: a stream adds a message only to an empty queue.
+const BATCH_BYTES: usize = 1024 * 1024;
+/// At this backlog size, new requests are held back.
 const HOLD_BYTES: usize = 64 * 1024 * 1024;
-/// From this many bytes on, whole responses are dropped. Only requests that began before the
+/// At this backlog size, whole responses are dropped. Only requests that were accepted before the
 /// backlog reached [`HOLD_BYTES`] can add so much.
 const DROP_BYTES: usize = 512 * 1024 * 1024;
 
-/// The sum of the queues of all streams.
+/// Totals over the send queues of all streams.
 #[derive(Default)]
 pub(crate) struct Backlog {
     bytes: usize,
-    /// Streams whose queue is not empty.
+    /// Number of streams whose queue is not empty.
     streams: usize,
 }
 
@@ -33,15 +33,15 @@ impl Backlog {
         self.streams
     }
 
-    pub(crate) fn lets_streams_gather(&self) -> bool {
-        self.bytes < GATHER_BYTES
+    pub(crate) fn allows_batching(&self) -> bool {
+        self.bytes < BATCH_BYTES
     }
 
     pub(crate) fn holds_requests(&self) -> bool {
-        self.streams > FEW_STREAMS && self.bytes >= HOLD_BYTES
+        self.streams > EXEMPT_STREAMS && self.bytes >= HOLD_BYTES
     }
 
     pub(crate) fn drops_responses(&self) -> bool {
-        self.streams > FEW_STREAMS && self.bytes >= DROP_BYTES
+        self.streams > EXEMPT_STREAMS && self.bytes >= DROP_BYTES
     }
 }

@@ -1,40 +1,41 @@
-//! A connection: its state, its beginning and its end.
+//! A connection's state, setup and shutdown.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
 use crate::backlog::Backlog;
-use crate::cancellations::Cancellations;
 use crate::error::Reason;
+use crate::flood_limiter::FloodLimiter;
 use crate::frame::{self, put};
-use crate::head::Head;
+use crate::head::RequestHead;
 use crate::hpack::Decoder;
-use crate::nuisances::Nuisances;
 use crate::outgoing::{DEFAULT_WINDOW, Outgoing};
-use crate::receive::{Incoming, Recent};
+use crate::receive::{HeadCache, Incoming};
+use crate::reset_limiter::ResetLimiter;
 use crate::scheduler::Scheduler;
 use crate::streams::{StreamKey, Streams};
 
-/// How many streams that the server has reset are remembered, so that frames which the client sent
-/// before it knew are ignored.
-const REMEMBERED: usize = 4096;
-/// The payload of the ping that follows the first announcement of the end.
-const LEAVING: [u8; 8] = *b"leaving!";
-/// The payload of the host's pings.
-const ASKING: [u8; 8] = *b"are you?";
+/// How many streams reset by the server are remembered, so that their frames still in flight are
+/// ignored.
+const MAX_REMEMBERED_RESETS: usize = 4096;
+/// The payload of the PING that follows the first GOAWAY of a graceful shutdown.
+const SHUTDOWN_PING: [u8; 8] = *b"leaving!";
+/// The payload of the host's keep-alive pings.
+const KEEPALIVE_PING: [u8; 8] = *b"are you?";
 
-/// The limits for a client.
+/// The limits of one client connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    /// Requests at the same time.
+    /// Maximum number of concurrent requests.
     pub max_concurrent_streams: u32,
-    /// Data of one request that the host has not taken.
+    /// Flow-control window per stream: the request data that may be buffered before the host reads
+    /// it.
     pub stream_window: u32,
-    /// The same for all requests together.
+    /// Flow-control window for all streams of the connection together.
     pub connection_window: u32,
     pub max_frame: u32,
-    /// The size of a request's head, as RFC 9113 counts it (6.5.2).
+    /// Maximum size of a request's header list, as RFC 9113 counts it (6.5.2).
     pub max_header_list: u32,
 }
 
@@ -42,46 +43,47 @@ pub struct Config {
 #[derive(Debug)]
 pub struct Request {
     pub stream: StreamKey,
-    pub head: Arc<Head>,
+    pub head: Arc<RequestHead>,
 }
 
-/// How the server ends the connection in an orderly way (RFC 9113, 6.8).
+/// The progress of the server's graceful shutdown (RFC 9113, 6.8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Leaving {
-    No,
-    /// The client knows, but requests may be on their way.
+pub(crate) enum ShutdownPhase {
+    NotStarted,
+    /// The first GOAWAY was sent, but requests may still be in flight.
     Announced,
-    /// Later requests are ignored.
+    /// The final GOAWAY was sent; later requests are ignored.
     Closed,
 }
 
-/// The server's half of a connection.
+/// The server side of an HTTP/2 connection.
 pub struct Connection {
     pub(crate) config: Config,
     pub(crate) incoming: Incoming,
     pub(crate) decoder: Decoder,
-    pub(crate) recent: Recent,
+    pub(crate) head_cache: HeadCache,
     pub(crate) streams: Streams,
-    /// Requests that the host has not taken, in the order of their streams.
+    /// Requests that the host has not accepted yet, in stream ID order.
     pub(crate) requests: VecDeque<Request>,
-    /// The highest number of a client's stream.
+    /// The highest stream ID that the client has used.
     pub(crate) last_stream: u32,
     /// The streams that the server has reset most recently.
-    pub(crate) reset: VecDeque<u32>,
+    pub(crate) recently_reset: VecDeque<u32>,
     pub(crate) outgoing: Outgoing,
     pub(crate) scheduler: Scheduler,
     pub(crate) backlog: Backlog,
-    /// How much data the client may still send, and how much it may send again once it is told so.
+    /// The connection's receive window, and the credit that a WINDOW_UPDATE has yet to return to
+    /// it.
     pub(crate) receive_window: i64,
     pub(crate) credit: i64,
-    pub(crate) nuisances: Nuisances,
-    pub(crate) cancellations: Cancellations,
+    pub(crate) flood_limiter: FloodLimiter,
+    pub(crate) reset_limiter: ResetLimiter,
     /// The sum of the open streams' `head_excess`.
     pub(crate) head_excess: usize,
     pub(crate) pings: u32,
     pub(crate) has_pong: bool,
-    pub(crate) is_client_leaving: bool,
-    pub(crate) leaving: Leaving,
+    pub(crate) has_client_goaway: bool,
+    pub(crate) shutdown: ShutdownPhase,
     pub(crate) failure: Option<Reason>,
 }
 
@@ -92,30 +94,30 @@ impl Connection {
             config,
             incoming: Incoming::default(),
             decoder: Decoder::new(config.max_header_list as usize),
-            recent: Recent::default(),
+            head_cache: HeadCache::default(),
             streams: Streams::default(),
             requests: VecDeque::new(),
             last_stream: 0,
-            reset: VecDeque::new(),
+            recently_reset: VecDeque::new(),
             outgoing: Outgoing::new(),
             scheduler: Scheduler::default(),
             backlog: Backlog::default(),
             receive_window: i64::from(config.connection_window.max(DEFAULT_WINDOW)),
             credit: 0,
-            nuisances: Nuisances::new(now),
-            cancellations: Cancellations::new(now),
+            flood_limiter: FloodLimiter::new(now),
+            reset_limiter: ResetLimiter::new(now),
             head_excess: 0,
             pings: 0,
             has_pong: false,
-            is_client_leaving: false,
-            leaving: Leaving::No,
+            has_client_goaway: false,
+            shutdown: ShutdownPhase::NotStarted,
             failure: None,
         };
-        connection.greet();
+        connection.send_preface();
         connection
     }
 
-    fn greet(&mut self) {
+    fn send_preface(&mut self) {
         let settings = [
             (frame::MAX_CONCURRENT_STREAMS, self.config.max_concurrent_streams),
             (frame::INITIAL_WINDOW_SIZE, self.config.stream_window),
@@ -154,9 +156,9 @@ impl Connection {
         self.outgoing.unwritten()
     }
 
-    /// Tells that the first `count` bytes of the output are written.
-    pub fn wrote(&mut self, count: usize) {
-        self.outgoing.wrote(count);
+    /// Marks the first `count` bytes of the output as written.
+    pub fn mark_written(&mut self, count: usize) {
+        self.outgoing.mark_written(count);
         if self.backlog.streams() == 0 {
             self.outgoing.shrink();
         }
@@ -173,38 +175,38 @@ impl Connection {
         self.streams.len()
     }
 
-    /// How many pings the client has sent since the last call. They are answered already.
+    /// How many pings the client has sent since the last call. They are already acknowledged.
     pub fn take_pings(&mut self) -> u32 {
         std::mem::take(&mut self.pings)
     }
 
     /// Whether headers or data were sent since the last call.
-    pub fn take_answered(&mut self) -> bool {
-        std::mem::take(&mut self.outgoing.has_answered)
+    pub fn take_has_responded(&mut self) -> bool {
+        std::mem::take(&mut self.outgoing.has_responded)
     }
 
-    /// Asks the client for an answer; see [`Connection::take_pong`].
+    /// Sends a PING to the client; see [`Connection::take_pong`].
     pub fn ping(&mut self) {
-        put(&mut self.outgoing.bytes, frame::PING, 0, 0, &ASKING);
+        put(&mut self.outgoing.bytes, frame::PING, 0, 0, &KEEPALIVE_PING);
     }
 
-    /// Whether the client has answered a ping since the last call.
+    /// Whether the client has acknowledged a ping since the last call.
     pub fn take_pong(&mut self) -> bool {
         std::mem::take(&mut self.has_pong)
     }
 
-    /// Asks the client to open no further streams. Requests that were on their way are still
-    /// served; the connection ends with the last of them, see [`Connection::is_finished`].
-    pub fn leave(&mut self) {
-        if self.leaving == Leaving::No {
-            self.leaving = Leaving::Announced;
+    /// Starts a graceful shutdown with a GOAWAY. Requests in flight are still served, and the
+    /// connection ends with the last of them; see [`Connection::is_finished`].
+    pub fn graceful_shutdown(&mut self) {
+        if self.shutdown == ShutdownPhase::NotStarted {
+            self.shutdown = ShutdownPhase::Announced;
             self.put_goaway(0x7fff_ffff, Reason::NoError, &[]);
-            // All requests that the client sent before it knew arrive before the answer.
-            put(&mut self.outgoing.bytes, frame::PING, 0, 0, &LEAVING);
+            // All requests sent before the client saw the GOAWAY arrive before this PING's ACK.
+            put(&mut self.outgoing.bytes, frame::PING, 0, 0, &SHUTDOWN_PING);
         }
     }
 
-    /// Ends the connection at once. The host writes the output and then closes the socket.
+    /// Aborts the connection with a GOAWAY. The host writes the output and then closes the socket.
     pub fn fail(&mut self, reason: Reason, text: &[u8]) {
         if self.failure.is_none() {
             self.failure = Some(reason);
@@ -212,18 +214,19 @@ impl Connection {
         }
     }
 
-    /// Whether the connection has ended in an orderly way.
+    /// Whether a graceful shutdown has completed.
     pub fn is_finished(&self) -> bool {
-        (self.is_client_leaving || self.leaving == Leaving::Closed) && self.streams.len() == 0
+        (self.has_client_goaway || self.shutdown == ShutdownPhase::Closed)
+            && self.streams.len() == 0
     }
 
-    /// Handles the answer to a ping.
-    pub(crate) fn pong(&mut self, payload: &[u8]) {
-        if payload == LEAVING && self.leaving == Leaving::Announced {
-            self.leaving = Leaving::Closed;
+    /// Handles a PING acknowledgement.
+    pub(crate) fn on_ping_ack(&mut self, payload: &[u8]) {
+        if payload == SHUTDOWN_PING && self.shutdown == ShutdownPhase::Announced {
+            self.shutdown = ShutdownPhase::Closed;
             self.put_goaway(self.last_stream, Reason::NoError, &[]);
         }
-        self.has_pong |= payload == ASKING;
+        self.has_pong |= payload == KEEPALIVE_PING;
     }
 
     fn put_goaway(&mut self, last_stream: u32, reason: Reason, text: &[u8]) {
@@ -233,39 +236,40 @@ impl Connection {
         put(&mut self.outgoing.bytes, frame::GOAWAY, 0, 0, &payload);
     }
 
-    /// Resets a stream and forgets it.
+    /// Sends RST_STREAM and removes the stream.
     pub(crate) fn put_reset(&mut self, id: u32, reason: Reason) {
         put(&mut self.outgoing.bytes, frame::RST_STREAM, 0, id, &(reason as u32).to_be_bytes());
-        self.ignore(id);
+        self.ignore_stream(id);
         if let Some(key) = self.streams.find(id) {
-            self.forget(key);
+            self.remove_stream(key);
         }
     }
 
-    /// Ignores further frames of a stream, which the client sent before it knew the stream's end.
-    pub(crate) fn ignore(&mut self, id: u32) {
-        if self.reset.len() == REMEMBERED {
-            self.reset.pop_front();
+    /// Ignores further frames of a stream, which the client sent before it learned that the stream
+    /// had ended.
+    pub(crate) fn ignore_stream(&mut self, id: u32) {
+        if self.recently_reset.len() == MAX_REMEMBERED_RESETS {
+            self.recently_reset.pop_front();
         }
-        self.reset.push_back(id);
+        self.recently_reset.push_back(id);
     }
 
-    /// Removes a stream that has ended, and wakes those who wait for it.
-    pub(crate) fn forget(&mut self, key: StreamKey) {
+    /// Removes a stream that has ended, and wakes the tasks waiting on it.
+    pub(crate) fn remove_stream(&mut self, key: StreamKey) {
         if let Some(mut stream) = self.streams.remove(key) {
             stream.wake();
             self.head_excess -= stream.head_excess;
             self.backlog.update(stream.queue.len(), 0);
-            self.give_credit(stream.unread.take().1);
-            if let Ok(place) = self.requests.binary_search_by_key(&key.id, |held| held.stream.id) {
-                self.requests.remove(place);
+            self.release_capacity(stream.unread.take().1);
+            if let Ok(index) = self.requests.binary_search_by_key(&key.id, |held| held.stream.id) {
+                self.requests.remove(index);
             }
         }
     }
 
-    /// Lets the client send `count` bytes more on the connection. It is told so when half of the
-    /// window is used, instead of for every request.
-    pub(crate) fn give_credit(&mut self, count: usize) {
+    /// Returns `count` bytes to the connection's receive window. The WINDOW_UPDATE is sent once
+    /// half of the window is used, instead of for every request.
+    pub(crate) fn release_capacity(&mut self, count: usize) {
         self.credit += count as i64;
         if self.credit > 0 && self.credit >= self.receive_window {
             self.receive_window += self.credit;

@@ -1,4 +1,4 @@
-//! Frames that carry no part of a request: windows, settings, pings, farewells.
+//! Control frames: WINDOW_UPDATE, SETTINGS, PING, GOAWAY and PRIORITY.
 
 use crate::connection::Connection;
 use crate::error::Reason;
@@ -8,11 +8,15 @@ use crate::frame::{self, FrameHead, put};
 const MAX_WINDOW: i64 = 0x7fff_ffff;
 
 impl Connection {
-    pub(crate) fn window_update(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
+    pub(crate) fn on_window_update(
+        &mut self,
+        head: FrameHead,
+        payload: &[u8],
+    ) -> Result<(), Reason> {
         let Ok(increment) = <[u8; 4]>::try_from(payload) else {
             return Err(Reason::FrameSizeError);
         };
-        self.nuisances.add(1)?;
+        self.flood_limiter.charge(1)?;
         let increment = i64::from(u32::from_be_bytes(increment) & 0x7fff_ffff);
         if head.stream == 0 {
             self.outgoing.window += increment;
@@ -22,8 +26,8 @@ impl Connection {
                 _ => Ok(()),
             };
         }
-        self.check_used(head.stream)?;
-        // The stream may have ended before the client knew.
+        self.check_not_idle(head.stream)?;
+        // The stream may have ended while this frame was in flight.
         let Some(key) = self.streams.find(head.stream) else { return Ok(()) };
         let Some(stream) = self.streams.get(key) else { return Ok(()) };
         stream.send_window += increment;
@@ -37,11 +41,11 @@ impl Connection {
         Ok(())
     }
 
-    pub(crate) fn settings(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
+    pub(crate) fn on_settings(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
         if head.stream != 0 {
             return Err(Reason::ProtocolError);
         }
-        if head.has(frame::ACK) {
+        if head.has_flag(frame::ACK) {
             return if payload.is_empty() { Ok(()) } else { Err(Reason::FrameSizeError) };
         }
         let (settings, []) = payload.as_chunks::<6>() else { return Err(Reason::FrameSizeError) };
@@ -49,7 +53,7 @@ impl Connection {
         for [name @ .., a, b, c, d] in settings {
             let value = u32::from_be_bytes([*a, *b, *c, *d]);
             match u16::from_be_bytes(*name) {
-                frame::HEADER_TABLE_SIZE => self.outgoing.owes_table_size |= value < 4096,
+                frame::HEADER_TABLE_SIZE => self.outgoing.needs_table_size_update |= value < 4096,
                 frame::ENABLE_PUSH if value > 1 => return Err(Reason::ProtocolError),
                 frame::INITIAL_WINDOW_SIZE if i64::from(value) > MAX_WINDOW => {
                     return Err(Reason::FlowControlError);
@@ -64,16 +68,17 @@ impl Connection {
         }
         put(&mut self.outgoing.bytes, frame::SETTINGS, frame::ACK, 0, &[]);
         if self.outgoing.stream_window == former {
-            return self.nuisances.add(1);
+            return self.flood_limiter.charge(1);
         }
         self.resize_windows(self.outgoing.stream_window - former)
     }
 
-    /// Changes the windows of all streams after the initial one has changed (RFC 9113, 6.9.2).
+    /// Adjusts the windows of all streams after the initial window size has changed (RFC 9113,
+    /// 6.9.2).
     fn resize_windows(&mut self, change: i64) -> Result<(), Reason> {
         let keys = self.streams.keys();
-        // The work is proportional to the number of streams.
-        self.nuisances.add(1 + keys.len() as u32 / 16)?;
+        // Charge in proportion to the number of streams, which determines the work.
+        self.flood_limiter.charge(1 + keys.len() as u32 / 16)?;
         for key in keys {
             if let Some(stream) = self.streams.get(key) {
                 stream.send_window += change;
@@ -86,41 +91,41 @@ impl Connection {
         Ok(())
     }
 
-    pub(crate) fn ping_frame(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
+    pub(crate) fn on_ping(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
         if head.stream != 0 {
             return Err(Reason::ProtocolError);
         }
         if payload.len() != 8 {
             return Err(Reason::FrameSizeError);
         }
-        if head.has(frame::ACK) {
-            self.pong(payload);
+        if head.has_flag(frame::ACK) {
+            self.on_ping_ack(payload);
         } else {
             self.pings += 1;
             put(&mut self.outgoing.bytes, frame::PING, frame::ACK, 0, payload);
         }
-        self.nuisances.add(1)
+        self.flood_limiter.charge(1)
     }
 
-    pub(crate) fn goaway(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
+    pub(crate) fn on_goaway(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
         if head.stream != 0 {
             return Err(Reason::ProtocolError);
         }
         if payload.len() < 8 {
             return Err(Reason::FrameSizeError);
         }
-        self.is_client_leaving = true;
-        self.nuisances.add(1)
+        self.has_client_goaway = true;
+        self.flood_limiter.charge(1)
     }
 
     /// Priorities are deprecated and have no effect (RFC 9113, 5.3.2).
-    pub(crate) fn priority(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
+    pub(crate) fn on_priority(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
         if head.stream == 0 {
             return Err(Reason::ProtocolError);
         }
         if payload.len() != 5 {
             return Err(Reason::FrameSizeError);
         }
-        self.nuisances.add(1)
+        self.flood_limiter.charge(1)
     }
 }

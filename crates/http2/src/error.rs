@@ -1,6 +1,6 @@
 //! Error codes (RFC 9113, 7).
 
-/// Why a stream or a connection ends.
+/// An HTTP/2 error code: why a stream or a connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Reason {
@@ -22,4 +22,4 @@ pub enum Reason {
 
 /// The stream has ended: the client has reset it, or its response is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Gone;
+pub struct StreamGone;

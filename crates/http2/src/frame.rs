@@ -1,7 +1,7 @@
 //! Frames (RFC 9113, 4.1 and 6): their header, types and flags.
 
-/// Bytes of a frame before its payload.
-pub(crate) const HEADER: usize = 9;
+/// Length of a frame header, in bytes.
+pub(crate) const HEADER_LEN: usize = 9;
 
 pub(crate) const DATA: u8 = 0x0;
 pub(crate) const HEADERS: u8 = 0x1;
@@ -30,7 +30,7 @@ pub(crate) const MAX_HEADER_LIST_SIZE: u16 = 0x6;
 /// A frame's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHead {
-    /// Bytes of the payload.
+    /// Length of the payload, in bytes.
     pub(crate) length: usize,
     pub(crate) kind: u8,
     pub(crate) flags: u8,
@@ -38,8 +38,8 @@ pub(crate) struct FrameHead {
 }
 
 impl FrameHead {
-    /// Reads a header; its first bit of the stream number is reserved and has no meaning.
-    pub(crate) fn parse(bytes: [u8; HEADER]) -> FrameHead {
+    /// Parses a frame header. The top bit of the stream ID is reserved and ignored.
+    pub(crate) fn parse(bytes: [u8; HEADER_LEN]) -> FrameHead {
         let [a, b, c, kind, flags, stream @ ..] = bytes;
         FrameHead {
             length: u32::from_be_bytes([0, a, b, c]) as usize,
@@ -49,7 +49,7 @@ impl FrameHead {
         }
     }
 
-    pub(crate) fn has(self, flag: u8) -> bool {
+    pub(crate) fn has_flag(self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 }

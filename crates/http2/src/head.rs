@@ -1,39 +1,39 @@
 //! The head of a request: its fields, checked against the rules of RFC 9113, 8.2 and 8.3.
 
-use crate::hpack::Fields;
+use crate::hpack::HeaderFields;
 
-/// The head of a request.
+/// The validated header fields of a request, including its pseudo-headers.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Head {
-    fields: Fields,
-    /// Where the value of each pseudo-header field is in `fields`.
+pub struct RequestHead {
+    fields: HeaderFields,
+    /// The index in `fields` of each pseudo-header field.
     method: usize,
     path: Option<usize>,
     authority: Option<usize>,
     scheme: Option<usize>,
     /// The number of pseudo-header fields, which come first.
-    pseudo: usize,
+    pseudo_count: usize,
     content_length: Option<u64>,
 }
 
-impl Head {
+impl RequestHead {
     /// Checks the fields of a request; returns `None` if they are malformed.
-    pub(crate) fn new(fields: Fields) -> Option<Head> {
+    pub(crate) fn new(fields: HeaderFields) -> Option<RequestHead> {
         let (mut method, mut path, mut authority, mut scheme) = (None, None, None, None);
-        let mut pseudo = 0;
+        let mut pseudo_count = 0;
         for (index, (name, value)) in fields.iter().enumerate() {
             if name.first() != Some(&b':') {
                 break;
             }
-            pseudo += 1;
-            let place = match name {
+            pseudo_count += 1;
+            let slot = match name {
                 b":method" => &mut method,
                 b":path" => &mut path,
                 b":authority" => &mut authority,
                 b":scheme" => &mut scheme,
                 _ => return None,
             };
-            if place.replace(index).is_some() || !is_value(value) {
+            if slot.replace(index).is_some() || !is_valid_value(value) {
                 return None;
             }
         }
@@ -50,8 +50,8 @@ impl Head {
         if !is_complete {
             return None;
         }
-        let content_length = check_regular(fields.skip(pseudo))?;
-        Some(Head { fields, method, path, authority, scheme, pseudo, content_length })
+        let content_length = check_regular_fields(fields.skip(pseudo_count))?;
+        Some(RequestHead { fields, method, path, authority, scheme, pseudo_count, content_length })
     }
 
     pub fn method(&self) -> &[u8] {
@@ -63,7 +63,8 @@ impl Head {
         self.value(self.path)
     }
 
-    /// The authority as the client wrote it: old gRPC clients send texts that are no authority.
+    /// The `:authority` exactly as the client sent it. Old gRPC clients send values that are not
+    /// valid authorities.
     pub fn authority(&self) -> &[u8] {
         self.value(self.authority)
     }
@@ -72,9 +73,9 @@ impl Head {
         self.value(self.scheme)
     }
 
-    /// The fields without pseudo-header fields.
+    /// The regular header fields, without the pseudo-headers.
     pub fn fields(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.fields.skip(self.pseudo)
+        self.fields.skip(self.pseudo_count)
     }
 
     /// The first value of the field `name`, which must be lower case.
@@ -83,12 +84,12 @@ impl Head {
         found.map(|(_, value)| value)
     }
 
-    /// The size as RFC 9113 counts it (6.5.2).
+    /// The header list size, as RFC 9113 counts it (6.5.2).
     pub(crate) fn size(&self) -> usize {
         self.fields.size()
     }
 
-    /// The length of the body that the client has announced.
+    /// The body length that the client declared in `content-length`.
     pub(crate) fn content_length(&self) -> Option<u64> {
         self.content_length
     }
@@ -98,20 +99,23 @@ impl Head {
     }
 }
 
-/// Whether these may be the trailers of a request.
-pub(crate) fn are_trailers(fields: &Fields) -> bool {
-    check_regular(fields.iter()).is_some()
+/// Whether `fields` are valid as the trailers of a request.
+pub(crate) fn are_valid_trailers(fields: &HeaderFields) -> bool {
+    check_regular_fields(fields.iter()).is_some()
 }
 
-/// Checks fields that are no pseudo-header fields; returns the content's length, if it is given.
-fn check_regular<'a>(fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Option<Option<u64>> {
+/// Validates regular (non-pseudo) header fields. Returns `None` if they are malformed, and
+/// otherwise the `content-length`, if any.
+fn check_regular_fields<'a>(
+    fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+) -> Option<Option<u64>> {
     let mut content_length = None;
     for (name, value) in fields {
-        if !is_name(name) || !is_value(value) {
+        if !is_valid_name(name) || !is_valid_value(value) {
             return None;
         }
         match name {
-            // These concern a single HTTP/1 connection.
+            // Connection-specific HTTP/1 headers are forbidden.
             b"connection" | b"proxy-connection" | b"keep-alive" | b"transfer-encoding"
             | b"upgrade" => return None,
             b"te" if value != b"trailers" => return None,
@@ -131,16 +135,16 @@ fn check_regular<'a>(fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Opti
     Some(content_length)
 }
 
-/// Whether this is the name of a regular field: no capitals, and a colon nowhere, because it marks
+/// Whether `name` is a valid regular field name: no uppercase letters, and no colon, which marks
 /// pseudo-header fields.
-fn is_name(name: &[u8]) -> bool {
+fn is_valid_name(name: &[u8]) -> bool {
     let valid = |byte: &u8| matches!(byte, 0x21..=0x7e) && !matches!(byte, b'A'..=b'Z' | b':');
     !name.is_empty() && name.iter().all(valid)
 }
 
-/// Whether this may be a field's value: no line ends. Spaces at its ends are accepted, although RFC
-/// 9113, 8.2.1 forbids them: Go's server accepts them too, and the values are not passed on to
-/// another server.
-fn is_value(value: &[u8]) -> bool {
+/// Whether `value` is a valid field value: no line breaks. Leading and trailing spaces are
+/// accepted, although RFC 9113, 8.2.1 forbids them: Go's server accepts them too, and the values
+/// are not passed on to another server.
+fn is_valid_value(value: &[u8]) -> bool {
     !value.iter().any(|byte| matches!(byte, 0 | b'\r' | b'\n'))
 }

@@ -1,19 +1,21 @@
-//! The bytes for the client, and what limits them.
+//! A connection's output buffer, and the client's settings that limit it.
 
 use crate::frame::{self, put, put_head};
-use crate::hpack::Block;
+use crate::hpack::HeaderBlock;
 
 /// Data is added to the output up to this number of unwritten bytes. More would delay the messages
 /// of other streams, and less would need more system calls. It is one frame less than 256 kB, so
 /// that a write usually fits into four of the kernel's segments of nearly 64 kB.
-const DATA_BYTES: usize = 240 * 1024;
-/// The largest frame of data, whatever the client accepts: a stream sends one in its turn.
-pub(crate) const DATA_FRAME: usize = DEFAULT_FRAME as usize;
-/// From this number of unwritten bytes on, the host does not read. Data alone never reaches it.
-const HIGH_WATER: usize = 2 * DATA_BYTES;
-/// An empty buffer larger than this is freed, unless data waits.
-const KEEP_BYTES: usize = 64 * 1024;
-/// The initial flow-control window, and the smallest value of the largest frame (RFC 9113, 6.5.2).
+const MAX_BUFFERED_DATA: usize = 240 * 1024;
+/// Maximum size of a DATA frame, even if the client accepts more. A stream sends one frame each
+/// time it is scheduled.
+pub(crate) const MAX_DATA_FRAME: usize = DEFAULT_FRAME as usize;
+/// Backpressure threshold: with this many unwritten bytes, the host stops reading. Response data
+/// alone never reaches it.
+const HIGH_WATER: usize = 2 * MAX_BUFFERED_DATA;
+/// An empty buffer larger than this is freed, unless data is queued.
+const MAX_IDLE_CAPACITY: usize = 64 * 1024;
+/// The initial flow-control window, and the lowest allowed maximum frame size (RFC 9113, 6.5.2).
 pub(crate) const DEFAULT_WINDOW: u32 = 65_535;
 pub(crate) const DEFAULT_FRAME: u32 = 16_384;
 
@@ -22,17 +24,17 @@ pub(crate) struct Outgoing {
     pub(crate) bytes: Vec<u8>,
     /// How many of `bytes` the host has written.
     written: usize,
-    /// How much data the client accepts on the whole connection.
+    /// The connection's send window.
     pub(crate) window: i64,
-    /// How much it accepts on a new stream.
+    /// The initial send window of a new stream.
     pub(crate) stream_window: i64,
-    /// The largest frame that it accepts.
+    /// The largest frame that the client accepts.
     pub(crate) max_frame: usize,
-    /// Whether the next header block must say that this server's table is empty: the client has
-    /// made it smaller than the default (RFC 7541, 4.2).
-    pub(crate) owes_table_size: bool,
-    /// Whether headers or data were sent since the host last asked.
-    pub(crate) has_answered: bool,
+    /// Whether the next header block must start with a dynamic table size update of 0, because the
+    /// client has reduced the table size below the default (RFC 7541, 4.2).
+    pub(crate) needs_table_size_update: bool,
+    /// Whether headers or data were sent since the host last checked.
+    pub(crate) has_responded: bool,
 }
 
 impl Outgoing {
@@ -43,8 +45,8 @@ impl Outgoing {
             window: i64::from(DEFAULT_WINDOW),
             stream_window: i64::from(DEFAULT_WINDOW),
             max_frame: DEFAULT_FRAME as usize,
-            owes_table_size: false,
-            has_answered: false,
+            needs_table_size_update: false,
+            has_responded: false,
         }
     }
 
@@ -57,20 +59,21 @@ impl Outgoing {
     }
 
     pub(crate) fn has_room_for_data(&self) -> bool {
-        self.bytes.len() - self.written < DATA_BYTES
+        self.bytes.len() - self.written < MAX_BUFFERED_DATA
     }
 
-    /// Whether most of the output is written. If so, the rest is moved to the buffer's beginning.
+    /// Returns whether most of the output has been written. If so, moves the rest to the start of
+    /// the buffer.
     pub(crate) fn begin_refill(&mut self) -> bool {
-        let is_low = self.bytes.len() - self.written < DATA_BYTES / 4;
+        let is_low = self.bytes.len() - self.written < MAX_BUFFERED_DATA / 4;
         if is_low {
             self.discard_written();
         }
         is_low
     }
 
-    /// The host has written `count` bytes more.
-    pub(crate) fn wrote(&mut self, count: usize) {
+    /// Records that the host has written `count` more bytes.
+    pub(crate) fn mark_written(&mut self, count: usize) {
         self.written = (self.written + count).min(self.bytes.len());
         // Without the second case, a client that reads slowly would make the buffer grow.
         if self.written == self.bytes.len() || self.written > HIGH_WATER {
@@ -85,16 +88,16 @@ impl Outgoing {
 
     /// Frees the buffer if it is large and empty.
     pub(crate) fn shrink(&mut self) {
-        if self.bytes.is_empty() && self.bytes.capacity() > KEEP_BYTES {
+        if self.bytes.is_empty() && self.bytes.capacity() > MAX_IDLE_CAPACITY {
             self.bytes = Vec::new();
         }
     }
 
     /// Sends a header block, in several frames if it does not fit into one.
-    pub(crate) fn put_block(&mut self, stream: u32, block: &[u8], ends: bool) {
-        self.has_answered = true;
-        let end = if ends { frame::END_STREAM } else { 0 };
-        if std::mem::take(&mut self.owes_table_size) {
+    pub(crate) fn put_block(&mut self, stream: u32, block: &[u8], end_stream: bool) {
+        self.has_responded = true;
+        let end = if end_stream { frame::END_STREAM } else { 0 };
+        if std::mem::take(&mut self.needs_table_size_update) {
             // A table size of 0, which stays valid whatever the client sets later.
             let block = [&[0x20], block].concat();
             return self.put_fragments(stream, &block, end);
@@ -116,15 +119,16 @@ impl Outgoing {
         }
     }
 
-    /// Begins a frame of `length` bytes of data, which the caller appends.
-    pub(crate) fn put_data_head(&mut self, stream: u32, length: usize, ends: bool) {
-        self.has_answered = true;
+    /// Writes the header of a DATA frame. The caller appends `length` bytes of data.
+    pub(crate) fn put_data_head(&mut self, stream: u32, length: usize, end_stream: bool) {
+        self.has_responded = true;
         self.window -= length as i64;
         // Grows to the full size in one step, because each step copies the buffer.
-        if self.bytes.len() + length > self.bytes.capacity().max(KEEP_BYTES / 2) {
-            self.bytes.reserve((DATA_BYTES + 2 * DATA_FRAME).saturating_sub(self.bytes.len()));
+        if self.bytes.len() + length > self.bytes.capacity().max(MAX_IDLE_CAPACITY / 2) {
+            self.bytes
+                .reserve((MAX_BUFFERED_DATA + 2 * MAX_DATA_FRAME).saturating_sub(self.bytes.len()));
         }
-        let end = if ends { frame::END_STREAM } else { 0 };
+        let end = if end_stream { frame::END_STREAM } else { 0 };
         put_head(&mut self.bytes, frame::DATA, end, stream, length);
     }
 
@@ -134,7 +138,7 @@ impl Outgoing {
     }
 }
 
-/// The block of a response to a request whose head is too large (RFC 6585, 5).
-pub(crate) fn too_large() -> Block {
-    Block::of_status(431)
+/// The header block of a 431 response, for a request whose headers are too large (RFC 6585, 5).
+pub(crate) fn headers_too_large() -> HeaderBlock {
+    HeaderBlock::with_status(431)
 }

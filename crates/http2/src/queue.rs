@@ -1,4 +1,4 @@
-//! The data of one response that is not in the output yet.
+//! A stream's send queue: response data that is not in the output yet.
 
 use std::collections::VecDeque;
 
@@ -7,16 +7,16 @@ use bytes::{Buf, Bytes};
 /// The buffer for small messages grows up to about this size.
 const TAIL_BYTES: usize = 4096;
 
-/// Pieces of data in their order. None of them is empty.
+/// A FIFO queue of data chunks, none of them empty.
 #[derive(Debug, Default)]
-pub(crate) struct Queue {
-    pieces: VecDeque<Bytes>,
-    /// Small messages behind the pieces, which share one buffer.
+pub(crate) struct SendQueue {
+    chunks: VecDeque<Bytes>,
+    /// A buffer that coalesces the small messages queued after `chunks`.
     tail: Vec<u8>,
     len: usize,
 }
 
-impl Queue {
+impl SendQueue {
     /// The number of bytes.
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -26,15 +26,15 @@ impl Queue {
         self.len == 0
     }
 
-    pub(crate) fn push(&mut self, piece: Bytes) {
-        if !piece.is_empty() {
+    pub(crate) fn push(&mut self, chunk: Bytes) {
+        if !chunk.is_empty() {
             self.close_tail();
-            self.len += piece.len();
-            self.pieces.push_back(piece);
+            self.len += chunk.len();
+            self.chunks.push_back(chunk);
         }
     }
 
-    /// Adds the bytes that `write` appends, which are about `length`.
+    /// Queues the bytes that `write` appends; `length` is an estimate of their size.
     pub(crate) fn append(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>)) {
         // Growing a long buffer would copy it.
         if self.tail.len() + length > self.tail.capacity().max(TAIL_BYTES) {
@@ -48,21 +48,21 @@ impl Queue {
 
     fn close_tail(&mut self) {
         if !self.tail.is_empty() {
-            self.pieces.push_back(std::mem::take(&mut self.tail).into());
+            self.chunks.push_back(std::mem::take(&mut self.tail).into());
         }
     }
 
-    /// Moves the first `count` bytes to the end of `output`. A piece is dropped with its last byte.
+    /// Moves the first `count` bytes to the end of `output`. A chunk is dropped with its last byte.
     pub(crate) fn move_to(&mut self, output: &mut Vec<u8>, mut count: usize) {
         self.close_tail();
         while count > 0
-            && let Some(piece) = self.pieces.front_mut()
+            && let Some(chunk) = self.chunks.front_mut()
         {
-            let part = count.min(piece.len());
-            output.extend_from_slice(&piece[..part]);
-            piece.advance(part);
-            if piece.is_empty() {
-                self.pieces.pop_front();
+            let part = count.min(chunk.len());
+            output.extend_from_slice(&chunk[..part]);
+            chunk.advance(part);
+            if chunk.is_empty() {
+                self.chunks.pop_front();
             }
             count -= part;
             self.len -= part;

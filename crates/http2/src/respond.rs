@@ -6,45 +6,46 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 
 use crate::connection::Connection;
-use crate::error::{Gone, Reason};
-use crate::hpack::Block;
-use crate::outgoing::DATA_FRAME;
-use crate::streams::{End, StreamKey, remember, wake};
+use crate::error::{Reason, StreamGone};
+use crate::hpack::HeaderBlock;
+use crate::outgoing::MAX_DATA_FRAME;
+use crate::streams::{ResponseEnd, StreamKey, register_waker, wake};
 
-/// A frame of at least this size counts as progress, also if the client's window has cut it.
-const WORTHWHILE: usize = 256;
-/// How many ended streams the scheduler may contain, besides one for each stream with data.
-const ENDED_IN_SCHEDULER: usize = 64;
-/// A stream collects further messages for the next write while it has fewer bytes than this.
-const GATHERED: i64 = 128 * 1024;
+/// A frame of at least this size counts as progress, even if the client's window has truncated it.
+const MIN_PROGRESS_BYTES: usize = 256;
+/// How many ended streams may linger in the scheduler, in addition to one for each stream with
+/// data.
+const MAX_ENDED_IN_SCHEDULER: usize = 64;
+/// A stream batches further messages for the next write while its queue is smaller than this.
+const MAX_STREAM_BATCH_BYTES: i64 = 128 * 1024;
 
 impl Connection {
-    /// The data that has arrived, cut anywhere; `None` at the end of the request. Taking data lets
-    /// the client send more.
+    /// Returns the request data that has arrived, split anywhere, or `None` at the end of the
+    /// request. Taking data reopens the client's flow-control window.
     pub fn poll_data(
         &mut self,
         key: StreamKey,
         cx: &Context<'_>,
-    ) -> Poll<Option<Result<Bytes, Gone>>> {
-        let Some(stream) = self.streams.get(key) else { return Poll::Ready(Some(Err(Gone))) };
-        if stream.unread.is_enough() || (stream.has_request_ended && !stream.unread.is_empty()) {
-            let (data, held) = stream.unread.take();
-            self.took(key, held);
+    ) -> Poll<Option<Result<Bytes, StreamGone>>> {
+        let Some(stream) = self.streams.get(key) else { return Poll::Ready(Some(Err(StreamGone))) };
+        if stream.unread.has_enough() || (stream.has_request_ended && !stream.unread.is_empty()) {
+            let (data, unreleased) = stream.unread.take();
+            self.consume_body(key, unreleased);
             return Poll::Ready(Some(Ok(data.into())));
         }
         if stream.has_request_ended {
             return Poll::Ready(None);
         }
-        remember(&mut stream.reader, cx);
+        register_waker(&mut stream.reader, cx);
         Poll::Pending
     }
 
-    /// Takes `data` back, which is the end of what [`Connection::poll_data`] has returned, because
-    /// the host needs `wanted` bytes in one piece. Further data is appended to it as it arrives,
-    /// and `poll_data` returns it when it is that long or the request has ended. Leaves `data` with
-    /// the host if nothing can follow it.
+    /// Pushes back `data`, the tail of what [`Connection::poll_data`] returned, because the host
+    /// needs `wanted` contiguous bytes. Further data is appended as it arrives, and `poll_data`
+    /// returns the buffer once it is that long or the request has ended. Leaves `data` with the
+    /// host if no more data can follow.
     ///
-    /// The windows do not limit these bytes, so the host must limit `wanted`.
+    /// Flow control does not limit these bytes, so the host must limit `wanted`.
     pub fn put_back(&mut self, key: StreamKey, data: &mut Bytes, wanted: usize) {
         let Some(stream) = self.streams.get(key) else { return };
         if stream.has_request_ended && stream.unread.is_empty() {
@@ -52,23 +53,23 @@ impl Connection {
         }
         stream.unread.put_back(mem::take(data).into(), wanted);
         let released = stream.unread.release();
-        self.took(key, released);
+        self.consume_body(key, released);
     }
 
-    /// Discards the rest of the request's body, so that the client can go on sending.
-    pub fn ignore_rest(&mut self, key: StreamKey) {
+    /// Discards the rest of the request's body, so that the client can keep sending.
+    pub fn discard_body(&mut self, key: StreamKey) {
         let Some(stream) = self.streams.get(key) else { return };
-        stream.is_ignored = true;
-        let (_, held) = stream.unread.take();
-        self.took(key, held);
+        stream.discards_body = true;
+        let (_, unreleased) = stream.unread.take();
+        self.consume_body(key, unreleased);
     }
 
-    /// The host has taken `count` bytes of the body.
-    pub(crate) fn took(&mut self, key: StreamKey, count: usize) {
+    /// Returns `count` bytes of the body, which the host has consumed, to the flow-control windows.
+    pub(crate) fn consume_body(&mut self, key: StreamKey, count: usize) {
         if count == 0 {
             return;
         }
-        self.give_credit(count);
+        self.release_capacity(count);
         let Some(stream) = self.streams.get(key) else { return };
         stream.credit += count as i64;
         if !stream.has_request_ended && stream.credit >= stream.receive_window {
@@ -81,55 +82,56 @@ impl Connection {
     /// Ready when the stream has ended, usually because the client has reset it.
     pub fn poll_gone(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<()> {
         let Some(stream) = self.streams.get(key) else { return Poll::Ready(()) };
-        remember(&mut stream.writer, cx);
+        register_waker(&mut stream.writer, cx);
         Poll::Pending
     }
 
     /// Ready when all earlier data of the stream is in the output. The task is also woken if the
     /// stream ends later.
-    pub fn poll_ready(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), Gone>> {
-        let Some(stream) = self.streams.get(key) else { return Poll::Ready(Err(Gone)) };
-        remember(&mut stream.writer, cx);
+    pub fn poll_ready(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), StreamGone>> {
+        let Some(stream) = self.streams.get(key) else { return Poll::Ready(Err(StreamGone)) };
+        register_waker(&mut stream.writer, cx);
         if stream.queue.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
-    /// As [`Connection::poll_ready`], but also ready while the earlier data is short and the client
-    /// accepts more. So the messages that a stream has at the same time share frames and a write.
-    pub fn poll_room(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), Gone>> {
+    /// Like [`Connection::poll_ready`], but also ready while little data is queued and the client's
+    /// windows have room. Messages that are available at the same time are thus batched into shared
+    /// frames and one write.
+    pub fn poll_room(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), StreamGone>> {
         let ready = self.poll_ready(key, cx);
         let Some(stream) = self.streams.get(key) else { return ready };
-        let room = GATHERED.min(stream.send_window).min(self.outgoing.window);
-        let has_room = (stream.queue.len() as i64) < room && self.backlog.lets_streams_gather();
+        let room = MAX_STREAM_BATCH_BYTES.min(stream.send_window).min(self.outgoing.window);
+        let has_room = (stream.queue.len() as i64) < room && self.backlog.allows_batching();
         if has_room { Poll::Ready(Ok(())) } else { ready }
     }
 
-    /// Bytes of the response that are not in the output yet.
-    pub fn waiting(&mut self, key: StreamKey) -> usize {
+    /// Number of response bytes that are queued and not in the output yet.
+    pub fn queued_bytes(&mut self, key: StreamKey) -> usize {
         self.streams.get(key).map_or(0, |stream| stream.queue.len())
     }
 
     /// Sends a whole response: its head, `length` bytes of data, which `write` appends, and
-    /// trailers. Does nothing if the stream has ended, and resets it if far too many responses wait
-    /// for the client.
+    /// trailers. Does nothing if the stream has ended, and resets it if far too many responses are
+    /// queued for the client.
     pub fn reply(
         &mut self,
         key: StreamKey,
-        head: &Block,
+        head: &HeaderBlock,
         length: usize,
         write: impl FnOnce(&mut Vec<u8>),
-        trailers: &Block,
+        trailers: &HeaderBlock,
     ) {
         if self.backlog.drops_responses() {
             return self.reset(key, Reason::EnhanceYourCalm);
         }
         let Some(stream) = self.streams.get(key) else { return };
-        stream.has_response_begun = true;
+        stream.has_response_started = true;
         self.outgoing.put_block(key.id, head.bytes(), false);
         if self.can_skip_queue(key, length) {
             self.outgoing.put_data_head(key.id, length, false);
             let end = self.outgoing.bytes.len() + length;
             write(&mut self.outgoing.bytes);
-            // The frame's length is sent already, so its data must have this length.
+            // The frame header is already written, so the data must have exactly this length.
             debug_assert_eq!(self.outgoing.bytes.len(), end);
             self.outgoing.bytes.resize(end, 0);
             self.outgoing.put_block(key.id, trailers.bytes(), true);
@@ -141,38 +143,38 @@ impl Connection {
         self.send_trailers(key, trailers);
     }
 
-    /// Sends the head of a response; with `ends`, it is the whole response.
-    pub fn send_head(&mut self, key: StreamKey, head: &Block, ends: bool) {
+    /// Sends the head of a response. With `end_stream`, that is the whole response.
+    pub fn send_head(&mut self, key: StreamKey, head: &HeaderBlock, end_stream: bool) {
         if let Some(stream) = self.streams.get(key) {
-            stream.has_response_begun = true;
-            self.outgoing.put_block(key.id, head.bytes(), ends);
-            if ends {
+            stream.has_response_started = true;
+            self.outgoing.put_block(key.id, head.bytes(), end_stream);
+            if end_stream {
                 self.finish(key);
             }
         }
     }
 
-    /// Sends a copy of `data`; with `ends`, it is the end of the response. See
+    /// Sends a copy of `data`. With `end_stream`, that ends the response. See
     /// [`Connection::poll_ready`].
-    pub fn send_data(&mut self, key: StreamKey, data: &[u8], ends: bool) {
+    pub fn send_data(&mut self, key: StreamKey, data: &[u8], end_stream: bool) {
         if !data.is_empty()
-            && !ends
+            && !end_stream
             && self.can_skip_queue(key, data.len())
             && let Some(stream) = self.streams.get(key)
         {
             self.outgoing.put_data_head(key.id, data.len(), false);
             self.outgoing.bytes.extend_from_slice(data);
             stream.send_window -= data.len() as i64;
-            return self.nuisances.progress();
+            return self.flood_limiter.record_progress();
         }
         self.send_bytes(key, Bytes::copy_from_slice(data));
-        if ends {
-            self.end(key, End::Data);
+        if end_stream {
+            self.end_response(key, ResponseEnd::Data);
         }
     }
 
     /// Adds `data` to the stream's queue without copying it. It is dropped when its last byte is in
-    /// the output, or when the stream ends. Small pieces share frames. See
+    /// the output, or when the stream ends. Small chunks share frames. See
     /// [`Connection::poll_ready`].
     pub fn send_bytes(&mut self, key: StreamKey, data: Bytes) {
         let Some(stream) = self.streams.get(key) else { return };
@@ -191,14 +193,14 @@ impl Connection {
         }
     }
 
-    /// Whether the host has begun a message and not queued all of it.
+    /// Whether the host has started a message but not queued all of it.
     pub fn is_inside_message(&mut self, key: StreamKey) -> bool {
         self.streams.get(key).is_some_and(|stream| stream.message_left > 0)
     }
 
-    /// Whether data waits for the client, or a message is incomplete.
+    /// Whether data is queued for the client, or a message is incomplete.
     pub fn has_unsent_data(&mut self, key: StreamKey) -> bool {
-        self.waiting(key) > 0 || self.is_inside_message(key)
+        self.queued_bytes(key) > 0 || self.is_inside_message(key)
     }
 
     /// Adds a small message of `length` bytes, which `write` appends, to the stream's queue. See
@@ -212,8 +214,8 @@ impl Connection {
     }
 
     /// Ends the response with trailers.
-    pub fn send_trailers(&mut self, key: StreamKey, trailers: &Block) {
-        self.end(key, End::Trailers(trailers.bytes().to_vec()));
+    pub fn send_trailers(&mut self, key: StreamKey, trailers: &HeaderBlock) {
+        self.end_response(key, ResponseEnd::Trailers(trailers.bytes().to_vec()));
     }
 
     /// Ends the stream without a complete response, if it has not ended.
@@ -223,44 +225,45 @@ impl Connection {
         }
     }
 
-    /// Ends the stream at once: with `head` if the response has not begun, and otherwise with
+    /// Ends the stream at once: with `head` if the response has not started, and otherwise with
     /// `trailers`. A stream that [has unsent data](Connection::has_unsent_data) is reset instead.
-    pub fn abort(&mut self, key: StreamKey, head: &Block, trailers: &Block) {
+    pub fn abort(&mut self, key: StreamKey, head: &HeaderBlock, trailers: &HeaderBlock) {
         if self.has_unsent_data(key) {
             self.reset(key, Reason::Cancel);
-        } else if self.streams.get(key).is_some_and(|stream| stream.has_response_begun) {
+        } else if self.streams.get(key).is_some_and(|stream| stream.has_response_started) {
             self.send_trailers(key, trailers);
         } else {
             self.send_head(key, head, true);
         }
     }
 
-    /// Whether `length` bytes can go into the output now, as one frame and before no other data.
+    /// Whether `length` bytes can go straight into the output, as one frame and without overtaking
+    /// other data.
     fn can_skip_queue(&mut self, key: StreamKey, length: usize) -> bool {
         let Some(stream) = self.streams.get(key) else { return false };
         stream.queue.is_empty()
-            && length <= DATA_FRAME
+            && length <= MAX_DATA_FRAME
             && length as i64 <= stream.send_window.min(self.outgoing.window)
             && self.scheduler.len() == 0
             && self.outgoing.has_room_for_data()
     }
 
     /// Ends the response after the data in its queue.
-    fn end(&mut self, key: StreamKey, end: End) {
+    fn end_response(&mut self, key: StreamKey, end: ResponseEnd) {
         let Some(stream) = self.streams.get(key) else { return };
         if !stream.queue.is_empty() {
             stream.end = end;
             return;
         }
         match end {
-            End::Open => return,
-            End::Data => self.outgoing.put_data_head(key.id, 0, true),
-            End::Trailers(block) => self.outgoing.put_block(key.id, &block, true),
+            ResponseEnd::Open => return,
+            ResponseEnd::Data => self.outgoing.put_data_head(key.id, 0, true),
+            ResponseEnd::Trailers(block) => self.outgoing.put_block(key.id, &block, true),
         }
         self.finish(key);
     }
 
-    /// Lets the stream wait for its turn, if it has data and its window is open.
+    /// Adds the stream to the scheduler, if it has data and its window is open.
     pub(crate) fn schedule(&mut self, key: StreamKey) {
         let Some(stream) = self.streams.get(key) else { return };
         if stream.is_scheduled || stream.queue.is_empty() || stream.send_window <= 0 {
@@ -268,8 +271,9 @@ impl Connection {
         }
         stream.is_scheduled = true;
         self.scheduler.push(key, stream.queue.len());
-        // While the connection's window is closed, no turn removes the streams that have ended.
-        if self.scheduler.len() > 2 * self.backlog.streams() + ENDED_IN_SCHEDULER {
+        // While the connection's window is closed, nothing is popped, so ended streams would pile
+        // up.
+        if self.scheduler.len() > 2 * self.backlog.streams() + MAX_ENDED_IN_SCHEDULER {
             self.scheduler.retain(|key| self.streams.get(*key).is_some());
         }
     }
@@ -285,44 +289,44 @@ impl Connection {
         }
     }
 
-    /// Gives a stream its turn.
+    /// Sends one DATA frame from the queue of a scheduled stream.
     fn send_frame(&mut self, key: StreamKey) {
         let Some(stream) = self.streams.get(key) else { return };
         stream.is_scheduled = false;
         // New settings may have closed the stream's window while it waited.
         let window = stream.send_window.min(self.outgoing.window).max(0) as usize;
         let queued = stream.queue.len();
-        let length = queued.min(window).min(DATA_FRAME);
+        let length = queued.min(window).min(MAX_DATA_FRAME);
         if length == 0 {
             return;
         }
         let is_last = length == queued;
-        let ends = is_last && matches!(stream.end, End::Data);
-        self.outgoing.put_data_head(key.id, length, ends);
+        let end_stream = is_last && matches!(stream.end, ResponseEnd::Data);
+        self.outgoing.put_data_head(key.id, length, end_stream);
         stream.queue.move_to(&mut self.outgoing.bytes, length);
         stream.send_window -= length as i64;
         self.backlog.update(queued, queued - length);
-        if is_last || length >= WORTHWHILE {
-            self.nuisances.progress();
+        if is_last || length >= MIN_PROGRESS_BYTES {
+            self.flood_limiter.record_progress();
         }
-        if ends {
+        if end_stream {
             self.finish(key);
         } else if is_last {
             wake(&mut stream.writer);
             let end = mem::take(&mut stream.end);
-            self.end(key, end);
+            self.end_response(key, end);
         } else {
             self.schedule(key);
         }
     }
 
-    /// The response is complete. If the request is not, the client is asked to stop sending it
-    /// (RFC 9113, 8.1).
+    /// Closes a stream whose response is complete. If the request is not complete, tells the client
+    /// to stop sending it (RFC 9113, 8.1).
     fn finish(&mut self, key: StreamKey) {
-        self.nuisances.progress();
+        self.flood_limiter.record_progress();
         match self.streams.get(key) {
             Some(stream) if !stream.has_request_ended => self.put_reset(key.id, Reason::NoError),
-            _ => self.forget(key),
+            _ => self.remove_stream(key),
         }
     }
 }

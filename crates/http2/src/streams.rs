@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::mem;
 use std::task::{Context, Waker};
 
-use crate::queue::Queue;
-use crate::unread::Unread;
+use crate::queue::SendQueue;
+use crate::receive_buffer::ReceiveBuffer;
 
-/// Names a stream. After the stream has ended, the name finds nothing.
+/// A handle to a stream. Once the stream has ended, lookups with its key fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamKey {
     pub(crate) id: u32,
@@ -16,11 +16,11 @@ pub struct StreamKey {
 
 /// How a response ends once its data is sent.
 #[derive(Debug, Default)]
-pub(crate) enum End {
-    /// Not yet.
+pub(crate) enum ResponseEnd {
+    /// The host has not ended the response yet.
     #[default]
     Open,
-    /// With the last data.
+    /// With END_STREAM on the last DATA frame.
     Data,
     /// With trailers, an encoded header block.
     Trailers(Vec<u8>),
@@ -29,27 +29,27 @@ pub(crate) enum End {
 /// One request and its response.
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
-    /// By how many bytes the request's head is larger than an ordinary one.
+    /// By how many bytes the request's head exceeds `LARGE_HEAD_THRESHOLD`.
     pub(crate) head_excess: usize,
     /// Whether the head of the response was sent.
-    pub(crate) has_response_begun: bool,
-    /// Whether the client has sent everything.
+    pub(crate) has_response_started: bool,
+    /// Whether the client has sent the whole request.
     pub(crate) has_request_ended: bool,
-    /// Whether the host reads no further data of the request.
-    pub(crate) is_ignored: bool,
-    pub(crate) unread: Unread,
-    /// How much data the request still has, if it has announced it.
+    /// Whether the rest of the request's body is discarded.
+    pub(crate) discards_body: bool,
+    pub(crate) unread: ReceiveBuffer,
+    /// Remaining bytes of the request's body, if it has a `content-length`.
     pub(crate) content_left: Option<u64>,
-    /// How much the client may still send.
+    /// The receive window: how many bytes the client may still send.
     pub(crate) receive_window: i64,
-    /// Data that the host has taken, and that the client may send again once it is told so.
+    /// Bytes that the host has consumed, but that no WINDOW_UPDATE has returned to the client yet.
     pub(crate) credit: i64,
-    /// How much the client still accepts. Negative after it has reduced the initial window.
+    /// The send window. Can become negative when the client reduces the initial window size.
     pub(crate) send_window: i64,
-    pub(crate) queue: Queue,
+    pub(crate) queue: SendQueue,
     /// The bytes of the current message that the host has not queued yet.
     pub(crate) message_left: usize,
-    pub(crate) end: End,
+    pub(crate) end: ResponseEnd,
     /// Whether the stream is in the scheduler.
     pub(crate) is_scheduled: bool,
     pub(crate) reader: Option<Waker>,
@@ -69,33 +69,33 @@ pub(crate) fn wake(waker: &mut Option<Waker>) {
     }
 }
 
-/// Remembers the task to wake.
-pub(crate) fn remember(place: &mut Option<Waker>, cx: &Context<'_>) {
-    match place {
+/// Stores the waker of the current task in `slot`.
+pub(crate) fn register_waker(slot: &mut Option<Waker>, cx: &Context<'_>) {
+    match slot {
         Some(waker) => waker.clone_from(cx.waker()),
-        None => *place = Some(cx.waker().clone()),
+        None => *slot = Some(cx.waker().clone()),
     }
 }
 
-/// Streams by number and by key. Numbers only grow, so the list of numbers is always sorted.
+/// The open streams, indexed by ID and by key. IDs only grow, so the list of IDs is always sorted.
 #[derive(Default)]
 pub(crate) struct Streams {
-    /// Each with its number, which is 0 in free slots.
+    /// Each stream with its ID, which is 0 in a free slot.
     slots: Vec<(u32, Stream)>,
     free: Vec<u32>,
-    /// Number and slot of each stream.
-    numbers: VecDeque<(u32, u32)>,
+    /// The ID and slot of each stream.
+    ids: VecDeque<(u32, u32)>,
 }
 
-/// Free slots above this number are given back when no stream is left.
-const KEEP_SLOTS: usize = 64;
+/// When the last stream ends, the slots are deallocated if there are more than this.
+const MAX_IDLE_SLOTS: usize = 64;
 
 impl Streams {
     pub(crate) fn len(&self) -> usize {
-        self.numbers.len()
+        self.ids.len()
     }
 
-    /// Adds a stream whose number is higher than all others.
+    /// Adds a stream whose ID is higher than all others.
     pub(crate) fn insert(&mut self, id: u32, stream: Stream) -> StreamKey {
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -107,13 +107,13 @@ impl Streams {
                 (self.slots.len() - 1) as u32
             }
         };
-        self.numbers.push_back((id, slot));
+        self.ids.push_back((id, slot));
         StreamKey { id, slot }
     }
 
     pub(crate) fn find(&self, id: u32) -> Option<StreamKey> {
-        let place = self.place(id)?;
-        Some(StreamKey { id, slot: self.numbers[place].1 })
+        let slot = self.index_of(id)?;
+        Some(StreamKey { id, slot: self.ids[slot].1 })
     }
 
     pub(crate) fn get(&mut self, key: StreamKey) -> Option<&mut Stream> {
@@ -123,25 +123,25 @@ impl Streams {
 
     pub(crate) fn remove(&mut self, key: StreamKey) -> Option<Stream> {
         self.get(key)?;
-        self.numbers.remove(self.place(key.id)?);
+        self.ids.remove(self.index_of(key.id)?);
         let (_, stream) = mem::take(&mut self.slots[key.slot as usize]);
         self.free.push(key.slot);
-        if self.numbers.is_empty() && self.slots.len() > KEEP_SLOTS {
+        if self.ids.is_empty() && self.slots.len() > MAX_IDLE_SLOTS {
             *self = Streams::default();
         }
         Some(stream)
     }
 
     pub(crate) fn keys(&self) -> Vec<StreamKey> {
-        self.numbers.iter().map(|(id, slot)| StreamKey { id: *id, slot: *slot }).collect()
+        self.ids.iter().map(|(id, slot)| StreamKey { id: *id, slot: *slot }).collect()
     }
 
-    fn place(&self, id: u32) -> Option<usize> {
+    fn index_of(&self, id: u32) -> Option<usize> {
         // Most frames belong to the newest stream.
-        if self.numbers.back().is_some_and(|(last, _)| *last == id) {
-            return Some(self.numbers.len() - 1);
+        if self.ids.back().is_some_and(|(last, _)| *last == id) {
+            return Some(self.ids.len() - 1);
         }
-        self.numbers.binary_search_by_key(&id, |(id, _)| *id).ok()
+        self.ids.binary_search_by_key(&id, |(id, _)| *id).ok()
     }
 }
 

@@ -1,5 +1,6 @@
-//! Reads the fuzzer's input as actions of a client and of a host, and checks the server's output:
-//! it keeps the windows, contains each response's bytes in order, and leaves none of them behind.
+//! Interprets the fuzzer's input as actions of a client and of a host, and checks the server's
+//! output: it respects the flow-control windows, contains each response's bytes in order, and
+//! leaves no data unsent.
 #![no_main]
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ const END_STREAM: u8 = 0x1;
 const END_HEADERS: u8 = 0x4;
 const DEFAULT_WINDOW: i64 = 65_535;
 
-/// Each response is a part of the endless repetition of this text.
+/// Each response body is a prefix of this text, repeated endlessly.
 const TEXT: &[u8] = b"The quick brown fox jumps over the lazy dog, again and again.";
 
 fn text(offset: usize, length: usize) -> Vec<u8> {
@@ -36,7 +37,7 @@ fn number(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte)) & 0x7fff_ffff
 }
 
-/// A request whose response the host has not ended.
+/// A request whose response the host has not finished.
 struct Call {
     key: StreamKey,
     sent: usize,
@@ -48,14 +49,15 @@ struct Run {
     calls: Vec<Call>,
     keys: Vec<StreamKey>,
     last_stream: u32,
-    /// Output that is not a whole frame yet.
+    /// Output that does not yet form a complete frame.
     written: Vec<u8>,
-    /// By stream, 0 for the connection: the sums of the client's increments and the server's data.
+    /// Totals of the client's window increments and of the server's data, by stream (0 is the
+    /// connection).
     granted: BTreeMap<u32, i64>,
     received: BTreeMap<u32, usize>,
     /// The largest initial window that the client has set.
     initial_window: i64,
-    /// False after bytes that are no frame, because they may change windows.
+    /// False once raw bytes have been sent, because they may have changed the windows.
     knows_windows: bool,
     has_failed: bool,
 }
@@ -86,7 +88,7 @@ impl Run {
     }
 
     fn client(&mut self, input: &mut Unstructured<'_>) -> Result<()> {
-        // One of the newest streams, or the connection.
+        // Pick one of the newest streams, or stream 0 (the connection).
         let stream = self.last_stream.saturating_sub(input.int_in_range(0..=9)? * 2);
         let amount = u32::from(input.arbitrary::<u16>()?);
         match input.int_in_range(0..=7)? {
@@ -132,7 +134,7 @@ impl Run {
         let place = input.choose_index(self.calls.len())?;
         let Call { key, sent } = self.calls[place];
         let length = usize::from(input.arbitrary::<u16>()?) * 4 >> input.int_in_range(0..=15)?;
-        let (head, trailers) = (Block::of_status(200), Block::new().with("a", b"b"));
+        let (head, trailers) = (Block::with_status(200), Block::new().with("a", b"b"));
         let action = input.int_in_range(0..=9)?;
         match action {
             0 => {
@@ -141,7 +143,7 @@ impl Run {
                     server.put_back(key, &mut rest, length);
                 }
             }
-            1 => server.ignore_rest(key),
+            1 => server.discard_body(key),
             2 => server.send_head(key, &head, false),
             3 => server.send_data(key, &text(sent, length), false),
             4 => server.send_bytes(key, text(sent, length).into()),
@@ -159,12 +161,13 @@ impl Run {
         Ok(())
     }
 
-    /// Writes at most `most` bytes, and checks the frames; returns how many it has written.
+    /// Writes at most `max_bytes` of output and checks the frames. Returns the number of bytes
+    /// written.
     fn write(&mut self, most: usize) -> usize {
         let output = self.server.output();
         let count = output.len().min(most);
         self.written.extend_from_slice(&output[..count]);
-        self.server.wrote(count);
+        self.server.mark_written(count);
         let written = std::mem::take(&mut self.written);
         let mut rest = &written[..];
         while let Some((head, after)) = rest.split_first_chunk::<9>()

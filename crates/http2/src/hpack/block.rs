@@ -1,41 +1,42 @@
-//! Header blocks of the server.
+//! Encodes the server's header blocks.
 //!
-//! They never use the dynamic table, so a block can be encoded once and sent on every connection.
+//! These blocks never use the dynamic table, so a block can be encoded once and sent on every
+//! connection.
 
-use super::table::STATIC;
+use super::table::STATIC_TABLE;
 
 /// An encoded header block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Block(Vec<u8>);
+pub struct HeaderBlock(Vec<u8>);
 
-impl Block {
+impl HeaderBlock {
     /// A block without fields, for trailers.
-    pub fn new() -> Block {
-        Block::default()
+    pub fn new() -> HeaderBlock {
+        HeaderBlock::default()
     }
 
     /// The head of a response with this status.
-    pub fn of_status(status: u16) -> Block {
-        Block::new().with(":status", status.to_string().as_bytes())
+    pub fn with_status(status: u16) -> HeaderBlock {
+        HeaderBlock::new().with(":status", status.to_string().as_bytes())
     }
 
     /// Adds a field. The name must be lower case.
     #[must_use]
-    pub fn with(mut self, name: &str, value: &[u8]) -> Block {
+    pub fn with(mut self, name: &str, value: &[u8]) -> HeaderBlock {
         self.put(name, value);
         self
     }
 
-    /// As [`Block::with`].
+    /// Adds a field in place. The name must be lower case, as for [`HeaderBlock::with`].
     pub fn put(&mut self, name: &str, value: &[u8]) {
-        let Block(bytes) = self;
+        let HeaderBlock(bytes) = self;
         let known = |(entry, text): &(&str, &str)| *entry == name && text.as_bytes() == value;
         if !value.is_empty()
-            && let Some(index) = STATIC.iter().position(known)
+            && let Some(index) = STATIC_TABLE.iter().position(known)
         {
             return put_integer(bytes, 0x80, 7, index + 1);
         }
-        match STATIC.iter().position(|(entry, _)| *entry == name) {
+        match STATIC_TABLE.iter().position(|(entry, _)| *entry == name) {
             Some(index) => put_integer(bytes, 0, 4, index + 1),
             None => {
                 bytes.push(0);
@@ -50,14 +51,15 @@ impl Block {
     }
 }
 
-/// Appends an integer whose first part shares a byte with `mark` (RFC 7541, 5.1).
-fn put_integer(output: &mut Vec<u8>, mark: u8, bits: u32, value: usize) {
-    let most = (1 << bits) - 1;
-    if value < most {
-        return output.push(mark | value as u8);
+/// Appends an integer with a prefix of `bits` bits; `flags` fills the rest of the first byte (RFC
+/// 7541, 5.1).
+fn put_integer(output: &mut Vec<u8>, flags: u8, bits: u32, value: usize) {
+    let max = (1 << bits) - 1;
+    if value < max {
+        return output.push(flags | value as u8);
     }
-    output.push(mark | most as u8);
-    let mut rest = value - most;
+    output.push(flags | max as u8);
+    let mut rest = value - max;
     while rest >= 0x80 {
         output.push(0x80 | (rest & 0x7f) as u8);
         rest >>= 7;

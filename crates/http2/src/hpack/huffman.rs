@@ -19,17 +19,18 @@ const LENGTHS: [u8; SYMBOLS] = [
     24, 20, 21, 22, 21, 21, 23, 22, 22, 25, 25, 24, 24, 26, 23, 26, 27, 26, 26, 27, 27, 27, 27,
     27, 28, 27, 27, 27, 27, 27, 26, 30,
 ];
-/// All bytes, and the end of a string.
+/// Number of symbols: all bytes, plus EOS (end of string).
 const SYMBOLS: usize = 257;
-/// The symbol that fills the last byte of a string; it must not occur as a whole.
-const END: u16 = 256;
-const LONGEST: usize = 30;
-/// Codes up to this length are found by one look-up: those of all letters and digits.
-const SHORT: usize = 9;
+/// The EOS symbol. A prefix of its code pads the last byte of a string; the full code must not
+/// occur.
+const EOS: u16 = 256;
+const MAX_CODE_BITS: usize = 30;
+/// Codes up to this length, which include all letters and digits, are decoded by one table lookup.
+const LOOKUP_BITS: usize = 9;
 
-/// What decoding needs to know of the codes of one length.
+/// Decoding parameters for the codes of one length.
 #[derive(Clone, Copy)]
-struct Length {
+struct CodeRange {
     /// The first code, shifted to the upper end of 32 bits.
     first: u64,
     /// The first number above the codes of this length and all shorter ones, shifted likewise.
@@ -40,15 +41,15 @@ struct Length {
 
 /// The symbols, ordered by their codes.
 const SORTED: [u16; SYMBOLS] = sorted();
-const BY_LENGTH: [Length; LONGEST + 1] = by_length();
-/// For each beginning of `SHORT` bits: the symbol times 16, plus the length of its code; 0 for
-/// longer codes.
-static BY_BEGINNING: [u16; 1 << SHORT] = by_beginning();
+const BY_LENGTH: [CodeRange; MAX_CODE_BITS + 1] = by_length();
+/// Lookup table indexed by the next `LOOKUP_BITS` bits: the symbol times 16, plus the length of its
+/// code; 0 for longer codes.
+static BY_PREFIX: [u16; 1 << LOOKUP_BITS] = by_prefix();
 
 const fn sorted() -> [u16; SYMBOLS] {
     let mut sorted = [0; SYMBOLS];
     let (mut next, mut length) = (0, 1);
-    while length <= LONGEST {
+    while length <= MAX_CODE_BITS {
         let mut symbol = 0;
         while symbol < SYMBOLS {
             if LENGTHS[symbol] as usize == length {
@@ -62,10 +63,10 @@ const fn sorted() -> [u16; SYMBOLS] {
     sorted
 }
 
-const fn by_length() -> [Length; LONGEST + 1] {
-    let mut table = [Length { first: 0, limit: 0, position: 0 }; LONGEST + 1];
+const fn by_length() -> [CodeRange; MAX_CODE_BITS + 1] {
+    let mut table = [CodeRange { first: 0, limit: 0, position: 0 }; MAX_CODE_BITS + 1];
     let (mut code, mut position, mut length) = (0, 0, 1);
-    while length <= LONGEST {
+    while length <= MAX_CODE_BITS {
         code <<= 1;
         let (first, start) = (code, position);
         while position < SYMBOLS && LENGTHS[SORTED[position] as usize] as usize == length {
@@ -73,39 +74,39 @@ const fn by_length() -> [Length; LONGEST + 1] {
             position += 1;
         }
         let shift = 32 - length;
-        table[length] = Length { first: first << shift, limit: code << shift, position: start };
+        table[length] = CodeRange { first: first << shift, limit: code << shift, position: start };
         length += 1;
     }
     table
 }
 
-const fn by_beginning() -> [u16; 1 << SHORT] {
-    let mut table = [0; 1 << SHORT];
-    let mut beginning = 0;
-    while beginning < table.len() {
-        let (symbol, length) = search((beginning as u64) << (32 - SHORT), 1);
-        if length <= SHORT {
-            table[beginning] = symbol << 4 | length as u16;
+const fn by_prefix() -> [u16; 1 << LOOKUP_BITS] {
+    let mut table = [0; 1 << LOOKUP_BITS];
+    let mut prefix = 0;
+    while prefix < table.len() {
+        let (symbol, length) = search((prefix as u64) << (32 - LOOKUP_BITS), 1);
+        if length <= LOOKUP_BITS {
+            table[prefix] = symbol << 4 | length as u16;
         }
-        beginning += 1;
+        prefix += 1;
     }
     table
 }
 
-/// The symbol and the length of the code with which 32 bits begin, if it has at least `length`
-/// bits.
+/// Finds the symbol and length of the code at the start of 32 `bits`, given that the code has at
+/// least `length` bits.
 const fn search(bits: u64, mut length: usize) -> (u16, usize) {
-    while length < LONGEST && bits >= BY_LENGTH[length].limit {
+    while length < MAX_CODE_BITS && bits >= BY_LENGTH[length].limit {
         length += 1;
     }
-    let Length { first, position, .. } = BY_LENGTH[length];
+    let CodeRange { first, position, .. } = BY_LENGTH[length];
     (SORTED[position + ((bits - first) >> (32 - length)) as usize], length)
 }
 
 /// Appends the decoded string to `output`; returns `None` if the code is invalid.
 pub(super) fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
     let mut input = input.iter();
-    // The next `count` bits, from the upper end.
+    // A buffer of the next `count` input bits, left-aligned.
     let (mut bits, mut count) = (0_u64, 0);
     loop {
         while count <= 56
@@ -114,15 +115,15 @@ pub(super) fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
             bits |= u64::from(*byte) << (56 - count);
             count += 8;
         }
-        let (symbol, length) = match BY_BEGINNING[(bits >> (64 - SHORT)) as usize] {
-            0 => search(bits >> 32, SHORT + 1),
+        let (symbol, length) = match BY_PREFIX[(bits >> (64 - LOOKUP_BITS)) as usize] {
+            0 => search(bits >> 32, LOOKUP_BITS + 1),
             found => (found >> 4, usize::from(found & 0xf)),
         };
         if length > count {
-            // Only padding may be left: the first bits of `END`, which are ones, in the last byte.
+            // Only padding may be left: the first bits of `EOS`, which are ones, in the last byte.
             return (count < 8 && bits.leading_ones() as usize == count).then_some(());
         }
-        if symbol == END {
+        if symbol == EOS {
             return None;
         }
         output.push(symbol as u8);
@@ -155,13 +156,13 @@ mod tests {
         let mut codes = std::collections::HashSet::new();
         for (position, symbol) in SORTED.iter().enumerate() {
             let length = usize::from(LENGTHS[usize::from(*symbol)]);
-            let Length { first, position: start, .. } = BY_LENGTH[length];
+            let CodeRange { first, position: start, .. } = BY_LENGTH[length];
             let bits = first + (((position - start) as u64) << (32 - length));
             assert_eq!(search(bits, 1), (*symbol, length));
             assert!(codes.insert(bits));
         }
         // The last code consists of ones only, so the code is complete.
-        assert_eq!(BY_LENGTH[LONGEST].limit, 1 << 32);
+        assert_eq!(BY_LENGTH[MAX_CODE_BITS].limit, 1 << 32);
     }
 
     #[test]

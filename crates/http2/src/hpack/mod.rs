@@ -4,23 +4,23 @@ mod block;
 mod huffman;
 mod table;
 
-pub use self::block::Block;
+pub use self::block::HeaderBlock;
 use self::table::{DynamicTable, ENTRY_OVERHEAD};
 
 /// The buffer for literal fields shrinks to this size after each block.
-const KEEP_BYTES: usize = 16 * 1024;
+const MAX_IDLE_CAPACITY: usize = 16 * 1024;
 
-/// A list of header fields, in one allocation for their text.
+/// A list of header fields, whose names and values share one allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fields {
+pub struct HeaderFields {
     text: Vec<u8>,
     /// Where each field's name and value end in `text`.
     ends: Vec<(u32, u32)>,
-    /// The size as RFC 9113 counts it (6.5.2).
+    /// The header list size, as RFC 9113 counts it (6.5.2).
     size: usize,
 }
 
-impl Fields {
+impl HeaderFields {
     pub fn len(&self) -> usize {
         self.ends.len()
     }
@@ -38,7 +38,7 @@ impl Fields {
         self.skip(0)
     }
 
-    /// As [`Fields::iter`], without the first `count` fields.
+    /// Like [`HeaderFields::iter`], without the first `count` fields.
     pub(crate) fn skip(&self, count: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
         (count..self.ends.len()).filter_map(|index| self.get(index))
     }
@@ -50,11 +50,10 @@ impl Fields {
         Some((self.text.get(start..name as usize)?, self.text.get(name as usize..value as usize)?))
     }
 
-    /// Adds a field, unless the list would become larger than `most`. Its size is counted in any
-    /// case.
-    fn push(&mut self, name: &[u8], value: &[u8], most: usize) {
+    /// Adds a field, unless the list would exceed `max`. Its size is counted either way.
+    fn push(&mut self, name: &[u8], value: &[u8], max: usize) {
         self.size += name.len() + value.len() + ENTRY_OVERHEAD;
-        if self.size > most {
+        if self.size > max {
             return;
         }
         self.text.extend_from_slice(name);
@@ -67,16 +66,16 @@ impl Fields {
 /// Decodes the header blocks of one connection.
 pub(crate) struct Decoder {
     table: DynamicTable,
-    /// The name and value of a literal field.
+    /// Scratch buffer for the name and value of a literal field.
     literal: Vec<u8>,
-    /// The largest list of fields.
+    /// Maximum header list size.
     max_list: usize,
 }
 
-/// Header fields, or the fact that there were too many.
+/// The result of decoding a header block: its fields, unless the list is too large.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Decoded {
-    Fields(Fields),
+pub(crate) enum DecodedBlock {
+    HeaderFields(HeaderFields),
     TooLarge,
 }
 
@@ -85,7 +84,7 @@ impl Decoder {
         Decoder { table: DynamicTable::new(), literal: Vec::new(), max_list }
     }
 
-    /// As long as this is the same, equal blocks mean equal fields.
+    /// The dynamic table's version. While it is unchanged, equal blocks decode to equal fields.
     pub(crate) fn version(&self) -> u64 {
         self.table.version()
     }
@@ -95,12 +94,12 @@ impl Decoder {
     ///
     /// A list that is too large is decoded to its end as well, because later blocks refer to its
     /// fields, but its fields are not stored.
-    pub(crate) fn decode(&mut self, mut block: &[u8]) -> Option<Decoded> {
+    pub(crate) fn decode(&mut self, mut block: &[u8]) -> Option<DecodedBlock> {
         let mut fields =
-            Fields { text: Vec::with_capacity(256), ends: Vec::with_capacity(12), size: 0 };
+            HeaderFields { text: Vec::with_capacity(256), ends: Vec::with_capacity(12), size: 0 };
         while let Some(first) = block.first().copied() {
             if first & 0x80 != 0 {
-                let index = integer(&mut block, 7)?;
+                let index = read_integer(&mut block, 7)?;
                 let (name, value) = self.table.get(index)?;
                 fields.push(name, value, self.max_list);
             } else if first & 0xc0 == 0x40 {
@@ -109,11 +108,11 @@ impl Decoder {
                 fields.push(name, value, self.max_list);
                 self.table.insert(name, value);
             } else if first & 0xe0 == 0x20 {
-                // The size changes only at the beginning of a block (RFC 7541, 4.2).
+                // A table size update is allowed only at the start of a block (RFC 7541, 4.2).
                 if fields.size > 0 {
                     return None;
                 }
-                self.table.resize(integer(&mut block, 5)?)?;
+                self.table.resize(read_integer(&mut block, 5)?)?;
             } else {
                 let name = self.literal(&mut block, 4)?;
                 let (name, value) = self.literal.split_at(name);
@@ -121,32 +120,32 @@ impl Decoder {
             }
         }
         self.literal.clear();
-        self.literal.shrink_to(KEEP_BYTES);
+        self.literal.shrink_to(MAX_IDLE_CAPACITY);
         let is_too_large = fields.size > self.max_list;
-        Some(if is_too_large { Decoded::TooLarge } else { Decoded::Fields(fields) })
+        Some(if is_too_large { DecodedBlock::TooLarge } else { DecodedBlock::HeaderFields(fields) })
     }
 
     /// Reads a literal field into `self.literal`; returns the length of its name. The name may be
     /// that of an entry, whose index is in the lower `bits` of the first byte.
     fn literal(&mut self, block: &mut &[u8], bits: u32) -> Option<usize> {
         self.literal.clear();
-        match integer(block, bits)? {
-            0 => string(block, &mut self.literal)?,
+        match read_integer(block, bits)? {
+            0 => read_string(block, &mut self.literal)?,
             index => self.literal.extend_from_slice(self.table.get(index)?.0),
         }
         let name = self.literal.len();
-        string(block, &mut self.literal)?;
+        read_string(block, &mut self.literal)?;
         Some(name)
     }
 }
 
-/// Reads an integer whose first part is in the lower `bits` of the first byte (RFC 7541, 5.1).
-fn integer(block: &mut &[u8], bits: u32) -> Option<usize> {
+/// Reads an integer with a prefix of `bits` bits (RFC 7541, 5.1).
+fn read_integer(block: &mut &[u8], bits: u32) -> Option<usize> {
     let (first, mut rest) = block.split_first()?;
-    let most = (1_usize << bits) - 1;
-    let mut value = usize::from(*first) & most;
-    if value == most {
-        // Four bytes more are enough for every length and index that can be valid.
+    let max = (1_usize << bits) - 1;
+    let mut value = usize::from(*first) & max;
+    if value == max {
+        // Four continuation bytes are enough for every valid length and index.
         for shift in [0, 7, 14, 21] {
             let (next, after) = rest.split_first()?;
             rest = after;
@@ -163,9 +162,9 @@ fn integer(block: &mut &[u8], bits: u32) -> Option<usize> {
 }
 
 /// Reads a string (RFC 7541, 5.2) and appends it to `output`.
-fn string(block: &mut &[u8], output: &mut Vec<u8>) -> Option<()> {
+fn read_string(block: &mut &[u8], output: &mut Vec<u8>) -> Option<()> {
     let is_encoded = block.first()? & 0x80 != 0;
-    let length = integer(block, 7)?;
+    let length = read_integer(block, 7)?;
     let (text, rest) = block.split_at_checked(length)?;
     *block = rest;
     if is_encoded {

@@ -1,10 +1,10 @@
-//! The tables of header fields: the static one (RFC 7541, Appendix A) and the client's own.
+//! The HPACK header tables: the static table (RFC 7541, Appendix A) and the client's dynamic table.
 
 use std::collections::VecDeque;
 
 /// The static table. Its first entry has the index 1.
 #[rustfmt::skip]
-pub(super) const STATIC: [(&str, &str); 61] = [
+pub(super) const STATIC_TABLE: [(&str, &str); 61] = [
     (":authority", ""),
     (":method", "GET"),
     (":method", "POST"),
@@ -68,16 +68,16 @@ pub(super) const STATIC: [(&str, &str); 61] = [
     ("www-authenticate", ""),
 ];
 
-/// What an entry counts in addition to its bytes (RFC 7541, 4.1).
+/// The size that an entry counts in addition to its name and value (RFC 7541, 4.1).
 pub(super) const ENTRY_OVERHEAD: usize = 32;
 /// The largest size of a client's table: the protocol's default, which this server keeps.
 pub(super) const MAX_BYTES: usize = 4096;
 
 struct Entry {
-    /// Name and value.
+    /// The name and value, concatenated.
     text: Box<[u8]>,
     /// The length of the name.
-    name: usize,
+    name_len: usize,
 }
 
 /// The fields that the client has sent and may refer to, newest first.
@@ -85,7 +85,7 @@ pub(super) struct DynamicTable {
     entries: VecDeque<Entry>,
     bytes: usize,
     max_bytes: usize,
-    /// Changes with every change of the entries.
+    /// Incremented whenever the entries change.
     version: u64,
 }
 
@@ -98,13 +98,13 @@ impl DynamicTable {
         self.version
     }
 
-    /// The field with this index, in the static table or here.
+    /// The field with this index, in the static or the dynamic table.
     pub(super) fn get(&self, index: usize) -> Option<(&[u8], &[u8])> {
-        if let Some((name, value)) = STATIC.get(index.checked_sub(1)?) {
+        if let Some((name, value)) = STATIC_TABLE.get(index.checked_sub(1)?) {
             return Some((name.as_bytes(), value.as_bytes()));
         }
-        let entry = self.entries.get(index - 1 - STATIC.len())?;
-        Some(entry.text.split_at(entry.name))
+        let entry = self.entries.get(index - 1 - STATIC_TABLE.len())?;
+        Some(entry.text.split_at(entry.name_len))
     }
 
     /// Adds a field and evicts older ones to make room. A field larger than the table only empties
@@ -116,11 +116,11 @@ impl DynamicTable {
         self.evict(self.max_bytes.saturating_sub(size));
         if size <= self.max_bytes {
             self.bytes += size;
-            self.entries.push_front(Entry { text, name: name.len() });
+            self.entries.push_front(Entry { text, name_len: name.len() });
         }
     }
 
-    /// Sets the maximum size; returns `None` if the client may not use as much.
+    /// Sets the maximum size; returns `None` if it exceeds the allowed limit.
     pub(super) fn resize(&mut self, max_bytes: usize) -> Option<()> {
         if max_bytes > MAX_BYTES {
             return None;
@@ -131,9 +131,9 @@ impl DynamicTable {
         Some(())
     }
 
-    /// Removes the oldest entries until the others need at most `most` bytes.
-    fn evict(&mut self, most: usize) {
-        while self.bytes > most
+    /// Evicts the oldest entries until the table takes at most `limit` bytes.
+    fn evict(&mut self, limit: usize) {
+        while self.bytes > limit
             && let Some(entry) = self.entries.pop_back()
         {
             self.bytes -= entry.text.len() + ENTRY_OVERHEAD;
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_entries_make_room_for_new_ones() {
+    fn old_entries_are_evicted_for_new_ones() {
         let mut table = DynamicTable::new();
         table.resize(3 * (ENTRY_OVERHEAD + 2)).unwrap();
         for name in [b"a", b"b", b"c", b"d"] {

@@ -2,14 +2,14 @@
 
 use super::*;
 
-fn text(fields: &Fields) -> Vec<(String, String)> {
+fn text(fields: &HeaderFields) -> Vec<(String, String)> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     fields.iter().map(|(name, value)| (text(name), text(value))).collect()
 }
 
 fn decoded(decoder: &mut Decoder, block: &[u8]) -> Vec<(String, String)> {
     match decoder.decode(block) {
-        Some(Decoded::Fields(fields)) => text(&fields),
+        Some(DecodedBlock::HeaderFields(fields)) => text(&fields),
         other => panic!("{other:?}"),
     }
 }
@@ -43,9 +43,9 @@ fn the_requests_of_the_rfc_are_decoded() {
 }
 
 #[test]
-fn blocks_of_the_server_are_read_as_they_were_meant() {
+fn server_header_blocks_round_trip() {
     let long = "x".repeat(300);
-    let mut block = Block::of_status(200);
+    let mut block = HeaderBlock::with_status(200);
     let fields = [("content-type", "application/grpc"), ("grpc-status", "0"), ("own", &*long)];
     for (name, value) in fields {
         block.put(name, value.as_bytes());
@@ -61,12 +61,12 @@ fn invalid_blocks_are_rejected() {
     for block in [
         &b"\x80"[..],                // index 0
         b"\xbe",                     // an entry that does not exist
-        b"\xff",                     // an integer without its end
+        b"\xff",                     // a truncated integer
         b"\xff\xff\xff\xff\xff\x0f", // an integer that is too large
-        b"\x00\x05abc",              // a string without its end
+        b"\x00\x05abc",              // a truncated string
         b"\x00\x01a",                // a field without a value
         b"\x3f\xe2\x1f",             // a table larger than allowed
-        b"\x82\x20",                 // a table that changes after the first field
+        b"\x82\x20",                 // a table size update after the first field
         b"\x00\x81\x00\x00",         // an invalid Huffman code
     ] {
         assert_eq!(Decoder::new(1024).decode(block), None, "{block:x?}");
@@ -76,14 +76,14 @@ fn invalid_blocks_are_rejected() {
 #[test]
 fn a_list_that_is_too_large_costs_no_memory_and_keeps_the_table() {
     let mut decoder = Decoder::new(1024);
-    // A field of 600 bytes that later blocks repeat with one byte.
+    // A 600-byte field, which later blocks reference with one byte.
     let mut block = b"\x40\x01a\x7f\xd9\x03".to_vec();
     block.extend([b'x'; 600]);
-    assert!(matches!(decoder.decode(&block), Some(Decoded::Fields(_))));
-    assert_eq!(decoder.decode(&[0xbe; 10_000]), Some(Decoded::TooLarge));
+    assert!(matches!(decoder.decode(&block), Some(DecodedBlock::HeaderFields(_))));
+    assert_eq!(decoder.decode(&[0xbe; 10_000]), Some(DecodedBlock::TooLarge));
     // The fields of a list that is too large can be referred to later.
     let mut block = vec![0xbe; 2];
     block.extend(b"\x40\x01b\x01c");
-    assert_eq!(decoder.decode(&block), Some(Decoded::TooLarge));
+    assert_eq!(decoder.decode(&block), Some(DecodedBlock::TooLarge));
     assert_eq!(decoded(&mut decoder, &[0xbe]), pairs(&[("b", "c")]));
 }

@@ -1,11 +1,11 @@
-//! Another implementation, the crate h2, as the client.
+//! Interoperability tests with the `h2` crate as the client.
 
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
 use bytes::Bytes;
-use coracle_http2::{Block, Config, Connection, Head, StreamKey};
+use coracle_http2::{Config, Connection, HeaderBlock, RequestHead, StreamKey};
 use h2::client::SendRequest;
 use http::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -20,27 +20,27 @@ const CONFIG: Config = Config {
     max_header_list: 16_384,
 };
 
-/// A request whose body has not ended.
+/// An echo request whose body is still arriving.
 struct Echo {
     stream: StreamKey,
-    head: Arc<Head>,
+    head: Arc<RequestHead>,
     body: Vec<u8>,
 }
 
 impl Echo {
-    /// Reads what has arrived. At the end, responds with the same body and the header `own`, and
-    /// returns false.
-    fn goes_on(&mut self, server: &mut Connection) -> bool {
+    /// Reads what has arrived, and returns true while more is expected. At the end of the body,
+    /// echoes it and the header `own`, and returns false.
+    fn advance(&mut self, server: &mut Connection) -> bool {
         loop {
             match server.poll_data(self.stream, &context()) {
                 Poll::Pending => return true,
-                Poll::Ready(Some(piece)) => self.body.extend(piece.expect("no stream is reset")),
+                Poll::Ready(Some(chunk)) => self.body.extend(chunk.expect("no stream is reset")),
                 Poll::Ready(None) => break,
             }
         }
         let own = self.head.get("own").expect("the header");
-        let head = Block::of_status(200).with("own", own);
-        let trailers = Block::new().with("grpc-status", b"0");
+        let head = HeaderBlock::with_status(200).with("own", own);
+        let trailers = HeaderBlock::new().with("grpc-status", b"0");
         let write = |output: &mut Vec<u8>| output.extend_from_slice(&self.body);
         server.reply(self.stream, &head, self.body.len(), write, &trailers);
         false
@@ -51,31 +51,32 @@ impl Echo {
 async fn serve(mut io: DuplexStream) {
     let mut server = Connection::new(CONFIG, Instant::now());
     let mut requests: Vec<Echo> = Vec::new();
-    let mut space = vec![0; 10_000];
+    let mut buffer = vec![0; 10_000];
     loop {
         let output = server.output().to_vec();
         if io.write_all(&output).await.is_err() {
             return;
         }
-        server.wrote(output.len());
+        server.mark_written(output.len());
         if !output.is_empty() {
             continue;
         }
-        let count = io.read(&mut space).await.unwrap_or(0);
+        let count = io.read(&mut buffer).await.unwrap_or(0);
         if count == 0 {
             return;
         }
-        server.receive(&space[..count], Instant::now()).expect("the client keeps the rules");
+        server.receive(&buffer[..count], Instant::now()).expect("the client keeps the rules");
         while let Some(request) = server.accept() {
             requests.push(Echo { stream: request.stream, head: request.head, body: Vec::new() });
         }
-        requests.retain_mut(|request| request.goes_on(&mut server));
+        requests.retain_mut(|request| request.advance(&mut server));
     }
 }
 
-/// Sends `length` bytes with a header of its own, and checks the response.
+/// Sends `length` bytes with a unique header, and checks the response.
 async fn exchange(mut client: SendRequest<Bytes>, number: usize, length: usize) {
-    // Huffman codes of all lengths, and enough different text to replace the whole header table.
+    // Covers Huffman codes of all lengths, with enough distinct values to evict the whole dynamic
+    // table.
     let own = format!("{number} {}", "<{}|~^!#>".repeat(number % 40));
     let request = Request::post("http://localhost/echo").header("own", &own).body(()).unwrap();
     let (response, mut stream) = client.send_request(request, false).unwrap();
@@ -86,10 +87,10 @@ async fn exchange(mut client: SendRequest<Bytes>, number: usize, length: usize) 
     assert_eq!(response.headers()["own"], own);
     let mut stream = response.into_body();
     let mut echo = Vec::new();
-    while let Some(piece) = stream.data().await {
-        let piece = piece.unwrap();
-        stream.flow_control().release_capacity(piece.len()).unwrap();
-        echo.extend(piece);
+    while let Some(chunk) = stream.data().await {
+        let chunk = chunk.unwrap();
+        stream.flow_control().release_capacity(chunk.len()).unwrap();
+        echo.extend(chunk);
     }
     assert!(echo == body, "request {number} with {length} bytes");
     assert_eq!(stream.trailers().await.unwrap().unwrap()["grpc-status"], "0");

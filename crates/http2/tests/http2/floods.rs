@@ -1,20 +1,23 @@
-//! The known floods: each has a limit, and the error names the reason.
+//! Known HTTP/2 flood attacks: each hits a limit, and the error code gives the reason.
 
 use std::time::Duration;
 
-use coracle_http2::{Block, Config, Reason};
+use coracle_http2::{Config, HeaderBlock, Reason};
 
 use crate::frames::*;
 
 /// More frames than a client may send in a second without any progress.
-const MANY: usize = 20_000;
+const FLOOD_FRAMES: usize = 20_000;
 
-/// Sends the next part of a flood, with its number.
-type Step<'a> = &'a dyn Fn(&mut Pair, u32) -> Result<(), Reason>;
+/// Sends the next frames of a flood, given the iteration number.
+type FloodStep<'a> = &'a dyn Fn(&mut TestConnection, u32) -> Result<(), Reason>;
 
 /// Repeats `step` until the connection ends.
-fn flood(pair: &mut Pair, step: impl Fn(&mut Pair, u32) -> Result<(), Reason>) -> Option<Reason> {
-    for number in 0..MANY as u32 {
+fn flood(
+    pair: &mut TestConnection,
+    step: impl Fn(&mut TestConnection, u32) -> Result<(), Reason>,
+) -> Option<Reason> {
+    for number in 0..FLOOD_FRAMES as u32 {
         if let Err(reason) = step(pair, number) {
             return Some(reason);
         }
@@ -25,8 +28,8 @@ fn flood(pair: &mut Pair, step: impl Fn(&mut Pair, u32) -> Result<(), Reason>) -
 
 #[test]
 fn w_04_frames_without_progress_are_limited() {
-    let window = |pair: &mut Pair| pair.send(WINDOW_UPDATE, 0, 0, &[0, 0, 0, 1]);
-    let steps: [(&str, Step<'_>); 8] = [
+    let window = |pair: &mut TestConnection| pair.send(WINDOW_UPDATE, 0, 0, &[0, 0, 0, 1]);
+    let steps: [(&str, FloodStep<'_>); 8] = [
         ("pings", &|pair, _| pair.send(PING, 0, 0, &[0; 8])),
         ("settings", &|pair, _| pair.send(SETTINGS, 0, 0, &[])),
         ("priorities", &|pair, _| pair.send(PRIORITY, 0, 1, &[0; 5])),
@@ -43,7 +46,7 @@ fn w_04_frames_without_progress_are_limited() {
         }),
     ];
     for (name, step) in steps {
-        let mut pair = Pair::new();
+        let mut pair = TestConnection::new();
         pair.request(1, END_HEADERS);
         assert_eq!(flood(&mut pair, step), Some(Reason::EnhanceYourCalm), "{name}");
     }
@@ -51,9 +54,9 @@ fn w_04_frames_without_progress_are_limited() {
 
 #[test]
 fn w_04_the_same_frames_are_accepted_over_a_longer_time() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     let ended = flood(&mut pair, |pair, _| {
-        pair.wait(Duration::from_millis(1));
+        pair.advance_clock(Duration::from_millis(1));
         pair.send(PING, 0, 0, &[0; 8])
     });
     assert_eq!(ended, None);
@@ -61,21 +64,21 @@ fn w_04_the_same_frames_are_accepted_over_a_longer_time() {
 
 #[test]
 fn w_04_a_client_may_cancel_many_calls_at_once() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     for number in 0..1_000 {
         pair.send(HEADERS, END_HEADERS, 2 * number + 1, HEAD).unwrap();
         pair.send(RST_STREAM, 0, 2 * number + 1, &[0, 0, 0, 8]).unwrap();
     }
     assert!(pair.server.accept().is_none(), "the host never sees them");
-    pair.request(9_999, WHOLE);
+    pair.request(9_999, NO_BODY_FLAGS);
 }
 
 #[test]
-fn w_04_calls_that_timed_out_during_a_stall_are_no_flood() {
-    let mut pair = Pair::new();
-    pair.wait(Duration::from_secs(2));
+fn w_04_calls_that_timed_out_during_a_stall_are_not_a_flood() {
+    let mut pair = TestConnection::new();
+    pair.advance_clock(Duration::from_secs(2));
     let ended = flood(&mut pair, |pair, number| {
-        pair.send(HEADERS, WHOLE, 2 * number + 1, HEAD)?;
+        pair.send(HEADERS, NO_BODY_FLAGS, 2 * number + 1, HEAD)?;
         pair.send(WINDOW_UPDATE, 0, 2 * number + 1, &[0, 0, 0, 5])?;
         pair.send(RST_STREAM, 0, 2 * number + 1, &[0, 0, 0, 8])
     });
@@ -83,44 +86,44 @@ fn w_04_calls_that_timed_out_during_a_stall_are_no_flood() {
 }
 
 #[test]
-fn w_04_resets_are_limited_after_any_time_of_silence() {
-    let mut pair = Pair::new();
-    pair.request(1, WHOLE);
-    pair.wait(Duration::from_secs(86_400));
+fn w_04_resets_are_limited_after_any_idle_period() {
+    let mut pair = TestConnection::new();
+    pair.request(1, NO_BODY_FLAGS);
+    pair.advance_clock(Duration::from_secs(86_400));
     let resets = Frame::new(RST_STREAM, 0, 1, &[0, 0, 0, 8]).bytes().repeat(1_000_001);
     assert_eq!(pair.server.receive(&resets, pair.now), Err(Reason::EnhanceYourCalm));
 }
 
 #[test]
-fn w_04_large_heads_are_limited_in_sum() {
+fn w_04_total_size_of_large_heads_is_limited() {
     let config = Config { max_header_list: 1 << 20, max_concurrent_streams: 1000, ..CONFIG };
-    let mut pair = Pair::with(config);
+    let mut pair = TestConnection::with(config);
     // Decodes to about 1 MB.
     let large = [HEAD, b"\x40\x01a\x7f\x01", &[b'x'; 128], &[0xbe; 6400]].concat();
-    let is_accepted = |pair: &mut Pair, number: u32| {
-        pair.send(HEADERS, WHOLE, 2 * number + 1, &large).unwrap();
+    let is_accepted = |pair: &mut TestConnection, number: u32| {
+        pair.send(HEADERS, NO_BODY_FLAGS, 2 * number + 1, &large).unwrap();
         pair.server.accept().is_some()
     };
     assert_eq!((0..100).find(|number| !is_accepted(&mut pair, *number)), Some(66));
-    pair.request(201, WHOLE);
+    pair.request(201, NO_BODY_FLAGS);
     pair.send(RST_STREAM, 0, 1, &[0, 0, 0, 8]).unwrap();
     assert!(is_accepted(&mut pair, 101));
 }
 
 #[test]
 fn w_11_aborting_does_not_wait_for_a_client_that_does_not_read() {
-    let mut pair = Pair::new();
-    let stream = pair.request(1, WHOLE);
+    let mut pair = TestConnection::new();
+    let stream = pair.request(1, NO_BODY_FLAGS);
     pair.respond(stream, &[0; 100_000]);
     pair.frames();
-    pair.server.abort(stream, &Block::of_status(200), &Block::new());
+    pair.server.abort(stream, &HeaderBlock::with_status(200), &HeaderBlock::new());
     assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 1, &[0, 0, 0, 8])]);
 }
 
 #[test]
 fn w_04_header_blocks_are_limited() {
     for part in [&b""[..], &[0x84; 1000]] {
-        let mut pair = Pair::new();
+        let mut pair = TestConnection::new();
         pair.send(HEADERS, 0, 1, HEAD).unwrap();
         let ended = flood(&mut pair, |pair, _| pair.send(CONTINUATION, 0, 1, part));
         assert_eq!(ended, Some(Reason::EnhanceYourCalm), "parts of {} bytes", part.len());
@@ -128,39 +131,39 @@ fn w_04_header_blocks_are_limited() {
 }
 
 #[test]
-fn w_04_a_request_with_too_many_headers_is_answered() {
-    let mut pair = Pair::new();
-    // One long field, which is then repeated with one byte each time.
+fn w_04_a_request_with_too_many_headers_gets_431() {
+    let mut pair = TestConnection::new();
+    // One long field, which is then referenced repeatedly with one byte each time.
     let long = [HEAD, b"\x40\x01a\x7f\xd9\x03", &[b'x'; 600], &[0xbe; 1000]].concat();
-    pair.send(HEADERS, WHOLE, 1, &long).unwrap();
+    pair.send(HEADERS, NO_BODY_FLAGS, 1, &long).unwrap();
     assert!(pair.server.accept().is_none());
     let frames = pair.frames();
-    assert_eq!((frames[0].kind, frames[0].flags), (HEADERS, WHOLE));
+    assert_eq!((frames[0].kind, frames[0].flags), (HEADERS, NO_BODY_FLAGS));
     assert!(frames[0].payload.ends_with(b"431"), "{frames:?}");
-    pair.request(3, WHOLE);
+    pair.request(3, NO_BODY_FLAGS);
 }
 
-/// Responses in tiny pieces would cost the server far more than the client.
+/// Responses in tiny frames would cost the server far more than the client.
 #[test]
 fn w_04_a_window_that_grows_byte_by_byte_is_limited() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     pair.send(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 0]).unwrap();
-    let stream = pair.request(1, WHOLE);
+    let stream = pair.request(1, NO_BODY_FLAGS);
     pair.respond(stream, &[0; 100_000]);
     let ended = flood(&mut pair, |pair, _| pair.send(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 1]));
     assert_eq!(ended, Some(Reason::EnhanceYourCalm));
 }
 
 #[test]
-fn w_04_a_client_that_does_not_read_is_not_read_either() {
-    let mut pair = Pair::new();
+fn w_04_a_client_that_does_not_read_gets_backpressure() {
+    let mut pair = TestConnection::new();
     for number in 0..9_000 {
         pair.send(PING, 0, 0, &[0; 8]).unwrap();
         assert!(pair.server.has_room(), "after {number} pings");
     }
     for number in 0..9_000 {
-        let stream = pair.request(2 * number + 1, WHOLE);
-        pair.server.send_head(stream, &Block::of_status(200).with("a", &[b'x'; 40]), true);
+        let stream = pair.request(2 * number + 1, NO_BODY_FLAGS);
+        pair.server.send_head(stream, &HeaderBlock::with_status(200).with("a", &[b'x'; 40]), true);
     }
     assert!(!pair.server.has_room());
     pair.frames();

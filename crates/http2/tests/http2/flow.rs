@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-use coracle_http2::{Block, Gone};
+use coracle_http2::{HeaderBlock, StreamGone};
 
 use crate::frames::*;
 
@@ -19,12 +19,12 @@ fn data(frames: &[Frame]) -> (usize, bool) {
 
 #[test]
 fn a_response_waits_for_the_streams_window() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     pair.send(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 10]).unwrap();
-    let stream = pair.request(1, WHOLE);
+    let stream = pair.request(1, NO_BODY_FLAGS);
     pair.respond(stream, &[7; 25]);
     assert_eq!(data(&pair.frames()), (10, false));
-    assert_eq!(pair.server.waiting(stream), 15);
+    assert_eq!(pair.server.queued_bytes(stream), 15);
     assert!(pair.server.poll_ready(stream, &context()).is_pending());
     // 6.9.2: the window becomes negative, and must become positive again.
     pair.send(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 5]).unwrap();
@@ -39,11 +39,11 @@ fn a_response_waits_for_the_streams_window() {
 
 #[test]
 fn responses_share_the_connections_window() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     pair.send(SETTINGS, 0, 0, &[0, 4, 0, 16, 0, 0]).unwrap();
-    let streams = [1, 3, 5].map(|number| pair.request(number, WHOLE));
+    let streams = [1, 3, 5].map(|number| pair.request(number, NO_BODY_FLAGS));
     for stream in streams {
-        pair.server.send_head(stream, &Block::of_status(200), false);
+        pair.server.send_head(stream, &HeaderBlock::with_status(200), false);
         pair.server.send_data(stream, &[1; 50_000], true);
     }
     assert_eq!(data(&pair.frames()).0, 65_535, "the initial window");
@@ -59,8 +59,8 @@ fn responses_share_the_connections_window() {
 }
 
 #[test]
-fn the_client_may_send_again_what_the_host_has_taken() {
-    let mut pair = Pair::new();
+fn consumed_data_reopens_the_receive_window() {
+    let mut pair = TestConnection::new();
     let stream = pair.request(1, END_HEADERS);
     let mut sent = 0;
     for _ in 0..5 {
@@ -72,8 +72,8 @@ fn the_client_may_send_again_what_the_host_has_taken() {
     let frames = pair.frames();
     assert!(frames.iter().all(|frame| frame.kind == WINDOW_UPDATE));
     assert!(frames.contains(&Frame::new(WINDOW_UPDATE, 0, 1, &100_000_u32.to_be_bytes())));
-    // What the host ignores may be sent again at once.
-    pair.server.ignore_rest(stream);
+    // Discarded body data is returned to the window immediately.
+    pair.server.discard_body(stream);
     for _ in 0..100 {
         pair.send(DATA, 0, 1, &[1; 20_000]).unwrap();
     }
@@ -82,10 +82,10 @@ fn the_client_may_send_again_what_the_host_has_taken() {
     assert_eq!(pair.server.poll_data(stream, &context()), Poll::Ready(None));
 }
 
-/// Requests that are answered before their body was read must not use up the connection's window.
+/// Requests that get a response before their body is read must not use up the connection's window.
 #[test]
-fn unread_data_of_ended_streams_is_given_back() {
-    let mut pair = Pair::new();
+fn unread_data_of_ended_streams_is_returned_to_the_window() {
+    let mut pair = TestConnection::new();
     for number in 0..100 {
         let stream = pair.request(2 * number + 1, END_HEADERS);
         pair.send(DATA, END_STREAM, 2 * number + 1, &[1; 20_000]).unwrap();
@@ -95,25 +95,26 @@ fn unread_data_of_ended_streams_is_given_back() {
 
 #[test]
 fn a_reset_stream_is_gone_for_the_host() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     let stream = pair.request(1, END_HEADERS);
     assert!(pair.server.poll_gone(stream, &context()).is_pending());
     pair.send(RST_STREAM, 0, 1, &[0, 0, 0, 8]).unwrap();
     assert!(pair.server.poll_gone(stream, &context()).is_ready());
-    assert_eq!(pair.server.poll_ready(stream, &context()), Poll::Ready(Err(Gone)));
-    assert_eq!(pair.read(stream), Err(Gone));
+    assert_eq!(pair.server.poll_ready(stream, &context()), Poll::Ready(Err(StreamGone)));
+    assert_eq!(pair.read(stream), Err(StreamGone));
     pair.respond(stream, b"late");
     assert!(pair.frames().is_empty());
 }
 
-/// RFC 7541, 4.2: a client that reduces the table's size is told that the server follows.
+/// RFC 7541, 4.2: when the client reduces the table size, the server acknowledges it with a size
+/// update.
 #[test]
 fn a_smaller_header_table_is_confirmed_once() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     pair.send(SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]).unwrap();
     pair.frames();
     for (number, first) in [(1, 0x20), (3, 0x88)] {
-        let stream = pair.request(number, WHOLE);
+        let stream = pair.request(number, NO_BODY_FLAGS);
         pair.respond(stream, b"");
         assert_eq!(pair.frames()[0].payload[0], first);
     }
@@ -121,21 +122,22 @@ fn a_smaller_header_table_is_confirmed_once() {
 
 /// Counts how often its task is woken.
 #[derive(Default)]
-struct Woken(AtomicU32);
+struct WakeCounter(AtomicU32);
 
-impl Wake for Woken {
+impl Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// A host that waits for news of its own, not for the client, must learn that the client is gone.
+/// A task that is waiting for the host's own events, not for the client, must still be woken when
+/// the client resets the stream.
 #[test]
 fn a_task_that_could_send_is_woken_when_the_stream_ends() {
-    let mut pair = Pair::new();
-    let stream = pair.request(1, WHOLE);
-    pair.server.send_head(stream, &Block::of_status(200), false);
-    let woken = Arc::new(Woken::default());
+    let mut pair = TestConnection::new();
+    let stream = pair.request(1, NO_BODY_FLAGS);
+    pair.server.send_head(stream, &HeaderBlock::with_status(200), false);
+    let woken = Arc::new(WakeCounter::default());
     let waker = Waker::from(woken.clone());
     assert!(pair.server.poll_ready(stream, &Context::from_waker(&waker)).is_ready());
     assert_eq!(woken.0.load(Ordering::Relaxed), 0);

@@ -1,9 +1,9 @@
-//! A client made of single frames, so that tests can break rules.
+//! A client that sends raw frames, so that tests can violate the protocol.
 
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use coracle_http2::{Block, Config, Connection, PREFACE, Reason, Request, StreamKey};
+use coracle_http2::{Config, Connection, HeaderBlock, PREFACE, Reason, Request, StreamKey};
 
 pub(crate) const DATA: u8 = 0x0;
 pub(crate) const HEADERS: u8 = 0x1;
@@ -20,7 +20,7 @@ pub(crate) const END_STREAM: u8 = 0x1;
 pub(crate) const END_HEADERS: u8 = 0x4;
 pub(crate) const PADDED: u8 = 0x8;
 /// The flags of a request without a body.
-pub(crate) const WHOLE: u8 = END_STREAM | END_HEADERS;
+pub(crate) const NO_BODY_FLAGS: u8 = END_STREAM | END_HEADERS;
 
 pub(crate) const CONFIG: Config = Config {
     max_concurrent_streams: 10,
@@ -54,7 +54,7 @@ impl Frame {
         bytes
     }
 
-    /// Divides the server's output.
+    /// Splits the server's output into frames.
     pub(crate) fn parse(mut bytes: &[u8]) -> Vec<Frame> {
         let mut frames = Vec::new();
         while let Some(([a, b, c, kind, flags, stream @ ..], rest)) = bytes.split_first_chunk::<9>()
@@ -86,21 +86,21 @@ pub(crate) fn context() -> Context<'static> {
     Context::from_waker(Waker::noop())
 }
 
-/// A server's connection with its client.
-pub(crate) struct Pair {
+/// A server connection driven by a raw-frame test client.
+pub(crate) struct TestConnection {
     pub(crate) server: Connection,
     pub(crate) now: Instant,
 }
 
-impl Pair {
+impl TestConnection {
     /// A connection after the first SETTINGS frames.
-    pub(crate) fn new() -> Pair {
-        Pair::with(CONFIG)
+    pub(crate) fn new() -> TestConnection {
+        TestConnection::with(CONFIG)
     }
 
-    pub(crate) fn with(config: Config) -> Pair {
+    pub(crate) fn with(config: Config) -> TestConnection {
         let now = Instant::now();
-        let mut pair = Pair { server: Connection::new(config, now), now };
+        let mut pair = TestConnection { server: Connection::new(config, now), now };
         pair.server.receive(PREFACE, now).unwrap();
         pair.send(SETTINGS, 0, 0, &[]).unwrap();
         pair.frames();
@@ -117,11 +117,11 @@ impl Pair {
         self.server.receive(&Frame::new(kind, flags, stream, payload).bytes(), self.now)
     }
 
-    pub(crate) fn wait(&mut self, time: Duration) {
+    pub(crate) fn advance_clock(&mut self, time: Duration) {
         self.now += time;
     }
 
-    /// Begins a request and passes it to the host.
+    /// Starts a request and accepts it as the host.
     pub(crate) fn request(&mut self, stream: u32, flags: u8) -> StreamKey {
         self.send(HEADERS, flags, stream, HEAD).unwrap();
         let Request { stream, head } = self.server.accept().expect("a request");
@@ -132,31 +132,31 @@ impl Pair {
         stream
     }
 
-    /// All that the server can send.
+    /// Drains the server's output and returns all its frames.
     pub(crate) fn frames(&mut self) -> Vec<Frame> {
         let writes = std::iter::repeat_with(|| self.write());
         writes.take_while(|frames| !frames.is_empty()).flatten().collect()
     }
 
-    /// What the server sends in one write.
+    /// The frames that the server sends in one write.
     pub(crate) fn write(&mut self) -> Vec<Frame> {
         let output = self.server.output().to_vec();
-        self.server.wrote(output.len());
+        self.server.mark_written(output.len());
         Frame::parse(&output)
     }
 
     /// The data that the host can read now; `Err` if the stream is gone.
-    pub(crate) fn read(&mut self, stream: StreamKey) -> Result<Vec<u8>, coracle_http2::Gone> {
+    pub(crate) fn read(&mut self, stream: StreamKey) -> Result<Vec<u8>, coracle_http2::StreamGone> {
         let mut read = Vec::new();
-        while let Poll::Ready(Some(piece)) = self.server.poll_data(stream, &context()) {
-            read.extend(piece?);
+        while let Poll::Ready(Some(chunk)) = self.server.poll_data(stream, &context()) {
+            read.extend(chunk?);
         }
         Ok(read)
     }
 
     pub(crate) fn respond(&mut self, stream: StreamKey, data: &[u8]) {
         let write = |output: &mut Vec<u8>| output.extend_from_slice(data);
-        let trailers = Block::new().with("grpc-status", b"0");
-        self.server.reply(stream, &Block::of_status(200), data.len(), write, &trailers);
+        let trailers = HeaderBlock::new().with("grpc-status", b"0");
+        self.server.reply(stream, &HeaderBlock::with_status(200), data.len(), write, &trailers);
     }
 }

@@ -1,10 +1,10 @@
-//! Random frames: the server never panics, its output consists of whole frames, and how the input
-//! is cut makes no difference.
+//! Random frames: the server never panics, its output consists of whole frames, and the result does
+//! not depend on how the input is split.
 
 use std::task::Poll;
 use std::time::Instant;
 
-use coracle_http2::{Block, Connection, PREFACE, Reason, StreamKey};
+use coracle_http2::{Connection, HeaderBlock, PREFACE, Reason, StreamKey};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -13,7 +13,7 @@ use crate::frames::*;
 const RUNS: u64 = 3_000;
 const FRAMES: usize = 60;
 
-/// A frame that is usually valid. `last` is the number of the newest stream.
+/// Generates a frame that is usually valid. `last` is the ID of the newest stream.
 fn frame(random: &mut StdRng, last: &mut u32) -> Vec<u8> {
     let kind = [DATA, DATA, HEADERS, HEADERS, HEADERS, WINDOW_UPDATE, SETTINGS, RST_STREAM];
     let kind = match random.random_range(0..20) {
@@ -30,7 +30,7 @@ fn frame(random: &mut StdRng, last: &mut u32) -> Vec<u8> {
     };
     let flags = match kind {
         HEADERS if random.random_ratio(1, 20) => random.random(),
-        HEADERS => [END_HEADERS, WHOLE][random.random_range(0..2)],
+        HEADERS => [END_HEADERS, NO_BODY_FLAGS][random.random_range(0..2)],
         DATA => [0, 0, END_STREAM, PADDED][random.random_range(0..4)],
         _ => random.random_range(0..2),
     };
@@ -60,27 +60,27 @@ fn input(random: &mut StdRng) -> Vec<u8> {
     input
 }
 
-/// Receives the input in pieces of at most `most` bytes; returns all output and the error.
-fn output(input: &[u8], most: usize) -> (Vec<u8>, Result<(), Reason>) {
+/// Feeds the input in chunks of at most `max_bytes`. Returns all output and the result.
+fn output(input: &[u8], max_bytes: usize) -> (Vec<u8>, Result<(), Reason>) {
     let now = Instant::now();
     let mut server = Connection::new(CONFIG, now);
-    let result = input.chunks(most).try_for_each(|piece| server.receive(piece, now));
+    let result = input.chunks(max_bytes).try_for_each(|chunk| server.receive(chunk, now));
     (server.output().to_vec(), result)
 }
 
 #[test]
-fn how_the_input_is_cut_makes_no_difference() {
+fn output_does_not_depend_on_how_the_input_is_split() {
     for seed in 0..RUNS {
         let input = input(&mut StdRng::seed_from_u64(seed));
         let whole = output(&input, input.len());
-        for most in [1, 10, 1_000] {
-            assert!(output(&input, most) == whole, "seed {seed}, pieces of {most} bytes");
+        for max_bytes in [1, 10, 1_000] {
+            assert!(output(&input, max_bytes) == whole, "seed {seed}, pieces of {max_bytes} bytes");
         }
     }
 }
 
-/// Does something with one of the requests that the host has accepted.
-fn act(server: &mut Connection, streams: &mut Vec<StreamKey>, random: &mut StdRng) {
+/// Performs a random host action on one of the accepted requests.
+fn random_host_action(server: &mut Connection, streams: &mut Vec<StreamKey>, random: &mut StdRng) {
     if streams.is_empty() {
         return;
     }
@@ -88,15 +88,15 @@ fn act(server: &mut Connection, streams: &mut Vec<StreamKey>, random: &mut StdRn
     let stream = streams[index];
     match random.random_range(0..6) {
         0 => while let Poll::Ready(Some(Ok(_))) = server.poll_data(stream, &context()) {},
-        1 => server.ignore_rest(stream),
-        2 => server.send_head(stream, &Block::of_status(200), false),
+        1 => server.discard_body(stream),
+        2 => server.send_head(stream, &HeaderBlock::with_status(200), false),
         3 => server.send_data(stream, &vec![2; random.random_range(0..40_000)], false),
         4 => _ = server.poll_ready(stream, &context()),
         _ => {
             streams.swap_remove(index);
             match random.random_range(0..3) {
                 0 => server.send_data(stream, &[], true),
-                1 => server.send_trailers(stream, &Block::new().with("a", b"b")),
+                1 => server.send_trailers(stream, &HeaderBlock::new().with("a", b"b")),
                 _ => server.reset(stream, Reason::Cancel),
             }
         }
@@ -104,7 +104,7 @@ fn act(server: &mut Connection, streams: &mut Vec<StreamKey>, random: &mut StdRn
 }
 
 #[test]
-fn a_host_that_answers_random_requests_sends_whole_frames() {
+fn responses_to_random_requests_consist_of_whole_frames() {
     let mut served = 0;
     for seed in 0..RUNS {
         let mut random = StdRng::seed_from_u64(seed);
@@ -112,20 +112,20 @@ fn a_host_that_answers_random_requests_sends_whole_frames() {
         let now = Instant::now();
         let mut server = Connection::new(CONFIG, now);
         let mut streams = Vec::new();
-        for piece in input.chunks(500) {
-            let result = server.receive(piece, now);
+        for chunk in input.chunks(500) {
+            let result = server.receive(chunk, now);
             while let Some(request) = server.accept() {
                 streams.push(request.stream);
                 served += 1;
             }
             assert!(server.open_streams() <= CONFIG.max_concurrent_streams as usize);
-            act(&mut server, &mut streams, &mut random);
+            random_host_action(&mut server, &mut streams, &mut random);
             let output = server.output().to_vec();
             Frame::parse(&output);
             if result.is_err() {
                 break;
             }
-            server.wrote(output.len());
+            server.mark_written(output.len());
         }
     }
     assert!(served > RUNS / 2, "much input contains requests: {served}");

@@ -1,10 +1,10 @@
-//! The rules of RFC 9113 that a server must keep, each with its section.
+//! Conformance tests: the rules of RFC 9113 for servers, each with its section.
 
 use coracle_http2::{Connection, PREFACE, Reason};
 
 use crate::frames::*;
 
-type Sent = (u8, u8, u32, Vec<u8>);
+type RawFrame = (u8, u8, u32, Vec<u8>);
 
 fn field(name: &str, value: &str) -> Vec<u8> {
     [HEAD.to_vec(), literals(&[(name, value)])].concat()
@@ -15,8 +15,8 @@ fn setting(name: u16, value: u32) -> Vec<u8> {
 }
 
 /// Sends the frames to a new connection; returns the first error.
-fn outcome(frames: &[Sent]) -> (Pair, Result<(), Reason>) {
-    let mut pair = Pair::new();
+fn send_frames(frames: &[RawFrame]) -> (TestConnection, Result<(), Reason>) {
+    let mut pair = TestConnection::new();
     let result = frames
         .iter()
         .try_for_each(|(kind, flags, stream, payload)| pair.send(*kind, *flags, *stream, payload));
@@ -44,7 +44,11 @@ fn errors_that_end_the_connection() {
     let data = |length| (DATA, 0, 1, vec![0; length]);
     for (rule, frames, reason) in [
         ("4.2 a frame is too large", vec![open(), data(20_001)], FrameSizeError),
-        ("4.3 the block is invalid", vec![(HEADERS, WHOLE, 1, vec![0x80])], CompressionError),
+        (
+            "4.3 the block is invalid",
+            vec![(HEADERS, NO_BODY_FLAGS, 1, vec![0x80])],
+            CompressionError,
+        ),
         (
             "4.3 another frame within a block",
             vec![(HEADERS, 0, 1, HEAD.to_vec()), (PING, 0, 0, vec![0; 8])],
@@ -53,12 +57,24 @@ fn errors_that_end_the_connection() {
         ("5.1 data for an idle stream", vec![data(1)], ProtocolError),
         ("5.1 a reset of an idle stream", vec![(RST_STREAM, 0, 1, vec![0; 4])], ProtocolError),
         ("5.1 a window of an idle stream", vec![(WINDOW_UPDATE, 0, 1, vec![1; 4])], ProtocolError),
-        ("5.1.1 an even number", vec![(HEADERS, WHOLE, 2, HEAD.to_vec())], ProtocolError),
-        ("5.1.1 a lower number", vec![(HEADERS, WHOLE, 3, HEAD.to_vec()), open()], ProtocolError),
+        ("5.1.1 an even number", vec![(HEADERS, NO_BODY_FLAGS, 2, HEAD.to_vec())], ProtocolError),
+        (
+            "5.1.1 a lower number",
+            vec![(HEADERS, NO_BODY_FLAGS, 3, HEAD.to_vec()), open()],
+            ProtocolError,
+        ),
         ("6.1 data for the connection", vec![(DATA, 0, 0, vec![1])], ProtocolError),
         ("6.1 too much padding", vec![open(), (DATA, PADDED, 1, vec![2, 0])], ProtocolError),
-        ("6.2 too much padding", vec![(HEADERS, WHOLE | PADDED, 1, vec![9; 3])], ProtocolError),
-        ("6.2 headers for the connection", vec![(HEADERS, WHOLE, 0, HEAD.to_vec())], ProtocolError),
+        (
+            "6.2 too much padding",
+            vec![(HEADERS, NO_BODY_FLAGS | PADDED, 1, vec![9; 3])],
+            ProtocolError,
+        ),
+        (
+            "6.2 headers for the connection",
+            vec![(HEADERS, NO_BODY_FLAGS, 0, HEAD.to_vec())],
+            ProtocolError,
+        ),
         ("6.3 a priority of the connection", vec![(PRIORITY, 0, 0, vec![0; 5])], ProtocolError),
         ("6.3 a priority of another size", vec![(PRIORITY, 0, 1, vec![0; 4])], FrameSizeError),
         ("6.4 a reset of the connection", vec![(RST_STREAM, 0, 0, vec![0; 4])], ProtocolError),
@@ -97,7 +113,7 @@ fn errors_that_end_the_connection() {
             ProtocolError,
         ),
     ] {
-        let (mut pair, result) = outcome(&frames);
+        let (mut pair, result) = send_frames(&frames);
         assert_eq!(result, Err(reason), "{rule}");
         let last = pair.frames().pop().unwrap();
         assert_eq!((last.kind, &last.payload[4..]), (GOAWAY, &(reason as u32).to_be_bytes()[..]));
@@ -110,10 +126,10 @@ fn errors_that_end_the_connection() {
 fn errors_that_end_one_stream() {
     use Reason::*;
     let open = || (HEADERS, END_HEADERS, 1, HEAD.to_vec());
-    let whole = || (HEADERS, WHOLE, 1, HEAD.to_vec());
-    let with = |name: &str, value: &str| vec![(HEADERS, WHOLE, 1, field(name, value))];
+    let whole = || (HEADERS, NO_BODY_FLAGS, 1, HEAD.to_vec());
+    let with = |name: &str, value: &str| vec![(HEADERS, NO_BODY_FLAGS, 1, field(name, value))];
     let sized = || (HEADERS, END_HEADERS, 1, field("content-length", "3"));
-    let only = |fields: &[(&str, &str)]| vec![(HEADERS, WHOLE, 1, literals(fields))];
+    let only = |fields: &[(&str, &str)]| vec![(HEADERS, NO_BODY_FLAGS, 1, literals(fields))];
     for (rule, frames, reason) in [
         ("5.1 data after the end", vec![whole(), (DATA, 0, 1, vec![0])], StreamClosed),
         ("5.1 headers after the end", vec![whole(), whole()], StreamClosed),
@@ -135,7 +151,7 @@ fn errors_that_end_one_stream() {
         ("8.1.1 no content", with("content-length", "3"), ProtocolError),
         (
             "8.1.1 trailers instead of content",
-            vec![sized(), (HEADERS, WHOLE, 1, literals(&[("a", "b")]))],
+            vec![sized(), (HEADERS, NO_BODY_FLAGS, 1, literals(&[("a", "b")]))],
             ProtocolError,
         ),
         ("8.1.1 no number", with("content-length", "+3"), ProtocolError),
@@ -149,13 +165,17 @@ fn errors_that_end_one_stream() {
         ("8.2.2 te", with("te", "gzip"), ProtocolError),
         (
             "8.3 a pseudo-header after others",
-            vec![(HEADERS, WHOLE, 1, [field("a", "b"), vec![0x84]].concat())],
+            vec![(HEADERS, NO_BODY_FLAGS, 1, [field("a", "b"), vec![0x84]].concat())],
             ProtocolError,
         ),
         ("8.3 an unknown pseudo-header", only(&[(":status", "200")]), ProtocolError),
-        ("8.3.1 two paths", vec![(HEADERS, WHOLE, 1, vec![0x83, 0x86, 0x84, 0x84])], ProtocolError),
-        ("8.3.1 no path", vec![(HEADERS, WHOLE, 1, vec![0x83, 0x86])], ProtocolError),
-        ("8.3.1 no method", vec![(HEADERS, WHOLE, 1, vec![0x84, 0x86])], ProtocolError),
+        (
+            "8.3.1 two paths",
+            vec![(HEADERS, NO_BODY_FLAGS, 1, vec![0x83, 0x86, 0x84, 0x84])],
+            ProtocolError,
+        ),
+        ("8.3.1 no path", vec![(HEADERS, NO_BODY_FLAGS, 1, vec![0x83, 0x86])], ProtocolError),
+        ("8.3.1 no method", vec![(HEADERS, NO_BODY_FLAGS, 1, vec![0x84, 0x86])], ProtocolError),
         (
             "8.3.1 an empty path",
             only(&[(":method", "GET"), (":scheme", "http"), (":path", "")]),
@@ -163,30 +183,35 @@ fn errors_that_end_one_stream() {
         ),
         (
             "8.5 CONNECT with a path",
-            vec![(HEADERS, WHOLE, 1, [literals(&[(":method", "CONNECT")]), vec![0x84]].concat())],
+            vec![(
+                HEADERS,
+                NO_BODY_FLAGS,
+                1,
+                [literals(&[(":method", "CONNECT")]), vec![0x84]].concat(),
+            )],
             ProtocolError,
         ),
     ] {
-        let (mut pair, result) = outcome(&frames);
+        let (mut pair, result) = send_frames(&frames);
         assert_eq!(result, Ok(()), "{rule}");
         let reset = Frame::new(RST_STREAM, 0, 1, &(reason as u32).to_be_bytes());
         assert!(pair.frames().contains(&reset), "{rule}");
         assert_eq!(pair.server.open_streams(), 0, "{rule}");
         while pair.server.accept().is_some() {}
-        // The connection continues.
-        let next = pair.request(3, WHOLE);
+        // The connection is still usable.
+        let next = pair.request(3, NO_BODY_FLAGS);
         pair.respond(next, b"data");
         assert_eq!(pair.frames().len(), 3, "{rule}");
     }
 }
 
 #[test]
-fn what_a_server_must_accept() {
-    let mut pair = Pair::new();
+fn unusual_but_valid_frames_are_accepted() {
+    let mut pair = TestConnection::new();
     for (kind, flags, stream, payload) in [
         (0xee, 0xff, 7, vec![1; 100]),      // 4.1: an unknown frame
         (SETTINGS, 0, 0, setting(0xee, 1)), // 6.5.2: an unknown setting
-        (PRIORITY, 0, 9, vec![0; 5]),       // 6.3: of an idle stream
+        (PRIORITY, 0, 9, vec![0; 5]),       // 6.3: priority of an idle stream
         (PING, 0xf0, 0x8000_0000, b"12345678".to_vec()), // 4.1: reserved bits
     ] {
         pair.send(kind, flags, stream, &payload).unwrap();
@@ -199,7 +224,7 @@ fn what_a_server_must_accept() {
     let stream = pair.server.accept().unwrap().stream;
     pair.send(DATA, PADDED, 1, &[3, b'a', b'b', 0, 0, 0]).unwrap();
     // 8.1: trailers.
-    pair.send(HEADERS, WHOLE, 1, &literals(&[("checksum", "1")])).unwrap();
+    pair.send(HEADERS, NO_BODY_FLAGS, 1, &literals(&[("checksum", "1")])).unwrap();
     assert_eq!(pair.read(stream).unwrap(), b"ab");
     // 4.3: a block in several frames.
     pair.send(HEADERS, END_STREAM, 3, &HEAD[..1]).unwrap();
@@ -208,12 +233,12 @@ fn what_a_server_must_accept() {
     assert_eq!(pair.server.accept().unwrap().head.path(), b"/");
 }
 
-/// gRPC clients of early versions send a target such as `endpoint://client/…`.
+/// Old gRPC clients send a target such as `endpoint://client/…` as the authority.
 #[test]
-fn w_01_an_authority_may_be_any_text() {
-    let mut pair = Pair::new();
+fn w_01_an_authority_may_be_any_string() {
+    let mut pair = TestConnection::new();
     let fields = [(":authority", "endpoint://client-1/127.0.0.1:2379"), ("te", "trailers")];
-    pair.send(HEADERS, WHOLE, 1, &[HEAD, &literals(&fields)].concat()).unwrap();
+    pair.send(HEADERS, NO_BODY_FLAGS, 1, &[HEAD, &literals(&fields)].concat()).unwrap();
     let head = pair.server.accept().unwrap().head;
     assert_eq!(head.authority(), fields[0].1.as_bytes());
     assert_eq!(head.get("te"), Some(&b"trailers"[..]));
@@ -222,34 +247,34 @@ fn w_01_an_authority_may_be_any_text() {
 
 #[test]
 fn streams_are_limited() {
-    let mut pair = Pair::new();
-    let first = pair.request(1, WHOLE);
+    let mut pair = TestConnection::new();
+    let first = pair.request(1, NO_BODY_FLAGS);
     for stream in (3..21).step_by(2) {
-        pair.request(stream, WHOLE);
+        pair.request(stream, NO_BODY_FLAGS);
     }
-    pair.send(HEADERS, WHOLE, 21, HEAD).unwrap();
+    pair.send(HEADERS, NO_BODY_FLAGS, 21, HEAD).unwrap();
     assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 21, &[0, 0, 0, 7])], "5.1.2");
     assert!(pair.server.accept().is_none());
     pair.respond(first, b"");
-    pair.request(23, WHOLE);
+    pair.request(23, NO_BODY_FLAGS);
 }
 
-/// RFC 9113, 5.1: the client may have sent frames before it knew that the stream was reset.
+/// RFC 9113, 5.1: the client's frames may have been in flight when the stream was reset.
 #[test]
 fn late_frames_of_a_stream_that_the_server_has_reset_are_ignored() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     let stream = pair.request(1, END_HEADERS);
     pair.respond(stream, b"no");
     let frames = pair.frames();
-    // 8.1: the response is complete, and the client is asked to stop.
+    // 8.1: the response is complete, and the client is told to stop sending.
     assert_eq!(frames.last(), Some(&Frame::new(RST_STREAM, 0, 1, &[0; 4])));
     pair.send(DATA, 0, 1, &[1; 1000]).unwrap();
     pair.send(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 1]).unwrap();
-    pair.send(HEADERS, WHOLE, 1, &literals(&[("a", "b")])).unwrap();
+    pair.send(HEADERS, NO_BODY_FLAGS, 1, &literals(&[("a", "b")])).unwrap();
     pair.send(RST_STREAM, 0, 1, &[0; 4]).unwrap();
     assert!(pair.frames().is_empty());
-    // After an end that both sides have announced, no data may follow.
-    let stream = pair.request(3, WHOLE);
+    // Once both sides have ended the stream, no data may follow.
+    let stream = pair.request(3, NO_BODY_FLAGS);
     pair.respond(stream, b"yes");
     pair.frames();
     pair.send(DATA, 0, 3, &[1]).unwrap();
@@ -257,17 +282,17 @@ fn late_frames_of_a_stream_that_the_server_has_reset_are_ignored() {
 }
 
 #[test]
-fn an_orderly_end_serves_the_requests_that_were_on_their_way() {
-    let mut pair = Pair::new();
-    let first = pair.request(1, WHOLE);
-    pair.server.leave();
+fn graceful_shutdown_serves_requests_in_flight() {
+    let mut pair = TestConnection::new();
+    let first = pair.request(1, NO_BODY_FLAGS);
+    pair.server.graceful_shutdown();
     let frames = pair.frames();
     let [announcement, ping] = &frames[..] else { panic!("{frames:?}") };
     assert_eq!(announcement.payload, [0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0], "6.8");
-    let second = pair.request(3, WHOLE);
+    let second = pair.request(3, NO_BODY_FLAGS);
     pair.send(PING, ACK, 0, &ping.payload).unwrap();
     assert_eq!(pair.frames(), [Frame::new(GOAWAY, 0, 0, &[0, 0, 0, 3, 0, 0, 0, 0])]);
-    pair.send(HEADERS, WHOLE, 5, HEAD).unwrap();
+    pair.send(HEADERS, NO_BODY_FLAGS, 5, HEAD).unwrap();
     assert!(pair.server.accept().is_none(), "the client knows that this is not served");
     pair.respond(first, b"1");
     assert!(!pair.server.is_finished());
@@ -276,9 +301,9 @@ fn an_orderly_end_serves_the_requests_that_were_on_their_way() {
 }
 
 #[test]
-fn a_client_that_leaves_receives_its_responses() {
-    let mut pair = Pair::new();
-    let stream = pair.request(1, WHOLE);
+fn a_client_that_sends_goaway_receives_its_responses() {
+    let mut pair = TestConnection::new();
+    let stream = pair.request(1, NO_BODY_FLAGS);
     pair.send(GOAWAY, 0, 0, &[0; 8]).unwrap();
     assert!(!pair.server.is_finished());
     pair.respond(stream, b"x");

@@ -1,20 +1,21 @@
-//! Large requests and responses: how they share a connection, and what they make the server keep.
+//! Large requests and responses: how they share a connection, and how much the server buffers for
+//! them.
 
 use std::task::Poll;
 
 use bytes::Bytes;
-use coracle_http2::{Block, Config, Reason, StreamKey};
+use coracle_http2::{Config, HeaderBlock, Reason, StreamKey};
 
 use crate::frames::*;
 
 const MIB: usize = 1024 * 1024;
-/// The most that one write contains.
-const OUTPUT: usize = 260 * 1024;
+/// Upper bound on the size of one write.
+const MAX_WRITE_BYTES: usize = 260 * 1024;
 
-/// A connection on which the client accepts this much on each stream, and this much more than the
-/// default in all.
-fn with_windows(stream: u32, connection: u32) -> Pair {
-    let mut pair = Pair::with(Config { max_concurrent_streams: 1000, ..CONFIG });
+/// Creates a connection whose client has a window of `stream` bytes per stream, and `connection`
+/// bytes more than the default for the connection.
+fn with_windows(stream: u32, connection: u32) -> TestConnection {
+    let mut pair = TestConnection::with(Config { max_concurrent_streams: 1000, ..CONFIG });
     pair.send(SETTINGS, 0, 0, &[&[0, 4][..], &stream.to_be_bytes()].concat()).unwrap();
     if connection > 0 {
         pair.send(WINDOW_UPDATE, 0, 0, &connection.to_be_bytes()).unwrap();
@@ -23,10 +24,10 @@ fn with_windows(stream: u32, connection: u32) -> Pair {
     pair
 }
 
-/// Begins a request and its response.
-fn begin(pair: &mut Pair, number: u32, data: &Bytes) -> StreamKey {
-    let stream = pair.request(number, WHOLE);
-    pair.server.send_head(stream, &Block::of_status(200), false);
+/// Opens a request and starts its response with `data`.
+fn start_response(pair: &mut TestConnection, number: u32, data: &Bytes) -> StreamKey {
+    let stream = pair.request(number, NO_BODY_FLAGS);
+    pair.server.send_head(stream, &HeaderBlock::with_status(200), false);
     pair.server.send_bytes(stream, data.clone());
     stream
 }
@@ -35,8 +36,8 @@ fn zeroes(length: usize) -> Bytes {
     vec![0; length].into()
 }
 
-/// The stream of each frame of data.
-fn senders(frames: &[Frame]) -> Vec<u32> {
+/// The stream ID of each DATA frame.
+fn data_stream_ids(frames: &[Frame]) -> Vec<u32> {
     frames.iter().filter(|frame| frame.kind == DATA).map(|frame| frame.stream).collect()
 }
 
@@ -44,16 +45,16 @@ fn senders(frames: &[Frame]) -> Vec<u32> {
 fn a_large_response_is_not_copied_before_the_host_writes_it() {
     let mut pair = with_windows(1 << 30, 1 << 30);
     let data: Bytes = (0..2 * MIB).map(|index| (index % 251) as u8).collect();
-    let stream = begin(&mut pair, 1, &data);
+    let stream = start_response(&mut pair, 1, &data);
     let mut written = Vec::new();
     while pair.server.poll_ready(stream, &context()).is_pending() {
         assert!(!data.is_unique(), "the queue refers to the host's bytes");
         let output = pair.server.output();
-        assert!(output.len() <= OUTPUT);
+        assert!(output.len() <= MAX_WRITE_BYTES);
         let count = output.len().min(50_000);
         written.extend_from_slice(&output[..count]);
         assert!(pair.server.has_room(), "the host goes on reading");
-        pair.server.wrote(count);
+        pair.server.mark_written(count);
     }
     assert!(data.is_unique());
     written.extend_from_slice(pair.server.output());
@@ -62,24 +63,24 @@ fn a_large_response_is_not_copied_before_the_host_writes_it() {
 }
 
 #[test]
-fn the_output_buffer_is_reused_while_data_waits() {
+fn the_output_buffer_is_reused_while_data_is_queued() {
     let mut pair = with_windows(1 << 30, 1 << 30);
-    begin(&mut pair, 1, &zeroes(2 * MIB));
+    start_response(&mut pair, 1, &zeroes(2 * MIB));
     let buffer = pair.server.output().as_ptr();
     let mut others = Vec::new();
     for _ in 0..5 {
         let length = pair.server.output().len();
-        pair.server.wrote(length);
-        // Would take the buffer's place if it had been freed.
+        pair.server.mark_written(length);
+        // This allocation would reuse the buffer's address if the buffer had been freed.
         others.push(Vec::<u8>::with_capacity(272 * 1024));
         assert_eq!(pair.server.output().as_ptr(), buffer);
     }
 }
 
 #[test]
-fn small_pieces_share_frames() {
-    let mut pair = Pair::new();
-    let stream = begin(&mut pair, 1, &Bytes::new());
+fn small_chunks_share_frames() {
+    let mut pair = TestConnection::new();
+    let stream = start_response(&mut pair, 1, &Bytes::new());
     for _ in 0..2_000 {
         pair.server.send_bytes(stream, Bytes::from_static(b"ten bytes."));
     }
@@ -90,18 +91,18 @@ fn small_pieces_share_frames() {
 }
 
 #[test]
-fn streams_take_turns_in_the_output_and_for_the_connections_window() {
+fn streams_share_the_output_and_the_connection_window_round_robin() {
     let mut pair = with_windows(1 << 30, 0);
     for number in [1, 3, 5] {
-        begin(&mut pair, number, &zeroes(MIB));
+        start_response(&mut pair, number, &zeroes(MIB));
     }
-    assert_eq!(senders(&pair.frames()), [1, 3, 5, 1]);
+    assert_eq!(data_stream_ids(&pair.frames()), [1, 3, 5, 1]);
     for next in [3, 5, 1, 3, 5] {
         pair.send(WINDOW_UPDATE, 0, 0, &10_000_u32.to_be_bytes()).unwrap();
-        assert_eq!(senders(&pair.frames()), [next]);
+        assert_eq!(data_stream_ids(&pair.frames()), [next]);
     }
     pair.send(WINDOW_UPDATE, 0, 0, &(30 * 16_384_u32).to_be_bytes()).unwrap();
-    assert_eq!(senders(&pair.frames()), [1, 3, 5].repeat(10));
+    assert_eq!(data_stream_ids(&pair.frames()), [1, 3, 5].repeat(10));
 }
 
 #[test]
@@ -109,23 +110,23 @@ fn a_small_response_waits_only_for_the_output() {
     let mut pair = with_windows(1 << 30, 1 << 30);
     let data = zeroes(MIB);
     for number in 0..50 {
-        begin(&mut pair, 2 * number + 1, &data);
+        start_response(&mut pair, 2 * number + 1, &data);
     }
-    assert!(pair.server.output().len() <= OUTPUT);
-    let small = pair.request(101, WHOLE);
+    assert!(pair.server.output().len() <= MAX_WRITE_BYTES);
+    let small = pair.request(101, NO_BODY_FLAGS);
     pair.respond(small, b"renewed");
     pair.write();
-    assert_eq!(senders(&pair.write())[0], 101);
+    assert_eq!(data_stream_ids(&pair.write())[0], 101);
 }
 
 #[test]
-fn small_responses_do_not_stop_a_large_one() {
+fn small_responses_do_not_starve_a_large_one() {
     let mut pair = with_windows(1 << 30, 1 << 30);
-    begin(&mut pair, 1, &zeroes(MIB));
+    start_response(&mut pair, 1, &zeroes(MIB));
     for number in 1..500 {
-        begin(&mut pair, 2 * number + 1, &zeroes(1_000));
+        start_response(&mut pair, 2 * number + 1, &zeroes(1_000));
     }
-    assert!(senders(&pair.write()).contains(&1));
+    assert!(data_stream_ids(&pair.write()).contains(&1));
 }
 
 #[test]
@@ -133,12 +134,12 @@ fn a_few_responses_of_any_size_do_not_hold_back_requests() {
     let mut pair = with_windows(0, 0);
     let data = zeroes(100 * MIB);
     for number in 0..10 {
-        begin(&mut pair, 2 * number + 1, &data);
+        start_response(&mut pair, 2 * number + 1, &data);
     }
-    let small = pair.request(21, WHOLE);
+    let small = pair.request(21, NO_BODY_FLAGS);
     pair.respond(small, b"small");
     pair.send(WINDOW_UPDATE, 0, 21, &[0, 0, 0, 5]).unwrap();
-    assert_eq!(senders(&pair.frames()), [21]);
+    assert_eq!(data_stream_ids(&pair.frames()), [21]);
 }
 
 #[test]
@@ -147,10 +148,10 @@ fn requests_wait_while_the_client_accepts_none_of_many_responses() {
     let renewals = pair.request(1, END_HEADERS);
     let data = zeroes(MIB);
     for number in 1..=64 {
-        begin(&mut pair, 2 * number + 1, &data);
+        start_response(&mut pair, 2 * number + 1, &data);
     }
     for number in [201, 203] {
-        pair.send(HEADERS, WHOLE, number, HEAD).unwrap();
+        pair.send(HEADERS, NO_BODY_FLAGS, number, HEAD).unwrap();
     }
     assert!(pair.server.accept().is_none());
     // The frames of other streams are still handled.
@@ -161,7 +162,7 @@ fn requests_wait_while_the_client_accepts_none_of_many_responses() {
     pair.send(WINDOW_UPDATE, 0, 3, &[0, 0, 1, 0]).unwrap();
     pair.frames();
     let held = pair.server.accept().unwrap().stream;
-    pair.server.send_head(held, &Block::of_status(200), true);
+    pair.server.send_head(held, &HeaderBlock::with_status(200), true);
     assert_eq!(pair.frames()[0].stream, 203);
     assert!(pair.server.accept().is_none());
 }
@@ -169,7 +170,8 @@ fn requests_wait_while_the_client_accepts_none_of_many_responses() {
 #[test]
 fn responses_of_requests_that_began_together_are_limited_too() {
     let mut pair = with_windows(0, 0);
-    let streams: Vec<_> = (0..513).map(|number| pair.request(2 * number + 1, WHOLE)).collect();
+    let streams: Vec<_> =
+        (0..513).map(|number| pair.request(2 * number + 1, NO_BODY_FLAGS)).collect();
     let data = zeroes(MIB);
     for stream in &streams[1..] {
         pair.server.send_bytes(*stream, data.clone());
@@ -180,15 +182,15 @@ fn responses_of_requests_that_began_together_are_limited_too() {
 }
 
 #[test]
-fn no_data_follows_the_reason_for_a_failure() {
+fn no_data_follows_an_error_goaway() {
     let mut pair = with_windows(1 << 30, 1 << 30);
-    begin(&mut pair, 1, &zeroes(MIB));
+    start_response(&mut pair, 1, &zeroes(MIB));
     pair.send(DATA, 0, 0, &[]).unwrap_err();
     assert_eq!(pair.frames().last().unwrap().kind, GOAWAY);
 }
 
-/// The host takes the first bytes of a request, and puts them back until it has `wanted` bytes.
-fn want(pair: &mut Pair, wanted: usize) -> StreamKey {
+/// Opens a request whose first bytes the host reads and puts back, to wait for `wanted` bytes.
+fn request_waiting_for(pair: &mut TestConnection, wanted: usize) -> StreamKey {
     let stream = pair.request(1, END_HEADERS);
     pair.send(DATA, 0, 1, b"first").unwrap();
     let mut first = Bytes::from(pair.read(stream).unwrap());
@@ -199,8 +201,8 @@ fn want(pair: &mut Pair, wanted: usize) -> StreamKey {
 
 #[test]
 fn a_message_larger_than_the_windows_arrives_in_one_piece() {
-    let mut pair = Pair::new();
-    let stream = want(&mut pair, 5 + 1_000_000);
+    let mut pair = TestConnection::new();
+    let stream = request_waiting_for(&mut pair, 5 + 1_000_000);
     for _ in 0..50 {
         assert!(pair.server.poll_data(stream, &context()).is_pending());
         pair.send(DATA, 0, 1, &[7; 20_000]).unwrap();
@@ -209,18 +211,18 @@ fn a_message_larger_than_the_windows_arrives_in_one_piece() {
         panic!("the message is complete")
     };
     assert!(message == [&b"first"[..], &vec![7; 1_000_000]].concat());
-    // The window applies again to what the host has not asked for.
+    // Flow control applies again to data that the host is not waiting for.
     pair.frames();
     for _ in 0..6 {
         pair.send(DATA, 0, 1, &[7; 20_000]).unwrap();
     }
-    assert_eq!(pair.read(stream), Err(coracle_http2::Gone));
+    assert_eq!(pair.read(stream), Err(coracle_http2::StreamGone));
 }
 
 #[test]
 fn a_request_that_ends_early_returns_what_was_put_back() {
-    let mut pair = Pair::new();
-    let stream = want(&mut pair, 1_000);
+    let mut pair = TestConnection::new();
+    let stream = request_waiting_for(&mut pair, 1_000);
     pair.send(DATA, END_STREAM, 1, b" and last").unwrap();
     let mut all = Bytes::from(pair.read(stream).unwrap());
     pair.server.put_back(stream, &mut all, 1_000);
@@ -230,7 +232,7 @@ fn a_request_that_ends_early_returns_what_was_put_back() {
 
 #[test]
 fn a_stream_that_ends_within_a_frame_does_not_use_up_the_connections_window() {
-    let mut pair = Pair::new();
+    let mut pair = TestConnection::new();
     for number in 0..100 {
         let stream = pair.request(2 * number + 1, END_HEADERS);
         let frame = Frame::new(DATA, 0, 2 * number + 1, &[1; 20_000]).bytes();
@@ -241,7 +243,7 @@ fn a_stream_that_ends_within_a_frame_does_not_use_up_the_connections_window() {
 }
 
 /// Sends messages of 100 bytes while the stream has room; returns their number.
-fn gather(pair: &mut Pair, stream: StreamKey) -> usize {
+fn fill_batch(pair: &mut TestConnection, stream: StreamKey) -> usize {
     let mut count = 0;
     while pair.server.poll_room(stream, &context()).is_ready() {
         pair.server.send_with(stream, 100, |bytes| bytes.extend([count as u8; 100]));
@@ -251,36 +253,36 @@ fn gather(pair: &mut Pair, stream: StreamKey) -> usize {
 }
 
 #[test]
-fn messages_that_are_ready_together_leave_in_one_write_and_in_order() {
+fn messages_that_are_ready_together_are_batched_in_order() {
     let mut pair = with_windows(1 << 30, 1 << 30);
-    let stream = begin(&mut pair, 1, &Bytes::from_static(b"first"));
-    assert_eq!(gather(&mut pair, stream), 1_311);
+    let stream = start_response(&mut pair, 1, &Bytes::from_static(b"first"));
+    assert_eq!(fill_batch(&mut pair, stream), 1_311);
     pair.server.send_bytes(stream, Bytes::from_static(b"last"));
     let frames = Frame::parse(pair.server.output());
-    assert_eq!(senders(&frames).len(), 9);
+    assert_eq!(data_stream_ids(&frames).len(), 9);
     let messages = (0..1_311).flat_map(|count| [count as u8; 100]);
     let sent = b"first".iter().copied().chain(messages).chain(*b"last");
     assert!(frames[1..].iter().flat_map(|frame| frame.payload.iter().copied()).eq(sent));
 }
 
 #[test]
-fn streams_that_gather_take_turns_behind_a_lone_message() {
+fn batching_streams_are_interleaved_after_a_small_message() {
     let mut pair = with_windows(1 << 30, 1 << 30);
     for number in [1, 3] {
-        let stream = begin(&mut pair, number, &Bytes::new());
-        gather(&mut pair, stream);
+        let stream = start_response(&mut pair, number, &Bytes::new());
+        fill_batch(&mut pair, stream);
     }
-    begin(&mut pair, 5, &zeroes(10));
-    assert_eq!(senders(&pair.frames())[..5], [5, 1, 3, 1, 3]);
+    start_response(&mut pair, 5, &zeroes(10));
+    assert_eq!(data_stream_ids(&pair.frames())[..5], [5, 1, 3, 1, 3]);
 }
 
 #[test]
-fn little_is_gathered_for_a_client_that_does_not_read() {
+fn batching_is_bounded_for_a_client_that_does_not_read() {
     for (window, messages) in [(0, 100), (1 << 30, 10_578)] {
         let mut pair = with_windows(window, 1 << 30);
         let counts = (0..100).map(|number| {
-            let stream = begin(&mut pair, 2 * number + 1, &Bytes::new());
-            gather(&mut pair, stream)
+            let stream = start_response(&mut pair, 2 * number + 1, &Bytes::new());
+            fill_batch(&mut pair, stream)
         });
         assert_eq!(counts.sum::<usize>(), messages);
     }

@@ -1,37 +1,37 @@
-//! The rules that the client breaks, each with its section of RFC 9113.
+//! The protocol violations that the client commits, each with its section of RFC 9113.
 
 use super::servers::LIMITS;
 use super::{head, setting};
 use crate::frames::*;
 
-/// Streams in each state; 0 if the connection has none in it.
-pub(super) struct Streams {
-    /// The next unused number.
+/// The ID of one stream in each state; 0 if the connection has no stream in that state.
+pub(super) struct StreamsByState {
+    /// The next unused stream ID.
     pub(super) idle: u32,
-    /// The request has not ended.
+    /// A stream whose request has not ended.
     pub(super) open: u32,
-    /// The request has ended, but not the response.
+    /// A stream whose request has ended, but not its response.
     pub(super) half_closed: u32,
-    /// Both have ended.
+    /// A stream whose request and response have both ended.
     pub(super) closed: u32,
-    /// The client has reset it.
+    /// A stream that the client has reset.
     pub(super) cancelled: u32,
 }
 
 pub(super) type Fault = (&'static str, Vec<Frame>);
 
 /// The faults that are possible with these streams.
-pub(super) fn faults(streams: &Streams) -> Vec<Fault> {
-    let Streams { idle, open, half_closed, closed, cancelled } = *streams;
+pub(super) fn faults(streams: &StreamsByState) -> Vec<Fault> {
+    let StreamsByState { idle, open, half_closed, closed, cancelled } = *streams;
     let data = |stream| Frame::new(DATA, 0, stream, b"x");
     let trailers = |stream, flags| Frame::new(HEADERS, flags, stream, &literals(&[("a", "b")]));
     let window = |stream, more: u32| Frame::new(WINDOW_UPDATE, 0, stream, &more.to_be_bytes());
     let of_streams = [
         ("4.2 a frame is too large", Frame::new(DATA, 0, open, &[0; 20_001])),
         ("5.1 data after the request's end", data(half_closed)),
-        ("5.1 headers after the request's end", trailers(half_closed, WHOLE)),
+        ("5.1 headers after the request's end", trailers(half_closed, NO_BODY_FLAGS)),
         ("5.1 data on a closed stream", data(closed)),
-        ("5.1 headers on a closed stream", trailers(closed, WHOLE)),
+        ("5.1 headers on a closed stream", trailers(closed, NO_BODY_FLAGS)),
         ("5.1 data after the client's reset", data(cancelled)),
         ("6.1 too much padding", Frame::new(DATA, PADDED, open, &[2, 0])),
         ("6.1 no length of the padding", Frame::new(DATA, PADDED, open, &[])),
@@ -39,19 +39,19 @@ pub(super) fn faults(streams: &Streams) -> Vec<Fault> {
         ("6.4 a reset of another size", Frame::new(RST_STREAM, 0, open, &[0])),
         ("6.9 an empty increment for a stream", window(open, 0)),
         ("8.1 trailers without an end", trailers(open, END_HEADERS)),
-        ("8.1 trailers with a method", Frame::new(HEADERS, WHOLE, open, &[0x83])),
+        ("8.1 trailers with a method", Frame::new(HEADERS, NO_BODY_FLAGS, open, &[0x83])),
         ("8.4 a push", Frame::new(PUSH_PROMISE, END_HEADERS, open, &[0, 0, 0, 2, 0x82])),
     ];
     let of_streams = of_streams.into_iter().filter(|(_, frame)| frame.stream != 0);
     let request = |stream, flags| Frame::new(HEADERS, flags, stream, &head("/hold", &[]));
     let others = [
-        ("4.3 an invalid block", Frame::new(HEADERS, WHOLE, idle, &[0x80])),
+        ("4.3 an invalid block", Frame::new(HEADERS, NO_BODY_FLAGS, idle, &[0x80])),
         ("5.1 data on an idle stream", data(idle)),
         ("5.1 a reset of an idle stream", Frame::new(RST_STREAM, 0, idle, &[0; 4])),
         ("5.1 a window of an idle stream", window(idle, 1)),
-        ("5.1.1 an even number", request(idle + 1, WHOLE)),
+        ("5.1.1 an even number", request(idle + 1, NO_BODY_FLAGS)),
         ("6.1 data on stream 0", data(0)),
-        ("6.2 headers on stream 0", request(0, WHOLE)),
+        ("6.2 headers on stream 0", request(0, NO_BODY_FLAGS)),
         ("6.3 a priority of stream 0", Frame::new(PRIORITY, 0, 0, &[0, 0, 0, 1, 0])),
         ("6.4 a reset of stream 0", Frame::new(RST_STREAM, 0, 0, &[0; 4])),
         ("6.5 settings of a stream", Frame::new(SETTINGS, 0, 1, &[])),
@@ -91,7 +91,7 @@ fn heads(stream: u32) -> Vec<(&'static str, Frame)> {
         ("8.3.1 an empty path", head("", &[])),
         ("10.5.1 a large head", head("/0", &[("name", "x".repeat(100).as_str()); 40])),
     ];
-    blocks.map(|(name, block)| (name, Frame::new(HEADERS, WHOLE, stream, &block))).into()
+    blocks.map(|(name, block)| (name, Frame::new(HEADERS, NO_BODY_FLAGS, stream, &block))).into()
 }
 
 /// Faults that need several frames.
@@ -99,7 +99,7 @@ fn sequences(idle: u32) -> Vec<Fault> {
     let request = |stream, flags| Frame::new(HEADERS, flags, stream, &head("/hold", &[]));
     let open = |stream| request(stream, END_HEADERS);
     let sized = Frame::new(HEADERS, END_HEADERS, idle, &head("/0", &[("content-length", "3")]));
-    let most = |stream| Frame::new(WINDOW_UPDATE, 0, stream, &[127, 255, 255, 255]);
+    let max_update = |stream| Frame::new(WINDOW_UPDATE, 0, stream, &[127, 255, 255, 255]);
     let half = |stream| Frame::new(DATA, 0, stream, &[0; LIMITS.stream_window as usize / 2]);
     let fill = |stream| [open(stream), half(stream), half(stream)];
     let new = |count: u32| (0..count).map(move |number| idle + 2 * number);
@@ -107,13 +107,13 @@ fn sequences(idle: u32) -> Vec<Fault> {
         ("4.3 a ping within a block", vec![request(idle, 0), Frame::new(PING, 0, 0, &[0; 8])]),
         ("5.1.1 a lower number", vec![open(idle + 2), open(idle)]),
         ("5.1.2 too many streams", new(LIMITS.max_concurrent_streams + 1).map(open).collect()),
-        ("6.9.1 the connection's window overflows", vec![most(0), most(0)]),
-        ("6.9.1 a stream's window overflows", vec![open(idle), most(idle), most(idle)]),
+        ("6.9.1 the connection's window overflows", vec![max_update(0), max_update(0)]),
+        ("6.9.1 a stream's window overflows", vec![open(idle), max_update(idle), max_update(idle)]),
         ("6.9.1 more than the stream's window", [&fill(idle)[..], &[half(idle)]].concat()),
         ("6.9.1 more than the connection's window", new(4).flat_map(fill).collect()),
         (
             "6.9.2 settings make a window overflow",
-            vec![setting(4, 0), open(idle), most(idle), setting(4, 1)],
+            vec![setting(4, 0), open(idle), max_update(idle), setting(4, 1)],
         ),
         (
             "6.10 another stream's block",

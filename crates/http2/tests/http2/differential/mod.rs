@@ -1,9 +1,9 @@
-//! Sends the same random frames to our server and to that of the crate h2, and compares the
-//! requests that their hosts receive, their responses and their errors.
+//! Differential tests: sends the same random frames to our server and to the `h2` crate's server,
+//! and compares the requests that their hosts receive, their responses and their errors.
 //!
-//! Not compared is what RFC 9113 leaves to a server: where it cuts data into frames, when it sends
-//! window updates (5.2.1), how it encodes header blocks (4.3), and which stream gets the
-//! connection's window first (5.3). [`PERMITTED`] lists all other differences.
+//! Behaviour that RFC 9113 leaves to the server is not compared: how it splits data into frames,
+//! when it sends window updates (5.2.1), how it encodes header blocks (4.3), and which stream gets
+//! the connection's window first (5.3). [`PERMITTED_DIFFERENCES`] lists all other differences.
 
 mod faults;
 mod observer;
@@ -16,10 +16,10 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 
-use self::faults::{Streams, faults};
+use self::faults::{StreamsByState, faults};
 use self::observer::Observer;
 use self::observer::Reaction::{self, Accepts, Closes, Resets};
-use self::servers::{LIMITS, Ours, Theirs};
+use self::servers::{H2Server, LIMITS, OurServer};
 use crate::frames::*;
 
 const STEPS: usize = 50;
@@ -30,9 +30,10 @@ const STREAM_CLOSED: u32 = Reason::StreamClosed as u32;
 const FRAME_SIZE: u32 = Reason::FrameSizeError as u32;
 const COMPRESSION: u32 = Reason::CompressionError as u32;
 
-/// A fault, our reaction and that of h2. Each occurs, and ends its run.
-const PERMITTED: &[(&str, Reaction, Reaction)] = &[
-    // The section names our code. h2 uses the general one, which 5.4 allows.
+/// The accepted differences: a fault, our reaction and h2's. Each must occur at least once, and
+/// ends its run.
+const PERMITTED_DIFFERENCES: &[(&str, Reaction, Reaction)] = &[
+    // We use the error code that the section names. h2 uses PROTOCOL_ERROR, which 5.4 allows.
     ("4.3 an invalid block", Closes(COMPRESSION), Closes(PROTOCOL)),
     ("6.4 a reset of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
     ("6.5 an answer with content", Closes(FRAME_SIZE), Closes(PROTOCOL)),
@@ -40,11 +41,11 @@ const PERMITTED: &[(&str, Reaction, Reaction)] = &[
     ("6.5.2 a large window", Closes(FLOW_CONTROL), Closes(PROTOCOL)),
     ("6.7 a ping of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
     ("6.9 an increment of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    // The same, by 4.2: the frame is too small for its mandatory fields.
+    // We use the code that 4.2 names: the frame is too small for its mandatory fields.
     ("6.1 no length of the padding", Closes(FRAME_SIZE), Closes(PROTOCOL)),
     ("6.3 a priority of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
     ("6.8 a short GOAWAY", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    // These are errors of a stream. h2 ends the connection, which 5.4.1 allows.
+    // These are stream errors. h2 closes the connection, which 5.4.1 allows.
     ("5.1 data after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL)),
     ("5.1 headers after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL)),
     ("6.9 an empty increment for a stream", Resets(PROTOCOL), Closes(PROTOCOL)),
@@ -69,47 +70,47 @@ fn window(stream: u32, increment: u32) -> Frame {
     Frame::new(WINDOW_UPDATE, 0, stream, &increment.to_be_bytes())
 }
 
-/// What the client has done with a stream.
+/// The state of a stream, as the client sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum ClientStreamState {
     Sending,
     Sent,
     Cancelled,
-    /// The server has reset it.
+    /// The server has reset the stream.
     Reset,
 }
 
-/// One client with both servers.
-struct Run {
+/// One seeded run, in which one client talks to both servers.
+struct DifferentialRun {
     seed: u64,
     random: StdRng,
     ours: Observer,
     theirs: Observer,
-    streams: BTreeMap<u32, State>,
-    idle: u32,
-    /// Whether the header table contains a field.
+    streams: BTreeMap<u32, ClientStreamState>,
+    next_stream_id: u32,
+    /// Whether the dynamic header table contains a field.
     has_indexed: bool,
 }
 
-impl Run {
-    fn new(seed: u64) -> Run {
-        let mut ours = Observer::new(Ours::new());
+impl DifferentialRun {
+    fn new(seed: u64) -> DifferentialRun {
+        let mut ours = Observer::new(OurServer::new());
         let greeting = ours.server.exchange(PREFACE);
         ours.observe(&greeting);
-        let mut run = Run {
+        let mut run = DifferentialRun {
             seed,
             random: StdRng::seed_from_u64(seed),
             ours,
-            theirs: Observer::new(Theirs::new(PREFACE)),
+            theirs: Observer::new(H2Server::new(PREFACE)),
             streams: BTreeMap::new(),
-            idle: 1,
+            next_stream_id: 1,
             has_indexed: false,
         };
         run.send(&[Frame::new(SETTINGS, 0, 0, &[]), Frame::new(SETTINGS, ACK, 0, &[])]);
         run
     }
 
-    /// Sends frames to which both servers must react equally.
+    /// Sends frames and asserts that both servers react the same way.
     fn send(&mut self, frames: &[Frame]) -> Reaction {
         let ours = self.ours.send(frames);
         let heads = frames.iter().map(|frame| (frame.kind, frame.flags, frame.stream));
@@ -119,35 +120,36 @@ impl Run {
         ours
     }
 
-    fn is_answered(&self, stream: u32) -> bool {
+    fn is_response_complete(&self, stream: u32) -> bool {
         let has_ended = |side: &Observer| side.responses.get(&stream).is_some_and(|r| r.has_ended);
         has_ended(&self.ours) && has_ended(&self.theirs)
     }
 
-    /// A random stream in this state, or 0.
-    fn pick(&mut self, state: State, is_answered: bool) -> u32 {
+    /// Picks a random stream in `state`, or returns 0 if there is none.
+    fn pick(&mut self, state: ClientStreamState, is_answered: bool) -> u32 {
         let found = self.streams.iter().filter(|(stream, found)| {
-            **found == state && self.is_answered(**stream) == is_answered
+            **found == state && self.is_response_complete(**stream) == is_answered
         });
         let found: Vec<_> = found.map(|(stream, _)| *stream).collect();
         found.choose(&mut self.random).copied().unwrap_or(0)
     }
 
-    /// The streams that count towards the limit.
+    /// The streams that count towards the concurrency limit.
     fn active(&self) -> Vec<u32> {
         let is_active = |stream: &u32| {
-            matches!(self.streams[stream], State::Sending | State::Sent)
-                && !self.is_answered(*stream)
+            matches!(self.streams[stream], ClientStreamState::Sending | ClientStreamState::Sent)
+                && !self.is_response_complete(*stream)
         };
         self.streams.keys().copied().filter(is_active).collect()
     }
 
-    /// Sends frames that keep the rules.
+    /// Sends random valid frames.
     fn step(&mut self) {
-        let sending = self.pick(State::Sending, false);
-        // Also streams that have ended: the client may not know that yet (5.1).
+        let sending = self.pick(ClientStreamState::Sending, false);
+        // Include streams that have ended: the client may not know that yet (5.1).
         let any = self.streams.keys().copied().choose(&mut self.random).unwrap_or(0);
-        let any = if self.streams.get(&any) == Some(&State::Cancelled) { 0 } else { any };
+        let any =
+            if self.streams.get(&any) == Some(&ClientStreamState::Cancelled) { 0 } else { any };
         let active = self.active();
         let amount = *[1, 100, 16_384, 70_000].choose(&mut self.random).unwrap();
         let frame = match self.random.random_range(0..16) {
@@ -156,11 +158,11 @@ impl Run {
             }
             0..8 if sending != 0 => return self.data(sending),
             8 if sending != 0 => {
-                self.streams.insert(sending, State::Sent);
-                Frame::new(HEADERS, WHOLE, sending, &literals(&[("checksum", "1")]))
+                self.streams.insert(sending, ClientStreamState::Sent);
+                Frame::new(HEADERS, NO_BODY_FLAGS, sending, &literals(&[("checksum", "1")]))
             }
             9 if any != 0 => {
-                self.streams.insert(any, State::Cancelled);
+                self.streams.insert(any, ClientStreamState::Cancelled);
                 Frame::new(RST_STREAM, 0, any, &[0, 0, 0, 8])
             }
             10 => setting(4, amount - 1),
@@ -182,8 +184,8 @@ impl Run {
     }
 
     fn request(&mut self) {
-        let stream = self.idle + 2 * self.random.random_range(0..2);
-        self.idle = stream + 2;
+        let stream = self.next_stream_id + 2 * self.random.random_range(0..2);
+        self.next_stream_id = stream + 2;
         let paths = ["/0", "/0", "/300", "/16384", "/40000", "/200000", "/early", "/refuse"];
         let path = paths.choose(&mut self.random).unwrap();
         let mut block = head(path, &[("te", "trailers")]);
@@ -210,13 +212,13 @@ impl Run {
             _ => vec![Frame::new(HEADERS, end | END_HEADERS, stream, &block)],
         };
         let state = match self.send(&frames) {
-            Accepts if end == 0 => State::Sending,
-            Accepts => State::Sent,
-            _ => State::Reset,
+            Accepts if end == 0 => ClientStreamState::Sending,
+            Accepts => ClientStreamState::Sent,
+            _ => ClientStreamState::Reset,
         };
         self.streams.insert(stream, state);
-        if state == State::Reset && end == 0 {
-            // Data that was on its way is ignored (5.1).
+        if state == ClientStreamState::Reset && end == 0 {
+            // Data that was in flight is ignored (5.1).
             assert_eq!(self.send(&[Frame::new(DATA, 0, stream, b"late")]), Accepts);
         }
     }
@@ -234,28 +236,28 @@ impl Run {
             flags |= PADDED;
         }
         if self.random.random_ratio(1, 4) {
-            self.streams.insert(stream, State::Sent);
+            self.streams.insert(stream, ClientStreamState::Sent);
             flags |= END_STREAM;
         }
         assert_eq!(self.send(&[Frame::new(DATA, flags, stream, &payload)]), Accepts);
     }
 
-    /// Breaks a rule; returns the fault's name and both reactions.
+    /// Sends a random protocol violation; returns the fault's name and both reactions.
     fn fault(&mut self) -> (&'static str, Reaction, Reaction) {
-        let streams = Streams {
-            idle: self.idle,
-            open: self.pick(State::Sending, false),
-            half_closed: self.pick(State::Sent, false),
-            closed: self.pick(State::Sent, true),
-            cancelled: self.pick(State::Cancelled, false),
+        let streams = StreamsByState {
+            idle: self.next_stream_id,
+            open: self.pick(ClientStreamState::Sending, false),
+            half_closed: self.pick(ClientStreamState::Sent, false),
+            closed: self.pick(ClientStreamState::Sent, true),
+            cancelled: self.pick(ClientStreamState::Cancelled, false),
         };
         let (name, frames) = faults(&streams).into_iter().choose(&mut self.random).unwrap();
-        // One at a time, so that both hosts run between them.
+        // Send one frame at a time, so that both hosts run between frames.
         let mut reactions = (Accepts, Accepts);
         for frame in frames {
-            if frame.kind == HEADERS && frame.stream >= self.idle {
-                self.idle = frame.stream + 2;
-                self.streams.insert(frame.stream, State::Cancelled);
+            if frame.kind == HEADERS && frame.stream >= self.next_stream_id {
+                self.next_stream_id = frame.stream + 2;
+                self.streams.insert(frame.stream, ClientStreamState::Cancelled);
             }
             let frame = [frame];
             if reactions.0 == Accepts {
@@ -265,7 +267,7 @@ impl Run {
                 reactions.1 = self.theirs.send(&frame);
             }
             if let (Resets(_), Resets(_)) = reactions {
-                self.streams.insert(frame[0].stream, State::Reset);
+                self.streams.insert(frame[0].stream, ClientStreamState::Reset);
                 break;
             }
         }
@@ -287,12 +289,12 @@ fn runs(ordinary: u64) -> u64 {
     if std::env::var_os("CORACLE_LONG").is_some() { 20 * ordinary } else { ordinary }
 }
 
-/// The connection's window is large, so both servers must have sent the same after each frame.
+/// The connection's window is large, so both servers must have sent the same data after each frame.
 #[test]
-fn h2_reacts_equally_to_valid_and_invalid_frames() {
+fn reactions_to_valid_and_invalid_frames_match_h2() {
     let mut differences = BTreeMap::new();
     for seed in 0..runs(1_000) {
-        let mut run = Run::new(seed);
+        let mut run = DifferentialRun::new(seed);
         run.send(&[window(0, 1 << 30)]);
         for _ in 0..STEPS {
             if run.random.random_ratio(1, 15) {
@@ -300,7 +302,7 @@ fn h2_reacts_equally_to_valid_and_invalid_frames() {
                 if ours != theirs {
                     differences.entry((name, ours, theirs)).or_insert(seed);
                 }
-                // After the last of these faults, no further stream can be opened.
+                // After a 5.1.2 fault (too many streams), no further stream can be opened.
                 if ours != theirs || matches!(ours, Closes(_)) || name.starts_with("5.1.2") {
                     break;
                 }
@@ -311,25 +313,29 @@ fn h2_reacts_equally_to_valid_and_invalid_frames() {
             run.compare_responses();
         }
     }
-    for permitted in PERMITTED {
+    for permitted in PERMITTED_DIFFERENCES {
         assert!(differences.remove(permitted).is_some(), "no longer differs: {permitted:?}");
     }
     assert!(differences.is_empty(), "differences, with their seeds: {differences:?}");
 }
 
-/// Streams compete for the connection's window, so the responses are equal only in the end.
+/// Streams compete for the connection's window, so the responses are equal only at the end of a
+/// run.
 #[test]
 fn h2_sends_the_same_responses_through_a_small_window() {
     for seed in 0..runs(200) {
-        let mut run = Run::new(seed);
+        let mut run = DifferentialRun::new(seed);
         for _ in 0..2 * STEPS {
             run.step();
         }
         run.send(&[window(0, 1 << 30), setting(4, 1 << 30)]);
         run.compare_requests();
         for (stream, state) in &run.streams {
-            assert!(*state != State::Sent || run.is_answered(*stream), "seed {seed}");
-            if *state == State::Cancelled {
+            assert!(
+                *state != ClientStreamState::Sent || run.is_response_complete(*stream),
+                "seed {seed}"
+            );
+            if *state == ClientStreamState::Cancelled {
                 run.ours.responses.remove(stream);
                 run.theirs.responses.remove(stream);
             }

@@ -1,4 +1,5 @@
-//! The client's view of one server. It checks that the server keeps the windows and frame sizes.
+//! The client's view of one server. It checks that the server respects the flow-control windows and
+//! the maximum frame size.
 
 use std::collections::BTreeMap;
 
@@ -24,17 +25,17 @@ pub(super) enum Reaction {
 pub(super) struct Observer {
     pub(super) server: Box<dyn Server>,
     pub(super) responses: BTreeMap<u32, Response>,
-    /// The payloads of the answers to settings and pings.
+    /// The type and payload of each SETTINGS and PING acknowledgement.
     pub(super) acknowledged: Vec<(u8, Vec<u8>)>,
-    /// By stream, 0 for the connection: the client's increments minus the server's data.
-    granted: BTreeMap<u32, i64>,
-    /// The same for the other direction.
-    allowed: BTreeMap<u32, i64>,
+    /// The client's window increments minus the server's data, by stream (0 is the connection).
+    client_credit: BTreeMap<u32, i64>,
+    /// The server's window increments minus the client's data, by stream.
+    server_credit: BTreeMap<u32, i64>,
     initial_window: i64,
     max_frame: usize,
 }
 
-fn number(bytes: &[u8]) -> u32 {
+fn read_u32(bytes: &[u8]) -> u32 {
     u32::from_be_bytes(*bytes.first_chunk().unwrap())
 }
 
@@ -44,8 +45,8 @@ impl Observer {
             server: Box::new(server),
             responses: BTreeMap::new(),
             acknowledged: Vec::new(),
-            granted: BTreeMap::new(),
-            allowed: BTreeMap::new(),
+            client_credit: BTreeMap::new(),
+            server_credit: BTreeMap::new(),
             initial_window: 65_535,
             max_frame: 16_384,
         }
@@ -53,12 +54,12 @@ impl Observer {
 
     /// How much data the client may send on a stream.
     pub(super) fn send_window(&self, stream: u32) -> i64 {
-        let allowed = |stream| self.allowed.get(&stream).unwrap_or(&0);
-        (65_535 + allowed(0)).min(i64::from(LIMITS.stream_window) + allowed(stream))
+        let server_credit = |stream| self.server_credit.get(&stream).unwrap_or(&0);
+        (65_535 + server_credit(0)).min(i64::from(LIMITS.stream_window) + server_credit(stream))
     }
 
     pub(super) fn send(&mut self, frames: &[Frame]) -> Reaction {
-        frames.iter().for_each(|frame| self.sent(frame));
+        frames.iter().for_each(|frame| self.on_sent(frame));
         let input = frames.iter().map(Frame::bytes).collect::<Vec<_>>().concat();
         let output = self.server.exchange(&input);
         self.observe(&output)
@@ -70,33 +71,34 @@ impl Observer {
             assert!(frame.payload.len() <= self.max_frame, "4.2: the frame is too large");
             match (frame.kind, reaction) {
                 (_, Reaction::Closes(_)) => panic!("5.4.1: a frame after GOAWAY"),
-                (GOAWAY, _) => reaction = Reaction::Closes(number(&frame.payload[4..])),
+                (GOAWAY, _) => reaction = Reaction::Closes(read_u32(&frame.payload[4..])),
                 (RST_STREAM, Reaction::Accepts) => {
-                    reaction = Reaction::Resets(number(&frame.payload));
+                    reaction = Reaction::Resets(read_u32(&frame.payload));
                 }
-                _ => self.received(frame),
+                _ => self.on_received(frame),
             }
         }
         reaction
     }
 
-    fn sent(&mut self, frame: &Frame) {
+    fn on_sent(&mut self, frame: &Frame) {
         match (frame.kind, &frame.payload[..]) {
             (DATA, data) => {
                 for stream in [0, frame.stream] {
-                    *self.allowed.entry(stream).or_default() -= data.len() as i64;
+                    *self.server_credit.entry(stream).or_default() -= data.len() as i64;
                 }
             }
             (WINDOW_UPDATE, increment @ [_, _, _, _]) => {
-                *self.granted.entry(frame.stream).or_default() += i64::from(number(increment));
+                *self.client_credit.entry(frame.stream).or_default() +=
+                    i64::from(read_u32(increment));
             }
-            (SETTINGS, [0, 4, value @ ..]) => self.initial_window = number(value).into(),
-            (SETTINGS, [0, 5, value @ ..]) => self.max_frame = number(value) as usize,
+            (SETTINGS, [0, 4, value @ ..]) => self.initial_window = read_u32(value).into(),
+            (SETTINGS, [0, 5, value @ ..]) => self.max_frame = read_u32(value) as usize,
             _ => {}
         }
     }
 
-    fn received(&mut self, frame: Frame) {
+    fn on_received(&mut self, frame: Frame) {
         match frame.kind {
             DATA | HEADERS => {
                 let response = self.responses.entry(frame.stream).or_default();
@@ -108,14 +110,15 @@ impl Observer {
                 assert_eq!(response.header_blocks, 1, "8.1: data follows the head");
                 response.data.extend_from_slice(&frame.payload);
                 for (stream, initial) in [(0, 65_535), (frame.stream, self.initial_window)] {
-                    let granted = self.granted.entry(stream).or_default();
-                    *granted -= frame.payload.len() as i64;
-                    let fits = frame.payload.is_empty() || initial + *granted >= 0;
+                    let client_credit = self.client_credit.entry(stream).or_default();
+                    *client_credit -= frame.payload.len() as i64;
+                    let fits = frame.payload.is_empty() || initial + *client_credit >= 0;
                     assert!(fits, "6.9.1: more data than the window of stream {stream}");
                 }
             }
             WINDOW_UPDATE => {
-                *self.allowed.entry(frame.stream).or_default() += i64::from(number(&frame.payload));
+                *self.server_credit.entry(frame.stream).or_default() +=
+                    i64::from(read_u32(&frame.payload));
             }
             SETTINGS | PING if frame.flags & ACK != 0 => {
                 self.acknowledged.push((frame.kind, frame.payload));

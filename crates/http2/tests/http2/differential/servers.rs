@@ -1,4 +1,4 @@
-//! Our server and that of the crate h2, in memory and with the same host.
+//! Our server and the `h2` crate's server, both in memory and with the same host behaviour.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coracle_http2::{Block, Config, Connection, Reason, StreamKey};
+use coracle_http2::{Config, Connection, HeaderBlock, Reason, StreamKey};
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{HeaderMap, Response};
@@ -23,14 +23,14 @@ pub(super) const LIMITS: Config = Config {
     max_header_list: 4_000,
 };
 
-/// What the host has received of a request. Its path tells the host what to do:
+/// A request as the host received it. Its path tells the host what to do:
 ///
 /// - `/hold` never reads the body, and never responds.
 /// - `/refuse` resets the stream.
 /// - `/early` responds with a head before it reads the body.
 /// - `/N` reads the body, and responds with it, `N` further bytes and trailers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Delivered {
+pub(super) struct DeliveredRequest {
     pub(super) method: String,
     pub(super) path: String,
     pub(super) fields: Vec<(Vec<u8>, Vec<u8>)>,
@@ -38,16 +38,21 @@ pub(super) struct Delivered {
     pub(super) is_complete: bool,
 }
 
-impl Delivered {
+impl DeliveredRequest {
     fn new<'a>(
         method: &[u8],
         path: &[u8],
         fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
-    ) -> Delivered {
+    ) -> DeliveredRequest {
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let mut fields: Vec<_> = fields.map(|(name, value)| (name.into(), value.into())).collect();
         fields.sort();
-        Delivered { method: text(method), path: text(path), fields, ..Delivered::default() }
+        DeliveredRequest {
+            method: text(method),
+            path: text(path),
+            fields,
+            ..DeliveredRequest::default()
+        }
     }
 
     pub(super) fn response(&self) -> Bytes {
@@ -61,27 +66,27 @@ pub(super) trait Server {
     /// Handles the client's bytes; returns all that the server can send afterwards.
     fn exchange(&mut self, input: &[u8]) -> Vec<u8>;
     /// The requests in the order of their arrival.
-    fn delivered(&self) -> &[Delivered];
+    fn delivered(&self) -> &[DeliveredRequest];
 }
 
-pub(super) struct Ours {
+pub(super) struct OurServer {
     connection: Connection,
     now: Instant,
-    delivered: Vec<Delivered>,
-    /// The requests whose bodies the host reads, with their places in `delivered`.
+    delivered: Vec<DeliveredRequest>,
+    /// The requests whose bodies the host is reading, with their indexes in `delivered`.
     reading: Vec<(usize, StreamKey)>,
 }
 
-impl Ours {
-    pub(super) fn new() -> Ours {
+impl OurServer {
+    pub(super) fn new() -> OurServer {
         let now = Instant::now();
         let connection = Connection::new(LIMITS, now);
-        Ours { connection, now, delivered: Vec::new(), reading: Vec::new() }
+        OurServer { connection, now, delivered: Vec::new(), reading: Vec::new() }
     }
 
-    fn host(&mut self) {
-        let Ours { connection, delivered, reading, .. } = self;
-        let ok = Block::of_status(200);
+    fn run_host(&mut self) {
+        let OurServer { connection, delivered, reading, .. } = self;
+        let ok = HeaderBlock::with_status(200);
         while let Some(coracle_http2::Request { stream, head }) = connection.accept() {
             match head.path() {
                 b"/hold" => {}
@@ -89,10 +94,10 @@ impl Ours {
                 b"/early" => connection.send_head(stream, &ok, true),
                 _ => reading.push((delivered.len(), stream)),
             }
-            delivered.push(Delivered::new(head.method(), head.path(), head.fields()));
+            delivered.push(DeliveredRequest::new(head.method(), head.path(), head.fields()));
         }
-        reading.retain(|&(place, stream)| {
-            let request = &mut delivered[place];
+        reading.retain(|&(index, stream)| {
+            let request = &mut delivered[index];
             loop {
                 match connection.poll_data(stream, &context()) {
                     Poll::Pending => return true,
@@ -102,9 +107,9 @@ impl Ours {
                 }
             }
             request.is_complete = true;
-            let (mut data, trailers) = (request.response(), Block::new().with("done", b"1"));
-            // Both ways to respond.
-            if place % 2 == 0 {
+            let (mut data, trailers) = (request.response(), HeaderBlock::new().with("done", b"1"));
+            // Alternate between the two ways to respond.
+            if index % 2 == 0 {
                 let write = |output: &mut Vec<u8>| output.extend_from_slice(&data);
                 connection.reply(stream, &ok, data.len(), write, &trailers);
             } else {
@@ -118,40 +123,40 @@ impl Ours {
     }
 }
 
-impl Server for Ours {
+impl Server for OurServer {
     fn exchange(&mut self, input: &[u8]) -> Vec<u8> {
-        // Cut, so that the host also runs while a frame is incomplete.
-        for piece in input.chunks(7_001) {
-            if self.connection.receive(piece, self.now).is_ok() {
-                self.host();
+        // Split the input, so that the host also runs while a frame is incomplete.
+        for chunk in input.chunks(7_001) {
+            if self.connection.receive(chunk, self.now).is_ok() {
+                self.run_host();
             }
         }
         let mut output = Vec::new();
-        while let piece @ [_, ..] = self.connection.output() {
-            let count = piece.len().min(50_000);
-            output.extend_from_slice(&piece[..count]);
-            self.connection.wrote(count);
+        while let chunk @ [_, ..] = self.connection.output() {
+            let count = chunk.len().min(50_000);
+            output.extend_from_slice(&chunk[..count]);
+            self.connection.mark_written(count);
         }
         output
     }
 
-    fn delivered(&self) -> &[Delivered] {
+    fn delivered(&self) -> &[DeliveredRequest] {
         &self.delivered
     }
 }
 
-pub(super) struct Theirs {
+pub(super) struct H2Server {
     client: DuplexStream,
     /// `None` after the connection has ended.
     connection: Option<h2::server::Connection<DuplexStream, Bytes>>,
-    delivered: Vec<Delivered>,
+    delivered: Vec<DeliveredRequest>,
     reading: Vec<(usize, RecvStream, SendResponse<Bytes>)>,
     held: Vec<(RecvStream, SendResponse<Bytes>)>,
 }
 
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -162,9 +167,9 @@ fn write(stream: &mut DuplexStream, bytes: &[u8]) {
     assert!(matches!(written, Poll::Ready(Ok(count)) if count == bytes.len()));
 }
 
-impl Theirs {
+impl H2Server {
     /// A server that has received the preface.
-    pub(super) fn new(preface: &[u8]) -> Theirs {
+    pub(super) fn new(preface: &[u8]) -> H2Server {
         let (mut client, server) = duplex(usize::MAX);
         write(&mut client, preface);
         let handshake = h2::server::Builder::new()
@@ -173,7 +178,7 @@ impl Theirs {
             .initial_connection_window_size(LIMITS.connection_window)
             .max_frame_size(LIMITS.max_frame)
             .max_header_list_size(LIMITS.max_header_list)
-            // So that no result depends on the time.
+            // Remember reset streams for a day, so that no result depends on timing.
             .reset_stream_duration(Duration::from_secs(86_400))
             .max_concurrent_reset_streams(1_000)
             .handshake(server);
@@ -181,7 +186,13 @@ impl Theirs {
             panic!("the preface is complete")
         };
         let connection = Some(connection.unwrap());
-        Theirs { client, connection, delivered: Vec::new(), reading: Vec::new(), held: Vec::new() }
+        H2Server {
+            client,
+            connection,
+            delivered: Vec::new(),
+            reading: Vec::new(),
+            held: Vec::new(),
+        }
     }
 
     fn accept(&mut self, cx: &mut Context<'_>) {
@@ -199,15 +210,15 @@ impl Theirs {
             }
             let fields = head.headers.iter().map(|(name, value)| (name.as_ref(), value.as_ref()));
             let method = head.method.as_str();
-            self.delivered.push(Delivered::new(method.as_bytes(), path.as_bytes(), fields));
+            self.delivered.push(DeliveredRequest::new(method.as_bytes(), path.as_bytes(), fields));
         }
     }
 
-    fn host(&mut self, cx: &mut Context<'_>) {
+    fn run_host(&mut self, cx: &mut Context<'_>) {
         // A real host also drops a request that was reset, which frees its part of the window.
         self.held.retain_mut(|(_, respond)| respond.poll_reset(cx).is_pending());
-        self.reading.retain_mut(|(place, body, respond)| {
-            let request = &mut self.delivered[*place];
+        self.reading.retain_mut(|(index, body, respond)| {
+            let request = &mut self.delivered[*index];
             loop {
                 match body.poll_data(cx) {
                     Poll::Pending => return true,
@@ -230,27 +241,27 @@ impl Theirs {
     }
 }
 
-impl Server for Theirs {
+impl Server for H2Server {
     fn exchange(&mut self, input: &[u8]) -> Vec<u8> {
         write(&mut self.client, input);
-        let woken = Arc::new(Woken(AtomicBool::new(true)));
+        let woken = Arc::new(WakeFlag(AtomicBool::new(true)));
         let waker = Waker::from(woken.clone());
         while woken.0.swap(false, Ordering::Relaxed) {
             self.accept(&mut Context::from_waker(&waker));
-            self.host(&mut Context::from_waker(&waker));
+            self.run_host(&mut Context::from_waker(&waker));
         }
-        let (mut output, mut space) = (Vec::new(), [0; 16_384]);
+        let (mut output, mut buffer) = (Vec::new(), [0; 16_384]);
         loop {
-            let mut piece = ReadBuf::new(&mut space);
-            _ = Pin::new(&mut self.client).poll_read(&mut context(), &mut piece);
-            if piece.filled().is_empty() {
+            let mut chunk = ReadBuf::new(&mut buffer);
+            _ = Pin::new(&mut self.client).poll_read(&mut context(), &mut chunk);
+            if chunk.filled().is_empty() {
                 return output;
             }
-            output.extend_from_slice(piece.filled());
+            output.extend_from_slice(chunk.filled());
         }
     }
 
-    fn delivered(&self) -> &[Delivered] {
+    fn delivered(&self) -> &[DeliveredRequest] {
         &self.delivered
     }
 }
