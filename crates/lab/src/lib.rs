@@ -2,29 +2,29 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`protocol`] | the messages between page, conductor and nodes |
-//! | [`conductor`] | virtual time, the network, the visitor's actions |
-//! | [`looks`] | queries about the laboratory's state, with stable JSON formats |
-//! | `client` | the terminal's commands and changes of the membership |
-//! | [`shell`] | finds the commands in a text that is pasted into the terminal |
+//! | [`protocol`] | the messages between the web UI, the conductor and the nodes |
+//! | [`conductor`] | virtual time, the network, the user's actions |
+//! | [`queries`] | queries about the laboratory's state, with stable JSON formats |
+//! | `client` | terminal commands, membership changes and simulated clients |
+//! | [`shell`] | parses the commands in text that is pasted into the terminal |
 //! | [`node`] | a process that runs the store's node, as a function of its inputs |
-//! | [`linearizability`] | whether clients' operations have a possible order |
+//! | [`linearizability`] | checks whether clients' operations are linearizable |
 //! | [`outlook`] | whether the cluster can commit a write |
-//! | `trouble` | what can make a write fail although its nodes reach each other |
+//! | `write_risk` | why a write may fail although its nodes are connected |
 
 #![forbid(unsafe_code)]
 
 mod client;
 pub mod conductor;
 pub mod linearizability;
-pub mod looks;
 pub mod node;
 pub mod outlook;
 pub mod protocol;
+pub mod queries;
 pub mod shell;
-mod trouble;
+mod write_risk;
 
-pub use client::{REFUSED, replicas, split_words};
+pub use client::{CONNECTION_REFUSED, parse_replicas, split_words};
 pub use shell::{ShellCommand, split_commands};
 
 /// Encodes a message between conductor and node.

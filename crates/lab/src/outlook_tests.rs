@@ -1,22 +1,23 @@
-//! Compares the outlook of random clusters with the result of trying every group of nodes.
+//! Compares the write outlook of random clusters with a brute-force search over all groups of
+//! nodes.
 
 use coracle_core::platform::SplitMix64;
 
 use super::*;
 use crate::protocol::{LinkView, Network};
 
-/// A random state of the cluster, which may be one that cannot occur.
+/// A random cluster state, which need not be reachable in a real run.
 fn random_lab(random: &mut SplitMix64) -> Lab {
     let mut below = |limit: u64| random.next_u64() % limit;
     let count = 1 + below(7) as NodeNumber;
-    let trouble = below(6);
+    let fault_level = below(6);
     let mut nodes = Vec::new();
     for id in 1..=count {
         let condition = match below(12) {
-            0 if trouble > 0 => Condition::Down,
-            1 if trouble > 1 => Condition::Paused,
-            2 if trouble > 2 => Condition::Starting,
-            3 if trouble > 3 => Condition::Stopped("its disk is full".into()),
+            0 if fault_level > 0 => Condition::Down,
+            1 if fault_level > 1 => Condition::Paused,
+            2 if fault_level > 2 => Condition::Starting,
+            3 if fault_level > 3 => Condition::Stopped("its disk is full".into()),
             _ => Condition::Up,
         };
         let role = match below(4) {
@@ -41,8 +42,9 @@ fn random_lab(random: &mut SplitMix64) -> Lab {
     let mut links = Vec::new();
     for from in 1..=count {
         for to in (1..=count).filter(|to| *to != from) {
-            let own = (below(16) == 0).then(|| Network { loss_ppm: ALL_PPM, ..Default::default() });
-            let cut = below(8) < trouble;
+            let own = (below(16) == 0)
+                .then(|| Network { loss_ppm: TOTAL_LOSS_PPM, ..Default::default() });
+            let cut = below(8) < fault_level;
             if cut || own.is_some() {
                 links.push(LinkView { from, to, cut, own });
             }
@@ -51,16 +53,18 @@ fn random_lab(random: &mut SplitMix64) -> Lab {
     Lab { nodes, links, heartbeat_ms: 100, election_ms: 600, ..Lab::default() }
 }
 
-/// Whether a message of `from` reaches `to`, and the answer arrives.
-fn is_answered(lab: &Lab, from: NodeNumber, to: NodeNumber) -> bool {
-    let is_broken = |way: &LinkView| {
-        let is_between = (way.from, way.to) == (from, to) || (way.from, way.to) == (to, from);
-        is_between && (way.cut || way.own.is_some_and(|own| own.loss_ppm == ALL_PPM))
+/// Whether a request from `from` reaches `to`, and the response gets back.
+fn has_round_trip(lab: &Lab, from: NodeNumber, to: NodeNumber) -> bool {
+    let is_broken = |direction: &LinkView| {
+        let is_between = (direction.from, direction.to) == (from, to)
+            || (direction.from, direction.to) == (to, from);
+        is_between
+            && (direction.cut || direction.own.is_some_and(|own| own.loss_ppm == TOTAL_LOSS_PPM))
     };
     !lab.links.iter().any(is_broken)
 }
 
-/// Whether `center` has a majority together with some group of nodes that all take part. Tries
+/// Whether `center` forms a quorum with some group of nodes that all satisfy `takes_part`. Tries
 /// every group.
 fn has_majority(lab: &Lab, center: &NodeView, takes_part: impl Fn(&NodeView) -> bool) -> bool {
     (0..1_u32 << lab.nodes.len()).any(|group| {
@@ -72,7 +76,7 @@ fn has_majority(lab: &Lab, center: &NodeView, takes_part: impl Fn(&NodeView) -> 
                 && node.condition == Condition::Up
                 && !node.disk_full
                 && takes_part(node)
-                && is_answered(lab, center.id, node.id)
+                && has_round_trip(lab, center.id, node.id)
         };
         let able = members.iter().filter(is_able).count();
         has_center && able == members.len() && able * 2 > center.voters.len()
@@ -80,43 +84,47 @@ fn has_majority(lab: &Lab, center: &NodeView, takes_part: impl Fn(&NodeView) -> 
 }
 
 #[test]
-fn the_outlook_promises_writes_exactly_if_a_majority_can_commit_them() {
+fn outlook_predicts_a_commit_exactly_if_a_quorum_can_commit() {
     let mut random = SplitMix64(20);
-    let mut seen = [0; 3];
+    let mut counts = [0; 3];
     for number in 0..10_000 {
         let lab = random_lab(&mut random);
         let commits = lab.nodes.iter().any(|node| {
             node.role == Role::Leader && has_majority(&lab, node, |other| other.term <= node.term)
         });
         let possible = lab.nodes.iter().any(|node| has_majority(&lab, node, |_| true));
-        let found = outlook(&lab);
+        let found = write_outlook(&lab);
         let (is_right, kind) = match found {
-            Outlook::Commits { .. } => (commits, 0),
-            Outlook::Uncertain { .. } | Outlook::Refused { .. } => (false, 0),
-            Outlook::Waits => (!commits && possible, 1),
-            Outlook::Blocked { .. } => (!possible, 2),
+            WriteOutlook::Commits { .. } => (commits, 0),
+            WriteOutlook::Uncertain { .. } | WriteOutlook::Rejected { .. } => (false, 0),
+            WriteOutlook::AwaitsElection => (!commits && possible, 1),
+            WriteOutlook::NoQuorum { .. } => (!possible, 2),
         };
         assert!(is_right, "number {number}: {found:?} of {lab:#?}");
-        seen[kind] += 1;
+        counts[kind] += 1;
     }
-    assert!(seen.iter().all(|count| *count > 500), "too few of a kind: {seen:?}");
+    assert!(counts.iter().all(|count| *count > 500), "too few of a kind: {counts:?}");
 }
 
 #[test]
-fn the_buttons_ask_a_node_that_reaches_the_leader_or_can_elect_one() {
+fn fallback_node_reaches_the_leader_or_can_elect_one() {
     let mut random = SplitMix64(21);
     let mut redirected = 0;
     for number in 0..10_000 {
         let lab = random_lab(&mut random);
         let runs = |it: &&NodeView| matches!(it.condition, Condition::Starting | Condition::Up);
-        let better = lab.nodes.iter().find(|it| Some(it.id) == better_node(&lab));
-        let Some(asked) = better.or(lab.nodes.iter().find(runs)) else { continue };
-        let serves = match outlook(&lab) {
-            Outlook::Commits { leader, .. } => works(asked) && is_answered(&lab, asked.id, leader),
-            Outlook::Waits => works(asked) && isolation(&lab, asked.id).is_none(),
+        let better = lab.nodes.iter().find(|it| Some(it.id) == fallback_node(&lab));
+        let Some(target) = better.or(lab.nodes.iter().find(runs)) else { continue };
+        let serves = match write_outlook(&lab) {
+            WriteOutlook::Commits { leader, .. } => {
+                can_store_writes(target) && has_round_trip(&lab, target.id, leader)
+            }
+            WriteOutlook::AwaitsElection => {
+                can_store_writes(target) && isolation(&lab, target.id).is_none()
+            }
             _ => better.is_none(),
         };
-        assert!(serves, "number {number}: node {} of {lab:#?}", asked.id);
+        assert!(serves, "number {number}: node {} of {lab:#?}", target.id);
         redirected += usize::from(better.is_some());
     }
     assert!(redirected > 500, "{redirected}");

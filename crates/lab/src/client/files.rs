@@ -6,25 +6,25 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-/// If there are more files or more bytes, the oldest files are removed, but never the newest.
+/// Limits on the saved files. Beyond them, the oldest files are evicted, but never the newest.
 const FILES_MAX: usize = 8;
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The files, oldest first. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Files(Rc<RefCell<VecDeque<File>>>);
+pub(crate) struct SavedFiles(Rc<RefCell<VecDeque<File>>>);
 
 struct File {
     name: String,
     data: Bytes,
 }
 
-/// The name of a file without its folders, which the page does not have.
-pub(super) fn name_of(path: &str) -> &str {
+/// The last component of a path. The laboratory has no directories.
+pub(super) fn base_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-impl Files {
+impl SavedFiles {
     pub(super) fn save(&self, name: &str, data: &[u8]) {
         let mut files = self.0.borrow_mut();
         files.retain(|file| file.name != name);
@@ -39,10 +39,10 @@ impl Files {
 
     pub(crate) fn get(&self, path: &str) -> Option<Bytes> {
         let files = self.0.borrow();
-        files.iter().find(|file| file.name == name_of(path)).map(|file| file.data.clone())
+        files.iter().find(|file| file.name == base_name(path)).map(|file| file.data.clone())
     }
 
-    /// One line for each file.
+    /// Lists the files, one per line.
     pub(crate) fn list(&self) -> String {
         let line = |file: &File| format!("{}  {} bytes\n", file.name, file.data.len());
         self.0.borrow().iter().map(line).collect()

@@ -1,4 +1,4 @@
-//! The laboratory's client: it runs the terminal's commands and changes the membership, in virtual
+//! The laboratory's client process, which runs terminal commands and membership changes in virtual
 //! time.
 //!
 //! Like a node, it is a process that receives and sends packets. It has no disk, and faults do not
@@ -25,29 +25,29 @@ use futures_util::future::{Either, FutureExt, LocalBoxFuture, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft_rt::AsyncRuntime;
 
-use self::files::Files;
-pub(crate) use self::operator::Operation;
-pub(crate) use self::program::SharedNotebook;
-pub use self::program::replicas;
-pub use self::rpc::REFUSED;
+use self::files::SavedFiles;
+pub(crate) use self::operator::MembershipChange;
+pub(crate) use self::program::SharedProgramState;
+pub use self::program::parse_replicas;
+pub use self::rpc::CONNECTION_REFUSED;
 use self::rpc::{LabClient, SharedWire};
-use self::terminal::{Keyboard, Outbox, Terminal};
+use self::terminal::{Outbox, Stdin, Terminal};
 pub use self::words::split as split_words;
-use crate::protocol::{Body, ClientSetup, Nanos, NodeNumber, Report, Stream};
+use crate::protocol::{Body, ClientSetup, Nanos, NodeNumber, OutputStream, Report};
 
-/// Names of the program that may precede a command.
+/// Program names that may precede a command.
 const PROGRAM_NAMES: [&str; 2] = ["etcdctl", "coracle-ctl"];
 
-/// How long `metrics` waits for a node.
-const METRICS_PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout of the `metrics` command.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Work of the client that has ended.
-pub(crate) enum Ended {
-    /// A command, with its exit code. The client has already reported the code.
+/// A task of the client process that has finished.
+pub(crate) enum FinishedTask {
+    /// A terminal command. Its exit code has already been reported.
     Command {
         id: u64,
     },
-    Operation(Operation, Result<(), String>),
+    Operation(MembershipChange, Result<(), String>),
 }
 
 /// The client's process.
@@ -55,16 +55,16 @@ pub(crate) struct ClientProcess {
     executor: Executor,
     wire: SharedWire,
     outbox: Outbox,
-    files: Files,
-    keyboards: BTreeMap<u64, Rc<RefCell<Keyboard>>>,
-    work: FuturesUnordered<LocalBoxFuture<'static, Ended>>,
-    woken: Arc<Woken>,
+    files: SavedFiles,
+    stdins: BTreeMap<u64, Rc<RefCell<Stdin>>>,
+    tasks: FuturesUnordered<LocalBoxFuture<'static, FinishedTask>>,
+    wake_flag: Arc<WakeFlag>,
 }
 
-/// Whether a task can continue.
-struct Woken(AtomicBool);
+/// A waker that records whether any task is ready to be polled.
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Release);
     }
@@ -76,14 +76,14 @@ impl ClientProcess {
             executor: Executor::new(seed),
             wire: SharedWire::default(),
             outbox: Outbox::default(),
-            files: Files::default(),
-            keyboards: BTreeMap::new(),
-            work: FuturesUnordered::new(),
-            woken: Arc::new(Woken(AtomicBool::new(false))),
+            files: SavedFiles::default(),
+            stdins: BTreeMap::new(),
+            tasks: FuturesUnordered::new(),
+            wake_flag: Arc::new(WakeFlag(AtomicBool::new(false))),
         }
     }
 
-    /// Starts a command. It uses `nodes` unless it names endpoints. `input` is the complete
+    /// Starts a command, which uses `nodes` unless it specifies endpoints. `input` is the complete
     /// standard input, if it is known.
     pub(crate) fn exec(
         &mut self,
@@ -94,21 +94,21 @@ impl ClientProcess {
     ) {
         let mut words = match words::split(line) {
             Ok(words) => words,
-            Err(sentence) => return self.refuse(id, &sentence),
+            Err(message) => return self.reject_command(id, &message),
         };
         if words.first().is_some_and(|word| PROGRAM_NAMES.contains(&word.as_str())) {
             words.remove(0);
         }
-        let mut keyboard = Keyboard::default();
+        let mut stdin = Stdin::default();
         if let Some(lines) = input {
-            lines.into_iter().for_each(|line| keyboard.type_line(Some(line)));
-            keyboard.type_line(None);
+            lines.into_iter().for_each(|line| stdin.push_line(Some(line)));
+            stdin.push_line(None);
         }
-        let keyboard = Rc::new(RefCell::new(keyboard));
-        self.keyboards.insert(id, keyboard.clone());
+        let stdin = Rc::new(RefCell::new(stdin));
+        self.stdins.insert(id, stdin.clone());
         let (outbox, wire) = (self.outbox.clone(), self.wire.clone());
         let files = self.files.clone();
-        let terminal = Terminal { id, outbox: outbox.clone(), keyboard, wire, files, nodes };
+        let terminal = Terminal { id, outbox: outbox.clone(), stdin, wire, files, nodes };
         let lists_commands =
             matches!(&words[..], [word] if ["help", "--help", "-h"].contains(&&**word));
         let command = async move {
@@ -118,88 +118,90 @@ impl ClientProcess {
                 terminal.stdout(crate::conductor::TOOLS_HELP.as_bytes());
             }
             outbox.borrow_mut().push(Report::Exit { id, code });
-            Ended::Command { id }
+            FinishedTask::Command { id }
         };
-        self.add(command.boxed_local());
+        self.spawn(command.boxed_local());
     }
 
-    fn refuse(&mut self, id: u64, sentence: &str) {
-        let data = format!("Error: {sentence}\n").into_bytes();
+    fn reject_command(&mut self, id: u64, message: &str) {
+        let data = format!("Error: {message}\n").into_bytes();
         {
             let mut outbox = self.outbox.borrow_mut();
-            outbox.push(Report::Output { id, stream: Stream::Stderr, data });
+            outbox.push(Report::Output { id, stream: OutputStream::Stderr, data });
             outbox.push(Report::Exit { id, code: 128 });
         }
-        self.add(std::future::ready(Ended::Command { id }).boxed_local());
+        self.spawn(std::future::ready(FinishedTask::Command { id }).boxed_local());
     }
 
-    /// Ends a command that the conductor has carried out, with its output or its error.
-    pub(crate) fn print(&mut self, id: u64, printed: Result<String, String>) {
-        self.finish(id, std::future::ready(printed).boxed_local());
+    /// Completes a command that the conductor executed itself, by reporting its output or error.
+    pub(crate) fn finish_with_output(&mut self, id: u64, output: Result<String, String>) {
+        self.spawn_report(id, std::future::ready(output).boxed_local());
     }
 
-    /// Starts a command that prints those metrics of a node that contain `word`.
-    pub(crate) fn metrics(&mut self, id: u64, node: NodeNumber, word: String) {
-        let client = LabClient::new(self.wire.clone(), vec![node]).of_command(id);
-        let printed = async move {
-            let asked =
-                select(client.metrics().boxed_local(), StepRuntime::sleep(METRICS_PATIENCE));
-            let Either::Left((text, _)) = asked.await else {
+    /// Starts a command that prints a node's metrics, filtered to the lines that contain `word`.
+    pub(crate) fn start_metrics(&mut self, id: u64, node: NodeNumber, word: String) {
+        let client = LabClient::new(self.wire.clone(), vec![node]).for_command(id);
+        let output = async move {
+            let response =
+                select(client.metrics().boxed_local(), StepRuntime::sleep(METRICS_TIMEOUT));
+            let Either::Left((text, _)) = response.await else {
                 return Err("the node does not answer".to_owned());
             };
             let text = text.map_err(|error| error.message)?;
             Ok(text.split_inclusive('\n').filter(|line| line.contains(&word)).collect())
         };
-        self.finish(id, printed.boxed_local());
+        self.spawn_report(id, output.boxed_local());
     }
 
-    fn finish(&mut self, id: u64, printed: LocalBoxFuture<'static, Result<String, String>>) {
+    fn spawn_report(&mut self, id: u64, printed: LocalBoxFuture<'static, Result<String, String>>) {
         let outbox = self.outbox.clone();
         let command = async move {
             let (stream, text, code) = match printed.await {
-                Ok(text) => (Stream::Stdout, text, 0),
-                Err(sentence) => (Stream::Stderr, format!("Error: {sentence}\n"), 1),
+                Ok(text) => (OutputStream::Stdout, text, 0),
+                Err(message) => (OutputStream::Stderr, format!("Error: {message}\n"), 1),
             };
             let output = Report::Output { id, stream, data: text.into_bytes() };
             outbox.borrow_mut().extend([output, Report::Exit { id, code }]);
-            Ended::Command { id }
+            FinishedTask::Command { id }
         };
-        self.add(command.boxed_local());
+        self.spawn(command.boxed_local());
     }
 
-    pub(crate) fn files(&self) -> &Files {
+    pub(crate) fn files(&self) -> &SavedFiles {
         &self.files
     }
 
-    /// Starts a change of the membership, with requests to `nodes`.
-    pub(crate) fn operate(
+    /// Starts a membership change, which sends its requests to `nodes`.
+    pub(crate) fn start_membership_change(
         &mut self,
-        operation: Operation,
+        operation: MembershipChange,
         nodes: Vec<NodeNumber>,
         election_timeout: Duration,
         cancel_after: Option<Duration>,
     ) {
         let client = LabClient::new(self.wire.clone(), nodes);
         let work = async move {
-            let result = operator::operate(client, operation, election_timeout, cancel_after).await;
-            Ended::Operation(operation, result)
+            let result =
+                operator::change_membership(client, operation, election_timeout, cancel_after)
+                    .await;
+            FinishedTask::Operation(operation, result)
         };
-        self.add(work.boxed_local());
+        self.spawn(work.boxed_local());
     }
 
-    /// Starts the program of a client in the picture, with requests to `nodes`.
-    pub(crate) fn program(
+    /// Starts the program of a simulated client, which sends its requests to `nodes`.
+    pub(crate) fn start_program(
         &mut self,
         setup: ClientSetup,
         nodes: Vec<NodeNumber>,
-        notebook: SharedNotebook,
+        state: SharedProgramState,
     ) {
-        self.add(program::run(LabClient::new(self.wire.clone(), nodes), setup, notebook));
+        self.spawn(program::run(LabClient::new(self.wire.clone(), nodes), setup, state));
     }
 
-    /// Sets the number of the first call. An earlier process of the same client has used the lower
-    /// numbers.
-    pub(crate) fn count_calls_from(&mut self, first: u64) {
+    /// Sets where call IDs start, so that they do not collide with those of an earlier process of
+    /// the same client.
+    pub(crate) fn set_next_call_id(&mut self, first: u64) {
         self.wire.borrow_mut().next_call = first;
     }
 
@@ -208,26 +210,26 @@ impl ClientProcess {
         self.wire.borrow().calls.get(&call)?.command
     }
 
-    /// The open calls, and the nodes that answer them.
-    pub(crate) fn calls(&self) -> Vec<(NodeNumber, u64)> {
+    /// The open calls, each with the node that serves it.
+    pub(crate) fn open_calls(&self) -> Vec<(NodeNumber, u64)> {
         self.wire.borrow().calls.iter().map(|(call, open)| (open.node, *call)).collect()
     }
 
-    fn add(&mut self, work: LocalBoxFuture<'static, Ended>) {
-        self.work.push(work);
-        self.woken.0.store(true, Ordering::Release);
+    fn spawn(&mut self, work: LocalBoxFuture<'static, FinishedTask>) {
+        self.tasks.push(work);
+        self.wake_flag.0.store(true, Ordering::Release);
     }
 
     /// Passes a line, or the end of the input, to a running command.
     pub(crate) fn input(&mut self, id: u64, line: Option<String>) {
-        if let Some(keyboard) = self.keyboards.get(&id) {
-            keyboard.borrow_mut().type_line(line);
+        if let Some(stdin) = self.stdins.get(&id) {
+            stdin.borrow_mut().push_line(line);
         }
     }
 
     pub(crate) fn interrupt(&mut self, id: u64) {
-        if let Some(keyboard) = self.keyboards.get(&id) {
-            keyboard.borrow_mut().interrupt();
+        if let Some(stdin) = self.stdins.get(&id) {
+            stdin.borrow_mut().interrupt();
         }
     }
 
@@ -235,39 +237,39 @@ impl ClientProcess {
         self.wire.borrow_mut().receive(node, body);
     }
 
-    /// Ends the calls to a node whose process has ended.
+    /// Fails the open calls to a node whose process has exited.
     pub(crate) fn disconnect(&mut self, node: NodeNumber) {
         self.wire.borrow_mut().disconnect(node);
     }
 
     /// Whether a command is running.
     pub(crate) fn is_running(&self, id: u64) -> bool {
-        self.keyboards.contains_key(&id)
+        self.stdins.contains_key(&id)
     }
 
-    /// Runs all tasks that can continue at `now`, and returns the work that has ended.
-    pub(crate) fn run(&mut self, now: Nanos) -> Vec<Ended> {
+    /// Polls all tasks that are ready at `now`, and returns those that have finished.
+    pub(crate) fn run(&mut self, now: Nanos) -> Vec<FinishedTask> {
         self.executor.advance_to(Duration::from_nanos(now));
-        let mut ended = Vec::new();
-        let waker = Waker::from(self.woken.clone());
+        let mut finished = Vec::new();
+        let waker = Waker::from(self.wake_flag.clone());
         let executor = self.executor.clone();
-        while self.woken.0.swap(false, Ordering::AcqRel) {
+        while self.wake_flag.0.swap(false, Ordering::AcqRel) {
             let mut context = Context::from_waker(&waker);
             executor.enter(0, || {
-                while let Poll::Ready(Some(done)) = self.work.poll_next_unpin(&mut context) {
-                    if let Ended::Command { id } = &done {
-                        self.keyboards.remove(id);
+                while let Poll::Ready(Some(done)) = self.tasks.poll_next_unpin(&mut context) {
+                    if let FinishedTask::Command { id } = &done {
+                        self.stdins.remove(id);
                     }
-                    ended.push(done);
+                    finished.push(done);
                 }
             });
         }
-        ended
+        finished
     }
 
-    /// When a task can continue without a new packet: now, at a later time, or never.
-    pub(crate) fn next(&self, now: Nanos) -> Option<Nanos> {
-        if self.woken.0.load(Ordering::Acquire) {
+    /// The next time at which a task is ready without a new packet, if any.
+    pub(crate) fn next_due(&self, now: Nanos) -> Option<Nanos> {
+        if self.wake_flag.0.load(Ordering::Acquire) {
             return Some(now);
         }
         let timer = self.executor.next_timer()?;
@@ -275,12 +277,12 @@ impl ClientProcess {
     }
 
     /// The packets to send, in order.
-    pub(crate) fn packets(&mut self) -> Vec<(NodeNumber, Body)> {
+    pub(crate) fn take_packets(&mut self) -> Vec<(NodeNumber, Body)> {
         self.wire.borrow_mut().outgoing.drain(..).collect()
     }
 
-    /// Output, files and exit codes for the page, in order.
-    pub(crate) fn reports(&mut self) -> Vec<Report> {
+    /// Takes the output, files and exit codes for the web UI, in order.
+    pub(crate) fn take_reports(&mut self) -> Vec<Report> {
         std::mem::take(&mut *self.outbox.borrow_mut())
     }
 }

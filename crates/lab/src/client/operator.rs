@@ -17,22 +17,22 @@ use super::rpc::LabClient;
 use crate::node::{member_url, node_name};
 use crate::protocol::NodeNumber;
 
-/// The maximum number of attempts, with [`PAUSE`] between them.
-const ATTEMPTS: u32 = 150;
-const PAUSE: Duration = Duration::from_millis(200);
-/// How many attempts are cancelled early, if any are.
+/// The maximum number of attempts, with [`RETRY_DELAY`] between them.
+const ATTEMPTS_MAX: u32 = 150;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How many attempts are cancelled early when `cancel_after` is set.
 const CANCELLED_ATTEMPTS: u32 = 2;
-/// The minimum time limit of one request.
+/// The minimum timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A change of the membership.
+/// A membership change that the laboratory's operator makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operation {
+pub(crate) enum MembershipChange {
     /// Adds a learner to the cluster. The node's process may start afterwards.
     Add {
         node: NodeNumber,
     },
-    /// The same for a member that votes at once.
+    /// Adds a voter to the cluster, without a learner phase.
     AddVoter {
         node: NodeNumber,
     },
@@ -49,188 +49,193 @@ pub(crate) enum Operation {
     },
 }
 
-impl Operation {
-    /// The node that it concerns.
+impl MembershipChange {
+    /// The node that is added, promoted, removed or replaced.
     pub(crate) fn node(self) -> NodeNumber {
-        let (Operation::Add { node }
-        | Operation::AddVoter { node }
-        | Operation::Promote { node }
-        | Operation::Remove { node }
-        | Operation::Replace { node }) = self;
+        let (MembershipChange::Add { node }
+        | MembershipChange::AddVoter { node }
+        | MembershipChange::Promote { node }
+        | MembershipChange::Remove { node }
+        | MembershipChange::Replace { node }) = self;
         node
     }
 }
 
-/// Carries out `operation`; returns a sentence if it fails. Before a member changes the membership,
-/// it asks all others, and waits two election timeouts for one that is down. The messages before
-/// and after that take almost as long on a slow network. The time limit of a request is therefore
-/// longer. With `cancel_after`, the first attempts wait only that long for the change itself.
-pub(super) async fn operate(
+/// Executes `operation` with retries; returns an error message if it fails. Before a member changes
+/// the membership, it queries all its peers, and waits two election timeouts for one that is down.
+/// The messages before and after that take almost as long on a slow network, so the request timeout
+/// is longer still. With `cancel_after`, the first attempts wait only that long for the change
+/// itself.
+pub(super) async fn change_membership(
     mut client: LabClient,
-    operation: Operation,
+    operation: MembershipChange,
     election_timeout: Duration,
     cancel_after: Option<Duration>,
 ) -> Result<(), String> {
     let timeout = REQUEST_TIMEOUT.max(election_timeout * 5);
-    let mut last = String::new();
-    let mut leaving = None;
-    for number in 0..ATTEMPTS {
+    let mut last_error = String::new();
+    let mut removed_id = None;
+    for number in 0..ATTEMPTS_MAX {
         let change_timeout =
             cancel_after.filter(|_| number < CANCELLED_ATTEMPTS).unwrap_or(timeout);
-        // A node that does not answer may be disconnected, so each attempt begins with another
-        // node.
-        let asked =
-            TimedClient { client: client.beginning_with(number as usize), timeout, change_timeout };
-        match attempt(&asked, operation, &mut leaving).await {
+        // An unresponsive node may be disconnected, so each attempt starts with a different node.
+        let timed =
+            TimeoutClient { client: client.starting_at(number as usize), timeout, change_timeout };
+        match attempt(&timed, operation, &mut removed_id).await {
             Ok(()) => return Ok(()),
-            // Authentication is enabled. The client uses its rights only from here on, so that
-            // saved experiments without users take the same course as before.
-            Err(Refusal::Final(Error::UserEmpty)) if !client.is_operator() => {
-                client = client.with_operators_rights();
+            // Authentication is enabled. The client uses the operator's identity only from here on,
+            // so that saved experiments without users still replay identically.
+            Err(AttemptError::Permanent(Error::UserEmpty)) if !client.is_operator() => {
+                client = client.with_operator_identity();
                 continue;
             }
-            Err(Refusal::Final(reason)) => return Err(reason.to_string()),
-            Err(Refusal::NotNow(reason)) => last = reason.to_string(),
+            Err(AttemptError::Permanent(reason)) => return Err(reason.to_string()),
+            Err(AttemptError::Retryable(reason)) => last_error = reason.to_string(),
         }
-        StepRuntime::sleep(PAUSE).await;
+        StepRuntime::sleep(RETRY_DELAY).await;
     }
-    Err(format!("given up: {last}"))
+    Err(format!("given up: {last_error}"))
 }
 
-enum Refusal {
+enum AttemptError {
     /// Another attempt may succeed: there is no leader, the cluster is unhealthy, or a learner has
     /// not caught up.
-    NotNow(Error),
-    Final(Error),
+    Retryable(Error),
+    Permanent(Error),
 }
 
-impl From<RpcError> for Refusal {
-    fn from(error: RpcError) -> Refusal {
+impl From<RpcError> for AttemptError {
+    fn from(error: RpcError) -> AttemptError {
         let reason = Error::from_wire(error.code, error.message);
         // FailedPrecondition, Unavailable and DeadlineExceeded.
         match error.code {
-            4 | 9 | 14 => Refusal::NotNow(reason),
-            _ => Refusal::Final(reason),
+            4 | 9 | 14 => AttemptError::Retryable(reason),
+            _ => AttemptError::Permanent(reason),
         }
     }
 }
 
-/// A client whose requests have a time limit.
-struct TimedClient {
+/// A client whose requests have a timeout.
+struct TimeoutClient {
     client: LabClient,
     timeout: Duration,
-    /// The limit of the requests that change the membership.
+    /// The timeout of the requests that change the membership.
     change_timeout: Duration,
 }
 
-impl TimedClient {
-    async fn list(&self, linearizable: bool) -> Result<Vec<Member>, Refusal> {
-        let answer = self.client.member_list(MemberListRequest { linearizable });
-        Ok(Self::wait(self.timeout, answer).await?.members)
+impl TimeoutClient {
+    async fn list(&self, linearizable: bool) -> Result<Vec<Member>, AttemptError> {
+        let response = self.client.member_list(MemberListRequest { linearizable });
+        Ok(Self::with_timeout(self.timeout, response).await?.members)
     }
 
     async fn change<T>(
         &self,
-        answer: impl Future<Output = Result<T, RpcError>>,
-    ) -> Result<T, Refusal> {
-        Self::wait(self.change_timeout, answer).await
+        response: impl Future<Output = Result<T, RpcError>>,
+    ) -> Result<T, AttemptError> {
+        Self::with_timeout(self.change_timeout, response).await
     }
 
-    async fn wait<T>(
+    async fn with_timeout<T>(
         timeout: Duration,
-        answer: impl Future<Output = Result<T, RpcError>>,
-    ) -> Result<T, Refusal> {
-        match select(pin!(answer), StepRuntime::sleep(timeout)).await {
-            Either::Left((answer, _)) => Ok(answer?),
+        response: impl Future<Output = Result<T, RpcError>>,
+    ) -> Result<T, AttemptError> {
+        match select(pin!(response), StepRuntime::sleep(timeout)).await {
+            Either::Left((response, _)) => Ok(response?),
             Either::Right(_) => {
                 let text = "no member answered in time".to_owned();
-                Err(Refusal::NotNow(Error::Other(Code::DeadlineExceeded, text)))
+                Err(AttemptError::Retryable(Error::Other(Code::DeadlineExceeded, text)))
             }
         }
     }
 }
 
-/// Makes one attempt. `leaving` is the ID of the member that an earlier attempt wanted to remove.
+/// Makes one attempt. `removed_id` is the ID of the member that an earlier attempt tried to remove.
 async fn attempt(
-    asked: &TimedClient,
-    operation: Operation,
-    leaving: &mut Option<u64>,
-) -> Result<(), Refusal> {
+    timed: &TimeoutClient,
+    operation: MembershipChange,
+    removed_id: &mut Option<u64>,
+) -> Result<(), AttemptError> {
     match operation {
-        Operation::Add { node } => match member(asked, node).await? {
-            // An earlier attempt succeeded, but its answer was lost.
+        MembershipChange::Add { node } => match member_of_node(timed, node).await? {
+            // An earlier attempt succeeded, but its response was lost.
             Some(_) => Ok(()),
-            None => add(asked, node).await,
+            None => add(timed, node).await,
         },
-        Operation::AddVoter { node } => add_voter(asked, node).await,
-        Operation::Promote { node } => {
-            let found = member(asked, node).await?;
+        MembershipChange::AddVoter { node } => add_voter(timed, node).await,
+        MembershipChange::Promote { node } => {
+            let found = member_of_node(timed, node).await?;
             match found {
                 Some(found) if found.is_learner => {
                     let request = MemberPromoteRequest { id: found.id };
-                    asked.change(asked.client.member_promote(request)).await?;
+                    timed.change(timed.client.member_promote(request)).await?;
                     Ok(())
                 }
                 Some(_) => Ok(()),
                 None => {
                     let text = format!("{} is no member", node_name(node));
-                    Err(Refusal::Final(Error::Other(Code::NotFound, text)))
+                    Err(AttemptError::Permanent(Error::Other(Code::NotFound, text)))
                 }
             }
         }
-        Operation::Remove { node } => remove(asked, node, leaving).await,
-        Operation::Replace { node } => {
+        MembershipChange::Remove { node } => remove(timed, node, removed_id).await,
+        MembershipChange::Replace { node } => {
             // A member without a name is the new one, because its process has not started yet.
-            match member(asked, node).await? {
+            match member_of_node(timed, node).await? {
                 Some(found) if found.name.is_empty() => return Ok(()),
-                Some(_) => remove(asked, node, leaving).await?,
+                Some(_) => remove(timed, node, removed_id).await?,
                 None => {}
             }
-            add(asked, node).await
+            add(timed, node).await
         }
     }
 }
 
-async fn add(asked: &TimedClient, node: NodeNumber) -> Result<(), Refusal> {
+async fn add(timed: &TimeoutClient, node: NodeNumber) -> Result<(), AttemptError> {
     let request = MemberAddRequest { peer_ur_ls: vec![member_url(node)], is_learner: true };
-    asked.change(asked.client.member_add(request)).await?;
+    timed.change(timed.client.member_add(request)).await?;
     Ok(())
 }
 
 /// Adds a voter, unless an earlier attempt has done so. The cluster may then have no quorum until
-/// the new member runs, so the list is read without one.
-async fn add_voter(asked: &TimedClient, node: NodeNumber) -> Result<(), Refusal> {
+/// the new member runs, so the member list is read with a serializable request.
+async fn add_voter(timed: &TimeoutClient, node: NodeNumber) -> Result<(), AttemptError> {
     let peer_ur_ls = vec![member_url(node)];
     let is_new = |member: &Member| member.peer_ur_ls == peer_ur_ls && member.name.is_empty();
-    if asked.list(false).await?.iter().any(is_new) {
+    if timed.list(false).await?.iter().any(is_new) {
         return Ok(());
     }
     let request = MemberAddRequest { peer_ur_ls, is_learner: false };
-    match asked.change(asked.client.member_add(request)).await {
-        // The member that has not started may be the one of an earlier attempt.
-        Err(Refusal::Final(reason @ Error::MemberNotEnoughStarted)) => Err(Refusal::NotNow(reason)),
-        // The member of an earlier attempt has started meanwhile, and so has a name.
-        Err(Refusal::NotNow(Error::PeerURLExist)) => Ok(()),
-        answer => answer.map(drop),
+    match timed.change(timed.client.member_add(request)).await {
+        // The unstarted member may have been added by an earlier attempt.
+        Err(AttemptError::Permanent(reason @ Error::MemberNotEnoughStarted)) => {
+            Err(AttemptError::Retryable(reason))
+        }
+        // The member that an earlier attempt added has since started, and so has a name.
+        Err(AttemptError::Retryable(Error::PeerURLExist)) => Ok(()),
+        response => response.map(drop),
     }
 }
 
-/// Removes the node's member. If an earlier attempt removed it without an answer, a new member may
-/// have the node's URL by now, and stays.
+/// Removes the node's member. If an earlier attempt removed it but lost the response, a new member
+/// may have the node's URL by now, and must not be removed.
 async fn remove(
-    asked: &TimedClient,
+    timed: &TimeoutClient,
     node: NodeNumber,
-    leaving: &mut Option<u64>,
-) -> Result<(), Refusal> {
-    let Some(found) = member(asked, node).await? else { return Ok(()) };
-    if *leaving.get_or_insert(found.id) == found.id {
-        asked.change(asked.client.member_remove(MemberRemoveRequest { id: found.id })).await?;
+    removed_id: &mut Option<u64>,
+) -> Result<(), AttemptError> {
+    let Some(found) = member_of_node(timed, node).await? else { return Ok(()) };
+    if *removed_id.get_or_insert(found.id) == found.id {
+        timed.change(timed.client.member_remove(MemberRemoveRequest { id: found.id })).await?;
     }
     Ok(())
 }
 
 /// The member at the node's peer URL.
-async fn member(asked: &TimedClient, node: NodeNumber) -> Result<Option<Member>, Refusal> {
+async fn member_of_node(
+    timed: &TimeoutClient,
+    node: NodeNumber,
+) -> Result<Option<Member>, AttemptError> {
     let url = member_url(node);
-    Ok(asked.list(true).await?.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
+    Ok(timed.list(true).await?.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
 }

@@ -1,4 +1,4 @@
-//! etcd's client, with packets in place of gRPC.
+//! An etcd client that sends packets on the virtual network instead of using gRPC.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -11,22 +11,24 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::error::Error;
 use coracle_core::platform::step::StepRuntime;
-use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, Requests, RpcError};
+use coracle_ctl::client::{
+    BidiStream, Client, Effect, Reply, ReplyStream, RequestSender, RpcError,
+};
 use coracle_ctl::environment::Credentials;
 use futures_channel::mpsc;
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 
-use crate::protocol::{Body, Method, NodeNumber, Who};
+use crate::protocol::{Body, ClientIdentity, Method, NodeNumber};
 
 /// gRPC's status code `Unavailable`.
 const UNAVAILABLE: u32 = 14;
 const INTERNAL: u32 = 13;
-/// The error of a node without a process. The request was certainly not carried out.
-pub const REFUSED: &str = "connection refused";
-/// Pause before a refused connection is tried again.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// The error from a node that has no process. The request was certainly not executed.
+pub const CONNECTION_REFUSED: &str = "connection refused";
+/// The delay before a refused connection is retried.
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 /// The client's end of the virtual network.
 #[derive(Default)]
@@ -46,7 +48,7 @@ pub(super) struct OpenCall {
 pub(super) type SharedWire = Rc<RefCell<Wire>>;
 
 impl Wire {
-    /// Receives a packet of `node`. Ignores it if its call is no longer open.
+    /// Handles a packet from `node`. Ignores the packet if its call is no longer open.
     pub(super) fn receive(&mut self, node: NodeNumber, body: Body) {
         match body {
             Body::RpcReply { call, data } => {
@@ -66,7 +68,7 @@ impl Wire {
         }
     }
 
-    /// Ends the calls to a node whose process has ended.
+    /// Fails the open calls to a node whose process has exited.
     pub(super) fn disconnect(&mut self, node: NodeNumber) {
         let lost: Vec<u64> =
             self.calls.iter().filter(|(_, open)| open.node == node).map(|(id, _)| *id).collect();
@@ -87,7 +89,7 @@ struct Call {
 }
 
 impl Call {
-    /// Reserves a number for a call to `node`. The first request opens the call.
+    /// Allocates an ID for a call to `node`. The first request opens the call.
     fn new(wire: &SharedWire, node: NodeNumber, command: Option<u64>) -> Call {
         let (sender, replies) = mpsc::unbounded();
         let mut inner = wire.borrow_mut();
@@ -98,16 +100,21 @@ impl Call {
         Call { wire: wire.clone(), node, id, replies, ended: false }
     }
 
-    fn open(&self, method: Method, request: Vec<u8>, who: Option<&Who>) {
-        let body = opening(self.id, method, request, who);
+    fn open(&self, method: Method, request: Vec<u8>, identity: Option<&ClientIdentity>) {
+        let body = opening_packet(self.id, method, request, identity);
         self.wire.borrow_mut().outgoing.push_back((self.node, body));
     }
 }
 
 /// The packet that opens a call.
-fn opening(call: u64, method: Method, data: Vec<u8>, who: Option<&Who>) -> Body {
-    match who.cloned() {
-        Some(who) => Body::RpcBy { call, method, data, who },
+fn opening_packet(
+    call: u64,
+    method: Method,
+    data: Vec<u8>,
+    identity: Option<&ClientIdentity>,
+) -> Body {
+    match identity.cloned() {
+        Some(identity) => Body::RpcBy { call, method, data, who: identity },
         None => Body::Rpc { call, method, data },
     }
 }
@@ -141,69 +148,72 @@ fn decode<T: Message + Default>(data: Vec<u8>) -> Result<T, RpcError> {
 pub(super) struct LabClient {
     wire: SharedWire,
     nodes: Vec<NodeNumber>,
-    who: Option<Who>,
+    identity: Option<ClientIdentity>,
     /// The command in the terminal that makes the calls.
     command: Option<u64>,
-    /// The number of failed streams. Each failure makes the next stream begin at another node.
+    /// The number of failed streams. After each failure, the next stream uses another node.
     failed_streams: Rc<Cell<usize>>,
 }
 
 /// Whether a node rejected the request because it is a learner. Another node may accept it.
-fn is_of_learner(error: &RpcError) -> bool {
+fn is_learner_error(error: &RpcError) -> bool {
     error.is(Error::NotSupportedForLearner)
 }
 
 impl LabClient {
-    /// `nodes` has at least one element.
+    /// Creates a client. `nodes` must not be empty.
     pub(super) fn new(wire: SharedWire, nodes: Vec<NodeNumber>) -> LabClient {
-        LabClient { wire, nodes, who: None, command: None, failed_streams: Rc::default() }
+        LabClient { wire, nodes, identity: None, command: None, failed_streams: Rc::default() }
     }
 
-    /// The same client, for one command in the terminal.
-    pub(super) fn of_command(self, command: u64) -> LabClient {
+    /// Attributes the client's calls to a terminal command.
+    pub(super) fn for_command(self, command: u64) -> LabClient {
         LabClient { command: Some(command), ..self }
     }
 
-    /// The same client, with a token. With a name and a password, it requests a token. Like etcd's
-    /// client, it does not log in without a password, or while authentication is disabled.
-    pub(super) async fn known_by(
+    /// Returns a client that sends an auth token, which it first requests if given a name and a
+    /// password. Like etcd's client, it does not log in without a password, or while authentication
+    /// is disabled.
+    pub(super) async fn authenticate(
         mut self,
-        who: Option<Credentials>,
+        identity: Option<Credentials>,
     ) -> Result<LabClient, RpcError> {
-        self.who = match who {
+        self.identity = match identity {
             Some(Credentials::User(name, password)) if !name.is_empty() && !password.is_empty() => {
                 let request = AuthenticateRequest { name, password }.encode_to_vec();
                 match self.call(Effect::Writes, Method::Authenticate, request).await {
-                    Ok(answer) => Some(Who::User(decode::<AuthenticateResponse>(answer)?.token)),
+                    Ok(response) => {
+                        Some(ClientIdentity::User(decode::<AuthenticateResponse>(response)?.token))
+                    }
                     Err(error) if error.is(Error::AuthNotEnabled) => None,
                     Err(error) => return Err(error),
                 }
             }
-            Some(Credentials::Token(token)) => Some(Who::User(token)),
+            Some(Credentials::Token(token)) => Some(ClientIdentity::User(token)),
             _ => None,
         };
         Ok(self)
     }
 
     pub(super) fn is_operator(&self) -> bool {
-        self.who == Some(Who::Operator)
+        self.identity == Some(ClientIdentity::Operator)
     }
 
-    /// The same client with the rights of the laboratory itself.
-    pub(super) fn with_operators_rights(mut self) -> LabClient {
-        self.who = Some(Who::Operator);
+    /// Returns a client with the privileges of the laboratory's operator.
+    pub(super) fn with_operator_identity(mut self) -> LabClient {
+        self.identity = Some(ClientIdentity::Operator);
         self
     }
 
-    /// The same client, which begins with another node.
-    pub(super) fn beginning_with(&self, index: usize) -> LabClient {
+    /// Returns a copy of the client that tries the node at `index` first.
+    pub(super) fn starting_at(&self, index: usize) -> LabClient {
         let mut nodes = self.nodes.clone();
         nodes.rotate_left(index % self.nodes.len());
         LabClient { nodes, failed_streams: Rc::default(), ..self.clone() }
     }
 
-    /// Makes a unary call, and repeats it at the next node if that is safe. While it reaches no
-    /// node, it continues until the caller's time limit, like gRPC.
+    /// Makes a unary call, and retries it on the next node if that is safe. While no node is
+    /// reachable, it keeps retrying until the caller's deadline, like gRPC.
     async fn call(
         &self,
         effect: Effect,
@@ -216,15 +226,16 @@ impl LabClient {
                     Ok(data) => return Ok(data),
                     Err(error) => error,
                 };
-                let refused = error.code == UNAVAILABLE && error.message == REFUSED;
+                let refused = error.code == UNAVAILABLE && error.message == CONNECTION_REFUSED;
                 let unavailable = error.code == UNAVAILABLE && index + 1 < self.nodes.len();
-                let learns = is_of_learner(&error) && index + 1 < self.nodes.len();
-                let again = refused || learns || (effect == Effect::Reads && unavailable);
-                if !again {
+                let is_learner = is_learner_error(&error) && index + 1 < self.nodes.len();
+                let should_retry =
+                    refused || is_learner || (effect == Effect::Reads && unavailable);
+                if !should_retry {
                     return Err(error);
                 }
             }
-            StepRuntime::sleep(RECONNECT_PAUSE).await;
+            StepRuntime::sleep(RECONNECT_DELAY).await;
         }
     }
 
@@ -240,7 +251,7 @@ impl LabClient {
         request: Vec<u8>,
     ) -> Result<Vec<u8>, RpcError> {
         let mut call = Call::new(&self.wire, node, self.command);
-        call.open(method, request, self.who.as_ref());
+        call.open(method, request, self.identity.as_ref());
         match call.next().await {
             Some(Ok(data)) => {
                 // After the reply of a unary call, only the status follows.
@@ -257,47 +268,47 @@ impl LabClient {
     fn duplex<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         method: Method,
-    ) -> Duplex<Q, A> {
+    ) -> BidiStream<Q, A> {
         let node = self.nodes[self.failed_streams.get() % self.nodes.len()];
         let call = Call::new(&self.wire, node, self.command);
-        let requests = Sender {
+        let requests = LabRequestSender {
             wire: self.wire.clone(),
             node: call.node,
             id: call.id,
             method,
-            who: self.who.clone(),
+            identity: self.identity.clone(),
             opened: RefCell::new(false),
         };
         let (failed, has_others) = (self.failed_streams.clone(), self.nodes.len() > 1);
         let replies = replies(call).map(move |reply| {
             reply.map_err(|error| {
                 failed.set(failed.get() + 1);
-                match has_others && is_of_learner(&error) {
-                    // Callers open a stream again after `Unavailable`.
+                match has_others && is_learner_error(&error) {
+                    // Callers reopen a stream after `Unavailable`.
                     true => RpcError { code: UNAVAILABLE, ..error },
                     false => error,
                 }
             })
         });
-        Duplex { requests: Box::new(requests), replies: replies.boxed_local() }
+        BidiStream { requests: Box::new(requests), replies: replies.boxed_local() }
     }
 }
 
-fn replies<A: Message + Default + 'static>(call: Call) -> Replies<A> {
+fn replies<A: Message + Default + 'static>(call: Call) -> ReplyStream<A> {
     call.map(|reply| reply.and_then(decode)).boxed_local()
 }
 
-/// The requests of a stream; the first one opens the call.
-struct Sender {
+/// The request half of a stream. The first request opens the call.
+struct LabRequestSender {
     wire: SharedWire,
     node: NodeNumber,
     id: u64,
     method: Method,
-    who: Option<Who>,
+    identity: Option<ClientIdentity>,
     opened: RefCell<bool>,
 }
 
-impl<Q: Message> Requests<Q> for Sender {
+impl<Q: Message> RequestSender<Q> for LabRequestSender {
     fn send(&self, request: Q) -> Result<(), RpcError> {
         let mut wire = self.wire.borrow_mut();
         if !wire.calls.contains_key(&self.id) {
@@ -306,7 +317,7 @@ impl<Q: Message> Requests<Q> for Sender {
         }
         let (call, data) = (self.id, request.encode_to_vec());
         let body = match self.opened.replace(true) {
-            false => opening(call, self.method, data, self.who.as_ref()),
+            false => opening_packet(call, self.method, data, self.identity.as_ref()),
             true => Body::RpcRequest { call, data },
         };
         wire.outgoing.push_back((self.node, body));
@@ -314,7 +325,7 @@ impl<Q: Message> Requests<Q> for Sender {
     }
 }
 
-impl Drop for Sender {
+impl Drop for LabRequestSender {
     fn drop(&mut self) {
         let mut wire = self.wire.borrow_mut();
         if wire.calls.contains_key(&self.id) {
@@ -335,17 +346,17 @@ macro_rules! unary {
 impl Client for LabClient {
     coracle_ctl::unary_calls!(unary);
 
-    fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
+    fn watch(&self) -> BidiStream<WatchRequest, WatchResponse> {
         self.duplex(Method::Watch)
     }
 
-    fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
+    fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
         self.duplex(Method::LeaseKeepAlive)
     }
 
-    fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
+    fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {
         let call = Call::new(&self.wire, self.nodes[0], self.command);
-        call.open(Method::Snapshot, request.encode_to_vec(), self.who.as_ref());
+        call.open(Method::Snapshot, request.encode_to_vec(), self.identity.as_ref());
         replies(call)
     }
 }

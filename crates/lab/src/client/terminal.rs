@@ -9,38 +9,38 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::platform::step::{Executor, StepRuntime};
 use coracle_ctl::client::{Client, RpcError};
-use coracle_ctl::environment::{Connection, Environment, FileWriter};
+use coracle_ctl::environment::{ConnectionConfig, Environment, FileWriter};
 use futures_util::future::LocalBoxFuture;
 use openraft_rt::AsyncRuntime;
 
-use super::files::{Files, name_of};
+use super::files::{SavedFiles, base_name};
 use super::rpc::{LabClient, SharedWire};
 use crate::node::node_name;
-use crate::protocol::{MAX_NODES, NodeNumber, Report, Stream};
+use crate::protocol::{MAX_NODES, NodeNumber, OutputStream, Report};
 
 /// gRPC's status code `InvalidArgument`.
 const INVALID_ARGUMENT: u32 = 3;
 /// The environment variable for `--endpoints`.
-const ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
+const ENDPOINTS_VARIABLE: &str = "ETCDCTL_ENDPOINTS";
 
-/// Reports of the commands to the page.
+/// The commands' reports that have not been sent to the web UI yet.
 pub(super) type Outbox = Rc<RefCell<Vec<Report>>>;
 
-/// The input of one command.
+/// The standard input of one command, and whether it was interrupted.
 #[derive(Default)]
-pub(super) struct Keyboard {
+pub(super) struct Stdin {
     lines: VecDeque<Vec<u8>>,
-    ended: bool,
+    is_eof: bool,
     interrupted: bool,
-    waiting: Vec<Waker>,
+    wakers: Vec<Waker>,
 }
 
-impl Keyboard {
-    /// Adds a line, or ends the input.
-    pub(super) fn type_line(&mut self, line: Option<String>) {
+impl Stdin {
+    /// Appends a line, or signals end of file if `line` is `None`.
+    pub(super) fn push_line(&mut self, line: Option<String>) {
         match line {
             Some(line) => self.lines.push_back(format!("{line}\n").into_bytes()),
-            None => self.ended = true,
+            None => self.is_eof = true,
         }
         self.wake();
     }
@@ -51,36 +51,36 @@ impl Keyboard {
     }
 
     fn wake(&mut self) {
-        self.waiting.drain(..).for_each(Waker::wake);
+        self.wakers.drain(..).for_each(Waker::wake);
     }
 }
 
 pub(super) struct Terminal {
     pub(super) id: u64,
     pub(super) outbox: Outbox,
-    pub(super) keyboard: Rc<RefCell<Keyboard>>,
+    pub(super) stdin: Rc<RefCell<Stdin>>,
     pub(super) wire: SharedWire,
-    pub(super) files: Files,
+    pub(super) files: SavedFiles,
     /// The nodes that the command uses, unless it names endpoints.
     pub(super) nodes: Vec<NodeNumber>,
 }
 
 impl Terminal {
-    fn write(&self, stream: Stream, data: &[u8]) {
+    fn write(&self, stream: OutputStream, data: &[u8]) {
         let report = Report::Output { id: self.id, stream, data: data.to_vec() };
         self.outbox.borrow_mut().push(report);
     }
 
     async fn line(&self) -> Option<Vec<u8>> {
         std::future::poll_fn(|context| {
-            let mut keyboard = self.keyboard.borrow_mut();
-            if let Some(line) = keyboard.lines.pop_front() {
+            let mut stdin = self.stdin.borrow_mut();
+            if let Some(line) = stdin.lines.pop_front() {
                 return Poll::Ready(Some(line));
             }
-            if keyboard.ended {
+            if stdin.is_eof {
                 return Poll::Ready(None);
             }
-            keyboard.waiting.push(context.waker().clone());
+            stdin.wakers.push(context.waker().clone());
             Poll::Pending
         })
         .await
@@ -89,11 +89,11 @@ impl Terminal {
 
 impl Environment for Terminal {
     fn stdout(&self, data: &[u8]) {
-        self.write(Stream::Stdout, data);
+        self.write(OutputStream::Stdout, data);
     }
 
     fn stderr(&self, data: &[u8]) {
-        self.write(Stream::Stderr, data);
+        self.write(OutputStream::Stderr, data);
     }
 
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>> {
@@ -101,7 +101,7 @@ impl Environment for Terminal {
     }
 
     fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>> {
-        let lines = std::mem::take(&mut self.keyboard.borrow_mut().lines);
+        let lines = std::mem::take(&mut self.stdin.borrow_mut().lines);
         Box::pin(async { Ok(lines.into_iter().flatten().collect()) })
     }
 
@@ -119,7 +119,7 @@ impl Environment for Terminal {
             let all = self.nodes.iter().map(|node| format!("{}:2379", node_name(*node)));
             all.collect::<Vec<_>>().join(",")
         };
-        (name == ENDPOINTS).then(endpoints)
+        (name == ENDPOINTS_VARIABLE).then(endpoints)
     }
 
     fn now(&self) -> Duration {
@@ -132,33 +132,33 @@ impl Environment for Terminal {
 
     fn create_file(&self, path: &str) -> LocalBoxFuture<'_, Result<Box<dyn FileWriter>, String>> {
         let (name, outbox, files) =
-            (name_of(path).to_owned(), self.outbox.clone(), self.files.clone());
-        let file = PageFile { id: self.id, name, data: Vec::new(), outbox, files };
+            (base_name(path).to_owned(), self.outbox.clone(), self.files.clone());
+        let file = DownloadFile { id: self.id, name, data: Vec::new(), outbox, files };
         Box::pin(async { Ok(Box::new(file) as Box<dyn FileWriter>) })
     }
 
     fn connect(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> LocalBoxFuture<'_, Result<Box<dyn Client>, RpcError>> {
         let nodes: Result<Vec<NodeNumber>, RpcError> =
             connection.endpoints.iter().map(|endpoint| node_at(endpoint)).collect();
         let client =
-            nodes.map(|nodes| LabClient::new(self.wire.clone(), nodes).of_command(self.id));
+            nodes.map(|nodes| LabClient::new(self.wire.clone(), nodes).for_command(self.id));
         Box::pin(async move {
-            let client = client?.known_by(connection.credentials).await?;
+            let client = client?.authenticate(connection.credentials).await?;
             Ok(Box::new(client) as Box<dyn Client>)
         })
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {
-        let keyboard = self.keyboard.clone();
+        let stdin = self.stdin.clone();
         Box::pin(std::future::poll_fn(move |context| {
-            let mut keyboard = keyboard.borrow_mut();
-            if keyboard.interrupted {
+            let mut stdin = stdin.borrow_mut();
+            if stdin.interrupted {
                 return Poll::Ready(());
             }
-            keyboard.waiting.push(context.waker().clone());
+            stdin.wakers.push(context.waker().clone());
             Poll::Pending
         }))
     }
@@ -178,23 +178,23 @@ fn node_at(endpoint: &str) -> Result<NodeNumber, RpcError> {
     })
 }
 
-/// A file that the page offers as a download.
-struct PageFile {
+/// A file that the web UI offers as a download.
+struct DownloadFile {
     id: u64,
     name: String,
     data: Vec<u8>,
     outbox: Outbox,
-    files: Files,
+    files: SavedFiles,
 }
 
-impl FileWriter for PageFile {
+impl FileWriter for DownloadFile {
     fn write(&mut self, data: Bytes) -> LocalBoxFuture<'_, Result<(), String>> {
         self.data.extend_from_slice(&data);
         Box::pin(async { Ok(()) })
     }
 
     fn finish(self: Box<Self>) -> LocalBoxFuture<'static, Result<(), String>> {
-        let PageFile { id, name, data, outbox, files } = *self;
+        let DownloadFile { id, name, data, outbox, files } = *self;
         files.save(&name, &data);
         outbox.borrow_mut().push(Report::File { id, name, data });
         Box::pin(async { Ok(()) })

@@ -1,10 +1,10 @@
 //! Splits a command line into words, as a shell does.
 
-/// Splits `line` at blanks. In single quotes, all characters are literal. In double quotes, `\"`
-/// and `\\` are escapes. Outside of quotes, a backslash makes the next character literal.
+/// Splits `line` at whitespace. In single quotes, all characters are literal. In double quotes,
+/// `\"` and `\\` are escapes. Outside of quotes, a backslash makes the next character literal.
 ///
 /// # Errors
-/// Returns a sentence if a quote is not closed.
+/// If a quote is not closed.
 pub fn split(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

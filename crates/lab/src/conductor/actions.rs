@@ -1,11 +1,11 @@
-//! Carries out the visitor's actions.
+//! Executes the user's actions.
 
 use std::time::Duration;
 
-use crate::client::Operation;
+use crate::client::MembershipChange;
 use crate::protocol::{
-    Action, CLIENT, Condition, DiskFaults, Fault, Input, MAX_NODES, MILLISECOND, Nanos, NodeNumber,
-    Rule, Tamper, What,
+    Action, CLIENT, Condition, DiskFaults, DiskTampering, Fault, Input, MAX_NODES, MILLISECOND,
+    Nanos, NodeNumber, Rule, TraceEventKind,
 };
 
 use super::clients::{client_of, is_client};
@@ -13,17 +13,17 @@ use super::nodes::NodeState;
 use super::{Conductor, Task};
 
 impl Conductor {
-    /// Carries out an action at the current time, and records it.
+    /// Executes an action at the current time, and records it.
     ///
     /// # Errors
-    /// Returns a sentence if the action is impossible. It has no effect then.
+    /// If the action is impossible, in which case it has no effect.
     pub(super) fn act(&mut self, action: Action) -> Result<(), String> {
         self.check(&action)?;
-        self.record(CLIENT, What::Acted(action.clone()));
+        self.record(CLIENT, TraceEventKind::Acted(action.clone()));
         self.actions.push((self.now, action.clone()));
         self.pace.settle_after(self.now);
-        let result = self.carry_out(action);
-        self.chart_moment(true);
+        let result = self.execute(action);
+        self.snapshot_for_diagram(true);
         result
     }
 
@@ -34,7 +34,7 @@ impl Conductor {
             return Ok(());
         }
         for number in nodes_of(action) {
-            let is_linked_client = is_about_links(action) && self.clients.contains(number);
+            let is_linked_client = affects_links(action) && self.clients.contains(number);
             if !self.nodes.contains_key(&number) && !is_linked_client {
                 return Err(format!("there is no node {number}"));
             }
@@ -48,7 +48,7 @@ impl Conductor {
             }
             Action::Restart(number)
                 if self.nodes.get(number).is_some_and(|node| node.disk_lost)
-                    && self.is_changing(*number) =>
+                    && self.has_membership_change(*number) =>
             {
                 Err(format!(
                     "node {number} has lost its disk: it will start once a majority has accepted \
@@ -67,7 +67,7 @@ impl Conductor {
                 Err("there is no leader to transfer leadership from".to_owned())
             }
             Action::AddNode(_) | Action::AddLearner(_) | Action::AddVoter(_)
-                if self.free_number().is_none() =>
+                if self.free_node_number().is_none() =>
             {
                 Err(format!("the cluster already has the maximum of {MAX_NODES} nodes"))
             }
@@ -78,7 +78,7 @@ impl Conductor {
                 Err(format!("a disk's latency must be 0 to 60000 milliseconds, not {millis}"))
             }
             Action::DropMessage(id) | Action::DelayMessage(id, _)
-                if !self.flights.contains_key(id) =>
+                if !self.arrival_times.contains_key(id) =>
             {
                 Err(format!("message {id} is not in flight"))
             }
@@ -90,7 +90,7 @@ impl Conductor {
         }
     }
 
-    fn carry_out(&mut self, action: Action) -> Result<(), String> {
+    fn execute(&mut self, action: Action) -> Result<(), String> {
         if self.act_on_client(&action) {
             return Ok(());
         }
@@ -98,27 +98,29 @@ impl Conductor {
             self.checker.expect_losses();
         }
         match action {
-            Action::RuleOff(rule) => self.switch_off(rule),
+            Action::RuleOff(rule) => self.disable_rule(rule),
             Action::Crash(node) => self.kill(node),
             Action::Restart(node) => self.restart(node),
             Action::Pause(node) => self.node(node).condition = Condition::Paused,
             Action::Resume(node) => self.resume(node),
             Action::Isolate(node) => self.isolate(node),
             Action::LoseDisk(node) => self.lose_disk(node),
-            Action::TearLog(node) => self.tamper(node, Tamper::TearLog),
-            Action::CorruptLog(node) => self.tamper(node, Tamper::CorruptLog),
-            Action::DamageDisk(node) => self.damage_disk(node),
+            Action::TearLog(node) => self.tamper(node, DiskTampering::TearLog),
+            Action::CorruptLog(node) => self.tamper(node, DiskTampering::CorruptLog),
+            Action::DamageDisk(node) => self.corrupt_and_restart(node),
             Action::SelfHealing(is_on) => self.self_healing = is_on,
             Action::FillDisk(node, full) => self.change_disk(node, |disk| disk.full = full),
             Action::HangDisk(node, hung) => self.change_disk(node, |disk| disk.hung = hung),
             Action::SlowBackend(node, millis) => self.slow_backend(node, millis),
-            Action::SlowWatchers(node, millis) => self.input(node, Input::SlowWatchers { millis }),
+            Action::SlowWatchers(node, millis) => {
+                self.queue_input(node, Input::SlowWatchers { millis })
+            }
             Action::SlowDisk(node, millis) => self.slow_disk(node, millis),
             Action::SkewClock(node, rate) => self.set_clock(node, (rate * 1000.0).round() as u32),
-            Action::Elect(node) => self.input(node, Input::Elect),
+            Action::Elect(node) => self.queue_input(node, Input::Elect),
             Action::Transfer(to) => {
                 if let Some(leader) = self.leader() {
-                    self.input(leader, Input::Transfer { to });
+                    self.queue_input(leader, Input::Transfer { to });
                 }
             }
             Action::Cut(one, other) => {
@@ -127,72 +129,78 @@ impl Conductor {
             }
             Action::CutOneWay(from, to) => self.links.cut(from, to),
             Action::BlockCalls(from, to) => self.links.block_calls(from, to),
-            Action::Bandwidth(one, other, bytes) => self.links.limit(one, other, bytes),
-            Action::LoseLarge(from, to, bytes) => self.links.lose_large(from, to, bytes),
-            Action::Mend(one, other) => self.links.mend(one, other),
+            Action::Bandwidth(one, other, bytes) => self.links.limit_bandwidth(one, other, bytes),
+            Action::LoseLarge(from, to, bytes) => self.links.limit_message_size(from, to, bytes),
+            Action::Mend(one, other) => self.links.restore(one, other),
             Action::Link(one, other, change) => self.links.change_link(one, other, &change)?,
             Action::Partition(groups) => self.partition(&groups),
-            Action::Network(change) => self.links.change_all(&change)?,
+            Action::Network(change) => self.links.change_defaults(&change)?,
             Action::Heal(_) => self.heal(),
             Action::HealNetwork(_) => self.links.heal(),
-            Action::AddNode(_) => self.add_node(true, |node| Operation::Add { node }),
-            Action::AddLearner(_) => self.add_node(false, |node| Operation::Add { node }),
-            Action::AddVoter(_) => self.add_node(false, |node| Operation::AddVoter { node }),
+            Action::AddNode(_) => self.add_node(true, |node| MembershipChange::Add { node }),
+            Action::AddLearner(_) => self.add_node(false, |node| MembershipChange::Add { node }),
+            Action::AddVoter(_) => self.add_node(false, |node| MembershipChange::AddVoter { node }),
             Action::CancelChanges(micros) => self.cancel_changes = micros,
             Action::Disconnect(node, other) => self.disconnect(node, other),
             Action::ElectionTimeout(node, millis) => self.node(node).election_ms = Some(millis),
-            Action::Promote(node) => self.operate(Operation::Promote { node }, CLIENT),
-            Action::RemoveNode(node) => self.operate(Operation::Remove { node }, node),
+            Action::Promote(node) => {
+                self.start_membership_change(MembershipChange::Promote { node }, CLIENT)
+            }
+            Action::RemoveNode(node) => {
+                self.start_membership_change(MembershipChange::Remove { node }, node)
+            }
             Action::AddClient(setup) => self.add_client(setup),
-            // Already removed above.
+            // Handled by `act_on_client` above.
             Action::RemoveClient(_) => {}
             Action::DropMessage(id) => self.drop_message(id),
             Action::DelayMessage(id, millis) => {
                 self.delay_message(id, (millis * MILLISECOND as f64) as Nanos);
             }
             Action::Exec { id, line, node, input } => {
-                if !self.use_tool(id, &line) {
-                    let nodes = self.asked(node);
+                if !self.run_tool(id, &line) {
+                    let nodes = self.endpoints_for(node);
                     self.client.exec(id, &line, nodes, input);
                 }
             }
             Action::Burst(actions) => {
                 for action in actions {
-                    self.carry_out(action)?;
+                    self.execute(action)?;
                 }
             }
             Action::Input { id, line } => self.client.input(id, line),
             Action::Interrupt { id } => self.client.interrupt(id),
             Action::Failed { node, reason } => self.crash(node, Condition::Stopped(reason)),
-            Action::Fault(node, fault) => self.disk_fault(node, fault),
+            Action::Fault(node, fault) => self.inject_disk_fault(node, fault),
         }
         Ok(())
     }
 
-    /// Ends the node's process, as `kill -9` does.
+    /// Kills the node's process, as `kill -9` does.
     pub(super) fn crash(&mut self, node: NodeNumber, condition: Condition) {
         if self.node(node).has_process() {
             self.tasks.push_back(Task::Kill { node });
             self.client.disconnect(node);
             self.clients.disconnect(node);
-            self.logs.crashed(node);
+            self.logs.on_crash(node);
         }
-        self.node(node).end(condition);
-        self.hashes.remove(&node);
+        self.node(node).on_exit(condition);
+        self.pending_hashes.remove(&node);
     }
 
-    /// Loses the messages from `node` to `other`, and fails the calls of `other`.
+    /// Drops the messages in flight from `node` to `other`, and fails the calls from `other` to
+    /// `node`.
     fn disconnect(&mut self, node: NodeNumber, other: NodeNumber) {
-        let lost = self.parcels.iter().filter(|(_, it)| (it.from, it.to) == (node, other));
+        let lost =
+            self.packets_in_flight.iter().filter(|(_, it)| (it.from, it.to) == (node, other));
         let lost: Vec<_> = lost.map(|((_, id), _)| *id).collect();
         lost.into_iter().for_each(|id| self.drop_message(id));
         let member = self.node(node).status.member;
-        self.input(other, Input::Disconnect { node, member });
+        self.queue_input(other, Input::Disconnect { node, member });
     }
 
     fn kill(&mut self, node: NodeNumber) {
-        match self.rules.is_off(Rule::Sync) {
-            true => self.tamper(node, Tamper::PutBack),
+        match self.rules.is_disabled(Rule::Sync) {
+            true => self.tamper(node, DiskTampering::PutBack),
             false => self.crash(node, Condition::Down),
         }
     }
@@ -200,9 +208,9 @@ impl Conductor {
     fn restart(&mut self, node: NodeNumber) {
         let is_lost = self.node(node).disk_lost;
         match is_lost {
-            // The client already removes or replaces the member.
-            true if self.is_changing(node) => {}
-            true => self.replace(node),
+            // The member is already being removed or replaced.
+            true if self.has_membership_change(node) => {}
+            true => self.replace_member(node),
             false => self.spawn(node, None),
         }
     }
@@ -211,11 +219,12 @@ impl Conductor {
         let now = self.now;
         let state = self.node(node);
         state.condition = Condition::Up;
-        // The packets that arrived during the pause, and the timers that ended in it, are due now.
+        // The packets that arrived during the pause, and the timers that expired in it, are due
+        // now.
         for (at, _) in &mut state.inputs {
             *at = now;
         }
-        state.next = state.next.map(|at| at.max(now));
+        state.next_timer = state.next_timer.map(|at| at.max(now));
     }
 
     fn partition(&mut self, groups: &[Vec<NodeNumber>]) {
@@ -241,64 +250,64 @@ impl Conductor {
         state.image = None;
         state.is_wiped = false;
         state.is_superseded = false;
-        self.logs.lost(node);
-        self.tasks.push_back(Task::Discard { node });
-        self.remember();
-        self.replace(node);
+        self.logs.on_disk_lost(node);
+        self.tasks.push_back(Task::DeleteDisk { node });
+        self.save_metadata();
+        self.replace_member(node);
     }
 
-    /// Replaces the member that lost its disk by a new one. If it was the only member, the cluster
-    /// has lost all data, and begins again.
-    pub(super) fn replace(&mut self, node: NodeNumber) {
+    /// Replaces a member that lost its disk with a new member. If it was the only member, all data
+    /// is lost, and a new cluster is bootstrapped.
+    pub(super) fn replace_member(&mut self, node: NodeNumber) {
         if self.nodes.len() == 1 {
             let state = self.node(node);
             state.disk_lost = false;
-            state.existing = false;
-            self.initial = vec![node];
+            state.joins_existing = false;
+            self.initial_members = vec![node];
             self.spawn(node, Some(super::DiskImage::new()));
             return;
         }
-        self.node(node).promote = true;
-        self.operate(Operation::Replace { node }, node);
+        self.node(node).auto_promote = true;
+        self.start_membership_change(MembershipChange::Replace { node }, node);
     }
 
-    fn tamper(&mut self, node: NodeNumber, kind: Tamper) {
+    fn tamper(&mut self, node: NodeNumber, kind: DiskTampering) {
         self.crash(node, Condition::Down);
         self.node(node).tamper = Some(kind);
-        self.node(node).heals = false;
+        self.node(node).self_healing = false;
     }
 
-    fn damage_disk(&mut self, node: NodeNumber) {
-        // Inverting the bit of a log that is still damaged would mend it.
-        if !self.node(node).heals || self.node(node).condition == Condition::Up {
-            self.tamper(node, Tamper::CorruptLog);
+    fn corrupt_and_restart(&mut self, node: NodeNumber) {
+        // Flipping the bit again in a log that is still corrupt would repair it.
+        if !self.node(node).self_healing || self.node(node).condition == Condition::Up {
+            self.tamper(node, DiskTampering::CorruptLog);
         }
         self.crash(node, Condition::Down);
-        self.node(node).heals = true;
+        self.node(node).self_healing = true;
         self.restart(node);
     }
 
-    fn disk_fault(&mut self, node: NodeNumber, fault: Fault) {
+    fn inject_disk_fault(&mut self, node: NodeNumber, fault: Fault) {
         match fault {
-            Fault::PutBack => self.tamper(node, Tamper::PutBack),
-            Fault::FlipBit(bit) => self.tamper(node, Tamper::FlipBit(bit)),
-            Fault::CutFile(place) => self.tamper(node, Tamper::CutFile(place)),
-            Fault::AlterValue => self.tamper(node, Tamper::AlterValue),
-            Fault::DropRevision => self.tamper(node, Tamper::DropRevision),
-            Fault::ReplaceData => self.tamper(node, Tamper::ReplaceData),
+            Fault::PutBack => self.tamper(node, DiskTampering::PutBack),
+            Fault::FlipBit(bit) => self.tamper(node, DiskTampering::FlipBit(bit)),
+            Fault::CutFile(index) => self.tamper(node, DiskTampering::CutFile(index)),
+            Fault::AlterValue => self.tamper(node, DiskTampering::AlterValue),
+            Fault::DropRevision => self.tamper(node, DiskTampering::DropRevision),
+            Fault::ReplaceData => self.tamper(node, DiskTampering::ReplaceData),
             Fault::Wipe(joins) => {
                 self.crash(node, Condition::Down);
                 self.wipe(node);
-                self.node(node).existing |= joins;
+                self.node(node).joins_existing |= joins;
             }
-            fault => self.input(node, Input::Fault(fault)),
+            fault => self.queue_input(node, Input::Fault(fault)),
         }
     }
 
     fn change_disk(&mut self, node: NodeNumber, change: impl FnOnce(&mut DiskFaults)) {
         change(&mut self.node(node).disk);
         let faults = self.node(node).disk;
-        self.input(node, Input::Disk(faults));
+        self.queue_input(node, Input::Disk(faults));
     }
 
     fn slow_disk(&mut self, node: NodeNumber, millis: f64) {
@@ -311,7 +320,7 @@ impl Conductor {
 
     fn set_clock(&mut self, node: NodeNumber, permille: u32) {
         self.node(node).clock_permille = permille;
-        self.input(node, Input::Clock { permille });
+        self.queue_input(node, Input::Clock { permille });
     }
 
     fn heal(&mut self) {
@@ -323,97 +332,105 @@ impl Conductor {
             if self.node(node).disk != healthy {
                 self.change_disk(node, |disk| *disk = healthy);
             }
-            if self.node(node).clock_permille != crate::node::TRUE_RATE {
-                self.set_clock(node, crate::node::TRUE_RATE);
+            if self.node(node).clock_permille != crate::node::NORMAL_RATE {
+                self.set_clock(node, crate::node::NORMAL_RATE);
             }
             match self.node(node).condition {
                 Condition::Paused => self.resume(node),
                 Condition::Down | Condition::Stopped(_) => self.restart(node),
                 _ => {}
             }
-            // The operator gives up a promotion if the fault lasts.
-            if self.node(node).promote && !self.is_changing(node) {
-                self.operate(Operation::Promote { node }, node);
+            // Retry a promotion that the operator abandoned because the fault lasted too long.
+            if self.node(node).auto_promote && !self.has_membership_change(node) {
+                self.start_membership_change(MembershipChange::Promote { node }, node);
             }
         }
         self.heal_clients();
     }
 
     /// The lowest free node number.
-    fn free_number(&self) -> Option<NodeNumber> {
+    fn free_node_number(&self) -> Option<NodeNumber> {
         (1..=MAX_NODES).find(|number| !self.nodes.contains_key(number))
     }
 
-    fn add_node(&mut self, promote: bool, operation: fn(NodeNumber) -> Operation) {
-        let Some(number) = self.free_number() else { return };
+    fn add_node(&mut self, promote: bool, operation: fn(NodeNumber) -> MembershipChange) {
+        let Some(number) = self.free_node_number() else { return };
         let latency = self.boot.settings.disk_latency_us;
         let mut state = NodeState::new(number, true, latency);
-        state.promote = promote;
-        state.incarnation = self.former_starts.get(&number).copied().unwrap_or(0);
+        state.auto_promote = promote;
+        state.incarnation = self.removed_incarnations.get(&number).copied().unwrap_or(0);
         self.nodes.insert(number, state);
         // The links of a removed node with this number may still be cut.
-        self.links.mend_all(number);
-        self.operate(operation(number), number);
+        self.links.restore_all(number);
+        self.start_membership_change(operation(number), number);
     }
 
-    /// Starts a change of the membership, with requests to all running nodes except `but`.
-    fn operate(&mut self, operation: Operation, but: NodeNumber) {
-        let mut nodes = self.running();
-        // Begins with the leader, because the nodes of a minority cannot carry out the change.
+    /// Starts a membership change, which sends its requests to all running nodes except `excluded`.
+    fn start_membership_change(&mut self, operation: MembershipChange, excluded: NodeNumber) {
+        let mut nodes = self.running_nodes();
+        // Try the leader first, because nodes in a minority partition cannot execute the change.
         let leader = self.leader();
         nodes.sort_by_key(|node| Some(*node) != leader);
         if nodes.len() > 1 {
-            nodes.retain(|number| *number != but);
+            nodes.retain(|number| *number != excluded);
         }
         if nodes.is_empty() {
-            // Without a running node, the client tries all of them until one answers.
-            nodes = self.nodes.keys().copied().filter(|number| *number != but).collect();
+            // Without a running node, the client tries all of them until one responds.
+            nodes = self.nodes.keys().copied().filter(|number| *number != excluded).collect();
         }
         if nodes.is_empty() {
-            nodes.push(but);
+            nodes.push(excluded);
         }
-        self.operations.push(operation);
+        self.membership_changes.push(operation);
         let election_timeout = Duration::from_millis(self.boot.settings.election_ms.into());
         let cancel_after = self.cancel_changes.map(|micros| Duration::from_micros(micros.into()));
-        self.client.operate(operation, nodes, election_timeout, cancel_after);
+        self.client.start_membership_change(operation, nodes, election_timeout, cancel_after);
     }
 
-    /// Continues after a change of the membership has succeeded or failed.
-    pub(super) fn operated(&mut self, operation: Operation, result: Result<(), String>) {
+    /// Handles the result of a membership change.
+    pub(super) fn finish_membership_change(
+        &mut self,
+        operation: MembershipChange,
+        result: Result<(), String>,
+    ) {
         let node = operation.node();
-        if let Some(place) = self.operations.iter().position(|other| *other == operation) {
-            self.operations.remove(place);
+        if let Some(index) = self.membership_changes.iter().position(|other| *other == operation) {
+            self.membership_changes.remove(index);
         }
         if let Err(reason) = result {
-            self.record(node, What::Failed(reason));
-            if matches!(operation, Operation::Add { .. } | Operation::AddVoter { .. }) {
+            self.record(node, TraceEventKind::Failed(reason));
+            if matches!(operation, MembershipChange::Add { .. } | MembershipChange::AddVoter { .. })
+            {
                 self.nodes.remove(&node);
             }
             return;
         }
         match operation {
-            Operation::Add { .. } | Operation::AddVoter { .. } | Operation::Replace { .. } => {
+            MembershipChange::Add { .. }
+            | MembershipChange::AddVoter { .. }
+            | MembershipChange::Replace { .. } => {
                 let Some(state) = self.nodes.get_mut(&node) else { return };
-                let promote = state.promote;
-                // A repair may have started the process while the cluster refused the change.
+                let promote = state.auto_promote;
+                // A `Heal` action may have started the process while the cluster was rejecting the
+                // change.
                 if !state.has_process() {
-                    (state.existing, state.disk_lost) = (true, false);
+                    (state.joins_existing, state.disk_lost) = (true, false);
                     self.spawn(node, Some(super::DiskImage::new()));
                 }
                 if promote {
-                    self.operate(Operation::Promote { node }, node);
+                    self.start_membership_change(MembershipChange::Promote { node }, node);
                 }
             }
-            Operation::Promote { .. } => {
+            MembershipChange::Promote { .. } => {
                 if let Some(state) = self.nodes.get_mut(&node) {
-                    state.promote = false;
+                    state.auto_promote = false;
                 }
-                self.remember();
+                self.save_metadata();
             }
-            // If the node runs, it notices that it was removed, and stops by itself.
-            Operation::Remove { .. } => {
+            // A running node notices that it was removed, and exits on its own.
+            MembershipChange::Remove { .. } => {
                 if self.nodes.get(&node).is_some_and(|state| !state.has_process()) {
-                    self.forget(node);
+                    self.remove_node(node);
                 }
             }
         }
@@ -421,7 +438,7 @@ impl Conductor {
 }
 
 /// Whether an action changes links. Clients have links too.
-fn is_about_links(action: &Action) -> bool {
+fn affects_links(action: &Action) -> bool {
     matches!(
         action,
         Action::Isolate(_)

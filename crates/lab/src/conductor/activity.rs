@@ -1,5 +1,5 @@
 //! Decodes the packets between clients and nodes, and keeps the latest calls, transactions,
-//! watchers and leases for the page's pictures. It does not change the run.
+//! watchers and leases for the web UI's pictures. It does not change the run.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,30 +14,30 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::mvccpb::event::EventType;
 
-use super::chart::Chart;
+use super::diagram::DiagramRecorder;
 use super::entry_labels::EntryLabels;
 use super::labels::{self, key_range};
-use super::operations::Operations;
-use crate::looks::activity::{
-    Activity, Call, LeaseUse, Origin, Reply, Transaction, WatchEvent, Watcher,
-};
+use super::operations::OperationHistory;
 use crate::protocol::{Body, CLIENT, ClientCall, MessageKind, Method, Nanos, NodeNumber};
+use crate::queries::activity::{
+    Activity, Call, LeaseActivity, Reply, RequestOrigin, Transaction, WatchEvent, Watcher,
+};
 
 /// The maximum length of each list, and of a watcher's events.
-const REMEMBERED: usize = 20;
-/// The maximum number of open calls that are followed.
-const OPEN_MAX: usize = 1_000;
+const HISTORY_MAX: usize = 20;
+/// The maximum number of open calls that are tracked.
+const OPEN_CALLS_MAX: usize = 1_000;
 
 #[derive(Default)]
-pub(super) struct Recorder {
-    pub(super) entries: EntryLabels,
-    pub(super) chart: Chart,
-    pub(super) operations: Operations,
-    open: BTreeMap<ClientCall, (Origin, Method)>,
+pub(super) struct ActivityRecorder {
+    pub(super) entry_labels: EntryLabels,
+    pub(super) diagram: DiagramRecorder,
+    pub(super) operations: OperationHistory,
+    open_calls: BTreeMap<ClientCall, (RequestOrigin, Method)>,
     calls: VecDeque<(ClientCall, Call)>,
     transactions: VecDeque<(ClientCall, Transaction)>,
     watchers: VecDeque<(ClientCall, Watcher)>,
-    leases: VecDeque<LeaseUse>,
+    leases: VecDeque<LeaseActivity>,
 }
 
 pub(super) fn decode<T: prost::Message + Default>(data: &[u8]) -> T {
@@ -48,20 +48,20 @@ fn revision(header: Option<&ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// Appends an element. A full list loses its oldest element for which `is_minor` holds, or else its
-/// oldest one.
-fn push<T>(list: &mut VecDeque<T>, element: T, is_minor: impl Fn(&T) -> bool) {
-    if list.len() == REMEMBERED {
-        list.remove(list.iter().position(is_minor).unwrap_or(0));
+/// Appends an element. If the list is full, it first evicts the oldest element for which
+/// `is_evictable` holds, or else the oldest of all.
+fn push_bounded<T>(list: &mut VecDeque<T>, element: T, is_evictable: impl Fn(&T) -> bool) {
+    if list.len() == HISTORY_MAX {
+        list.remove(list.iter().position(is_evictable).unwrap_or(0));
     }
     list.push_back(element);
 }
 
-fn of<T>(list: &mut VecDeque<(ClientCall, T)>, caller: ClientCall) -> Option<&mut T> {
+fn find_by_call<T>(list: &mut VecDeque<(ClientCall, T)>, caller: ClientCall) -> Option<&mut T> {
     list.iter_mut().rev().find(|(call, _)| *call == caller).map(|(_, it)| it)
 }
 
-impl Recorder {
+impl ActivityRecorder {
     pub(super) fn activity(&self) -> Activity {
         fn all<T: Clone>(list: &VecDeque<(ClientCall, T)>) -> Vec<T> {
             list.iter().map(|(_, it)| it.clone()).collect()
@@ -75,28 +75,34 @@ impl Recorder {
     }
 
     /// Records the request that opens a call.
-    pub(super) fn asked(&mut self, call: u64, origin: Origin, method: Method, data: &[u8]) {
+    pub(super) fn on_request(
+        &mut self,
+        call: u64,
+        origin: RequestOrigin,
+        method: Method,
+        data: &[u8],
+    ) {
         let caller = (origin.client, call);
-        if self.open.len() == OPEN_MAX {
+        if self.open_calls.len() == OPEN_CALLS_MAX {
             // Streams can stay open for the whole run.
             let is_stream = |method| matches!(method, Method::Watch | Method::LeaseKeepAlive);
-            self.open.retain(|_, (_, method)| is_stream(*method));
-            if self.open.len() == OPEN_MAX {
-                self.open.pop_first();
+            self.open_calls.retain(|_, (_, method)| is_stream(*method));
+            if self.open_calls.len() == OPEN_CALLS_MAX {
+                self.open_calls.pop_first();
             }
         }
-        self.open.insert(caller, (origin, method));
-        self.operations.asked(call, origin, method, data);
+        self.open_calls.insert(caller, (origin, method));
+        self.operations.on_request(call, origin, method, data);
         let label = method.name().to_owned();
         let mut call = Call { origin, method, label, range: None, revision: 0, reply: None };
         match method {
-            Method::Watch => return self.watch(caller, origin, decode(data)),
+            Method::Watch => return self.record_watch(caller, origin, decode(data)),
             Method::LeaseKeepAlive | Method::Snapshot => return,
             Method::Put => {
                 let put: PutRequest = decode(data);
                 let entry = labels::assignment(&put.key, &put.value);
                 (call.label, call.range) = (format!("put {entry}"), Some(key_range(&put.key, &[])));
-                self.entries.asked(caller, entry);
+                self.entry_labels.on_request(caller, entry);
             }
             Method::Range => {
                 let get: RangeRequest = decode(data);
@@ -108,20 +114,20 @@ impl Recorder {
                 let del: DeleteRangeRequest = decode(data);
                 let range = key_range(&del.key, &del.range_end);
                 (call.label, call.range) = (labels::command("del", &range), Some(range));
-                self.entries.asked(caller, call.label.clone());
+                self.entry_labels.on_request(caller, call.label.clone());
             }
             Method::Txn => {
                 call.label = "txn".to_owned();
-                self.transact(caller, origin, &decode(data));
+                self.record_txn(caller, origin, &decode(data));
             }
             _ => {}
         }
         if origin.command.is_some() {
-            push(&mut self.calls, (caller, call), |_| true);
+            push_bounded(&mut self.calls, (caller, call), |_| true);
         }
     }
 
-    fn transact(&mut self, caller: ClientCall, origin: Origin, request: &TxnRequest) {
+    fn record_txn(&mut self, caller: ClientCall, origin: RequestOrigin, request: &TxnRequest) {
         let transaction = Transaction {
             origin,
             comparisons: request.compare.iter().map(labels::comparison).collect(),
@@ -129,11 +135,13 @@ impl Recorder {
             failure: request.failure.iter().map(labels::operation).collect(),
             ..Transaction::default()
         };
-        // Programs write often, and must not displace the terminal's transactions.
-        push(&mut self.transactions, (caller, transaction), |((client, _), _)| *client != CLIENT);
+        // Simulated clients write often, and must not evict the terminal's transactions.
+        push_bounded(&mut self.transactions, (caller, transaction), |((client, _), _)| {
+            *client != CLIENT
+        });
     }
 
-    fn watch(&mut self, caller: ClientCall, origin: Origin, request: WatchRequest) {
+    fn record_watch(&mut self, caller: ClientCall, origin: RequestOrigin, request: WatchRequest) {
         let Some(RequestUnion::CreateRequest(create)) = request.request_union else { return };
         let range = key_range(&create.key, &create.range_end);
         let is_same = |(_, it): &&mut (ClientCall, Watcher)| {
@@ -146,22 +154,30 @@ impl Recorder {
             return;
         }
         let watcher = Watcher { origin, range, start: create.start_revision, ..Watcher::default() };
-        push(&mut self.watchers, (caller, watcher), |(_, watcher)| watcher.closed.is_some());
+        push_bounded(&mut self.watchers, (caller, watcher), |(_, watcher)| {
+            watcher.closed.is_some()
+        });
     }
 
-    /// Records a later packet of a client when it is sent.
-    pub(super) fn sent(&mut self, at: Nanos, client: NodeNumber, body: &Body) {
+    /// Records a cancellation or a further stream request when a client sends it.
+    pub(super) fn on_packet_sent(&mut self, at: Nanos, client: NodeNumber, body: &Body) {
         match body {
             Body::RpcCancel { call } => {
                 let caller = (client, *call);
-                if let Some(watcher) = of(&mut self.watchers, caller) {
+                if let Some(watcher) = find_by_call(&mut self.watchers, caller) {
                     watcher.closed = Some(at);
                 }
-                self.fail(at, caller, "no answer");
+                self.fail_call(at, caller, "no answer");
             }
             Body::RpcRequest { call, data } => {
-                if let Some((origin, Method::Watch)) = self.open.get(&(client, *call)).copied() {
-                    self.watch((client, *call), Origin { at, ..origin }, decode(data));
+                if let Some((origin, Method::Watch)) =
+                    self.open_calls.get(&(client, *call)).copied()
+                {
+                    self.record_watch(
+                        (client, *call),
+                        RequestOrigin { at, ..origin },
+                        decode(data),
+                    );
                 }
             }
             _ => {}
@@ -169,28 +185,34 @@ impl Recorder {
     }
 
     /// Records a packet that has reached a client.
-    pub(super) fn received(&mut self, at: Nanos, client: NodeNumber, body: &Body) {
+    pub(super) fn on_packet_received(&mut self, at: Nanos, client: NodeNumber, body: &Body) {
         match body {
-            Body::RpcReply { call, data } => self.replied(at, (client, *call), data),
-            Body::RpcEnd { call, error: Some((_, error)) } => self.fail(at, (client, *call), error),
+            Body::RpcReply { call, data } => self.on_response(at, (client, *call), data),
+            Body::RpcEnd { call, error: Some((_, error)) } => {
+                self.fail_call(at, (client, *call), error)
+            }
             _ => {}
         }
     }
 
-    fn replied(&mut self, at: Nanos, caller: ClientCall, data: &[u8]) {
-        let Some((origin, method)) = self.open.get(&caller).copied() else { return };
+    fn on_response(&mut self, at: Nanos, caller: ClientCall, data: &[u8]) {
+        let Some((origin, method)) = self.open_calls.get(&caller).copied() else { return };
         match method {
-            Method::Watch => return self.notified(at, caller, decode(data)),
+            Method::Watch => return self.on_watch_response(at, caller, decode(data)),
             Method::LeaseKeepAlive => {
                 let LeaseKeepAliveResponse { id, ttl, .. } = decode(data);
-                return self.renewed(id, ttl, Origin { at, ..origin });
+                return self.record_keep_alive(id, ttl, RequestOrigin { at, ..origin });
             }
             Method::LeaseGrant => {
                 let LeaseGrantResponse { id, ttl, .. } = decode(data);
-                push(&mut self.leases, LeaseUse { id, ttl, origin, renewals: 0 }, |_| true);
+                push_bounded(
+                    &mut self.leases,
+                    LeaseActivity { id, ttl, origin, renewals: 0 },
+                    |_| true,
+                );
             }
             Method::Txn => {
-                if let Some(transaction) = of(&mut self.transactions, caller) {
+                if let Some(transaction) = find_by_call(&mut self.transactions, caller) {
                     let response: TxnResponse = decode(data);
                     let has_written = response.responses.iter().any(has_written);
                     transaction.succeeded = response.succeeded;
@@ -200,11 +222,11 @@ impl Recorder {
             }
             _ => {}
         }
-        self.end(caller, Reply { at, ..reply(method, data) }, data);
+        self.end_call(caller, Reply { at, ..reply(method, data) }, data);
     }
 
-    fn notified(&mut self, at: Nanos, caller: ClientCall, response: WatchResponse) {
-        let Some(watcher) = of(&mut self.watchers, caller) else { return };
+    fn on_watch_response(&mut self, at: Nanos, caller: ClientCall, response: WatchResponse) {
+        let Some(watcher) = find_by_call(&mut self.watchers, caller) else { return };
         if response.created && watcher.start == 0 {
             watcher.start = revision(response.header.as_ref()) + 1;
         }
@@ -212,46 +234,50 @@ impl Recorder {
             (watcher.compacted, watcher.closed) = (response.compact_revision, Some(at));
         }
         watcher.count += response.events.len() as u64;
-        let older = response.events.len().saturating_sub(REMEMBERED);
+        let older = response.events.len().saturating_sub(HISTORY_MAX);
         for event in response.events.into_iter().skip(older) {
             let is_put = event.r#type() == EventType::Put;
             let kv = event.kv.unwrap_or_default();
             let (key, value) = (labels::text(&kv.key), is_put.then(|| labels::text(&kv.value)));
             watcher.events.push(WatchEvent { at, revision: kv.mod_revision, key, value });
         }
-        WatchEvent::shorten(&mut watcher.events, REMEMBERED);
+        WatchEvent::trim(&mut watcher.events, HISTORY_MAX);
     }
 
-    fn renewed(&mut self, id: i64, ttl: i64, origin: Origin) {
-        // The response for a lease that has ended has no TTL.
+    fn record_keep_alive(&mut self, id: i64, ttl: i64, origin: RequestOrigin) {
+        // The response for an expired lease has no TTL.
         if ttl <= 0 {
             return;
         }
         let known = self.leases.iter().position(|lease| lease.id == id);
-        let before = known.and_then(|place| self.leases.remove(place));
+        let before = known.and_then(|index| self.leases.remove(index));
         let renewals = before.map_or(0, |lease| lease.renewals) + 1;
-        push(&mut self.leases, LeaseUse { id, ttl, origin, renewals }, |_| true);
+        push_bounded(&mut self.leases, LeaseActivity { id, ttl, origin, renewals }, |_| true);
     }
 
-    fn fail(&mut self, at: Nanos, caller: ClientCall, error: &str) {
-        self.end(caller, Reply { at, label: error.to_owned(), is_error: true, revision: 0 }, &[]);
+    fn fail_call(&mut self, at: Nanos, caller: ClientCall, error: &str) {
+        self.end_call(
+            caller,
+            Reply { at, label: error.to_owned(), is_error: true, revision: 0 },
+            &[],
+        );
     }
 
-    fn end(&mut self, caller: ClientCall, reply: Reply, data: &[u8]) {
-        if self.open.remove(&caller).is_none() {
+    fn end_call(&mut self, caller: ClientCall, reply: Reply, data: &[u8]) {
+        if self.open_calls.remove(&caller).is_none() {
             return;
         }
-        self.entries.ended(caller);
-        self.operations.ended(caller, &reply, data);
-        if let Some(transaction) = of(&mut self.transactions, caller) {
+        self.entry_labels.on_call_end(caller);
+        self.operations.on_call_end(caller, &reply, data);
+        if let Some(transaction) = find_by_call(&mut self.transactions, caller) {
             transaction.reply = Some(reply.clone());
         }
-        if let Some(call) = of(&mut self.calls, caller) {
+        if let Some(call) = find_by_call(&mut self.calls, caller) {
             call.reply = Some(reply);
         }
     }
 
-    /// What a packet carries in a few words, or an empty text: entries, or a call of the terminal.
+    /// A short label for the log entries or the terminal call in a packet. Empty for other packets.
     pub(super) fn label(
         &mut self,
         (from, to): (NodeNumber, NodeNumber),
@@ -259,29 +285,33 @@ impl Recorder {
         body: &Body,
     ) -> String {
         match (body, kind) {
-            (Body::PeerRequest { data, .. }, MessageKind::Append) => self.appended(from, data),
-            (Body::PeerRequest { .. }, MessageKind::Propose) => self.entries.proposed(from),
+            (Body::PeerRequest { data, .. }, MessageKind::Append) => self.append_label(from, data),
+            (Body::PeerRequest { .. }, MessageKind::Propose) => {
+                self.entry_labels.last_proposed(from)
+            }
             (Body::Rpc { call, .. } | Body::RpcBy { call, .. }, _) => {
-                let call = of(&mut self.calls, (from, *call));
+                let call = find_by_call(&mut self.calls, (from, *call));
                 call.map(|call| call.label.clone()).unwrap_or_default()
             }
             (Body::RpcReply { call, data }, _) => {
-                let call = of(&mut self.calls, (to, *call));
+                let call = find_by_call(&mut self.calls, (to, *call));
                 call.map(|call| reply(call.method, data).label).unwrap_or_default()
             }
             _ => String::new(),
         }
     }
 
-    fn appended(&self, leader: NodeNumber, data: &[u8]) -> String {
+    fn append_label(&self, leader: NodeNumber, data: &[u8]) -> String {
         let request = decode::<PeerRequest>(data).request;
         let Some(peer_request::Request::AppendEntries(append)) = request else {
             return String::new();
         };
         let last = append.entries.last().and_then(|entry| entry.log_id.as_ref());
-        let label = last.map(|id| self.entries.entry(leader, id.index, id.term));
+        let label = last.map(|id| self.entry_labels.entry(leader, id.index, id.term));
         match (append.entries.len(), label.unwrap_or_default()) {
-            _ if last.is_some_and(|id| id.index < self.entries.set_up) => "set-up".to_owned(),
+            _ if last.is_some_and(|id| id.index < self.entry_labels.bootstrap_end) => {
+                "set-up".to_owned()
+            }
             (1, label) if !label.is_empty() => label,
             (1, _) => "1 entry".to_owned(),
             (count, _) => format!("{count} entries"),
@@ -303,7 +333,7 @@ fn reply(method: Method, data: &[u8]) -> Reply {
     let (header, label) = match method {
         Method::Range => {
             let response: RangeResponse = decode(data);
-            let label = labels::found(&response);
+            let label = labels::range_result(&response);
             (response.header, label)
         }
         Method::DeleteRange => {

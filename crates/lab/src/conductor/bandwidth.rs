@@ -1,8 +1,7 @@
-//! One direction of a link with little bandwidth.
+//! One direction of a link with limited bandwidth.
 //!
-//! Native members send large messages on other connections than heartbeats. So there are two queues
-//! that share the bandwidth: a small message is slowed down by a large one, but does not wait for
-//! its end.
+//! The native server sends large messages and heartbeats on separate connections. So there are two
+//! queues that share the bandwidth: a large message slows down a small one, but does not block it.
 
 use crate::protocol::{MILLISECOND, Nanos};
 
@@ -10,31 +9,31 @@ const SECOND: Nanos = 1_000 * MILLISECOND;
 /// A message that fits into one Ethernet frame is small.
 const SMALL_BYTES: usize = 1_500;
 /// A queue is full if a new message would wait longer than this.
-const LONGEST_WAIT: Nanos = 2 * SECOND;
+const QUEUE_DELAY_MAX: Nanos = 2 * SECOND;
 
 pub(super) struct Bottleneck {
     bytes_per_second: u32,
     /// When the queue of small messages will be empty.
-    small: Nanos,
-    /// The same for large messages.
-    large: Nanos,
+    small_busy_until: Nanos,
+    /// When the queue of large messages will be empty.
+    large_busy_until: Nanos,
 }
 
 impl Bottleneck {
-    /// `bytes_per_second` is not 0.
+    /// Creates a link with empty queues. `bytes_per_second` must not be 0.
     pub(super) fn new(bytes_per_second: u32) -> Bottleneck {
-        Bottleneck { bytes_per_second, small: 0, large: 0 }
+        Bottleneck { bytes_per_second, small_busy_until: 0, large_busy_until: 0 }
     }
 
     /// Queues a message. Returns the time until its last byte is sent, or `None` if its queue is
     /// full.
     pub(super) fn send(&mut self, now: Nanos, bytes: usize) -> Option<Nanos> {
         let (own, other) = match bytes <= SMALL_BYTES {
-            true => (&mut self.small, &mut self.large),
-            false => (&mut self.large, &mut self.small),
+            true => (&mut self.small_busy_until, &mut self.large_busy_until),
+            false => (&mut self.large_busy_until, &mut self.small_busy_until),
         };
         let start = now.max(*own);
-        if start - now > LONGEST_WAIT {
+        if start - now > QUEUE_DELAY_MAX {
             return None;
         }
         let alone = bytes as u64 * SECOND / u64::from(self.bytes_per_second);

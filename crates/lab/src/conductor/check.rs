@@ -1,93 +1,100 @@
-//! Checks Raft's guarantees on the nodes' events, and etcd's on the answers to clients
-//! (`answers.rs`). A violation is a bug of Coracle, unless a lesson has disabled a rule.
+//! Checks Raft's safety properties against the nodes' events, and etcd's guarantees against the
+//! responses to clients (`response_checker.rs`). A violation is a bug in Coracle, unless a lesson
+//! has disabled a rule.
 
 use std::collections::BTreeMap;
 
 use coracle_core::trace::{Event, Role};
 
-use super::answers::Answers;
+use super::response_checker::ResponseChecker;
 use crate::protocol::{Body, ClientCall, Method, NodeNumber};
 
 /// The number of applied entries that are stored to compare nodes.
-const REMEMBERED: usize = 20_000;
+const APPLIED_ENTRIES_MAX: usize = 20_000;
 /// The maximum number of reported violations.
 const VIOLATIONS_MAX: usize = 20;
 
-/// The events and answers until now.
+/// Checks safety properties against all events and responses so far.
 #[derive(Default)]
-pub(super) struct Checker {
+pub(super) struct SafetyChecker {
     leaders: BTreeMap<u64, NodeNumber>,
     applied: BTreeMap<u64, (u64, i64)>,
-    answers: Answers,
-    /// Whether two clusters with different histories may run, which the checks cannot tell apart.
-    has_given_up: bool,
+    responses: ResponseChecker,
+    /// Whether the checks are disabled, because two clusters with different histories may be
+    /// running and cannot be told apart.
+    is_disabled: bool,
     pub(super) violations: Vec<String>,
 }
 
-impl Checker {
-    /// Checks an event of `node`. Returns a sentence if it violates a guarantee.
-    pub(super) fn look(&mut self, node: NodeNumber, event: &Event) -> Option<String> {
-        let broken = match event {
-            _ if self.has_given_up => None,
-            Event::Role { role: Role::Leader, term, .. } => self.look_at_leader(node, *term),
+impl SafetyChecker {
+    /// Checks an event of `node`. Returns a description if it violates a guarantee.
+    pub(super) fn on_event(&mut self, node: NodeNumber, event: &Event) -> Option<String> {
+        let violation = match event {
+            _ if self.is_disabled => None,
+            Event::Role { role: Role::Leader, term, .. } => self.check_election_safety(node, *term),
             Event::Applied { index, term, revision, .. } => {
-                self.look_at_applied(node, *index, (*term, *revision))
+                self.check_state_machine_safety(node, *index, (*term, *revision))
             }
             _ => None,
         }?;
-        Some(self.note(broken))
+        Some(self.record_violation(violation))
     }
 
-    /// A client sends a request.
-    pub(super) fn asked(&mut self, caller: ClientCall, method: Method, request: &[u8]) {
-        self.answers.asked(caller, method, request);
+    /// Records a request that a client sends.
+    pub(super) fn on_request(&mut self, caller: ClientCall, method: Method, request: &[u8]) {
+        self.responses.on_request(caller, method, request);
     }
 
-    /// A client receives a packet. Returns a sentence if it violates a guarantee.
-    pub(super) fn answered(&mut self, client: NodeNumber, body: &Body) -> Option<String> {
+    /// Checks a packet that a client receives. Returns a description if it violates a guarantee.
+    pub(super) fn on_response(&mut self, client: NodeNumber, body: &Body) -> Option<String> {
         let Body::RpcReply { call, data } = body else { return None };
-        let broken = self.answers.answered((client, *call), data).filter(|_| !self.has_given_up)?;
-        Some(self.note(broken))
+        let violation =
+            self.responses.on_response((client, *call), data).filter(|_| !self.is_disabled)?;
+        Some(self.record_violation(violation))
     }
 
-    /// The visitor damages a disk.
+    /// Tolerates the loss of acknowledged writes after the user has corrupted or wiped a disk.
     pub(super) fn expect_losses(&mut self) {
-        self.answers.expect_losses();
+        self.responses.expect_losses();
     }
 
-    /// A restored or forced cluster begins, whose history may differ from the earlier one.
-    pub(super) fn begin_again(&mut self) {
-        *self = Checker { violations: std::mem::take(&mut self.violations), ..Checker::default() };
+    /// Resets the checks after a restore or `--force-new-cluster`, since the new history may
+    /// diverge from the old one.
+    pub(super) fn reset(&mut self) {
+        *self = SafetyChecker {
+            violations: std::mem::take(&mut self.violations),
+            ..SafetyChecker::default()
+        };
     }
 
-    /// A node of the earlier cluster runs beside it.
-    pub(super) fn give_up(&mut self) {
-        self.has_given_up = true;
+    /// Disables the checks, because a node of the old cluster is running alongside the new one.
+    pub(super) fn disable(&mut self) {
+        self.is_disabled = true;
     }
 
-    fn note(&mut self, broken: String) -> String {
+    fn record_violation(&mut self, violation: String) -> String {
         if self.violations.len() < VIOLATIONS_MAX {
-            self.violations.push(broken.clone());
+            self.violations.push(violation.clone());
         }
-        broken
+        violation
     }
 
     /// Election safety (Raft paper, figure 3): a term has at most one leader.
-    fn look_at_leader(&mut self, node: NodeNumber, term: u64) -> Option<String> {
+    fn check_election_safety(&mut self, node: NodeNumber, term: u64) -> Option<String> {
         let first = *self.leaders.entry(term).or_insert(node);
         (first != node).then(|| format!("nodes {first} and {node} both led in term {term}"))
     }
 
     /// State machine safety (Raft paper, figure 3): all nodes apply the same entry at an index.
     /// Since applying is deterministic, they also have the same revision afterwards.
-    fn look_at_applied(
+    fn check_state_machine_safety(
         &mut self,
         node: NodeNumber,
         index: u64,
         entry: (u64, i64),
     ) -> Option<String> {
         let first = *self.applied.entry(index).or_insert(entry);
-        while self.applied.len() > REMEMBERED {
+        while self.applied.len() > APPLIED_ENTRIES_MAX {
             self.applied.pop_first();
         }
         (first != entry).then(|| {

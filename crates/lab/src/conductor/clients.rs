@@ -1,57 +1,57 @@
-//! Clients that the picture of the cluster shows. Each has a process, which a visitor can pause,
-//! crash and disconnect like a node.
+//! The simulated clients. Each has a process, which the user can pause, crash and disconnect like a
+//! node.
 //!
-//! Their calls behave like calls over TCP, where no packet in the middle can be missing. After a
-//! cut link has lost a packet of a call, the network delivers no more packets of this call, and
-//! both ends close it after [`SILENCE`].
+//! Their calls behave like calls over TCP, which delivers packets in order and without gaps. Once a
+//! cut link has dropped a packet of a call, the network delivers no more packets of that call, and
+//! both ends close it after [`CONNECTION_TIMEOUT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::round::{Later, Round};
-use super::{Conductor, mix};
-use crate::client::{ClientProcess, SharedNotebook};
+use super::round::{DeferredEffect, Round};
+use super::{Conductor, derive_seed};
+use crate::client::{ClientProcess, SharedProgramState};
 use crate::protocol::{
     Action, Body, CLIENT, ClientSetup, ClientView, Condition, FIRST_CLIENT, Input, MAX_CLIENTS,
     MILLISECOND, Nanos, NodeNumber,
 };
 
 /// How long after a lost packet both ends close the call.
-const SILENCE: Nanos = 3_000 * MILLISECOND;
+const CONNECTION_TIMEOUT: Nanos = 3_000 * MILLISECOND;
 /// gRPC's status code `Unavailable`.
 const UNAVAILABLE: u32 = 14;
 
-/// A call: the numbers of the client, of the node, and of the call.
-pub(super) type Call = (NodeNumber, NodeNumber, u64);
+/// Identifies a call: the client, the node, and the call ID.
+pub(super) type CallKey = (NodeNumber, NodeNumber, u64);
 
 #[derive(Default)]
-pub(super) struct Clients {
-    all: BTreeMap<NodeNumber, Client>,
+pub(super) struct SimulatedClients {
+    all: BTreeMap<NodeNumber, SimulatedClient>,
     /// Calls that have lost a packet and are not closed yet.
-    broken: BTreeSet<Call>,
+    broken_calls: BTreeSet<CallKey>,
 }
 
-struct Client {
+struct SimulatedClient {
     setup: ClientSetup,
     condition: Condition,
     process: Option<ClientProcess>,
     /// How many times its process was started.
     incarnation: u32,
-    notebook: SharedNotebook,
-    /// The nodes that its process uses, and whether a command has chosen them. Otherwise they are
-    /// all nodes at its start.
+    state: SharedProgramState,
+    /// The nodes that the client's process uses, and whether a command has set them. By default,
+    /// they are all nodes that exist when the process starts.
     endpoints: Vec<NodeNumber>,
-    keeps_endpoints: bool,
+    has_fixed_endpoints: bool,
     /// Packets that arrived while it was paused.
     inbox: Vec<(NodeNumber, Body)>,
 }
 
-/// Whether this is the number of the terminal or of a client in the picture.
+/// Whether this number belongs to the terminal or to a simulated client.
 pub(crate) fn is_client(number: NodeNumber) -> bool {
     number == CLIENT || number >= FIRST_CLIENT
 }
 
-/// Returns the call of a packet, if the caller is a client in the picture.
-fn call_of(from: NodeNumber, to: NodeNumber, body: &Body) -> Option<Call> {
+/// Returns the call that a packet belongs to, if the caller is a simulated client.
+fn call_of(from: NodeNumber, to: NodeNumber, body: &Body) -> Option<CallKey> {
     let (Body::Rpc { call, .. }
     | Body::RpcBy { call, .. }
     | Body::RpcRequest { call, .. }
@@ -66,7 +66,7 @@ fn call_of(from: NodeNumber, to: NodeNumber, body: &Body) -> Option<Call> {
     (client != CLIENT).then_some((client, node, *call))
 }
 
-/// Returns the client of an action that otherwise applies to a node.
+/// If an action that can target a node or a client targets a client, returns that client.
 pub(super) fn client_of(action: &Action) -> Option<NodeNumber> {
     let (Action::Crash(number)
     | Action::Restart(number)
@@ -79,7 +79,7 @@ pub(super) fn client_of(action: &Action) -> Option<NodeNumber> {
     Some(*number).filter(|number| is_client(*number))
 }
 
-impl Clients {
+impl SimulatedClients {
     pub(super) fn contains(&self, number: NodeNumber) -> bool {
         self.all.contains_key(&number)
     }
@@ -92,16 +92,16 @@ impl Clients {
         self.all.get(&number).into_iter().flat_map(|client| client.endpoints.iter().copied())
     }
 
-    /// Sets the nodes that the client uses from its next start on. There is at least one.
+    /// Sets the nodes that the client uses from its next start on. `endpoints` must not be empty.
     pub(super) fn set_endpoints(&mut self, number: NodeNumber, endpoints: Vec<NodeNumber>) {
         if let Some(client) = self.all.get_mut(&number) {
-            (client.endpoints, client.keeps_endpoints) = (endpoints, true);
+            (client.endpoints, client.has_fixed_endpoints) = (endpoints, true);
         }
     }
 
-    /// Makes all applications check the store again before they count as served.
-    pub(super) fn doubt(&self) {
-        self.all.values().for_each(|client| client.notebook.borrow_mut().doubt());
+    /// Makes all applications verify the store again before their status returns to `Served`.
+    pub(super) fn reset_health(&self) {
+        self.all.values().for_each(|client| client.state.borrow_mut().reset_health());
     }
 
     fn free_number(&self) -> Option<NodeNumber> {
@@ -136,9 +136,9 @@ impl Clients {
     }
 
     /// The next time at which a client must run without a new packet.
-    pub(super) fn next(&self, now: Nanos) -> Option<Nanos> {
+    pub(super) fn next_due(&self, now: Nanos) -> Option<Nanos> {
         let running = self.all.values().filter(|client| client.condition == Condition::Up);
-        running.filter_map(|client| client.process.as_ref()?.next(now)).min()
+        running.filter_map(|client| client.process.as_ref()?.next_due(now)).min()
     }
 
     /// Returns how many times the client was started, if it has a process.
@@ -148,15 +148,15 @@ impl Clients {
     }
 
     pub(super) fn views(&self) -> Vec<ClientView> {
-        let view = |(id, client): (&NodeNumber, &Client)| {
-            let notebook = client.notebook.borrow();
+        let view = |(id, client): (&NodeNumber, &SimulatedClient)| {
+            let state = client.state.borrow();
             ClientView {
                 id: *id,
                 name: client.setup.name.clone(),
                 condition: client.condition.clone(),
                 does: client.setup.does.clone(),
-                status: notebook.status,
-                lines: notebook.lines.iter().cloned().collect(),
+                status: state.status,
+                lines: state.lines.iter().cloned().collect(),
             }
         };
         self.all.iter().map(view).collect()
@@ -164,7 +164,7 @@ impl Clients {
 
     /// Whether the packet belongs to a call that has lost an earlier packet.
     pub(super) fn is_broken(&self, from: NodeNumber, to: NodeNumber, body: &Body) -> bool {
-        call_of(from, to, body).is_some_and(|call| self.broken.contains(&call))
+        call_of(from, to, body).is_some_and(|call| self.broken_calls.contains(&call))
     }
 
     /// Closes the calls to a node whose process has ended.
@@ -217,32 +217,32 @@ impl Conductor {
         if setup.name.is_empty() {
             setup.name = format!("client {number}");
         }
-        let client = Client {
+        let client = SimulatedClient {
             setup,
             condition: Condition::Down,
             process: None,
             incarnation: 0,
-            notebook: SharedNotebook::default(),
+            state: SharedProgramState::default(),
             endpoints: Vec::new(),
-            keeps_endpoints: false,
+            has_fixed_endpoints: false,
             inbox: Vec::new(),
         };
         self.clients.all.insert(number, client);
         self.start_client(number);
     }
 
-    /// Carries out an action on a client. Returns whether the action was one.
+    /// Executes an action if it targets a client. Returns whether it did.
     pub(super) fn act_on_client(&mut self, action: &Action) -> bool {
         let Some(number) = client_of(action) else { return false };
         match action {
             Action::Restart(_) => self.start_client(number),
-            Action::Pause(_) => self.client_is(number, Condition::Paused),
+            Action::Pause(_) => self.set_client_condition(number, Condition::Paused),
             Action::Resume(_) => self.resume_client(number),
             Action::RemoveClient(_) => {
-                self.end_client(number);
+                self.kill_client(number);
                 self.clients.all.remove(&number);
             }
-            _ => self.end_client(number),
+            _ => self.kill_client(number),
         }
         true
     }
@@ -258,21 +258,21 @@ impl Conductor {
         }
     }
 
-    fn client_is(&mut self, number: NodeNumber, condition: Condition) {
+    fn set_client_condition(&mut self, number: NodeNumber, condition: Condition) {
         if let Some(client) = self.clients.all.get_mut(&number) {
             client.condition = condition;
         }
     }
 
     fn start_client(&mut self, number: NodeNumber) {
-        let seed = mix(self.boot.settings.seed, self.boots);
+        let seed = derive_seed(self.boot.settings.seed, self.boots);
         let mut nodes: Vec<NodeNumber> = self.nodes.keys().copied().collect();
         if nodes.is_empty() {
             nodes.push(1);
         }
         let Some(client) = self.clients.all.get_mut(&number) else { return };
         client.incarnation += 1;
-        match client.keeps_endpoints {
+        match client.has_fixed_endpoints {
             true => nodes.clone_from(&client.endpoints),
             false => client.endpoints.clone_from(&nodes),
         }
@@ -280,11 +280,11 @@ impl Conductor {
         let spread = usize::from(number - FIRST_CLIENT) % nodes.len();
         let first = client.setup.node.and_then(|node| nodes.iter().position(|it| *it == node));
         nodes.rotate_left(first.unwrap_or(spread));
-        let place = (u64::from(number) << 32) + u64::from(client.incarnation);
-        let mut process = ClientProcess::new(mix(seed, place));
-        process.count_calls_from(u64::from(client.incarnation) << 32);
-        client.notebook.borrow_mut().begin_again();
-        process.program(client.setup.clone(), nodes, client.notebook.clone());
+        let seed_part = (u64::from(number) << 32) + u64::from(client.incarnation);
+        let mut process = ClientProcess::new(derive_seed(seed, seed_part));
+        process.set_next_call_id(u64::from(client.incarnation) << 32);
+        client.state.borrow_mut().reset_for_restart();
+        process.start_program(client.setup.clone(), nodes, client.state.clone());
         client.process = Some(process);
         client.condition = Condition::Up;
     }
@@ -298,20 +298,20 @@ impl Conductor {
         }
     }
 
-    /// Ends the client's process. Its operating system closes the connections.
-    fn end_client(&mut self, number: NodeNumber) {
+    /// Kills the client's process, and closes its connections as an operating system would.
+    fn kill_client(&mut self, number: NodeNumber) {
         let Some(client) = self.clients.all.get_mut(&number) else { return };
         client.condition = Condition::Down;
         client.inbox.clear();
-        let calls = client.process.take().map(|process| process.calls()).unwrap_or_default();
+        let calls = client.process.take().map(|process| process.open_calls()).unwrap_or_default();
         let mut records = Vec::new();
         for (node, call) in calls {
             self.send(self.now, number, node, Body::RpcCancel { call }, &mut records);
         }
-        records.into_iter().for_each(|record| self.tell(record));
+        records.into_iter().for_each(|record| self.push_record(record));
     }
 
-    /// Notes that a cut link lost a packet of a call.
+    /// Records that a cut link dropped a packet of a call, and schedules the call's timeout.
     pub(super) fn break_connection(
         &mut self,
         at: Nanos,
@@ -320,23 +320,23 @@ impl Conductor {
         body: &Body,
     ) {
         let Some(call) = call_of(from, to, body) else { return };
-        if self.clients.broken.insert(call) {
-            self.follow_up(at + SILENCE, Later::Silent(call));
+        if self.clients.broken_calls.insert(call) {
+            self.defer(at + CONNECTION_TIMEOUT, DeferredEffect::CallTimedOut(call));
         }
     }
 
     /// Closes a call that has lost a packet, at both ends.
-    pub(super) fn give_up(&mut self, (client, node, call): Call) {
-        self.clients.broken.remove(&(client, node, call));
+    pub(super) fn time_out_call(&mut self, (client, node, call): CallKey) {
+        self.clients.broken_calls.remove(&(client, node, call));
         let message = "the connection is lost: the other end is silent".to_owned();
         let body = Body::RpcEnd { call, error: Some((UNAVAILABLE, message)) };
-        self.hand_to_client(client, node, body);
+        self.deliver_to_client(client, node, body);
         if self.nodes.contains_key(&node) {
-            self.input(node, Input::Packet { from: client, body: Body::RpcCancel { call } });
+            self.queue_input(node, Input::Packet { from: client, body: Body::RpcCancel { call } });
         }
     }
 
-    fn hand_to_client(&mut self, number: NodeNumber, from: NodeNumber, body: Body) {
+    fn deliver_to_client(&mut self, number: NodeNumber, from: NodeNumber, body: Body) {
         let Some(client) = self.clients.all.get_mut(&number) else { return };
         match (&client.condition, &mut client.process) {
             (Condition::Paused, _) => client.inbox.push((from, body)),
@@ -345,26 +345,26 @@ impl Conductor {
         }
     }
 
-    /// Runs all clients until the end of the round. `mail` contains the packets for them in the
-    /// order of their times, each with the time, receiver and sender.
+    /// Runs all clients until the end of the round. `packets` are the packets for them in time
+    /// order, each with its arrival time, receiver and sender.
     pub(super) fn run_clients(
         &mut self,
         round: &mut Round,
-        mail: Vec<(Nanos, NodeNumber, NodeNumber, Body)>,
+        packets: Vec<(Nanos, NodeNumber, NodeNumber, Body)>,
     ) {
-        let mut boxes: BTreeMap<NodeNumber, Vec<(Nanos, NodeNumber, Body)>> = BTreeMap::new();
-        for (at, to, from, body) in mail {
-            boxes.entry(to).or_default().push((at, from, body));
+        let mut inboxes: BTreeMap<NodeNumber, Vec<(Nanos, NodeNumber, Body)>> = BTreeMap::new();
+        for (at, to, from, body) in packets {
+            inboxes.entry(to).or_default().push((at, from, body));
         }
-        let own = boxes.remove(&CLIENT).unwrap_or_default();
+        let own = inboxes.remove(&CLIENT).unwrap_or_default();
         round.run_client(CLIENT, &mut self.client, self.now, own);
         for (number, client) in &mut self.clients.all {
-            let mail = boxes.remove(number).unwrap_or_default();
+            let packets = inboxes.remove(number).unwrap_or_default();
             match (&client.condition, &mut client.process) {
                 (Condition::Up, Some(process)) => {
-                    round.run_client(*number, process, self.now, mail);
+                    round.run_client(*number, process, self.now, packets);
                 }
-                _ => client.inbox.extend(mail.into_iter().map(|(_, from, body)| (from, body))),
+                _ => client.inbox.extend(packets.into_iter().map(|(_, from, body)| (from, body))),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Describes messages in words: the kind, and the fields that a learner compares.
+//! Describes messages for display: their kind, and the fields that a student would compare.
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb as pb;
@@ -33,8 +33,8 @@ impl Fields {
     }
 }
 
-/// Copies the data, because nodes decode `Bytes`. Decoding another type would need as much code
-/// again.
+/// Copies the data into `Bytes`, which the nodes decode too. Decoding from another buffer type
+/// would duplicate the generated code.
 fn bytes(data: &[u8]) -> Bytes {
     Bytes::copy_from_slice(data)
 }
@@ -45,8 +45,8 @@ pub(super) struct Description {
     pub(super) raft: Option<RaftMessage>,
 }
 
-/// Describes `body`. For an answer, `asked` is the kind of its request.
-pub(super) fn describe(body: &Body, asked: Option<MessageKind>) -> Description {
+/// Describes `body`. For a response, `request_kind` is the kind of its request.
+pub(super) fn describe(body: &Body, request_kind: Option<MessageKind>) -> Description {
     let (message, raft) = match body {
         Body::PeerRequest { data, .. } => match pb::PeerRequest::decode(bytes(data)) {
             Ok(pb::PeerRequest { request: Some(request), .. }) => {
@@ -56,7 +56,7 @@ pub(super) fn describe(body: &Body, asked: Option<MessageKind>) -> Description {
         },
         Body::PeerAnswer { data, .. } => match pb::PeerResponse::decode(bytes(data)) {
             Ok(pb::PeerResponse { response: Some(response), .. }) => {
-                (describe_answer(&response, asked), raft_response(&response))
+                (describe_response(&response, request_kind), raft_response(&response))
             }
             _ => (message(MessageKind::Other, true, Fields(Vec::new())), None),
         },
@@ -98,8 +98,8 @@ fn raft_response(response: &Response) -> Option<RaftMessage> {
     })
 }
 
-fn message(kind: MessageKind, answer: bool, fields: Fields) -> Message {
-    Message { kind, answer, fields: fields.0 }
+fn message(kind: MessageKind, response: bool, fields: Fields) -> Message {
+    Message { kind, answer: response, fields: fields.0 }
 }
 
 fn describe_request(request: &Request) -> Message {
@@ -166,7 +166,7 @@ fn describe_request(request: &Request) -> Message {
     message(kind, false, fields)
 }
 
-fn describe_answer(response: &Response, asked: Option<MessageKind>) -> Message {
+fn describe_response(response: &Response, request_kind: Option<MessageKind>) -> Message {
     let fields = Fields(Vec::new());
     let (kind, fields) = match response {
         Response::AppendEntries(answer) => {
@@ -175,7 +175,7 @@ fn describe_answer(response: &Response, asked: Option<MessageKind>) -> Message {
                 Some(id) => fields.log_id("matching", Some(id)),
                 None => fields,
             };
-            (asked.unwrap_or(MessageKind::Append), fields.vote("term", answer.vote.as_ref()))
+            (request_kind.unwrap_or(MessageKind::Append), fields.vote("term", answer.vote.as_ref()))
         }
         Response::Vote(answer) => (
             MessageKind::Vote,
@@ -198,7 +198,7 @@ fn describe_answer(response: &Response, asked: Option<MessageKind>) -> Message {
         }
         Response::ReadIndex(answer) => (MessageKind::ReadIndex, fields.add("index", answer.index)),
         Response::Error(status) => {
-            (asked.unwrap_or(MessageKind::Other), fields.add("error", &status.message))
+            (request_kind.unwrap_or(MessageKind::Other), fields.add("error", &status.message))
         }
         _ => (MessageKind::Other, fields),
     };
@@ -207,7 +207,7 @@ fn describe_answer(response: &Response, asked: Option<MessageKind>) -> Message {
 
 fn describe_rpc(body: &Body) -> Message {
     let fields = Fields(Vec::new());
-    let (answer, fields) = match body {
+    let (response, fields) = match body {
         Body::Rpc { method, data, .. } | Body::RpcBy { method, data, .. } => {
             (false, fields.add("call", method.name()).add("bytes", data.len()))
         }
@@ -218,15 +218,15 @@ fn describe_rpc(body: &Body) -> Message {
         Body::RpcEnd { error: Some((_, text)), .. } => (true, fields.add("error", text)),
         _ => (true, fields.add("says", "done")),
     };
-    message(MessageKind::Client, answer, fields)
+    message(MessageKind::Client, response, fields)
 }
 
 /// Describes a log entry like the command that a client would type.
 pub(super) fn command(change: &Change) -> String {
-    const SHORT: usize = 60;
+    const CHARS_MAX: usize = 60;
     let text = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);
-        match text.char_indices().nth(SHORT) {
+        match text.char_indices().nth(CHARS_MAX) {
             Some((end, _)) => format!("{}…", &text[..end]),
             None => text.into_owned(),
         }
@@ -263,6 +263,7 @@ pub(super) fn command(change: &Change) -> String {
 /// Whether `body` grants a vote.
 pub(super) fn grants_vote(body: &Body) -> bool {
     let Body::PeerAnswer { data, .. } = body else { return false };
-    let answer = pb::PeerResponse::decode(bytes(data)).ok().and_then(|answer| answer.response);
-    matches!(answer, Some(Response::Vote(answer)) if answer.granted)
+    let response =
+        pb::PeerResponse::decode(bytes(data)).ok().and_then(|response| response.response);
+    matches!(response, Some(Response::Vote(response)) if response.granted)
 }

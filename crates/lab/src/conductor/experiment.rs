@@ -1,5 +1,5 @@
-//! An experiment as text: its settings and first disks, and the visitor's actions with their times.
-//! Everything else follows from the seed, so that a replay is the same run.
+//! Serializes an experiment: its settings and initial disks, and the user's actions with their
+//! times. Everything else follows from the seed, so a replay is deterministic.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::replay::REPEATED;
-use super::{Boot, DiskImage, packed};
+use super::replay::REPLAYED_ID_BASE;
+use super::{BootConfig, DiskImage, packed};
 use crate::protocol::{Action, MAX_NODES, Nanos, NodeNumber, Settings};
 
 const VERSION: u32 = 1;
@@ -18,14 +18,14 @@ const VERSION: u32 = 1;
 const PACKED_VERSION: u32 = 2;
 const TOO_MUCH_DATA: &str = "this cluster started with too much data for a link: save the \
                              experiment as a file instead, or start over with empty disks";
-/// How many digits of the trace's hash a link contains; enough to notice a different course.
-const LINKED_HASH: usize = 16;
+/// How many digits of the trace hash a link contains; enough to detect that a replay has diverged.
+const LINK_HASH_DIGITS: usize = 16;
 
 /// A saved experiment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Experiment {
     version: u32,
-    /// The release of Coracle that saved it.
+    /// The release of Coracle that saved the experiment.
     #[serde(default)]
     release: String,
     #[serde(deserialize_with = "Settings::deserialize_saved")]
@@ -39,9 +39,9 @@ pub(super) struct Experiment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     packed_disks: Option<String>,
     pub(super) actions: Vec<(Nanos, Action)>,
-    /// The virtual time at which it was saved.
+    /// The virtual time at which the experiment was saved.
     pub(super) until: Nanos,
-    /// Empty in a link to a moment that was past when the link was made.
+    /// The hash of the trace. Empty in a link to a time earlier than the link's creation.
     pub(super) trace_hash: String,
     /// The digest of the [outcome](super::outcome). It is absent where `trace_hash` is empty, and
     /// in experiments of releases up to 0.4.0, which also ignore it.
@@ -51,7 +51,7 @@ pub(super) struct Experiment {
 
 impl Experiment {
     pub(super) fn new(
-        boot: &Boot,
+        boot: &BootConfig,
         actions: &[(Nanos, Action)],
         until: Nanos,
         trace_hash: String,
@@ -78,12 +78,12 @@ impl Experiment {
     }
 
     /// # Errors
-    /// Returns a sentence if the text is not a saved experiment.
+    /// If the text is not a saved experiment.
     pub(super) fn parse(text: &str) -> Result<Experiment, String> {
         let experiment: Experiment = serde_json::from_str(text)
             .map_err(|error| format!("this is not a saved experiment: {error}"))?;
         match experiment.version {
-            VERSION | PACKED_VERSION => match experiment.impossible_part() {
+            VERSION | PACKED_VERSION => match experiment.invalid_part() {
                 None => Ok(experiment),
                 Some(part) => Err(format!(
                     "this experiment is corrupt: the laboratory never saves such {part}; ask for \
@@ -97,10 +97,11 @@ impl Experiment {
         }
     }
 
-    /// The part with values that the conductor never writes, and that it does not check later.
-    fn impossible_part(&self) -> Option<&'static str> {
+    /// Names a part with values that the conductor never writes and does not validate later, if
+    /// there is one.
+    fn invalid_part(&self) -> Option<&'static str> {
         let memory = self.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
-        if memory.is_some_and(|memory: Memory| !memory.is_possible()) {
+        if memory.is_some_and(|memory: ClusterMetadata| !memory.is_valid()) {
             return Some("a list of nodes");
         }
         if !self.actions.is_sorted_by_key(|(at, _)| *at) {
@@ -116,22 +117,25 @@ impl Experiment {
     /// An experiment for [`Experiment::to_link`], with packed disks and a short hash.
     ///
     /// # Errors
-    /// Returns a sentence if the cluster began with too much data on its disks.
+    /// If the cluster started with too much data on its disks.
     pub(super) fn for_link(
-        boot: &Boot,
+        boot: &BootConfig,
         actions: &[(Nanos, Action)],
         until: Nanos,
         trace_hash: &str,
     ) -> Result<Experiment, String> {
-        let usual = json(&Settings::omitted_in_saved())?;
-        // The conductor also ignores a memory that it cannot read.
+        let defaults = json(&Settings::saved_run_defaults())?;
+        // The conductor also ignores metadata that it cannot parse.
         let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
         let memory = memory.map(|mut memory: Value| {
-            memory.get_mut("settings").into_iter().for_each(|settings| shorten(settings, &usual));
+            memory
+                .get_mut("settings")
+                .into_iter()
+                .for_each(|settings| strip_defaults(settings, &defaults));
             memory.to_string()
         });
-        let bare = Boot { settings: boot.settings.clone(), memory, disks: BTreeMap::new() };
-        let hash = trace_hash[..LINKED_HASH.min(trace_hash.len())].to_owned();
+        let bare = BootConfig { settings: boot.settings.clone(), memory, disks: BTreeMap::new() };
+        let hash = trace_hash[..LINK_HASH_DIGITS.min(trace_hash.len())].to_owned();
         let mut experiment = Experiment::new(&bare, actions, until, hash);
         if boot.disks.values().any(|files| !files.is_empty()) {
             experiment.version = PACKED_VERSION;
@@ -140,16 +144,17 @@ impl Experiment {
         Ok(experiment)
     }
 
-    /// A short text without default values. [`Experiment::parse`] reads it.
+    /// Serializes the experiment compactly, without default values. [`Experiment::parse`] reads the
+    /// result.
     pub(super) fn to_link(&self) -> Result<String, String> {
         let mut link = json(self)?;
-        shorten(&mut link["settings"], &json(&Settings::omitted_in_saved())?);
-        shorten(&mut link, &serde_json::json!({ "disks": {} }));
+        strip_defaults(&mut link["settings"], &json(&Settings::saved_run_defaults())?);
+        strip_defaults(&mut link, &serde_json::json!({ "disks": {} }));
         Ok(link.to_string())
     }
 
-    /// The settings and disks with which it began.
-    pub(super) fn boot(&self) -> Result<Boot, String> {
+    /// The settings and disks with which the experiment started.
+    pub(super) fn boot(&self) -> Result<BootConfig, String> {
         let decode = |files: &BTreeMap<String, String>| -> Result<DiskImage, String> {
             let decoded = files.iter().map(|(name, text)| {
                 let bytes = STANDARD.decode(text).map_err(|error| format!("{name}: {error}"))?;
@@ -162,14 +167,14 @@ impl Experiment {
             Some(text) => packed::unpack(text).ok_or("the disks in this link are corrupt")?,
             None => disks.collect::<Result<_, String>>()?,
         };
-        Ok(Boot { settings: self.settings.clone(), memory: self.memory.clone(), disks })
+        Ok(BootConfig { settings: self.settings.clone(), memory: self.memory.clone(), disks })
     }
 }
 
 fn is_recordable(action: &Action) -> bool {
     match action {
         Action::Exec { id, .. } | Action::Input { id, .. } | Action::Interrupt { id } => {
-            *id < REPEATED
+            *id < REPLAYED_ID_BASE
         }
         Action::Burst(actions) => {
             actions.iter().all(|it| matches!(it, Action::Exec { .. }) && is_recordable(it))
@@ -182,33 +187,35 @@ fn json(value: &impl Serialize) -> Result<Value, String> {
     serde_json::to_value(value).map_err(|error| error.to_string())
 }
 
-/// Removes properties that are `null` or equal to those in `usual`.
-fn shorten(value: &mut Value, usual: &Value) {
+/// Removes properties that are `null` or equal to those in `defaults`.
+fn strip_defaults(value: &mut Value, defaults: &Value) {
     match value {
         Value::Object(fields) => {
-            fields.retain(|name, value| !value.is_null() && usual.get(name) != Some(value));
+            fields.retain(|name, value| !value.is_null() && defaults.get(name) != Some(value));
             for (name, value) in fields.iter_mut() {
-                shorten(value, usual.get(name).unwrap_or(&Value::Null));
+                strip_defaults(value, defaults.get(name).unwrap_or(&Value::Null));
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| shorten(item, &Value::Null)),
+        Value::Array(items) => items.iter_mut().for_each(|item| strip_defaults(item, &Value::Null)),
         _ => {}
     }
 }
 
-/// What is stored beside the nodes' disks, so that a reloaded page can continue with its cluster.
+/// The metadata stored alongside the nodes' disks, so that the cluster can be resumed after a page
+/// reload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Memory {
+pub(super) struct ClusterMetadata {
     pub(super) settings: Settings,
-    /// How many times a cluster was started on these disks. Each start uses other random numbers.
+    /// How many times a cluster was started on these disks. Each start uses different random
+    /// numbers.
     pub(super) boots: u64,
     /// The nodes, with the data that their next start needs.
-    pub(super) nodes: Vec<RememberedNode>,
+    pub(super) nodes: Vec<NodeMetadata>,
     pub(super) initial: Vec<NodeNumber>,
 }
 
-impl Memory {
-    fn is_possible(&self) -> bool {
+impl ClusterMetadata {
+    fn is_valid(&self) -> bool {
         let mut numbers = self.nodes.iter().map(|node| &node.number).chain(&self.initial);
         self.boots <= u32::MAX.into()
             && self.initial.len() <= MAX_NODES.into()
@@ -217,7 +224,7 @@ impl Memory {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RememberedNode {
+pub(super) struct NodeMetadata {
     pub(super) number: NodeNumber,
     pub(super) existing: bool,
     pub(super) disk_lost: bool,

@@ -1,16 +1,16 @@
-//! Requests and responses in a few words, as the page's pictures show them.
+//! Short labels for requests and responses, as the web UI's pictures show them.
 
 use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::{Compare, RangeResponse, RequestOp};
 use coracle_core::trace::Change;
 
-use crate::looks::activity::{Comparison, KeyRange, Operand, Operator};
+use crate::queries::activity::{Comparison, KeyRange, Operand, Operator};
 
 /// The maximum number of bytes of a key or value in a label.
 const LABEL_BYTES: usize = 80;
 
-/// A key or a value as a short text.
+/// A key or value as a string, truncated if it is long.
 pub(crate) fn text(bytes: &[u8]) -> String {
     match bytes.get(..LABEL_BYTES).filter(|_| bytes.len() > LABEL_BYTES) {
         Some(start) => format!("{}…", String::from_utf8_lossy(start)),
@@ -26,7 +26,7 @@ pub(super) fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { key: key.to_vec(), end: end.to_vec() }
 }
 
-/// A command of etcdctl with a range as its arguments.
+/// Formats an etcdctl command with a key range as its arguments.
 pub(super) fn command(name: &str, range: &KeyRange) -> String {
     let key = text(&range.key);
     match range.end.as_slice() {
@@ -67,8 +67,8 @@ pub(super) fn comparison(compare: &Compare) -> Comparison {
     Comparison { key: compare.key.to_vec(), operator, operand }
 }
 
-/// The result of a get.
-pub(super) fn found(response: &RangeResponse) -> String {
+/// The label for the response to a get.
+pub(super) fn range_result(response: &RangeResponse) -> String {
     match (response.count, response.kvs.as_slice()) {
         (0, _) => "no such key".to_owned(),
         (1, [only]) if !only.value.is_empty() => assignment(&only.key, &only.value),
@@ -78,7 +78,7 @@ pub(super) fn found(response: &RangeResponse) -> String {
     }
 }
 
-/// An entry of the log whose request is unknown or has no label of its own.
+/// The label for a log entry whose request is unknown or has no label of its own.
 pub fn entry(change: &Change) -> String {
     match change {
         Change::MemberPublish { .. } | Change::ClusterVersionSet { .. } => "start-up".to_owned(),

@@ -1,15 +1,15 @@
-//! What a lesson needs of the conductor: the packets of the learner's commands, and time that waits
-//! while the learner types. Neither changes the run.
+//! Support for lessons: reports the packets of the student's commands, and pauses time while the
+//! student types. Neither affects the run.
 
 use std::collections::BTreeMap;
 
 use super::Conductor;
 use crate::protocol::{Body, LessonMode, Method, Nanos, NodeNumber, Report};
 
-/// The maximum number of open calls that are followed.
-const OPEN_MAX: usize = 1_000;
+/// The maximum number of open calls that are tracked.
+const OPEN_CALLS_MAX: usize = 1_000;
 
-/// The open calls of the terminal, each with the page's number of its command.
+/// The terminal's open calls, each with the web UI's ID for its command.
 #[derive(Default)]
 pub(super) struct LessonCalls(BTreeMap<u64, (u64, Method)>);
 
@@ -23,8 +23,8 @@ impl Conductor {
         let call = match body {
             Body::Rpc { call, method, .. } | Body::RpcBy { call, method, .. } => {
                 let own = self.client.command_of(*call);
-                let Some(id) = own.and_then(|own| self.commands.get(&own)) else { return };
-                if open.len() == OPEN_MAX {
+                let Some(id) = own.and_then(|own| self.command_ids.get(&own)) else { return };
+                if open.len() == OPEN_CALLS_MAX {
                     open.pop_first();
                 }
                 open.insert(*call, (*id, *method));
@@ -39,7 +39,7 @@ impl Conductor {
         let Some((id, method)) = open.get(call).copied() else { return };
         let is_stream = matches!(method, Method::Watch | Method::LeaseKeepAlive | Method::Snapshot);
         let body = match body {
-            // The page gets the file by itself.
+            // Omit the snapshot's data, which the web UI receives separately as a file.
             Body::RpcReply { .. } if method == Method::Snapshot => {
                 Body::RpcReply { call: *call, data: Vec::new() }
             }
@@ -53,17 +53,17 @@ impl Conductor {
         self.pace.settle_after(at);
     }
 
-    /// Whether a command waits for an answer, which takes time even while time waits.
-    pub(super) fn awaits_answer(&self) -> bool {
+    /// Whether a command is waiting for a response, in which case a lesson must not pause time.
+    pub(super) fn awaits_response(&self) -> bool {
         let is_unary = |call: &u64| {
             let method = self.lesson_calls.0.get(call).map(|(_, method)| *method);
             !matches!(method, Some(Method::Watch | Method::LeaseKeepAlive))
         };
-        self.client.calls().iter().any(|(_, call)| is_unary(call))
+        self.client.open_calls().iter().any(|(_, call)| is_unary(call))
     }
 
-    /// The time at which a lesson's time stands still, if it waits for the learner.
-    pub(super) fn standstill(&self) -> Option<Nanos> {
-        self.pace.standstill().filter(|_| !self.awaits_answer()).map(|at| at.max(self.now))
+    /// The virtual time at which a lesson pauses to wait for the student, if it does.
+    pub(super) fn lesson_pause_time(&self) -> Option<Nanos> {
+        self.pace.lesson_pause_time().filter(|_| !self.awaits_response()).map(|at| at.max(self.now))
     }
 }

@@ -1,27 +1,27 @@
-//! Reconstructs the nodes' logs from their events, so that a log can be displayed while its node
-//! does not run.
+//! Reconstructs the nodes' Raft logs from their events, so that a log can be displayed while its
+//! node is down.
 
 use std::collections::BTreeMap;
 
 use coracle_core::trace::{Change, Event, Note};
 
-use crate::looks::{Log, LogEntry, LogOf};
 use crate::protocol::{LogView, NodeNumber};
+use crate::queries::{Log, LogEntry, LogQuery};
 
-/// How many contents of entries are stored.
-const REMEMBERED: usize = 10_000;
+/// The maximum number of entries whose content is stored.
+const ENTRIES_MAX: usize = 10_000;
 
 #[derive(Default)]
-pub(super) struct Logs {
-    of: BTreeMap<NodeNumber, LogView>,
+pub(super) struct RaftLogs {
+    by_node: BTreeMap<NodeNumber, LogView>,
     /// The contents of entries by index and term, which identify an entry in all logs.
     entries: BTreeMap<(u64, u64), Change>,
 }
 
-impl Logs {
+impl RaftLogs {
     /// Applies an event of `node` to its log.
-    pub(super) fn look(&mut self, node: NodeNumber, event: &Event) {
-        let log = self.of.entry(node).or_default();
+    pub(super) fn on_event(&mut self, node: NodeNumber, event: &Event) {
+        let log = self.by_node.entry(node).or_default();
         match event {
             Event::Note(Note::LogOpened { first }) => {
                 *log = LogView { first: *first, ..LogView::default() };
@@ -47,7 +47,7 @@ impl Logs {
             }
             Event::Note(Note::Entry { index, term, change, .. }) => {
                 self.entries.insert((*index, *term), change.clone());
-                while self.entries.len() > REMEMBERED {
+                while self.entries.len() > ENTRIES_MAX {
                     self.entries.pop_first();
                 }
             }
@@ -56,32 +56,32 @@ impl Logs {
     }
 
     /// Removes entries that were not durable when the node's process ended.
-    pub(super) fn crashed(&mut self, node: NodeNumber) {
-        if let Some(log) = self.of.get_mut(&node) {
+    pub(super) fn on_crash(&mut self, node: NodeNumber) {
+        if let Some(log) = self.by_node.get_mut(&node) {
             truncate(log, log.durable);
         }
     }
 
     /// Forgets the log of a node that lost its disk.
-    pub(super) fn lost(&mut self, node: NodeNumber) {
-        self.of.remove(&node);
+    pub(super) fn on_disk_lost(&mut self, node: NodeNumber) {
+        self.by_node.remove(&node);
     }
 
-    /// Forgets the contents of entries, because a new cluster uses their indexes again.
+    /// Forgets the contents of entries, because a new cluster reuses their indexes.
     pub(super) fn forget_entries(&mut self) {
         self.entries.clear();
     }
 
     pub(super) fn view(&self, node: NodeNumber) -> LogView {
-        self.of.get(&node).cloned().unwrap_or_default()
+        self.by_node.get(&node).cloned().unwrap_or_default()
     }
 
     /// Returns the selected entries.
-    pub(super) fn entries(&self, node: NodeNumber, of: &LogOf) -> Log {
+    pub(super) fn entries(&self, node: NodeNumber, options: &LogQuery) -> Log {
         let log = self.view(node);
-        let limit = u64::from(of.limit);
-        let from = match of.from {
-            0 => log.next().saturating_sub(limit),
+        let limit = u64::from(options.limit);
+        let from = match options.from {
+            0 => log.next_index().saturating_sub(limit),
             from => from,
         };
         let entry = |index: u64| {
@@ -90,16 +90,16 @@ impl Logs {
             let command = change.map_or_else(String::new, super::describe::command);
             Some(LogEntry { index, term, command })
         };
-        let range = from.max(log.first)..log.next().min(from.saturating_add(limit));
+        let range = from.max(log.first)..log.next_index().min(from.saturating_add(limit));
         let entries = range.filter_map(entry).collect();
-        let last = log.next().saturating_sub(1);
+        let last = log.next_index().saturating_sub(1);
         Log { node, first: log.first, last, entries, ..Log::default() }
     }
 }
 
-/// Whether the trace contains an event. Other notes are used only for [`Logs`], the steps of
-/// requests and the simulator.
-pub(super) fn is_line(event: &Event) -> bool {
+/// Whether an event belongs in the trace. The remaining notes are used only for [`RaftLogs`],
+/// request tracing and the simulator.
+pub(super) fn is_traced(event: &Event) -> bool {
     match event {
         Event::Note(note) => {
             matches!(
@@ -114,7 +114,7 @@ pub(super) fn is_line(event: &Event) -> bool {
     }
 }
 
-/// Removes the entries from `next` on.
+/// Removes the entries from `next_index` on.
 fn truncate(log: &mut LogView, next: u64) {
     let mut begin = log.first;
     log.terms.retain_mut(|(_, end)| {
@@ -129,8 +129,8 @@ fn truncate(log: &mut LogView, next: u64) {
 mod tests {
     use super::*;
 
-    fn told(logs: &mut Logs, events: impl IntoIterator<Item = Event>) -> LogView {
-        events.into_iter().for_each(|event| logs.look(1, &event));
+    fn apply_events(logs: &mut RaftLogs, events: impl IntoIterator<Item = Event>) -> LogView {
+        events.into_iter().for_each(|event| logs.on_event(1, &event));
         logs.view(1)
     }
 
@@ -140,41 +140,41 @@ mod tests {
 
     #[test]
     fn a_log_grows_and_is_truncated_at_both_ends() {
-        let mut logs = Logs::default();
-        let log = told(&mut logs, [logged(1, 3, 1), logged(4, 4, 1), logged(5, 9, 3)]);
+        let mut logs = RaftLogs::default();
+        let log = apply_events(&mut logs, [logged(1, 3, 1), logged(4, 4, 1), logged(5, 9, 3)]);
         assert_eq!(log.terms, [(1, 5), (3, 10)]);
         assert_eq!([4, 5, 9, 10].map(|index| log.term(index)), [Some(1), Some(3), Some(3), None]);
-        let log = told(&mut logs, [Event::Truncated { after: 6 }, logged(7, 8, 4)]);
+        let log = apply_events(&mut logs, [Event::Truncated { after: 6 }, logged(7, 8, 4)]);
         assert_eq!(log.terms, [(1, 5), (3, 7), (4, 9)]);
-        let log = told(&mut logs, [Event::Truncated { after: 3 }]);
+        let log = apply_events(&mut logs, [Event::Truncated { after: 3 }]);
         assert_eq!(log.terms, [(1, 4)]);
-        let log = told(&mut logs, [Event::Purged { upto: 2 }]);
-        assert_eq!((log.term(2), log.term(3), log.next()), (None, Some(1), 4));
-        let log = told(&mut logs, [Event::Purged { upto: 10 }]);
-        assert_eq!((log.terms.len(), log.next()), (0, 11));
+        let log = apply_events(&mut logs, [Event::Purged { upto: 2 }]);
+        assert_eq!((log.term(2), log.term(3), log.next_index()), (None, Some(1), 4));
+        let log = apply_events(&mut logs, [Event::Purged { upto: 10 }]);
+        assert_eq!((log.terms.len(), log.next_index()), (0, 11));
     }
 
     #[test]
     fn a_crash_removes_entries_that_are_not_durable() {
-        let mut logs = Logs::default();
+        let mut logs = RaftLogs::default();
         let durable = Event::Note(Note::LogDurable { last: 2 });
-        told(&mut logs, [logged(1, 2, 1), durable, logged(3, 5, 2)]);
-        logs.crashed(1);
+        apply_events(&mut logs, [logged(1, 2, 1), durable, logged(3, 5, 2)]);
+        logs.on_crash(1);
         assert_eq!(logs.view(1).terms, [(1, 3)]);
     }
 
     #[test]
     fn the_last_entries_are_the_default() {
-        let mut logs = Logs::default();
+        let mut logs = RaftLogs::default();
         let put = Change::Put { key: b"/a".into(), lease: 0 };
         let entry = Event::Note(Note::Entry { index: 9, term: 1, command: 7, change: put });
-        told(&mut logs, [logged(1, 9, 1), entry]);
-        let of = |from, limit| LogOf { from, limit, ..LogOf::default() };
+        apply_events(&mut logs, [logged(1, 9, 1), entry]);
+        let options = |from, limit| LogQuery { from, limit, ..LogQuery::default() };
         let indexes = |log: Log| log.entries.iter().map(|entry| entry.index).collect::<Vec<_>>();
-        assert_eq!(logs.entries(1, &of(0, 2)).entries[1].command, "put /a");
-        assert_eq!(indexes(logs.entries(1, &of(0, 2))), [8, 9]);
-        assert_eq!(indexes(logs.entries(1, &of(3, 2))), [3, 4]);
-        assert_eq!(indexes(logs.entries(1, &of(9, 100))), [9]);
-        assert_eq!(indexes(logs.entries(2, &of(0, 9))), [0; 0], "nothing is known of it");
+        assert_eq!(logs.entries(1, &options(0, 2)).entries[1].command, "put /a");
+        assert_eq!(indexes(logs.entries(1, &options(0, 2))), [8, 9]);
+        assert_eq!(indexes(logs.entries(1, &options(3, 2))), [3, 4]);
+        assert_eq!(indexes(logs.entries(1, &options(9, 100))), [9]);
+        assert_eq!(indexes(logs.entries(2, &options(0, 9))), [0; 0], "nothing is known of it");
     }
 }

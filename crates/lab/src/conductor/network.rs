@@ -1,7 +1,7 @@
 //! The virtual network: decides whether and when a packet arrives.
 //!
-//! Each one-way link has its own random sequence and draws the same amount of numbers for each
-//! packet. A change of one link therefore does not affect the others.
+//! Each one-way link has its own random sequence, and draws the same count of random numbers for
+//! each packet. Changing one link therefore does not affect the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,28 +11,28 @@ use super::bandwidth::Bottleneck;
 use super::clients::is_client;
 use crate::protocol::{Body, LinkView, Nanos, Network, NetworkChange, NodeNumber};
 
-type Way = (NodeNumber, NodeNumber);
+type Direction = (NodeNumber, NodeNumber);
 
 const MILLION: u64 = 1_000_000;
 const NANOS_PER_MICRO: Nanos = 1_000;
 
-/// All links.
+/// The state of all links in the virtual network.
 pub(super) struct Links {
     seed: u64,
     pub(super) network: Network,
-    cut: BTreeSet<Way>,
-    /// The directions that lose requests, but not answers.
-    blocked: BTreeSet<Way>,
-    narrow: BTreeMap<Way, Bottleneck>,
-    /// The directions that lose messages of more bytes than this.
-    largest: BTreeMap<Way, u32>,
-    own: BTreeMap<Way, Network>,
-    random: BTreeMap<Way, SplitMix64>,
+    cut: BTreeSet<Direction>,
+    /// The directions that drop requests, but not responses.
+    blocked_calls: BTreeSet<Direction>,
+    bottlenecks: BTreeMap<Direction, Bottleneck>,
+    /// The directions that drop messages above a size, with that size in bytes.
+    size_limits: BTreeMap<Direction, u32>,
+    overrides: BTreeMap<Direction, Network>,
+    random: BTreeMap<Direction, SplitMix64>,
 }
 
 /// Whether and when a packet arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fate {
+pub(super) struct Delivery {
     pub(super) delay: Nanos,
     pub(super) lost: bool,
     /// The delay of a second copy, if there is one.
@@ -41,20 +41,21 @@ pub(super) struct Fate {
 
 impl Links {
     pub(super) fn new(seed: u64, network: Network) -> Links {
-        let (cut, blocked, narrow, largest, own, random) = Default::default();
-        Links { seed, network, cut, blocked, narrow, largest, own, random }
+        let (cut, blocked_calls, bottlenecks, size_limits, overrides, random) = Default::default();
+        Links { seed, network, cut, blocked_calls, bottlenecks, size_limits, overrides, random }
     }
 
-    fn behaviour(&self, way: Way) -> Network {
-        self.own.get(&way).copied().unwrap_or(self.network)
+    fn settings(&self, direction: Direction) -> Network {
+        self.overrides.get(&direction).copied().unwrap_or(self.network)
     }
 
-    /// Decides what happens to the next packet. Connections of clients lose no packets by chance.
-    pub(super) fn fate(&mut self, from: NodeNumber, to: NodeNumber) -> Fate {
-        let network = self.behaviour((from, to));
+    /// Draws the delay, loss and duplication of the next packet. Client connections have no random
+    /// loss.
+    pub(super) fn sample_delivery(&mut self, from: NodeNumber, to: NodeNumber) -> Delivery {
+        let network = self.settings((from, to));
         if is_client(from) || is_client(to) {
             let delay = Nanos::from(network.delay_us) * NANOS_PER_MICRO;
-            return Fate { delay, lost: false, duplicate: None };
+            return Delivery { delay, lost: false, duplicate: None };
         }
         let seed = self.seed ^ (u64::from(from) << 48) ^ (u64::from(to) << 56);
         let random = self
@@ -67,31 +68,34 @@ impl Links {
             Nanos::from(network.delay_us) * NANOS_PER_MICRO + jitter
         };
         let happens = |draw: u64, ppm: u32| draw % MILLION < u64::from(ppm);
-        Fate {
+        Delivery {
             delay: delay(draws[0]),
             lost: happens(draws[1], network.loss_ppm),
             duplicate: happens(draws[2], network.duplicate_ppm).then(|| delay(draws[3])),
         }
     }
 
-    /// Like [`Links::fate`], and also applies the link's limits to a packet that is sent `at`.
-    pub(super) fn transmit(&mut self, at: Nanos, way: Way, body: &Body) -> Fate {
-        let fate = self.fate(way.0, way.1);
+    /// Like [`Links::sample_delivery`], but also applies the link's size and bandwidth limits to a
+    /// packet sent at `at`.
+    pub(super) fn transmit(&mut self, at: Nanos, direction: Direction, body: &Body) -> Delivery {
+        let delivery = self.sample_delivery(direction.0, direction.1);
         let (Body::PeerRequest { data, .. } | Body::PeerAnswer { data, .. }) = body else {
-            return fate;
+            return delivery;
         };
-        if self.largest.get(&way).is_some_and(|bytes| data.len() > *bytes as usize) {
-            return Fate { lost: true, duplicate: None, ..fate };
+        if self.size_limits.get(&direction).is_some_and(|bytes| data.len() > *bytes as usize) {
+            return Delivery { lost: true, duplicate: None, ..delivery };
         }
-        let Some(link) = self.narrow.get_mut(&way) else { return fate };
-        let Some(wait) = link.send(at, data.len()) else { return Fate { lost: true, ..fate } };
-        let duplicate = fate.duplicate.map(|delay| delay + wait);
-        Fate { delay: fate.delay + wait, duplicate, ..fate }
+        let Some(link) = self.bottlenecks.get_mut(&direction) else { return delivery };
+        let Some(wait) = link.send(at, data.len()) else {
+            return Delivery { lost: true, ..delivery };
+        };
+        let duplicate = delivery.duplicate.map(|delay| delay + wait);
+        Delivery { delay: delivery.delay + wait, duplicate, ..delivery }
     }
 
     /// The shortest possible delay of any packet.
     pub(super) fn lookahead(&self) -> Nanos {
-        let own = self.own.values().map(|network| network.delay_us);
+        let own = self.overrides.values().map(|network| network.delay_us);
         let least = own.chain([self.network.delay_us]).min().unwrap_or(0);
         Nanos::from(least) * NANOS_PER_MICRO
     }
@@ -101,34 +105,41 @@ impl Links {
     }
 
     /// Whether the packet is lost because its link is cut or blocks calls.
-    pub(super) fn stops(&self, from: NodeNumber, to: NodeNumber, body: &Body) -> bool {
+    pub(super) fn blocks(&self, from: NodeNumber, to: NodeNumber, body: &Body) -> bool {
         let is_call = matches!(body, Body::PeerRequest { .. });
-        self.is_cut(from, to) || is_call && self.blocked.contains(&(from, to))
+        self.is_cut(from, to) || is_call && self.blocked_calls.contains(&(from, to))
     }
 
     pub(super) fn can_call(&self, from: NodeNumber, to: NodeNumber) -> bool {
-        !self.is_cut(from, to) && !self.is_cut(to, from) && !self.blocked.contains(&(from, to))
+        !self.is_cut(from, to)
+            && !self.is_cut(to, from)
+            && !self.blocked_calls.contains(&(from, to))
     }
 
     /// Whether the link has these settings, and limits neither bandwidth nor sizes.
-    pub(super) fn behaves_like(&self, way: Way, network: Network) -> bool {
-        self.behaviour(way) == network
-            && !self.narrow.contains_key(&way)
-            && !self.largest.contains_key(&way)
+    pub(super) fn has_settings(&self, direction: Direction, network: Network) -> bool {
+        self.settings(direction) == network
+            && !self.bottlenecks.contains_key(&direction)
+            && !self.size_limits.contains_key(&direction)
     }
 
     pub(super) fn block_calls(&mut self, from: NodeNumber, to: NodeNumber) {
-        self.blocked.insert((from, to));
+        self.blocked_calls.insert((from, to));
     }
 
-    pub(super) fn limit(&mut self, one: NodeNumber, other: NodeNumber, bytes_per_second: u32) {
-        for way in [(one, other), (other, one)] {
-            self.narrow.insert(way, Bottleneck::new(bytes_per_second));
+    pub(super) fn limit_bandwidth(
+        &mut self,
+        one: NodeNumber,
+        other: NodeNumber,
+        bytes_per_second: u32,
+    ) {
+        for direction in [(one, other), (other, one)] {
+            self.bottlenecks.insert(direction, Bottleneck::new(bytes_per_second));
         }
     }
 
-    pub(super) fn lose_large(&mut self, from: NodeNumber, to: NodeNumber, bytes: u32) {
-        self.largest.insert((from, to), bytes);
+    pub(super) fn limit_message_size(&mut self, from: NodeNumber, to: NodeNumber, bytes: u32) {
+        self.size_limits.insert((from, to), bytes);
     }
 
     pub(super) fn cut(&mut self, from: NodeNumber, to: NodeNumber) {
@@ -142,35 +153,35 @@ impl Links {
         self.cut.remove(&(from, to));
     }
 
-    pub(super) fn mend(&mut self, one: NodeNumber, other: NodeNumber) {
-        for way in [(one, other), (other, one)] {
-            self.cut.remove(&way);
-            self.blocked.remove(&way);
-            self.narrow.remove(&way);
-            self.largest.remove(&way);
-            self.own.remove(&way);
+    pub(super) fn restore(&mut self, one: NodeNumber, other: NodeNumber) {
+        for direction in [(one, other), (other, one)] {
+            self.cut.remove(&direction);
+            self.blocked_calls.remove(&direction);
+            self.bottlenecks.remove(&direction);
+            self.size_limits.remove(&direction);
+            self.overrides.remove(&direction);
         }
     }
 
-    /// Mends all links of `node`.
-    pub(super) fn mend_all(&mut self, node: NodeNumber) {
-        let is_others = |(from, to): &(NodeNumber, NodeNumber)| *from != node && *to != node;
-        self.cut.retain(is_others);
-        self.blocked.retain(is_others);
-        self.narrow.retain(|way, _| is_others(way));
-        self.largest.retain(|way, _| is_others(way));
-        self.own.retain(|way, _| is_others(way));
+    /// Restores all links of `node`.
+    pub(super) fn restore_all(&mut self, node: NodeNumber) {
+        let is_unrelated = |(from, to): &(NodeNumber, NodeNumber)| *from != node && *to != node;
+        self.cut.retain(is_unrelated);
+        self.blocked_calls.retain(is_unrelated);
+        self.bottlenecks.retain(|direction, _| is_unrelated(direction));
+        self.size_limits.retain(|direction, _| is_unrelated(direction));
+        self.overrides.retain(|direction, _| is_unrelated(direction));
     }
 
     pub(super) fn heal(&mut self) {
         self.cut.clear();
-        self.blocked.clear();
-        self.narrow.clear();
-        self.largest.clear();
-        self.own.clear();
+        self.blocked_calls.clear();
+        self.bottlenecks.clear();
+        self.size_limits.clear();
+        self.overrides.clear();
     }
 
-    /// Cuts all links between nodes of different groups, and mends all others.
+    /// Cuts all links between nodes of different groups, and restores all other links.
     pub(super) fn partition(&mut self, groups: &[Vec<NodeNumber>], nodes: &[NodeNumber]) {
         let together =
             |one, other| groups.iter().any(|group| group.contains(&one) && group.contains(&other));
@@ -184,44 +195,50 @@ impl Links {
         }
     }
 
-    /// Gives a link its own settings, in both directions.
+    /// Overrides the settings of a link, in both directions.
     ///
     /// # Errors
-    /// Returns a sentence if a number is out of range.
+    /// If a number is out of range.
     pub(super) fn change_link(
         &mut self,
         one: NodeNumber,
         other: NodeNumber,
         change: &NetworkChange,
     ) -> Result<(), String> {
-        for way in [(one, other), (other, one)] {
-            let changed = changed(self.behaviour(way), change)?;
-            self.own.insert(way, changed);
+        for direction in [(one, other), (other, one)] {
+            let changed = changed(self.settings(direction), change)?;
+            self.overrides.insert(direction, changed);
         }
         Ok(())
     }
 
-    /// Changes the settings of all links without own settings.
-    pub(super) fn change_all(&mut self, change: &NetworkChange) -> Result<(), String> {
+    /// Changes the default settings, which apply to all links without overrides.
+    pub(super) fn change_defaults(&mut self, change: &NetworkChange) -> Result<(), String> {
         self.network = changed(self.network, change)?;
         Ok(())
     }
 
     /// The directions that block calls, or limit the bandwidth or the size of messages.
-    pub(super) fn hindered(&self) -> Vec<Way> {
-        self.blocked.iter().chain(self.narrow.keys()).chain(self.largest.keys()).copied().collect()
+    pub(super) fn restricted(&self) -> Vec<Direction> {
+        self.blocked_calls
+            .iter()
+            .chain(self.bottlenecks.keys())
+            .chain(self.size_limits.keys())
+            .copied()
+            .collect()
     }
 
-    /// The links that are cut or have own settings.
+    /// The links that are cut or have overrides.
     pub(super) fn views(&self) -> Vec<LinkView> {
-        let ways: BTreeSet<Way> = self.cut.iter().chain(self.own.keys()).copied().collect();
-        let view = |&(from, to): &Way| LinkView {
+        let directions: BTreeSet<Direction> =
+            self.cut.iter().chain(self.overrides.keys()).copied().collect();
+        let view = |&(from, to): &Direction| LinkView {
             from,
             to,
             cut: self.cut.contains(&(from, to)),
-            own: self.own.get(&(from, to)).copied(),
+            own: self.overrides.get(&(from, to)).copied(),
         };
-        ways.iter().map(view).collect()
+        directions.iter().map(view).collect()
     }
 }
 
@@ -255,10 +272,10 @@ mod tests {
     #[test]
     fn a_links_random_numbers_do_not_depend_on_other_links() {
         let (mut one, mut other) = (links(), links());
-        other.fate(1, 3);
+        other.sample_delivery(1, 3);
         other.change_link(2, 3, &NetworkChange { loss: Some(0.1), ..Default::default() }).unwrap();
         for _ in 0..100 {
-            assert_eq!(one.fate(1, 2), other.fate(1, 2));
+            assert_eq!(one.sample_delivery(1, 2), other.sample_delivery(1, 2));
         }
     }
 
@@ -273,15 +290,15 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_call_still_answers() {
+    fn a_node_that_cannot_call_still_responds() {
         let mut links = links();
         let request = Body::PeerRequest { call: 1, member: 1, to: 2, data: Vec::new() };
-        let answer = Body::PeerAnswer { call: 1, data: Vec::new() };
+        let response = Body::PeerAnswer { call: 1, data: Vec::new() };
         links.block_calls(1, 2);
-        assert!(links.stops(1, 2, &request));
-        assert!(!links.stops(2, 1, &request) && !links.stops(1, 2, &answer));
-        links.mend(2, 1);
-        assert!(!links.stops(1, 2, &request));
+        assert!(links.blocks(1, 2, &request));
+        assert!(!links.blocks(2, 1, &request) && !links.blocks(1, 2, &response));
+        links.restore(2, 1);
+        assert!(!links.blocks(1, 2, &request));
     }
 
     #[test]
@@ -289,10 +306,10 @@ mod tests {
         let mut links = links();
         let loss = NetworkChange { loss: Some(1.5), ..Default::default() };
         assert_eq!(
-            links.change_all(&loss).unwrap_err(),
+            links.change_defaults(&loss).unwrap_err(),
             "loss must be a chance from 0 to 1, not 1.5"
         );
         let delay = NetworkChange { delay_ms: Some(-1.0), ..Default::default() };
-        assert!(links.change_all(&delay).is_err());
+        assert!(links.change_defaults(&delay).is_err());
     }
 }

@@ -3,73 +3,75 @@
 use coracle_core::trace::Role;
 
 use super::DiskImage;
-use crate::node::TRUE_RATE;
+use crate::node::NORMAL_RATE;
 use crate::protocol::{
-    Condition, DiskFaults, Input, LogView, Nanos, NodeNumber, NodeStatus, NodeView, Stopped, Tamper,
+    Condition, DiskFaults, DiskTampering, ExitReason, Input, LogView, Nanos, NodeNumber,
+    NodeStatus, NodeView,
 };
 
 /// A node: its process, if it has one, and the inputs that wait for it.
 pub(super) struct NodeState {
     pub(super) number: NodeNumber,
     pub(super) condition: Condition,
-    /// How many times it was started.
+    /// How many times the node was started.
     pub(super) incarnation: u32,
-    /// Whether it joined an existing cluster.
-    pub(super) existing: bool,
+    /// Whether the node joined an existing cluster, rather than bootstrapping one.
+    pub(super) joins_existing: bool,
     pub(super) disk: DiskFaults,
     pub(super) clock_permille: u32,
-    /// How to change its disk before the next start.
-    pub(super) tamper: Option<Tamper>,
-    /// The content of its disk at the next start, after `wipe` or a restore.
+    /// A fault to apply to the node's disk before its next start.
+    pub(super) tamper: Option<DiskTampering>,
+    /// The content of the node's disk at its next start, after `wipe` or a restore.
     pub(super) image: Option<DiskImage>,
     /// Whether its disk was wiped, and no start has succeeded since.
     pub(super) is_wiped: bool,
     /// Whether its next start is with `--force-new-cluster`.
-    pub(super) is_forced: bool,
-    /// Its own quota, in place of that in the settings.
+    pub(super) force_new_cluster: bool,
+    /// Overrides the backend quota in the settings.
     pub(super) quota_bytes: Option<i64>,
-    /// The same for its election timeout.
+    /// Overrides the election timeout in the settings.
     pub(super) election_ms: Option<u32>,
-    /// Whether it starts with `--self-healing`, until another fault damages its disk.
-    pub(super) heals: bool,
-    /// Whether its data belongs to a cluster that a restored or forced one has replaced.
+    /// Whether the node starts with `--self-healing`. Another disk fault resets this.
+    pub(super) self_healing: bool,
+    /// Whether the node's data belongs to a cluster that a restore or `--force-new-cluster` has
+    /// replaced.
     pub(super) is_superseded: bool,
     /// The node lost its disk. It can only start again as a new member.
     pub(super) disk_lost: bool,
     /// Whether the learner becomes a voter when it has caught up.
-    pub(super) promote: bool,
+    pub(super) auto_promote: bool,
     /// The next time at which its process must run without a new input.
-    pub(super) next: Option<Nanos>,
-    /// Inputs for the next step. Those of a paused node wait until it continues.
+    pub(super) next_timer: Option<Nanos>,
+    /// Inputs for the next step. A paused node's inputs are buffered until it resumes.
     pub(super) inputs: Vec<(Nanos, Input)>,
     /// The status after its last step.
     pub(super) status: NodeStatus,
-    /// The nodes that granted it a vote, and the term.
+    /// A term, and the nodes that voted for this node in that term.
     votes: (u64, Vec<NodeNumber>),
-    /// The member for which it voted, and the term.
+    /// A term, and the member that this node voted for in that term.
     voted_for: (u64, Option<u64>),
 }
 
 impl NodeState {
-    pub(super) fn new(number: NodeNumber, existing: bool, disk_latency_us: u32) -> NodeState {
+    pub(super) fn new(number: NodeNumber, joins_existing: bool, disk_latency_us: u32) -> NodeState {
         NodeState {
             number,
             condition: Condition::Down,
             incarnation: 0,
-            existing,
+            joins_existing,
             disk: DiskFaults { latency_us: disk_latency_us, ..DiskFaults::default() },
-            clock_permille: TRUE_RATE,
+            clock_permille: NORMAL_RATE,
             tamper: None,
             image: None,
             is_wiped: false,
-            is_forced: false,
+            force_new_cluster: false,
             quota_bytes: None,
             election_ms: None,
-            heals: false,
+            self_healing: false,
             is_superseded: false,
             disk_lost: false,
-            promote: false,
-            next: None,
+            auto_promote: false,
+            next_timer: None,
             inputs: Vec::new(),
             status: NodeStatus::default(),
             votes: (0, Vec::new()),
@@ -82,18 +84,18 @@ impl NodeState {
         matches!(self.condition, Condition::Starting | Condition::Up | Condition::Paused)
     }
 
-    /// Whether it handles packets.
-    pub(super) fn runs(&self) -> bool {
+    /// Whether the node has a process that is not paused.
+    pub(super) fn is_running(&self) -> bool {
         matches!(self.condition, Condition::Starting | Condition::Up)
     }
 
     /// The next time at which it must run.
-    pub(super) fn due(&self) -> Option<Nanos> {
-        if !self.runs() {
+    pub(super) fn next_due(&self) -> Option<Nanos> {
+        if !self.is_running() {
             return None;
         }
         let input = self.inputs.first().map(|(at, _)| *at);
-        [self.next, input].into_iter().flatten().min()
+        [self.next_timer, input].into_iter().flatten().min()
     }
 
     /// Removes and returns the inputs up to `until`.
@@ -102,10 +104,10 @@ impl NodeState {
         self.inputs.drain(..count).collect()
     }
 
-    /// Removes the data of the process that has ended.
-    pub(super) fn end(&mut self, condition: Condition) {
+    /// Clears the volatile state after the node's process has exited.
+    pub(super) fn on_exit(&mut self, condition: Condition) {
         self.condition = condition;
-        self.next = None;
+        self.next_timer = None;
         self.inputs.clear();
         self.status.election = None;
         self.status.stall = None;
@@ -113,8 +115,8 @@ impl NodeState {
         self.status.leader = None;
     }
 
-    /// Stores the status after a step. Returns the reason if the process has ended.
-    pub(super) fn take_status(&mut self, status: NodeStatus) -> Option<Stopped> {
+    /// Stores the status after a step. Returns the reason if the process has exited.
+    pub(super) fn update_status(&mut self, status: NodeStatus) -> Option<ExitReason> {
         let stopped = status.stopped.clone();
         // Before the node has started, and after it has stopped, the status is empty.
         if status.member != 0 {
@@ -127,7 +129,7 @@ impl NodeState {
         stopped
     }
 
-    pub(super) fn note_vote_granted(&mut self, by: NodeNumber) {
+    pub(super) fn record_vote_granted(&mut self, by: NodeNumber) {
         let term = self.status.term;
         if self.votes.0 != term {
             self.votes = (term, Vec::new());
@@ -137,15 +139,15 @@ impl NodeState {
         }
     }
 
-    pub(super) fn note_voted(&mut self, term: u64, member: u64) {
+    pub(super) fn record_vote_cast(&mut self, term: u64, member: u64) {
         self.voted_for = (term, Some(member));
         if member == self.status.member {
             self.status.term = self.status.term.max(term);
-            self.note_vote_granted(self.number);
+            self.record_vote_granted(self.number);
         }
     }
 
-    /// The node for the page. `number_of` returns the node of a member id.
+    /// The node's state for the web UI. `number_of` maps a member ID to its node.
     pub(super) fn view(&self, number_of: impl Fn(u64) -> Option<NodeNumber>) -> NodeView {
         let status = &self.status;
         let of_this_term = |term: u64| term == status.term;

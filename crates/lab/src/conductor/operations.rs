@@ -1,5 +1,5 @@
-//! Records clients' reads and writes for the diagram, in the form that
-//! [`crate::linearizability`] judges.
+//! Records clients' reads and writes for the diagram, in the form that [`crate::linearizability`]
+//! checks.
 
 use std::collections::VecDeque;
 
@@ -13,35 +13,41 @@ use crc32c::crc32c;
 use serde_json::{Value, json};
 
 use super::activity::{decode, has_written};
-use super::chart::millis;
+use super::diagram::millis;
 use super::labels::{self, key_range};
-use crate::linearizability::{Interval, Item, Operation, View, judge};
-use crate::looks::activity::{Origin, Reply};
+use crate::linearizability::{Interval, KeyState, Operation, RangeSnapshot, check};
 use crate::protocol::{ClientCall, Method, Nanos};
+use crate::queries::activity::{Reply, RequestOrigin};
 
-/// The number of operations that are kept. Judging them takes the square of it in steps.
-const KEPT: usize = 300;
-/// Of a longer list, only this number of keys is checked.
+/// The number of operations that are kept. Checking them takes quadratic time.
+const OPERATIONS_MAX: usize = 300;
+/// The maximum number of keys that are checked in a range response.
 const ITEMS_MAX: usize = 50;
 
 #[derive(Default)]
-pub(super) struct Operations {
-    all: VecDeque<Recorded>,
+pub(super) struct OperationHistory {
+    all: VecDeque<RecordedOperation>,
     omitted: u64,
 }
 
-struct Recorded {
+struct RecordedOperation {
     caller: ClientCall,
-    origin: Origin,
+    origin: RequestOrigin,
     label: String,
-    /// Until the call has ended.
+    /// The request, kept only until the call ends.
     request: Option<Request>,
     reply: Option<Reply>,
     operation: Operation,
 }
 
-impl Operations {
-    pub(super) fn asked(&mut self, call: u64, origin: Origin, method: Method, data: &[u8]) {
+impl OperationHistory {
+    pub(super) fn on_request(
+        &mut self,
+        call: u64,
+        origin: RequestOrigin,
+        method: Method,
+        data: &[u8],
+    ) {
         let request = match method {
             Method::Range => Request::RequestRange(decode(data)),
             Method::Put => Request::RequestPut(decode(data)),
@@ -49,10 +55,10 @@ impl Operations {
             Method::Txn => Request::RequestTxn(decode(data)),
             _ => return,
         };
-        let mut views = Vec::new();
-        written(&request, None, 0, &mut views);
+        let mut ranges = Vec::new();
+        collect_writes(&request, None, 0, &mut ranges);
         let interval = Interval { started: origin.at, ended: Nanos::MAX, revision: 0 };
-        let operation = Operation { interval, writes: !views.is_empty(), views };
+        let operation = Operation { interval, writes: !ranges.is_empty(), ranges };
         let whole = RequestOp { request: Some(request) };
         let label = match &whole.request {
             Some(Request::RequestTxn(TxnRequest { success, .. })) if !success.is_empty() => {
@@ -63,16 +69,23 @@ impl Operations {
             }
             _ => labels::operation(&whole),
         };
-        if self.all.len() == KEPT {
+        if self.all.len() == OPERATIONS_MAX {
             self.all.pop_front();
             self.omitted += 1;
         }
         let (caller, request) = ((origin.client, call), whole.request);
-        self.all.push_back(Recorded { caller, origin, label, request, reply: None, operation });
+        self.all.push_back(RecordedOperation {
+            caller,
+            origin,
+            label,
+            request,
+            reply: None,
+            operation,
+        });
     }
 
     /// Records the end of a call. `data` is its response, unless the reply is an error.
-    pub(super) fn ended(&mut self, caller: ClientCall, reply: &Reply, data: &[u8]) {
+    pub(super) fn on_call_end(&mut self, caller: ClientCall, reply: &Reply, data: &[u8]) {
         let Some(it) = self.all.iter_mut().rfind(|it| it.caller == caller) else { return };
         it.reply = Some(reply.clone());
         let Some(request) = it.request.take().filter(|_| !reply.is_error) else { return };
@@ -84,19 +97,19 @@ impl Operations {
                 Request::RequestTxn(_) => Response::ResponseTxn(decode(data)),
             }),
         };
-        let (writes, mut views) = (has_written(&response), Vec::new());
-        written(&request, response.response.as_ref(), reply.revision, &mut views);
+        let (writes, mut ranges) = (has_written(&response), Vec::new());
+        collect_writes(&request, response.response.as_ref(), reply.revision, &mut ranges);
         if !writes {
-            read(&request, &response, &mut views);
+            collect_reads(&request, &response, &mut ranges);
         }
         let interval =
             Interval { started: it.origin.at, ended: reply.at, revision: reply.revision };
-        it.operation = Operation { interval, writes, views };
+        it.operation = Operation { interval, writes, ranges };
     }
 
     /// The operations and their verdict, for `window.coracle.diagram`.
     pub(super) fn to_json(&self) -> Value {
-        let one = |it: &Recorded| {
+        let one = |it: &RecordedOperation| {
             json!({
                 "client": it.origin.client,
                 "node": it.origin.node,
@@ -112,7 +125,7 @@ impl Operations {
         json!({
             "operations": self.all.iter().map(one).collect::<Value>(),
             "omitted_operations": self.omitted,
-            "verdict": judge(&operations, self.omitted == 0),
+            "verdict": check(&operations, self.omitted == 0),
         })
     }
 }
@@ -122,66 +135,71 @@ fn branch(txn: &TxnRequest, succeeded: bool) -> impl Iterator<Item = &Request> {
     operations.iter().filter_map(|it| it.request.as_ref())
 }
 
-/// Adds what a request has written, or without a response all that it may have written.
-fn written(
+/// Adds the ranges that a request wrote or, if there is no response, all that it may have written.
+fn collect_writes(
     request: &Request,
     response: Option<&Response>,
     mod_revision: i64,
-    views: &mut Vec<View>,
+    ranges: &mut Vec<RangeSnapshot>,
 ) {
     match (request, response) {
         (Request::RequestRange(_), _) => {}
         (Request::RequestPut(put), _) => {
             let value = (!put.ignore_value).then(|| crc32c(&put.value));
             let has_lease = put.lease != 0 || put.ignore_lease;
-            let item = Item { key: put.key.to_vec(), value, mod_revision, has_lease };
-            views.push(View { range: key_range(&put.key, &[]), items: vec![item] });
+            let item = KeyState { key: put.key.to_vec(), value, mod_revision, has_lease };
+            ranges.push(RangeSnapshot { range: key_range(&put.key, &[]), items: vec![item] });
         }
         (Request::RequestDeleteRange(del), _) => {
-            views.push(View { range: key_range(&del.key, &del.range_end), items: Vec::new() });
+            ranges.push(RangeSnapshot {
+                range: key_range(&del.key, &del.range_end),
+                items: Vec::new(),
+            });
         }
         (Request::RequestTxn(txn), Some(Response::ResponseTxn(done))) => {
             for (inner, answer) in branch(txn, done.succeeded).zip(&done.responses) {
-                written(inner, answer.response.as_ref(), mod_revision, views);
+                collect_writes(inner, answer.response.as_ref(), mod_revision, ranges);
             }
         }
         (Request::RequestTxn(txn), _) => {
             for inner in branch(txn, true).chain(branch(txn, false)) {
-                written(inner, None, mod_revision, views);
+                collect_writes(inner, None, mod_revision, ranges);
             }
         }
     }
 }
 
-/// Adds what a request has read of the present keys.
-fn read(request: &Request, response: &ResponseOp, views: &mut Vec<View>) {
+/// Adds the ranges that a request read at the current revision.
+fn collect_reads(request: &Request, response: &ResponseOp, ranges: &mut Vec<RangeSnapshot>) {
     match (request, &response.response) {
         (Request::RequestRange(get), Some(Response::ResponseRange(found))) if get.revision <= 0 => {
-            list(get, found, views)
+            collect_range(get, found, ranges)
         }
         (Request::RequestTxn(txn), Some(Response::ResponseTxn(done))) => {
             for (inner, answer) in branch(txn, done.succeeded).zip(&done.responses) {
-                read(inner, answer, views);
+                collect_reads(inner, answer, ranges);
             }
         }
         _ => {}
     }
 }
 
-fn list(get: &RangeRequest, found: &RangeResponse, views: &mut Vec<View>) {
-    let item = |kv: &KeyValue| Item {
+fn collect_range(get: &RangeRequest, found: &RangeResponse, ranges: &mut Vec<RangeSnapshot>) {
+    let item = |kv: &KeyValue| KeyState {
         key: kv.key.to_vec(),
         value: (!get.keys_only).then(|| crc32c(&kv.value)),
         mod_revision: kv.mod_revision,
         has_lease: kv.lease != 0 || get.keys_only,
     };
-    let items: Vec<Item> = found.kvs.iter().take(ITEMS_MAX).map(item).collect();
+    let items: Vec<KeyState> = found.kvs.iter().take(ITEMS_MAX).map(item).collect();
     if items.len() as i64 == found.count && items.is_sorted_by_key(|it| &it.key) {
-        views.push(View { range: key_range(&get.key, &get.range_end), items });
+        ranges.push(RangeSnapshot { range: key_range(&get.key, &get.range_end), items });
     } else {
-        // The answer says nothing about the keys that it lacks.
-        views.extend(
-            items.into_iter().map(|it| View { range: key_range(&it.key, &[]), items: vec![it] }),
+        // The response may be incomplete, so a missing key does not prove that the key is absent.
+        ranges.extend(
+            items
+                .into_iter()
+                .map(|it| RangeSnapshot { range: key_range(&it.key, &[]), items: vec![it] }),
         );
     }
 }

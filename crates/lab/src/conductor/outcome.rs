@@ -1,9 +1,9 @@
 //! The digest of a run's outcome: its leader, keys, running nodes and cut links.
 //!
-//! Another release repeats a run with other messages, so its trace differs. The digest tells
-//! whether the visitor still sees the same cluster at the end. It leaves out what depends on the
-//! timing of messages: times, terms, log indexes, revisions and the IDs of leases. The keys are
-//! those of the leader, so a follower that lags does not change it.
+//! Another release replays a run with different messages, so the trace hash differs. The digest
+//! tells whether the user still sees the same cluster at the end. It omits everything that depends
+//! on message timing: times, terms, log indexes, revisions and lease IDs. The keys are read from
+//! the leader, so a lagging follower does not change the digest.
 //!
 //! Shared links contain the digest, so its encoding must not change.
 
@@ -11,55 +11,70 @@ use sha2::{Digest, Sha256};
 
 use super::Conductor;
 use super::experiment::Experiment;
-use super::looks::Purpose;
-use crate::looks::{Look, Seen};
-use crate::protocol::{Answer, OtherCourse, Outcome};
+use super::queries::QueryPurpose;
+use crate::protocol::{LabResponse, ReplayDivergence, ReplayOutcome};
+use crate::queries::{Query, QueryResult};
 
-/// The length of the digest. It only has to notice an accidental difference.
+/// The length of the digest. It only needs to detect accidental divergence.
 const DIGEST_BYTES: usize = 4;
 
-/// What waits for the digest, for which a node must read its keys.
-pub(super) enum Awaiting {
+/// A request that is waiting for the digest while a node reads its keys.
+pub(super) enum DigestRequest {
     Save(Box<Experiment>),
     Link(Box<Experiment>),
-    /// A repeated run whose trace differs. `saved` is the digest of the original.
-    Comparison {
+    /// A replay whose trace has diverged. `saved` is the digest of the original run.
+    CompareReplay {
         saved: String,
-        left_out: usize,
+        skipped: usize,
     },
 }
 
 impl Conductor {
-    /// Computes the digest of the present moment, and then answers the request `id`.
-    pub(super) fn answer_with_outcome(&mut self, id: u64, awaiting: Awaiting) {
-        let node = self.best_informed();
+    /// Computes the digest of the current state, and then responds to the request `id`.
+    pub(super) fn respond_with_outcome(&mut self, id: u64, pending: DigestRequest) {
+        let node = self.most_current_node();
         match self.nodes.get(&node).is_some_and(|state| state.has_process()) {
-            true => self.ask_node(node, Look::KeysDigest, Purpose::Outcome { id, awaiting }),
-            false => self.saw_outcome(id, awaiting, None),
+            true => self.query_node(
+                node,
+                Query::KeysDigest,
+                QueryPurpose::OutcomeDigest { id, pending },
+            ),
+            false => self.finish_outcome_digest(id, pending, None),
         }
     }
 
-    /// Answers the request `id`. `seen` is `None` if no node can read its keys.
-    pub(super) fn saw_outcome(&mut self, id: u64, awaiting: Awaiting, seen: Option<Seen>) {
-        let keys = match seen {
-            Some(Seen::KeysDigest(keys)) => Some(keys),
+    /// Completes the digest, and responds to the request `id`. `result` is `None` if no node can
+    /// read its keys.
+    pub(super) fn finish_outcome_digest(
+        &mut self,
+        id: u64,
+        pending: DigestRequest,
+        result: Option<QueryResult>,
+    ) {
+        let keys = match result {
+            Some(QueryResult::KeysDigest(keys)) => Some(keys),
             _ => None,
         };
         let digest = self.outcome_digest(keys);
-        let answer = match awaiting {
-            Awaiting::Save(saved) => saved.with_outcome(digest).to_text().map(Answer::Text),
-            Awaiting::Link(saved) => saved.with_outcome(digest).to_link().map(Answer::Text),
-            Awaiting::Comparison { saved, left_out } => {
-                let outcome = if saved == digest { Outcome::Same } else { Outcome::Changed };
-                Ok(Answer::OtherCourse(OtherCourse { outcome, left_out }))
+        let response = match pending {
+            DigestRequest::Save(saved) => {
+                saved.with_outcome(digest).to_text().map(LabResponse::Text)
+            }
+            DigestRequest::Link(saved) => {
+                saved.with_outcome(digest).to_link().map(LabResponse::Text)
+            }
+            DigestRequest::CompareReplay { saved, skipped } => {
+                let outcome =
+                    if saved == digest { ReplayOutcome::Same } else { ReplayOutcome::Changed };
+                Ok(LabResponse::OtherCourse(ReplayDivergence { outcome, left_out: skipped }))
             }
         };
-        self.answer(id, answer);
+        self.respond(id, response);
     }
 
     fn outcome_digest(&self, keys: Option<[u8; 32]>) -> String {
         let leader = self.leader().unwrap_or(0);
-        let running = self.running();
+        let running = self.running_nodes();
         let cuts = self.links.views().into_iter().filter(|link| link.cut);
         let mut hash = Sha256::new();
         hash.update([leader, running.len() as u8]);

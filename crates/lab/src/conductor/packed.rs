@@ -1,8 +1,8 @@
-//! The disks of a cluster as a short text, for links.
+//! Packs the disks of a cluster into a short string, for shareable links.
 //!
 //! The files are sorted by name, so that the similar files of different nodes follow each other,
-//! and encoded with postcard. Most of their bytes are zeros, which are counted instead, so that the
-//! previous node's file stays within deflate's window of 32 kB. The result is compressed with
+//! and encoded with postcard. Most of their bytes are zeros, which are run-length encoded, so that
+//! the previous node's file stays within deflate's window of 32 kB. The result is compressed with
 //! deflate and encoded in base64.
 
 use std::collections::BTreeMap;
@@ -17,18 +17,18 @@ use flate2::write::DeflateEncoder;
 use super::DiskImage;
 use crate::protocol::NodeNumber;
 
-/// The maximum length of the text. Some browsers and programs cut longer addresses.
+/// The maximum length of the string. Some browsers and programs truncate longer URLs.
 const TEXT_BYTES_MAX: usize = 64_000;
-/// The maximum size of all files. A short text could otherwise expand to gigabytes.
+/// The maximum total size of the files. A short string could otherwise expand to gigabytes.
 const FILES_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The maximum number of files. An empty one takes three bytes here, and many more in memory.
 const FILES_MAX: usize = 10_000;
-/// These bytes are followed by the number of further zeros.
+/// The marker of a run of zeros. It is followed by the number of further zeros.
 const ZEROS: [u8; 8] = [0; 8];
 
 type Disks = BTreeMap<NodeNumber, DiskImage>;
 
-/// The disks as text, or `None` if they contain too much data.
+/// Packs the disks into a string, or returns `None` if they contain too much data.
 pub(super) fn pack(disks: &Disks) -> Option<String> {
     let mut files = Vec::new();
     for (node, image) in disks {
@@ -40,18 +40,18 @@ pub(super) fn pack(disks: &Disks) -> Option<String> {
     files.sort();
     let bytes = postcard::to_stdvec(&files).ok().filter(|bytes| bytes.len() <= FILES_BYTES_MAX)?;
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(&count_zeros(&bytes)?).ok()?;
+    encoder.write_all(&run_length_encode(&bytes)?).ok()?;
     Some(STANDARD_NO_PAD.encode(encoder.finish().ok()?)).filter(|text| text.len() <= TEXT_BYTES_MAX)
 }
 
-/// The disks in a text of [`pack`], or `None` if it is damaged.
+/// Unpacks a string from [`pack`], or returns `None` if it is corrupt.
 pub(super) fn unpack(text: &str) -> Option<Disks> {
     let compressed = STANDARD_NO_PAD.decode(text).ok()?;
-    let mut counted = Vec::new();
+    let mut encoded = Vec::new();
     let decoder = DeflateDecoder::new(compressed.as_slice());
-    decoder.take(FILES_BYTES_MAX as u64).read_to_end(&mut counted).ok()?;
-    let bytes = restore_zeros(&counted)?;
-    // A list begins with its length.
+    decoder.take(FILES_BYTES_MAX as u64).read_to_end(&mut encoded).ok()?;
+    let bytes = run_length_decode(&encoded)?;
+    // postcard prefixes a list with its length, so check that before allocating.
     postcard::from_bytes::<usize>(&bytes).ok().filter(|count| *count <= FILES_MAX)?;
     let files: Vec<(String, NodeNumber, Vec<u8>)> = postcard::from_bytes(&bytes).ok()?;
     let mut disks = Disks::new();
@@ -67,28 +67,28 @@ fn split_after_zeros(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(bytes.split_at(start + ZEROS.len()))
 }
 
-fn count_zeros(mut bytes: &[u8]) -> Option<Vec<u8>> {
-    let mut counted = Vec::new();
+fn run_length_encode(mut bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut encoded = Vec::new();
     while let Some((head, rest)) = split_after_zeros(bytes) {
         let further = rest.iter().take_while(|byte| **byte == 0).count();
-        counted.extend_from_slice(head);
-        counted.extend(postcard::to_stdvec(&further).ok()?);
+        encoded.extend_from_slice(head);
+        encoded.extend(postcard::to_stdvec(&further).ok()?);
         bytes = &rest[further..];
     }
-    counted.extend_from_slice(bytes);
-    Some(counted)
+    encoded.extend_from_slice(bytes);
+    Some(encoded)
 }
 
-fn restore_zeros(mut counted: &[u8]) -> Option<Vec<u8>> {
+fn run_length_decode(mut encoded: &[u8]) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    while let Some((head, rest)) = split_after_zeros(counted) {
+    while let Some((head, rest)) = split_after_zeros(encoded) {
         let (further, rest) = postcard::take_from_bytes::<usize>(rest).ok()?;
         bytes.extend_from_slice(head);
         let length = bytes.len().checked_add(further).filter(|it| *it <= FILES_BYTES_MAX)?;
         bytes.resize(length, 0);
-        counted = rest;
+        encoded = rest;
     }
-    bytes.extend_from_slice(counted);
+    bytes.extend_from_slice(encoded);
     Some(bytes)
 }
 
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_of_any_length_and_place_are_restored() {
+    fn zero_runs_of_any_length_and_position_round_trip() {
         for length in (0..20).chain([135, 136, 70_000]) {
             let zeros = vec![0; length];
             let disks = disks([&zeros[..], &[7], &zeros, &[1, 0, 2], &zeros].concat());
@@ -110,7 +110,7 @@ mod tests {
         }
     }
 
-    /// Links that were shared contain such texts.
+    /// Links that users have already shared contain this format.
     #[test]
     fn the_format_does_not_change() {
         let expected = disks([&[5][..], &[0; 300], &[6]].concat());
@@ -118,11 +118,11 @@ mod tests {
     }
 
     #[test]
-    fn damaged_and_oversized_texts_are_rejected() {
+    fn corrupt_and_oversized_input_is_rejected() {
         let text = pack(&disks((0..=255).collect())).unwrap();
         assert_eq!(unpack(&text[..text.len() / 8 * 4]), None);
         assert_eq!(unpack("%"), None);
         let endless = [&ZEROS[..], &postcard::to_stdvec(&u32::MAX).unwrap()].concat();
-        assert_eq!(restore_zeros(&endless), None);
+        assert_eq!(run_length_decode(&endless), None);
     }
 }

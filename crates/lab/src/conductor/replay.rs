@@ -1,32 +1,33 @@
-//! Repeats a run: begins with the same disks and seed, and carries out its actions at the same
-//! times.
+//! Replays a run: starts with the same disks and seed, and executes its actions at the same times.
 //!
-//! Requests that change the run wait until the repetition has ended. The terminal shows the
-//! repeated commands and their output.
+//! Requests that change the run wait until the replay has ended. The terminal shows the replayed
+//! commands and their output.
 
 use std::collections::VecDeque;
 
 use super::Conductor;
 use super::experiment::Experiment;
-use super::outcome::Awaiting;
+use super::outcome::DigestRequest;
 use crate::protocol::{
-    Action, Answer, CLIENT, Nanos, OtherCourse, Outcome, Report, Request, Speed, What,
+    Action, CLIENT, LabResponse, Nanos, ReplayDivergence, ReplayOutcome, Report, Request, Speed,
+    TraceEventKind,
 };
 
-/// The first number of repeated commands. The page numbers its own commands from 1.
-pub(super) const REPEATED: u64 = 1 << 40;
+/// The first ID for replayed commands. The web UI numbers its own commands from 1.
+pub(super) const REPLAYED_ID_BASE: u64 = 1 << 40;
 
-/// A repetition that has not ended yet.
+/// A replay in progress.
 pub(super) struct Replay {
     request: u64,
     actions: VecDeque<(Nanos, Action)>,
     pub(super) until: Nanos,
-    /// The hash of the original trace, or the beginning of the hash; none if the original went on.
+    /// The hash of the original trace, or a prefix of it. `None` if the original run continued past
+    /// `until`.
     trace_hash: Option<String>,
-    /// The digest of the original's outcome, if that has one.
+    /// The outcome digest of the original run, if it has one.
     outcome: Option<String>,
-    /// How many actions could not be repeated.
-    impossible: usize,
+    /// How many actions could not be replayed.
+    skipped_actions: usize,
 }
 
 impl Replay {
@@ -40,8 +41,8 @@ impl Replay {
     }
 }
 
-/// Whether a request can be carried out before the end of a repetition.
-fn goes_before_the_end(request: &Request) -> bool {
+/// Whether a request can be handled while a replay is in progress.
+fn is_allowed_during_replay(request: &Request) -> bool {
     !matches!(
         request,
         Request::Act { .. }
@@ -57,7 +58,7 @@ fn goes_before_the_end(request: &Request) -> bool {
 }
 
 impl Conductor {
-    /// Removes and returns the next request that can be carried out now.
+    /// Removes and returns the next request that can be handled now.
     pub(super) fn next_request(&mut self) -> Option<Request> {
         match self.replay {
             None => {
@@ -66,8 +67,8 @@ impl Conductor {
                 self.requests.pop_front_if(|_| !must_wait)
             }
             Some(_) => {
-                let place = self.requests.iter().position(goes_before_the_end)?;
-                self.requests.remove(place)
+                let index = self.requests.iter().position(is_allowed_during_replay)?;
+                self.requests.remove(index)
             }
         }
     }
@@ -75,7 +76,7 @@ impl Conductor {
     pub(super) fn load(&mut self, id: u64, text: &str) {
         let parsed = Experiment::parse(text).and_then(|saved| Ok((saved.boot()?, saved)));
         match parsed {
-            Err(sentence) => self.answer(id, Err(sentence)),
+            Err(message) => self.respond(id, Err(message)),
             Ok((boot, saved)) => {
                 self.start_over(boot, Speed::Paused);
                 self.replay = Some(Replay {
@@ -84,16 +85,16 @@ impl Conductor {
                     until: saved.until,
                     trace_hash: Some(saved.trace_hash).filter(|hash| !hash.is_empty()),
                     outcome: saved.outcome,
-                    impossible: 0,
+                    skipped_actions: 0,
                 });
             }
         }
     }
 
-    /// Repeats the present run up to an earlier moment.
-    pub(super) fn go_back(&mut self, id: u64, until: Nanos) {
+    /// Rewinds the current run by replaying it up to an earlier time.
+    pub(super) fn rewind(&mut self, id: u64, until: Nanos) {
         if until > self.now || self.replay.is_some() {
-            return self.answer(id, Err("that moment is still in the future".to_owned()));
+            return self.respond(id, Err("that moment is still in the future".to_owned()));
         }
         let actions = self.actions.iter().filter(|(at, _)| *at <= until).cloned().collect();
         self.start_over(self.boot.clone(), Speed::Paused);
@@ -103,29 +104,30 @@ impl Conductor {
             until,
             trace_hash: None,
             outcome: None,
-            impossible: 0,
+            skipped_actions: 0,
         });
     }
 
-    /// Repeats the next recorded action, if its time has come.
-    pub(super) fn replay_an_action(&mut self) -> bool {
+    /// Replays the next recorded action, if it is due.
+    pub(super) fn replay_next_action(&mut self) -> bool {
         let Some(replay) = &mut self.replay else { return false };
         if replay.actions.front().is_none_or(|(at, _)| *at > self.now) {
             return false;
         }
         let Some((_, action)) = replay.actions.pop_front() else { return false };
-        // The node or message of an action can be missing if the repetition differs from the
-        // original.
+        // The action's node or message may not exist if the replay has diverged from the original.
         if let (Err(reason), Some(replay)) = (self.check(&action), &mut self.replay) {
-            replay.impossible += 1;
-            self.record(CLIENT, What::Failed(reason));
+            replay.skipped_actions += 1;
+            self.record(CLIENT, TraceEventKind::Failed(reason));
             return true;
         }
         match &action {
-            Action::Burst(actions) => actions.iter().for_each(|action| self.show(action)),
-            action => self.show(action),
+            Action::Burst(actions) => {
+                actions.iter().for_each(|action| self.echo_in_terminal(action))
+            }
+            action => self.echo_in_terminal(action),
         }
-        // The effects of an action at the end of the run are still to be seen.
+        // The user has yet to see the effects of an action at the very end of the replay.
         if self.replay.as_ref().is_some_and(|replay| replay.until == self.now) {
             self.slow_down_for(&action);
         }
@@ -134,49 +136,53 @@ impl Conductor {
         true
     }
 
-    /// Makes the terminal show a repeated command or input.
-    fn show(&mut self, action: &Action) {
+    /// Makes the terminal show a replayed command or input.
+    fn echo_in_terminal(&mut self, action: &Action) {
         let report = match action {
             Action::Exec { id, line, node, .. } => {
                 self.next_command = id + 1;
-                self.commands.insert(*id, REPEATED + id);
-                Report::Began { id: REPEATED + id, line: line.clone(), node: *node }
+                self.command_ids.insert(*id, REPLAYED_ID_BASE + id);
+                Report::Began { id: REPLAYED_ID_BASE + id, line: line.clone(), node: *node }
             }
             Action::Input { id, line } => {
                 let text = line.as_ref().map_or("^D\n".to_owned(), |line| format!("{line}\n"));
-                Report::Typed { id: REPEATED + id, text }
+                Report::Typed { id: REPLAYED_ID_BASE + id, text }
             }
             Action::Interrupt { id } => {
-                Report::Typed { id: REPEATED + id, text: "^C\n".to_owned() }
+                Report::Typed { id: REPLAYED_ID_BASE + id, text: "^C\n".to_owned() }
             }
             _ => return,
         };
         self.reports.push(report);
     }
 
-    /// Answers the request to load the experiment.
+    /// Ends the replay, and responds to the request that started it.
     pub(super) fn end_replay(&mut self) {
         let Some(replay) = self.replay.take() else { return };
         let hash = self.trace.hash();
         let is_same = match &replay.trace_hash {
             Some(saved) => hash.starts_with(saved),
-            None => replay.impossible == 0,
+            None => replay.skipped_actions == 0,
         };
         if is_same {
-            return self.answer(replay.request, Ok(Answer::Text(hash)));
+            return self.respond(replay.request, Ok(LabResponse::Text(hash)));
         }
-        let left_out = replay.impossible;
+        let skipped = replay.skipped_actions;
         if let Some(saved) = replay.outcome {
-            let comparison = Awaiting::Comparison { saved, left_out };
-            return self.answer_with_outcome(replay.request, comparison);
+            let comparison = DigestRequest::CompareReplay { saved, skipped };
+            return self.respond_with_outcome(replay.request, comparison);
         }
-        // In another trace, the number of a message may belong to another message.
+        // If the trace has diverged, a recorded message ID may refer to a different message.
         let names_message = self
             .actions
             .iter()
             .any(|(_, action)| matches!(action, Action::DropMessage(_) | Action::DelayMessage(..)));
-        let is_doubtful = left_out > 0 || names_message;
-        let outcome = if is_doubtful { Outcome::Doubtful } else { Outcome::ProbablySame };
-        self.answer(replay.request, Ok(Answer::OtherCourse(OtherCourse { outcome, left_out })));
+        let is_doubtful = skipped > 0 || names_message;
+        let outcome =
+            if is_doubtful { ReplayOutcome::Doubtful } else { ReplayOutcome::ProbablySame };
+        self.respond(
+            replay.request,
+            Ok(LabResponse::OtherCourse(ReplayDivergence { outcome, left_out: skipped })),
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Switches off rules of Raft outside of the nodes, for challenges.
+//! Disables rules of Raft for challenges, without changing the nodes themselves.
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::PeerRequest;
@@ -8,24 +8,25 @@ use prost::Message;
 use super::Conductor;
 use crate::protocol::{Body, Fault, Input, Rule};
 
-/// The rules that are off.
+/// The rules of Raft that are disabled.
 #[derive(Default)]
-pub(super) struct Rules(Vec<Rule>);
+pub(super) struct DisabledRules(Vec<Rule>);
 
-impl Rules {
-    pub(super) fn is_off(&self, rule: Rule) -> bool {
+impl DisabledRules {
+    pub(super) fn is_disabled(&self, rule: Rule) -> bool {
         self.0.contains(&rule)
     }
 
-    /// Returns a packet as the network delivers it.
+    /// Rewrites a packet so that it bypasses the disabled rules.
     pub(super) fn apply(&self, mut body: Body) -> Body {
-        if self.is_off(Rule::LogCheck)
+        if self.is_disabled(Rule::LogCheck)
             && let Body::PeerRequest { data, .. } = &mut body
             && let Ok(mut request) = PeerRequest::decode(Bytes::copy_from_slice(data))
-            && let Some(Request::Vote(asked) | Request::PreVote(asked)) = &mut request.request
-            && let (Some(vote), Some(last)) = (asked.vote, &mut asked.last_log_id)
+            && let Some(Request::Vote(vote_request) | Request::PreVote(vote_request)) =
+                &mut request.request
+            && let (Some(vote), Some(last)) = (vote_request.vote, &mut vote_request.last_log_id)
         {
-            // No voter has an entry of the term that is yet to begin.
+            // Claim a last entry from the new term, which is newer than any entry that a voter has.
             last.term = vote.term;
             *data = request.encode_to_vec();
         }
@@ -34,14 +35,14 @@ impl Rules {
 }
 
 impl Conductor {
-    pub(super) fn switch_off(&mut self, rule: Rule) {
-        if self.rules.is_off(rule) {
+    pub(super) fn disable_rule(&mut self, rule: Rule) {
+        if self.rules.is_disabled(rule) {
             return;
         }
         self.rules.0.push(rule);
         if rule == Rule::Sync {
-            for node in self.running() {
-                self.input(node, Input::Fault(Fault::KeepCopy));
+            for node in self.running_nodes() {
+                self.queue_input(node, Input::Fault(Fault::KeepCopy));
             }
         }
     }

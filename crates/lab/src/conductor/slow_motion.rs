@@ -1,30 +1,32 @@
-//! Slows time down while a command of the terminal or an election passes through the cluster, so
-//! that a visitor can follow its messages. Only the relation to real time changes, not the run.
+//! Slows time down while a terminal command or an election passes through the cluster, so that the
+//! user can follow its messages. Only the ratio to real time changes, not the run.
 
 use crate::protocol::{MILLISECOND, MessageKind, Method, Nanos, SlowMotion};
 
 /// The real time that a message takes in slow motion.
-const HOP: Nanos = 480 * MILLISECOND;
-/// The same for a read, which has no entry to follow.
-const READ_HOP: Nanos = 240 * MILLISECOND;
+const HOP_REAL_TIME: Nanos = 480 * MILLISECOND;
+/// The real time that a message takes in slow motion during a read, which has no log entry to
+/// follow.
+const READ_HOP_REAL_TIME: Nanos = 240 * MILLISECOND;
 /// The real time that an election timeout takes after the leader has failed.
-const TIMEOUT: Nanos = 1_500 * MILLISECOND;
-/// The real time in slow motion after one action of the visitor. Nodes without a majority ask for
-/// votes without end, and would otherwise keep time slow.
-const BUDGET: Nanos = 9_000 * MILLISECOND;
-/// Time stays slow for this long after a message has arrived, while its receiver syncs and answers.
-const GAP: Nanos = 2 * MILLISECOND;
+const ELECTION_REAL_TIME: Nanos = 1_500 * MILLISECOND;
+/// The maximum real time spent in slow motion after one user action. Nodes without a quorum request
+/// votes forever, and would otherwise keep time slow.
+const REAL_TIME_BUDGET: Nanos = 9_000 * MILLISECOND;
+/// Time stays slow for this long after a message has arrived, while its receiver syncs and
+/// responds.
+const ARRIVAL_MARGIN: Nanos = 2 * MILLISECOND;
 /// A request or a vote causes messages for at most this number of message delays.
-const CHAIN: u64 = 8;
+const CHAIN_HOPS_MAX: u64 = 8;
 /// The rate before the first message of a command, whose delay is not known yet.
-const FIRST_RATE: f64 = 0.025;
+const INITIAL_RATE: f64 = 0.025;
 
-/// A message that will arrive.
-pub(super) struct Transit {
+/// A message in flight that will not be lost.
+pub(super) struct MessageTransit {
     pub(super) sent: Nanos,
     pub(super) arrives: Nanos,
     pub(super) kind: MessageKind,
-    /// The method, if it opens a call of the terminal.
+    /// The RPC method, if the message opens a terminal call.
     pub(super) method: Option<Method>,
     /// Whether it is a response to the terminal.
     pub(super) is_reply: bool,
@@ -37,11 +39,11 @@ pub(super) struct Slowdown {
     /// Time passes at `rate` until `until`.
     until: Nanos,
     rate: f64,
-    /// Whether the reason is a message, and not a timer.
+    /// Whether time is slow because of a message, rather than a timer.
     follows_message: bool,
-    /// Until then, messages about entries count as consequences of a command or an election.
+    /// Until this time, replication messages are attributed to the last command or election.
     chain_until: Nanos,
-    /// Whether the command is a read, for which the leader asks the others with heartbeats.
+    /// Whether the command is a read, for which the leader confirms its leadership with heartbeats.
     is_read: bool,
     /// Whether the visitor has entered the next command without waiting for slow motion to end.
     pub(super) is_skipped: bool,
@@ -52,7 +54,7 @@ impl Slowdown {
         Slowdown { mode, ..Slowdown::default() }
     }
 
-    /// The rate at this time, if it is slow.
+    /// The slow-motion rate, if slow motion is active at `now`.
     pub(super) fn rate(&self, now: Nanos) -> Option<f64> {
         (now < self.until).then_some(self.rate)
     }
@@ -62,46 +64,52 @@ impl Slowdown {
         (self.follows_message && now < self.until).then_some(self.until)
     }
 
-    /// The visitor has acted, which renews the budget.
-    pub(super) fn acted(&mut self) {
-        self.budget = if self.mode == SlowMotion::Off { 0 } else { BUDGET };
+    /// Renews the slow-motion budget after a user action.
+    pub(super) fn renew_budget(&mut self) {
+        self.budget = if self.mode == SlowMotion::Off { 0 } else { REAL_TIME_BUDGET };
     }
 
-    /// A command begins or gets input, and may send a request at once. It is not slowed down for a
-    /// visitor who did not wait for the one before.
+    /// Called when a command starts or gets input, and so may send a request immediately. The
+    /// command is not slowed down if the user skipped the slow motion of the previous one.
     pub(super) fn expect_request(&mut self, now: Nanos) {
-        self.acted();
+        self.renew_budget();
         if std::mem::take(&mut self.is_skipped) {
             self.budget = 0;
         }
         if self.budget > 0 && self.arrival(now).is_none() {
-            (self.until, self.rate, self.follows_message) = (now + GAP, FIRST_RATE, false);
+            (self.until, self.rate, self.follows_message) =
+                (now + ARRIVAL_MARGIN, INITIAL_RATE, false);
         }
     }
 
-    /// The leader has failed, and the election timers of the others run out.
+    /// Slows time down after the leader has failed, while the followers' election timers run out.
     pub(super) fn expect_election(&mut self, now: Nanos, timeout: Nanos) {
-        if self.budget > 0 && timeout < TIMEOUT && self.arrival(now).is_none() {
-            self.rate = timeout as f64 / TIMEOUT as f64;
+        if self.budget > 0 && timeout < ELECTION_REAL_TIME && self.arrival(now).is_none() {
+            self.rate = timeout as f64 / ELECTION_REAL_TIME as f64;
             (self.until, self.follows_message) = (now + 2 * timeout, false);
         }
     }
 
-    /// Slows time down for a message, if it is of interest.
-    pub(super) fn follow(&mut self, message: &Transit) {
-        let Transit { sent, arrives, .. } = *message;
+    /// Slows time down for a message, if the user should be able to follow it.
+    pub(super) fn slow_down_for(&mut self, message: &MessageTransit) {
+        let MessageTransit { sent, arrives, .. } = *message;
         let delay = arrives - sent;
-        if self.budget == 0 || delay == 0 || delay >= READ_HOP || !self.is_notable(message) {
+        if self.budget == 0
+            || delay == 0
+            || delay >= READ_HOP_REAL_TIME
+            || !self.is_notable(message)
+        {
             return;
         }
         let begin = self.arrival(sent).unwrap_or(sent);
-        let until = begin.max(arrives + GAP);
-        let rate = delay as f64 / if self.is_read { READ_HOP } else { HOP } as f64;
+        let until = begin.max(arrives + ARRIVAL_MARGIN);
+        let rate =
+            delay as f64 / if self.is_read { READ_HOP_REAL_TIME } else { HOP_REAL_TIME } as f64;
         self.budget = self.budget.saturating_sub(((until - begin) as f64 / rate) as Nanos);
         (self.until, self.rate, self.follows_message) = (until, rate, true);
     }
 
-    fn is_notable(&mut self, message: &Transit) -> bool {
+    fn is_notable(&mut self, message: &MessageTransit) -> bool {
         let is_read = message.method == Some(Method::Range);
         let is_write =
             matches!(message.method, Some(Method::Put | Method::DeleteRange | Method::Txn));
@@ -110,7 +118,7 @@ impl Slowdown {
             MessageKind::PreVote | MessageKind::Vote | MessageKind::TransferLeader
         );
         if is_vote || is_write || (is_read && self.mode == SlowMotion::All) {
-            self.chain_until = message.arrives + CHAIN * (message.arrives - message.sent);
+            self.chain_until = message.arrives + CHAIN_HOPS_MAX * (message.arrives - message.sent);
             self.is_read = is_read;
             return true;
         }
@@ -129,20 +137,20 @@ impl Slowdown {
 mod tests {
     use super::*;
 
-    fn message(sent_ms: u64, kind: MessageKind, method: Option<Method>) -> Transit {
+    fn message(sent_ms: u64, kind: MessageKind, method: Option<Method>) -> MessageTransit {
         let sent = sent_ms * MILLISECOND;
-        Transit { sent, arrives: sent + 12 * MILLISECOND, kind, method, is_reply: false }
+        MessageTransit { sent, arrives: sent + 12 * MILLISECOND, kind, method, is_reply: false }
     }
 
-    fn is_slow_after(slow: &mut Slowdown, message: &Transit) -> bool {
-        slow.follow(message);
+    fn is_slow_after(slow: &mut Slowdown, message: &MessageTransit) -> bool {
+        slow.slow_down_for(message);
         slow.rate(message.sent + 5 * MILLISECOND).is_some()
     }
 
     #[test]
     fn a_write_and_its_entries_are_slow_and_other_traffic_is_not() {
         let mut slow = Slowdown::new(SlowMotion::Writes);
-        slow.acted();
+        slow.renew_budget();
         assert!(!is_slow_after(&mut slow, &message(0, MessageKind::Append, None)));
         assert!(!is_slow_after(&mut slow, &message(0, MessageKind::Client, Some(Method::Range))));
         assert!(is_slow_after(&mut slow, &message(20, MessageKind::Client, Some(Method::Put))));
@@ -153,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_cuts_slow_motion_short_is_not_slow() {
+    fn a_command_that_skips_slow_motion_is_not_slowed_down() {
         let mut slow = Slowdown { is_skipped: true, ..Slowdown::new(SlowMotion::Writes) };
         for (sent_ms, is_slow) in [(0, false), (900, true)] {
             slow.expect_request(sent_ms * MILLISECOND);
@@ -163,15 +171,15 @@ mod tests {
     }
 
     #[test]
-    fn elections_that_never_end_stop_being_slow() {
+    fn endless_elections_exhaust_the_slow_motion_budget() {
         let mut slow = Slowdown::new(SlowMotion::Writes);
         let vote = |number: u64| message(number * 1_000, MessageKind::PreVote, None);
         assert!(!is_slow_after(&mut slow, &vote(0)), "the first election has no action");
-        slow.acted();
+        slow.renew_budget();
         let count = (1..100).filter(|number| is_slow_after(&mut slow, &vote(*number))).count();
         assert_eq!(count, 17);
         let mut off = Slowdown::new(SlowMotion::Off);
-        off.acted();
+        off.renew_budget();
         assert!(!is_slow_after(&mut off, &vote(1)));
     }
 }

@@ -1,12 +1,12 @@
-//! The reports for the page.
+//! Builds the reports for the web UI.
 
 use coracle_core::trace::Role;
 
 use super::Conductor;
 use super::nodes::NodeState;
-use crate::client::Operation;
+use crate::client::MembershipChange;
 use crate::protocol::{
-    Answer, Condition, Frame, Input, Lab, LessonMode, NodeNumber, NodeView, Report,
+    Condition, Frame, Input, Lab, LabResponse, LessonMode, NodeNumber, NodeView, Report,
 };
 
 impl Conductor {
@@ -19,19 +19,19 @@ impl Conductor {
             let frame = Frame {
                 lab: self.labelled_lab(),
                 slow_rate: self.pace.slow_rate(self.now),
-                is_waiting: self.standstill() == Some(self.now),
+                is_waiting: self.lesson_pause_time() == Some(self.now),
                 is_hurried: false,
-                sent: std::mem::take(&mut self.sent).into(),
-                lost: std::mem::take(&mut self.lost),
-                delayed: std::mem::take(&mut self.delayed),
+                sent: std::mem::take(&mut self.sent_messages).into(),
+                lost: std::mem::take(&mut self.lost_messages),
+                delayed: std::mem::take(&mut self.delayed_messages),
                 records,
                 omitted,
             };
             reports.push(Report::Frame(Box::new(frame)));
-            self.owes_frame = false;
+            self.is_frame_due = false;
             for (id, time) in std::mem::take(&mut self.frame_requests) {
                 match self.has_reached(time) {
-                    true => reports.push(Report::Done { id, result: Ok(Answer::Nothing) }),
+                    true => reports.push(Report::Done { id, result: Ok(LabResponse::Nothing) }),
                     false => self.frame_requests.push((id, time)),
                 }
             }
@@ -41,15 +41,15 @@ impl Conductor {
 
     /// Whether the next reports must include a frame, however recent the last one is.
     pub fn needs_frame(&self) -> bool {
-        // A lesson judges a command by the state that the page has when it learns of the command's
-        // end, so that state must not be older.
-        let is_judged = self.pace.lesson != LessonMode::Off
+        // A lesson checks a command against the state that the web UI has when the command exits,
+        // so that state must be up to date.
+        let has_lesson_exit = self.pace.lesson != LessonMode::Off
             && self.reports.iter().any(|report| matches!(report, Report::Exit { .. }));
-        let is_asked = self.frame_requests.iter().any(|(_, time)| self.has_reached(*time));
-        self.owes_frame || is_judged || is_asked
+        let is_requested = self.frame_requests.iter().any(|(_, time)| self.has_reached(*time));
+        self.is_frame_due || has_lesson_exit || is_requested
     }
 
-    /// Whether the trace has got anything but messages since the last frame.
+    /// Whether the trace has recorded anything other than messages since the last frame.
     pub fn has_new_events(&self) -> bool {
         self.trace.has_events
     }
@@ -72,23 +72,27 @@ impl Conductor {
             clients: self.clients.views(),
             links: self.links.views(),
             network: self.links.network,
-            hindered: self.links.hindered(),
+            hindered: self.links.restricted(),
             heartbeat_ms: self.boot.settings.heartbeat_ms,
             election_ms: self.boot.settings.election_ms,
             violations: self.checker.violations.clone(),
-            set_up: self.recorder.as_ref().map_or(0, |recorder| recorder.entries.set_up),
+            set_up: self
+                .recorder
+                .as_ref()
+                .map_or(0, |recorder| recorder.entry_labels.bootstrap_end),
             highest_commit: self.highest_commit,
         }
     }
 
-    /// The same with the labels of the latest entries, if a page shows the experiment.
+    /// Like `lab`, with the labels of the latest entries if the web UI displays the experiment.
     pub(super) fn labelled_lab(&self) -> Lab {
         let mut lab = self.lab();
         if let Some(recorder) = &self.recorder {
             for node in &mut lab.nodes {
-                node.tail = recorder.entries.tail(node.id, &node.log);
-                node.followers = recorder.chart.followers(node);
-                node.is_joining = self.operations.contains(&Operation::Add { node: node.id });
+                node.tail = recorder.entry_labels.tail(node.id, &node.log);
+                node.followers = recorder.diagram.followers(node);
+                node.is_joining =
+                    self.membership_changes.contains(&MembershipChange::Add { node: node.id });
                 if node.is_joining {
                     (node.condition, node.role) = (Condition::Starting, Role::Learner);
                 }
@@ -106,28 +110,29 @@ impl Conductor {
         leaders.max_by_key(|node| node.status.term).map(|node| node.number)
     }
 
-    /// Requests the hashes of the nodes' stores. When all have arrived, request `id` is answered.
-    pub(super) fn ask_hashes(&mut self, id: u64) {
+    /// Requests the hashes of the nodes' stores, and responds to request `id` when all have
+    /// arrived.
+    pub(super) fn request_hashes(&mut self, id: u64) {
         self.hash_requests.push(id);
         for node in self.nodes.values_mut() {
             node.status.store_hash = None;
-            // The hash is read from the disk.
+            // Computing the hash reads the disk, so skip nodes whose disk hangs.
             if node.condition == Condition::Up && !node.disk.hung.state {
                 node.inputs.push((self.now, Input::Hash));
-                self.hashes.insert(node.number);
+                self.pending_hashes.insert(node.number);
             }
         }
-        self.answer_hashes();
+        self.respond_to_hash_requests();
     }
 
-    /// Answers the requests for hashes if none is missing.
-    pub(super) fn answer_hashes(&mut self) {
-        if !self.hashes.is_empty() || self.hash_requests.is_empty() {
+    /// Responds to the pending hash requests once all hashes have arrived.
+    pub(super) fn respond_to_hash_requests(&mut self) {
+        if !self.pending_hashes.is_empty() || self.hash_requests.is_empty() {
             return;
         }
         let lab = self.labelled_lab();
         for id in std::mem::take(&mut self.hash_requests) {
-            self.answer(id, Ok(Answer::State(Box::new(lab.clone()))));
+            self.respond(id, Ok(LabResponse::State(Box::new(lab.clone()))));
         }
         for node in self.nodes.values_mut() {
             node.status.store_hash = None;

@@ -1,15 +1,15 @@
-//! A node's clock, which a visitor can make run fast or slow.
+//! A node's clock, which the user can make run fast or slow.
 
 use std::time::Duration;
 
 use crate::protocol::Nanos;
 
 /// The rate of a correct clock, in thousandths.
-pub(crate) const TRUE_RATE: u32 = 1000;
+pub(crate) const NORMAL_RATE: u32 = 1000;
 
 /// Converts between virtual time and the time that the node measures since its start.
 pub(super) struct Clock {
-    /// When the current rate began, in both times.
+    /// When the current rate took effect, in virtual time and in local time.
     since: Nanos,
     local_since: Nanos,
     permille: u64,
@@ -23,7 +23,7 @@ impl Default for Clock {
 
 impl Clock {
     pub(super) fn starting_at(now: Nanos) -> Clock {
-        Clock { since: now, local_since: 0, permille: TRUE_RATE.into() }
+        Clock { since: now, local_since: 0, permille: NORMAL_RATE.into() }
     }
 
     /// Makes the clock run at `permille` thousandths of the correct speed from `now` on.
@@ -34,18 +34,18 @@ impl Clock {
     }
 
     fn local_nanos(&self, now: Nanos) -> Nanos {
-        self.local_since + scale(now.saturating_sub(self.since), self.permille, TRUE_RATE.into())
+        self.local_since + scale(now.saturating_sub(self.since), self.permille, NORMAL_RATE.into())
     }
 
-    pub(super) fn local(&self, now: Nanos) -> Duration {
+    pub(super) fn to_local(&self, now: Nanos) -> Duration {
         Duration::from_nanos(self.local_nanos(now))
     }
 
-    /// The first virtual time at which the clock shows `local`.
-    pub(super) fn global(&self, local: Duration) -> Nanos {
+    /// The first virtual time at which the clock shows `to_local`.
+    pub(super) fn to_virtual(&self, local: Duration) -> Nanos {
         let local = u64::try_from(local.as_nanos()).unwrap_or(Nanos::MAX);
         let ahead = local.saturating_sub(self.local_since);
-        let mut at = self.since + scale(ahead, TRUE_RATE.into(), self.permille);
+        let mut at = self.since + scale(ahead, NORMAL_RATE.into(), self.permille);
         if self.local_nanos(at) < local {
             at += 1;
         }
@@ -68,9 +68,9 @@ mod tests {
             clock.set_rate(5_000_000, permille);
             for local in [4_999_000, 5_000_001, 77_777_777, 9_000_000_000] {
                 let local = Duration::from_nanos(local);
-                let at = clock.global(local);
-                assert!(clock.local(at) >= local, "{permille}");
-                assert!(at <= 5_000_000 || clock.local(at - 1) < local, "{permille}");
+                let at = clock.to_virtual(local);
+                assert!(clock.to_local(at) >= local, "{permille}");
+                assert!(at <= 5_000_000 || clock.to_local(at - 1) < local, "{permille}");
             }
         }
     }

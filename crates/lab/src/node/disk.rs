@@ -1,68 +1,68 @@
-//! The disk of a node in the laboratory: passes operations to another disk, and causes faults.
+//! A laboratory node's disk: wraps another disk, and injects faults.
 
 use std::io;
 use std::sync::Arc;
 
 use coracle_core::platform::{Disk, File};
 
-use super::Shared;
+use super::SharedState;
 use super::tamper::COPY_PREFIX;
-use super::unsynced::Change;
+use super::unsynced::FileChange;
 use crate::protocol::Fault;
 
 /// The free space that a disk reports. A fault fills the disk without warning.
 const FREE_BYTES: u64 = 1 << 40;
 
-/// A disk that can be full, fail, and lose its power.
+/// A disk that can be full, fail, and lose power.
 pub(super) struct LabDisk {
-    pub(super) below: Arc<dyn Disk>,
-    shared: Arc<Shared>,
+    pub(super) inner: Arc<dyn Disk>,
+    shared: Arc<SharedState>,
 }
 
 struct LabFile {
     name: String,
-    below: Arc<dyn File>,
-    shared: Arc<Shared>,
+    inner: Arc<dyn File>,
+    shared: Arc<SharedState>,
 }
 
 impl LabDisk {
-    pub(super) fn new(below: Arc<dyn Disk>, shared: Arc<Shared>) -> LabDisk {
-        LabDisk { below, shared }
+    pub(super) fn new(inner: Arc<dyn Disk>, shared: Arc<SharedState>) -> LabDisk {
+        LabDisk { inner, shared }
     }
 }
 
-fn failure(text: &str) -> io::Error {
+fn io_error(text: &str) -> io::Error {
     io::Error::other(text.to_owned())
 }
 
-impl Shared {
+impl SharedState {
     fn check_power(&self) -> io::Result<()> {
         match self.lock().power_is_off {
-            true => Err(failure("the disk has no power")),
+            true => Err(io_error("the disk has no power")),
             false => Ok(()),
         }
     }
 
-    /// Begins an operation that changes a file. A planned fault may make it fail.
-    fn begin(&self) -> io::Result<()> {
+    /// Called before each operation that changes a file. Fails if the planned fault is due.
+    fn check_planned_fault(&self) -> io::Result<()> {
         self.check_power()?;
         let mut state = self.lock();
-        match &mut state.fault {
+        match &mut state.planned_fault {
             Some(Fault::PowerLoss(left) | Fault::DiskError(left)) if *left > 0 => *left -= 1,
             Some(Fault::PowerLoss(_)) => {
                 state.power_is_off = true;
-                return Err(failure("the disk lost its power"));
+                return Err(io_error("the disk lost its power"));
             }
             Some(_) => {
-                state.fault = None;
-                return Err(failure("the disk failed"));
+                state.planned_fault = None;
+                return Err(io_error("the disk failed"));
             }
             None => {}
         }
         Ok(())
     }
 
-    fn check_room(&self) -> io::Result<()> {
+    fn check_space(&self) -> io::Result<()> {
         match self.lock().disk.full {
             true => Err(io::ErrorKind::StorageFull.into()),
             false => Ok(()),
@@ -73,12 +73,12 @@ impl Shared {
 impl Disk for LabDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
         self.shared.check_power()?;
-        let below = self.below.open(name, create)?;
-        Ok(Arc::new(LabFile { name: name.to_owned(), below, shared: self.shared.clone() }))
+        let inner = self.inner.open(name, create)?;
+        Ok(Arc::new(LabFile { name: name.to_owned(), inner, shared: self.shared.clone() }))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let mut names = self.below.list()?;
+        let mut names = self.inner.list()?;
         names.retain(|name| !name.starts_with(COPY_PREFIX));
         Ok(names)
     }
@@ -86,7 +86,7 @@ impl Disk for LabDisk {
     fn remove(&self, name: &str) -> io::Result<()> {
         self.shared.check_power()?;
         self.shared.lock().unsynced.forget(name);
-        self.below.remove(name)
+        self.inner.remove(name)
     }
 
     fn free_bytes(&self, _: &str) -> Option<u64> {
@@ -97,22 +97,22 @@ impl Disk for LabDisk {
 impl LabFile {
     /// Changes the file, and stores what a power loss would restore.
     fn change(&self, offset: u64, data: Option<&[u8]>) -> io::Result<()> {
-        self.shared.begin()?;
-        self.shared.check_room()?;
-        if self.shared.lock().unsynced.is_kept {
-            let change = Change::of(&*self.below, offset, data)?;
+        self.shared.check_planned_fault()?;
+        self.shared.check_space()?;
+        if self.shared.lock().unsynced.is_enabled {
+            let change = FileChange::capture(&*self.inner, offset, data)?;
             self.shared.lock().unsynced.push(&self.name, change);
         }
         match data {
-            Some(data) => self.below.write_at(offset, data),
-            None => self.below.set_len(offset),
+            Some(data) => self.inner.write_at(offset, data),
+            None => self.inner.set_len(offset),
         }
     }
 }
 
 impl File for LabFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        self.below.read_at(offset, buffer)
+        self.inner.read_at(offset, buffer)
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -124,20 +124,20 @@ impl File for LabFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.below.len()
+        self.inner.len()
     }
 
     fn sync(&self) -> io::Result<()> {
-        let begun = self.shared.begin();
+        let started = self.shared.check_planned_fault();
         let mut state = self.shared.lock();
-        if begun.is_err() && !state.power_is_off {
+        if started.is_err() && !state.power_is_off {
             // As if the kernel had dropped the unsynced pages: reads return the earlier content
             // from now on.
-            state.unsynced.lose(&self.name, &*self.below)?;
+            state.unsynced.lose(&self.name, &*self.inner)?;
         }
-        begun?;
+        started?;
         state.unsynced.forget(&self.name);
         drop(state);
-        self.below.sync()
+        self.inner.sync()
     }
 }

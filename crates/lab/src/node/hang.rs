@@ -1,11 +1,11 @@
-//! A disk that hangs: the jobs of the workers that use it wait until it continues.
+//! Simulates a hung disk: the jobs of the workers that use it are held until it recovers.
 
 use std::sync::Arc;
 
 use coracle_core::platform::Worker;
 use coracle_core::platform::step::StepWorker;
 
-use super::Shared;
+use super::SharedState;
 use crate::protocol::DiskFaults;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -16,9 +16,9 @@ pub(super) type HeldJobs = Vec<(DiskWorker, Job)>;
 /// A worker that starts no new job while its files hang.
 #[derive(Clone)]
 pub(super) struct DiskWorker {
-    pub(super) below: Arc<StepWorker>,
-    pub(super) shared: Arc<Shared>,
-    /// Whether it writes the log, and not the state.
+    pub(super) inner: Arc<StepWorker>,
+    pub(super) shared: Arc<SharedState>,
+    /// Whether the worker writes the WAL, as opposed to the backend.
     pub(super) writes_log: bool,
 }
 
@@ -30,12 +30,12 @@ impl Worker for DiskWorker {
             state.held_jobs.push((self.clone(), job));
         } else {
             drop(state);
-            self.below.submit(job);
+            self.inner.submit(job);
         }
     }
 }
 
-impl Shared {
+impl SharedState {
     /// Changes the faults of the disk, and starts the jobs whose files no longer hang.
     pub(super) fn set_disk(&self, faults: DiskFaults) {
         self.lock().disk = faults;

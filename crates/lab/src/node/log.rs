@@ -1,11 +1,11 @@
-//! Formats the node's log as the server does: a JSON object in each line.
+//! Formats the node's log as the server does: one JSON object per line.
 
 use coracle_core::logging::{Line, Value};
 use serde_json::Value as Json;
 
-use crate::protocol::{Nanos, Stopped};
+use crate::protocol::{ExitReason, Nanos};
 
-/// The text of a line. Virtual time begins on 2026-01-01.
+/// Formats one log line. Virtual time starts on 2026-01-01.
 pub(super) fn format(at: Nanos, line: Line) -> String {
     let (seconds, micros) = (at / 1_000_000_000, at / 1_000 % 1_000_000);
     let (day, hour, minute) = (seconds / 86_400 + 1, seconds / 3_600 % 24, seconds / 60 % 60);
@@ -22,20 +22,22 @@ pub(super) fn format(at: Nanos, line: Line) -> String {
     text + "}\n"
 }
 
-/// The last line of a server that ends in this way.
-pub(super) fn last_line(stopped: &Stopped, has_started: bool) -> Option<Line> {
+/// The last line that a server logs when it exits for this reason.
+pub(super) fn exit_line(stopped: &ExitReason, has_started: bool) -> Option<Line> {
     const REMOVED: &str = "the member has been permanently removed from the cluster";
     let (level, message, name, value) = match stopped {
-        Stopped::Removed => ("warn", "server error", "error", REMOVED),
-        Stopped::Failed(why) if has_started => ("fatal", "the member must stop", "reason", &**why),
-        Stopped::Failed(why) => ("fatal", "failed to start etcd", "error", &**why),
-        Stopped::Damaged => return None,
+        ExitReason::Removed => ("warn", "server error", "error", REMOVED),
+        ExitReason::Failed(why) if has_started => {
+            ("fatal", "the member must stop", "reason", &**why)
+        }
+        ExitReason::Failed(why) => ("fatal", "failed to start etcd", "error", &**why),
+        ExitReason::Damaged => return None,
     };
     Some(Line { level, message: message.into(), fields: vec![(name, Value::Text(value.into()))] })
 }
 
-/// The line of a server that an operator stops.
-pub(crate) fn terminated(at: Nanos) -> String {
+/// The line that a server logs when an operator stops it.
+pub(crate) fn sigterm_line(at: Nanos) -> String {
     let fields = vec![("signal", Value::Text("terminated".into()))];
     format(at, Line { level: "info", message: "received signal; shutting down".into(), fields })
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::LabNode;
 
-pub(super) fn text(node: &LabNode, sync_time: Duration) -> String {
+pub(super) fn render(node: &LabNode, sync_time: Duration) -> String {
     let info = node.info();
     let unsigned = |number: i64| u64::try_from(number).unwrap_or(0);
     let numbers = [
@@ -28,7 +28,7 @@ pub(super) fn text(node: &LabNode, sync_time: Duration) -> String {
     let mut text: String = numbers.map(|(name, value)| format!("etcd_{name} {value}\n")).concat();
     let seconds = sync_time.as_secs_f64();
     text += &format!("etcd_disk_wal_fsync_duration_seconds_sum {seconds:.3}\n");
-    for id in node.others() {
+    for id in node.peer_ids() {
         let failures = node.meters().peer(id).send_failures.get();
         text += &format!("etcd_network_peer_sent_failures_total{{To=\"{id:x}\"}} {failures}\n");
     }

@@ -8,8 +8,8 @@
 mod clock;
 mod disk;
 mod hang;
+mod introspection;
 pub(crate) mod log;
-mod look;
 mod metrics;
 mod passwords;
 mod platform;
@@ -40,33 +40,33 @@ use futures_channel::oneshot;
 use prost::Message;
 
 use self::clock::Clock;
-pub(crate) use self::clock::TRUE_RATE;
+pub(crate) use self::clock::NORMAL_RATE;
 use self::disk::LabDisk;
 use self::hang::HeldJobs;
-use self::platform::Lab;
+use self::platform::LabPlatform;
 pub(crate) use self::platform::member_url;
-pub use self::platform::number_at;
-use self::rpc::Calls;
-use self::tamper::{keep_copy, tamper};
-use self::timer::Timer;
-use self::unsynced::Unsynced;
+pub use self::platform::node_at_url;
+use self::rpc::OpenCalls;
+use self::tamper::{save_copy, tamper};
+use self::timer::ElectionTimer;
+use self::unsynced::UnsyncedWrites;
 use crate::conductor::is_client;
-use crate::looks::Watch;
 use crate::protocol::{
-    Body, ClientCall, DiskFaults, Fault, Input, LastWrite, Nanos, NodeNumber, NodeSetup,
-    NodeStatus, Packet, Refusal, StepInput, StepOutput, Stopped, Tamper, Tuning,
+    Body, ClientCall, DiskFaults, DiskTampering, ExitReason, Fault, Input, LastWrite, Nanos,
+    NodeNumber, NodeSetup, NodeStatus, Packet, PutRejection, StepInput, StepOutput, Tuning,
 };
+use crate::queries::Watch;
 
 /// The node that runs in a process.
 pub(crate) type LabNode = coracle_step_node::StepNode;
 
 /// The tag of the node's tasks, so that all of them can be dropped together.
-const TAG: Tag = 1;
-/// How much of the log's files is allocated in advance.
+const TASK_TAG: Tag = 1;
+/// How many bytes of each WAL file are preallocated.
 const PREALLOCATE_BYTES: u64 = 64 * 1024;
 /// Page cache of the state backend, in bytes.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
-/// All values stay in one file, so that saved experiments take the same course in every release.
+/// Keeps all values in one file, so that saved experiments replay identically in every release.
 pub(crate) const LIMITS: Limits = Limits { large_value_bytes: usize::MAX, ..Limits::DEFAULT };
 /// See [`Tuning::low_limits`](crate::protocol::Tuning::low_limits).
 const LOW_LIMITS: Limits = Limits {
@@ -78,74 +78,75 @@ const LOW_LIMITS: Limits = Limits {
 };
 /// The low limits of the simulator, whose nodes also lose unsynced writes.
 const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, step_keys: 3, ..LOW_LIMITS };
-/// With [`Tuning::low_backlog_limits`](crate::protocol::Tuning::low_backlog_limits). It exceeds the
-/// 1,024 entries that openraft prefetches, so that its queue of commits is used too.
+/// The commit-apply gap with
+/// [`Tuning::low_backlog_limits`](crate::protocol::Tuning::low_backlog_limits). It exceeds the
+/// 1,024 entries that openraft prefetches, so that openraft's commit queue is exercised too.
 pub const LOW_COMMIT_APPLY_GAP: u64 = 1_200;
 
 /// A process: a disk, and at most one node that uses it.
 pub struct NodeProcess {
     disk: Arc<LabDisk>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     executor: Executor,
     clock: Clock,
     setup: Option<NodeSetup>,
-    calls: Calls,
+    calls: OpenCalls,
     last_write: Option<LastWrite>,
     /// The revision for which `last_write` was read.
-    written: i64,
+    last_write_revision: i64,
 }
 
-/// What the node's tasks share with the process.
+/// The state that the node's tasks share with the process.
 #[derive(Default)]
-pub(crate) struct Shared {
-    state: Mutex<State>,
+pub(crate) struct SharedState {
+    state: Mutex<ProcessState>,
 }
 
 #[derive(Default)]
-pub(crate) struct State {
+pub(crate) struct ProcessState {
     /// The virtual time, not the time of the node's clock.
     pub(crate) now: Nanos,
     pub(crate) packets: Vec<Packet>,
     pub(crate) events: Vec<(Nanos, Event)>,
     pub(crate) callers: Vec<(u32, ClientCall)>,
     log: Vec<String>,
-    /// When each other node last answered a call, or its silence was logged.
-    pub(crate) answered: BTreeMap<NodeNumber, Nanos>,
+    /// When each peer last responded to a call, or was last logged as unresponsive.
+    pub(crate) last_response_at: BTreeMap<NodeNumber, Nanos>,
     /// The client's call that the node currently handles.
     pub(crate) caller: Option<ClientCall>,
     pub(crate) disk: DiskFaults,
     held_jobs: HeldJobs,
     /// How long the client of a new watch stream takes to read each response.
-    pub(crate) watch_pause: Duration,
-    /// The fault that will occur in one of the next operations of the disk.
-    pub(crate) fault: Option<Fault>,
-    /// There is no power: nothing reaches the disk or the network.
+    pub(crate) watch_read_delay: Duration,
+    /// The fault to inject into one of the next disk operations.
+    pub(crate) planned_fault: Option<Fault>,
+    /// Whether a power loss has happened, after which nothing reaches the disk or the network.
     pub(crate) power_is_off: bool,
-    /// Whether the disk knows its free space. Only the retention for lagging members needs that.
+    /// Whether the disk reports its free space. Only log retention for lagging members needs that.
     pub(crate) reports_free_space: bool,
-    pub(crate) unsynced: Unsynced,
+    pub(crate) unsynced: UnsyncedWrites,
     /// When the latest sync of the log ends, on the node's clock.
     pub(crate) sync_ends: Duration,
-    /// The sum of all syncs' latencies. The node cannot measure them, because a job of the disk
-    /// waits for its latency before it begins.
+    /// The total latency of all syncs. The node cannot measure it, because a disk job's latency
+    /// elapses before the job starts.
     pub(crate) sync_time: Duration,
-    /// Calls to other members that wait for an answer.
-    pub(crate) waiting: BTreeMap<u64, (NodeNumber, oneshot::Sender<PeerResponse>)>,
+    /// Calls to peers that are waiting for a response.
+    pub(crate) pending_calls: BTreeMap<u64, (NodeNumber, oneshot::Sender<PeerResponse>)>,
     pub(crate) next_call: u64,
     pub(crate) node: Option<Arc<LabNode>>,
-    /// Takes the place of the node while its files are repaired.
+    /// The online repair that runs instead of the node while its files are being repaired.
     repair: Option<Arc<Repair>>,
     /// All watchers, by client, call and watcher id.
     pub(crate) watches: BTreeMap<(NodeNumber, u64, i64), Watch>,
-    stopped: Option<Stopped>,
+    exit_reason: Option<ExitReason>,
     store_hash: Option<u32>,
-    pub(crate) timer: Timer,
-    /// Since when entries have waited without any commit, and the index of the last one.
+    pub(crate) timer: ElectionTimer,
+    /// Since when entries have been waiting without any commit, and the index of the last entry.
     uncommitted: Option<(Nanos, u64)>,
 }
 
-impl State {
-    /// 0 while it is not known.
+impl ProcessState {
+    /// The node's member ID, or 0 while it is unknown.
     pub(crate) fn member_id(&self) -> u64 {
         let repaired = || self.repair.as_ref().map_or(0, |repair| repair.identity().member_id);
         self.node.as_ref().map_or_else(repaired, |node| node.member_id())
@@ -160,8 +161,8 @@ impl State {
     }
 }
 
-impl Shared {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+impl SharedState {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ProcessState> {
         self.state.lock()
     }
 
@@ -175,11 +176,11 @@ impl Shared {
     }
 }
 
-impl Listener for Shared {
+impl Listener for SharedState {
     fn event(&self, event: Event) {
         let mut state = self.lock();
         let now = state.now;
-        state.timer.follow(&event, now);
+        state.timer.on_event(&event, now);
         state.uncommitted = match (&event, state.uncommitted) {
             (Event::Note(Note::Entry { index, .. }), before) => {
                 Some((before.map_or(now, |(since, _)| since), *index))
@@ -197,28 +198,29 @@ impl Listener for Shared {
 }
 
 impl Drop for NodeProcess {
-    /// Ends the tasks and the node. They refer to each other, so they would not be freed otherwise.
+    /// Drops the tasks and the node explicitly, because they form a reference cycle and would
+    /// otherwise leak.
     fn drop(&mut self) {
-        self.executor.crash(TAG);
+        self.executor.crash(TASK_TAG);
         let node = self.shared.lock().take_node();
-        self.executor.enter(TAG, || drop(node));
-        self.executor.enter(TAG, || drop(self.shared.take_held_jobs()));
+        self.executor.enter(TASK_TAG, || drop(node));
+        self.executor.enter(TASK_TAG, || drop(self.shared.take_held_jobs()));
     }
 }
 
 impl NodeProcess {
     /// A process without a node. Its first input must be [`Input::Start`].
     pub fn new(disk: Arc<dyn Disk>) -> NodeProcess {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(SharedState::default());
         NodeProcess {
             disk: Arc::new(LabDisk::new(disk, shared.clone())),
             shared,
             executor: Executor::new(0),
             clock: Clock::default(),
             setup: None,
-            calls: Calls::default(),
+            calls: OpenCalls::default(),
             last_write: None,
-            written: 0,
+            last_write_revision: 0,
         }
     }
 
@@ -235,12 +237,12 @@ impl NodeProcess {
                 break;
             };
             self.run_at(at);
-            // The node receives all inputs of one moment together, as a server reads all data that
-            // has arrived. Writes of one moment therefore share a sync of the log and a message to
-            // each follower.
+            // The node receives all inputs with the same timestamp together, as a server reads all
+            // data that has arrived. Simultaneous writes are therefore batched into one WAL sync
+            // and one message to each follower.
             let mut any = false;
             while let Some((_, input)) = inputs.next_if(|(time, _)| *time <= at) {
-                self.take(at, input);
+                self.handle_input(at, input);
                 any = true;
             }
             if any {
@@ -256,51 +258,51 @@ impl NodeProcess {
         state.now = state.now.max(at);
         let now = state.now;
         drop(state);
-        self.executor.advance_to(self.clock.local(now));
+        self.executor.advance_to(self.clock.to_local(now));
     }
 
     fn run_at(&mut self, at: Nanos) {
         self.set_time(at);
         let lines = logging::capture(|| self.executor.run_until_idle());
         self.shared.lock().log(lines);
-        self.end_if_stopped();
+        self.exit_if_stopped();
     }
 
     fn next_timer(&self) -> Option<Nanos> {
         let local = self.executor.next_timer()?;
-        // A timer that ended while the process was paused is due now.
-        Some(self.clock.global(local).max(self.shared.lock().now))
+        // A timer that expired while the process was paused is due now.
+        Some(self.clock.to_virtual(local).max(self.shared.lock().now))
     }
 
-    fn take(&mut self, at: Nanos, input: Input) {
+    fn handle_input(&mut self, at: Nanos, input: Input) {
         match input {
             Input::Start(setup) => self.start(at, *setup),
             Input::Packet { from, body } => self.receive(from, body),
             Input::Disk(faults) => self.shared.set_disk(faults),
             Input::Fault(Fault::KeepCopy) => {
-                // If the disk has no space for the copy, there is none.
-                let _ = keep_copy(&*self.disk.below);
+                // If the disk has no space for the copy, carry on without one.
+                let _ = save_copy(&*self.disk.inner);
             }
-            // These fail only if the file is unusable anyway.
+            // Tampering fails only if the file is unusable anyway.
             Input::Fault(Fault::FlipBitLive(bit)) => {
-                _ = tamper(&self.disk.below, Tamper::FlipBit(bit))
+                _ = tamper(&self.disk.inner, DiskTampering::FlipBit(bit))
             }
             Input::Fault(Fault::CutFileLive(at)) => {
-                _ = tamper(&self.disk.below, Tamper::CutFile(at))
+                _ = tamper(&self.disk.inner, DiskTampering::CutFile(at))
             }
-            Input::Fault(fault) => self.shared.lock().fault = Some(fault),
+            Input::Fault(fault) => self.shared.lock().planned_fault = Some(fault),
             Input::Clock { permille } => self.clock.set_rate(at, permille),
             Input::Disconnect { node: peer, member } => {
-                self.shared.lock().waiting.retain(|_, (to, _)| *to != peer);
-                self.with_node(move |node| async move { node.peer_ended(member) });
+                self.shared.lock().pending_calls.retain(|_, (to, _)| *to != peer);
+                self.with_node(move |node| async move { node.peer_exited(member) });
             }
             Input::SlowWatchers { millis } => {
-                self.shared.lock().watch_pause = Duration::from_millis(millis.into());
+                self.shared.lock().watch_read_delay = Duration::from_millis(millis.into());
             }
             Input::Elect => self.with_node(|node| async move { node.campaign().await }),
             Input::Transfer { to } => self.with_node(move |node| async move {
                 if let Some(target_id) = member_named(&node, to).await {
-                    // The nodes' roles show whether it succeeded.
+                    // The nodes' roles show whether the transfer succeeded.
                     let _ =
                         node.move_leader(&Caller::Internal, MoveLeaderRequest { target_id }).await;
                 }
@@ -308,9 +310,9 @@ impl NodeProcess {
             Input::Hash => {
                 let shared = self.shared.clone();
                 self.with_node(move |node| async move {
-                    let answer =
+                    let response =
                         node.hash_kv(&Caller::Internal, HashKvRequest { revision: 0 }).await;
-                    shared.lock().store_hash = answer.ok().map(|answer| answer.hash);
+                    shared.lock().store_hash = response.ok().map(|response| response.hash);
                 });
             }
         }
@@ -323,86 +325,89 @@ impl NodeProcess {
     {
         let node = self.shared.lock().node.clone();
         if let Some(node) = node {
-            self.executor.spawn(TAG, task(node));
+            self.executor.spawn(TASK_TAG, task(node));
         }
     }
 
     fn start(&mut self, at: Nanos, setup: NodeSetup) {
         self.executor = Executor::new(setup.seed);
         self.clock = Clock::starting_at(at);
-        self.written = 0;
+        self.last_write_revision = 0;
         {
             let mut state = self.shared.lock();
             state.disk = setup.disk;
             state.reports_free_space = setup.tuning.keeps_log_for_lagging;
             state.next_call = u64::from(setup.incarnation) << 32;
             if setup.tuning.loses_unsynced {
-                state.unsynced.keep(setup.seed);
+                state.unsynced.enable(setup.seed);
             }
         }
         if let Some(kind) = setup.tamper
-            && let Err(error) = tamper(&self.disk.below, kind)
+            && let Err(error) = tamper(&self.disk.inner, kind)
         {
             let reason = format!("the disk could not be changed: {error}");
-            self.shared.lock().stopped = Some(Stopped::Failed(reason));
+            self.shared.lock().exit_reason = Some(ExitReason::Failed(reason));
             return;
         }
-        let lab = Lab::new(&setup, self.executor.clone(), self.disk.clone(), self.shared.clone());
+        let platform =
+            LabPlatform::new(&setup, self.executor.clone(), self.disk.clone(), self.shared.clone());
         let config = config(&setup);
         self.setup = Some(setup);
         let shared = self.shared.clone();
-        self.executor.spawn(TAG, async move {
-            let reason = match start_or_repair(config, Arc::new(lab), &shared).await {
+        self.executor.spawn(TASK_TAG, async move {
+            let reason = match start_or_repair(config, Arc::new(platform), &shared).await {
                 Ok(node) => {
                     shared.lock().node = Some(node.clone());
                     match node.stopped().await {
-                        StopReason::Removed => Stopped::Removed,
-                        StopReason::Damaged(_) => Stopped::Damaged,
-                        StopReason::Fatal(reason) => Stopped::Failed(reason),
-                        StopReason::Shutdown => Stopped::Failed("it was shut down".to_owned()),
+                        StopReason::Removed => ExitReason::Removed,
+                        StopReason::Damaged(_) => ExitReason::Damaged,
+                        StopReason::Fatal(reason) => ExitReason::Failed(reason),
+                        StopReason::Shutdown => ExitReason::Failed("it was shut down".to_owned()),
                     }
                 }
                 Err(error) => {
                     if let Some(why) = start_failure(&error) {
                         shared.event(Event::Note(Note::StartFailed { why }));
                     }
-                    Stopped::Failed(error.to_string())
+                    ExitReason::Failed(error.to_string())
                 }
             };
-            shared.lock().stopped = Some(reason);
+            shared.lock().exit_reason = Some(reason);
         });
     }
 
-    /// Ends all tasks of a node that has stopped by itself, as if its process had exited.
-    fn end_if_stopped(&mut self) {
+    /// Drops all tasks of a node that has stopped on its own, as if its process had exited.
+    fn exit_if_stopped(&mut self) {
         let power_is_off = self.shared.lock().power_is_off;
         if power_is_off {
-            let reason = Stopped::Failed("the power went out".to_owned());
-            self.shared.lock().stopped = Some(reason);
+            let reason = ExitReason::Failed("the power went out".to_owned());
+            self.shared.lock().exit_reason = Some(reason);
         }
-        let reason = match &self.shared.lock().stopped {
-            Some(Stopped::Removed) => "it was removed from the cluster".to_owned(),
-            Some(Stopped::Failed(reason)) => reason.clone(),
-            Some(Stopped::Damaged) => "one of its files is damaged".to_owned(),
+        let reason = match &self.shared.lock().exit_reason {
+            Some(ExitReason::Removed) => "it was removed from the cluster".to_owned(),
+            Some(ExitReason::Failed(reason)) => reason.clone(),
+            Some(ExitReason::Damaged) => "one of its files is damaged".to_owned(),
             None => return,
         };
         if self.setup.take().is_some() {
             if !power_is_off {
                 let mut state = self.shared.lock();
-                let last =
-                    state.stopped.as_ref().and_then(|it| log::last_line(it, state.node.is_some()));
+                let last = state
+                    .exit_reason
+                    .as_ref()
+                    .and_then(|it| log::exit_line(it, state.node.is_some()));
                 state.log(last);
             }
-            self.calls.refuse_all(&self.shared);
+            self.calls.fail_all(&self.shared);
             // Dropped after the lock is released, because its destructor may need the lock.
             let node = self.shared.lock().take_node();
             drop(node);
-            self.executor.crash(TAG);
-            self.executor.enter(TAG, || drop(self.shared.take_held_jobs()));
+            self.executor.crash(TASK_TAG);
+            self.executor.enter(TASK_TAG, || drop(self.shared.take_held_jobs()));
             self.executor = Executor::new(0);
             if power_is_off {
                 // If this fails, the next start fails too, and reports the error.
-                let _ = self.shared.lock().unsynced.lose_all(&*self.disk.below);
+                let _ = self.shared.lock().unsynced.lose_all(&*self.disk.inner);
             }
             self.shared.event(Event::Stopped { reason });
         }
@@ -414,13 +419,13 @@ impl NodeProcess {
             Body::PeerRequest { call, member, to, data } => {
                 // Messages to an earlier member with this node number are ignored.
                 if let Some(node) = node.filter(|node| [0, node.member_id()].contains(&to)) {
-                    return self.answer_peer(node, from, call, member, data);
+                    return self.handle_peer_request(node, from, call, member, data);
                 }
                 let repair = self.shared.lock().repair.clone();
                 if let Some(repair) = repair.filter(|repair| repair.identity().member_id == to)
                     && let Ok(request) = PeerRequest::decode(Bytes::from(data))
                 {
-                    let data = repair.answer(member, request).encode_to_vec();
+                    let data = repair.handle_peer(member, request).encode_to_vec();
                     self.shared.send(from, Body::PeerAnswer { call, data });
                 }
             }
@@ -428,25 +433,32 @@ impl NodeProcess {
                 let waiting = {
                     let mut state = self.shared.lock();
                     let now = state.now;
-                    state.answered.insert(from, now);
-                    state.waiting.remove(&call)
+                    state.last_response_at.insert(from, now);
+                    state.pending_calls.remove(&call)
                 };
-                if let (Some((_, waiting)), Ok(answer)) =
+                if let (Some((_, waiting)), Ok(response)) =
                     (waiting, PeerResponse::decode(Bytes::from(data)))
                 {
                     // Fails if the caller has stopped waiting.
-                    let _ = waiting.send(answer);
+                    let _ = waiting.send(response);
                 }
             }
             body if is_client(from) => {
-                self.calls.receive(&self.executor, TAG, &self.shared, node.as_ref(), from, body);
+                self.calls.receive(
+                    &self.executor,
+                    TASK_TAG,
+                    &self.shared,
+                    node.as_ref(),
+                    from,
+                    body,
+                );
             }
-            // Clients send these, but not to members.
+            // The remaining packets are between clients and nodes, so ignore them from a peer.
             _ => {}
         }
     }
 
-    fn answer_peer(
+    fn handle_peer_request(
         &self,
         node: Arc<LabNode>,
         from: NodeNumber,
@@ -457,14 +469,14 @@ impl NodeProcess {
         let Ok(request) = PeerRequest::decode(Bytes::from(data)) else { return };
         let restarts_timer = platform::restarts_timer(&request);
         let shared = self.shared.clone();
-        self.executor.spawn(TAG, async move {
-            let answer = coracle_step_node::handle_peer(&node, member, request).await;
-            if restarts_timer && platform::accepted(&answer) {
+        self.executor.spawn(TASK_TAG, async move {
+            let response = coracle_step_node::handle_peer(&node, member, request).await;
+            if restarts_timer && platform::is_accepted(&response) {
                 let mut state = shared.lock();
                 let now = state.now;
                 state.timer.restart(now);
             }
-            shared.send(from, Body::PeerAnswer { call, data: answer.encode_to_vec() });
+            shared.send(from, Body::PeerAnswer { call, data: response.encode_to_vec() });
         });
     }
 
@@ -485,7 +497,7 @@ impl NodeProcess {
 
     fn status(&self) -> NodeStatus {
         let mut state = self.shared.lock();
-        let stopped = state.stopped.clone();
+        let stopped = state.exit_reason.clone();
         let store_hash = state.store_hash.take();
         let Some(node) = &state.node else {
             return NodeStatus { stopped, ..NodeStatus::default() };
@@ -504,11 +516,11 @@ impl NodeProcess {
             election: state.timer.span(&self.clock, state.now),
             stall: state.timer.stall(),
             last_write: self.last_write.clone().map(Box::new),
-            disk_busy_until: self.clock.global(state.sync_ends),
+            disk_busy_until: self.clock.to_virtual(state.sync_ends),
             uncommitted_since: state.uncommitted.map(|(since, _)| since),
-            refusal: node.quota_guard().put_refusal().map(|error| match error {
-                Error::Corrupt => Refusal::Corrupt,
-                _ => Refusal::NoSpace,
+            refusal: node.quota_guard().put_rejection().map(|error| match error {
+                Error::Corrupt => PutRejection::Corrupt,
+                _ => PutRejection::NoSpace,
             }),
             stopped,
             store_hash,
@@ -516,7 +528,7 @@ impl NodeProcess {
     }
 }
 
-/// The same as [`NodeProcess::step`], for hosts that exchange bytes (in the format of postcard).
+/// Like [`NodeProcess::step`], for hosts that exchange postcard-encoded bytes.
 ///
 /// # Errors
 /// If `input` is not an encoded [`StepInput`].
@@ -526,13 +538,14 @@ pub fn step_bytes(process: &mut NodeProcess, input: &[u8]) -> Result<Vec<u8>, St
 
 async fn start_or_repair(
     config: NodeConfig,
-    lab: Arc<Lab>,
-    shared: &Shared,
+    platform: Arc<LabPlatform>,
+    shared: &SharedState,
 ) -> Result<Arc<LabNode>, StartError> {
     loop {
-        let started = coracle_step_node::start(config.clone(), lab.clone()).await;
-        let after =
-            |error| Repair::after::<StepRuntime>(error, config.clone(), lab.clone()).map(Arc::new);
+        let started = coracle_step_node::start(config.clone(), platform.clone()).await;
+        let after = |error| {
+            Repair::for_error::<StepRuntime>(error, config.clone(), platform.clone()).map(Arc::new)
+        };
         let Some(repair) = started.as_ref().err().and_then(after) else { return started };
         shared.lock().repair = Some(repair.clone());
         let is_repaired = repair.run().await;
@@ -571,7 +584,8 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         awaits_vote_sync: tuning.awaits_vote_sync,
         keeps_log_for_lagging: tuning.keeps_log_for_lagging,
         streams_catch_up: tuning.streams_catch_up,
-        // Simulated clients are slower than real ones, so the delay grows with the heartbeats.
+        // Simulated clients are slower than real ones, so the delay scales with the heartbeat
+        // interval.
         commit_notice_delay: Duration::from_millis(match tuning.server_timing {
             true => (setup.heartbeat_ms / 10).into(),
             false => 0,
@@ -582,16 +596,17 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         pre_vote: tuning.pre_vote,
         lease_reads: tuning.lease_reads,
         self_healing: setup.self_healing,
-        // Only the simulator damages the files of a running node.
+        // Only the simulator corrupts the files of a running node.
         scrub_interval: Duration::from_secs(if tuning.loses_unsynced { 3 } else { 0 }),
-        // Lessons show which of Raft's rules a forgetful disk breaks.
+        // Lessons trust the disks, to show which of Raft's rules break if a disk loses synced
+        // writes.
         trusts_disks: !tuning.loses_unsynced,
         compare_interval: Duration::from_secs(tuning.compare_seconds.unwrap_or(0).into()),
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
         limits: limits(tuning),
         // With a low limit, compactions take so long that members crash during them.
         compaction_batch_limit: if tuning.low_limits { 1 } else { COMPACTION_BATCH },
-        bootstrap_patience: Duration::from_secs(setup.is_wiped.into()),
+        bootstrap_timeout: Duration::from_secs(setup.is_wiped.into()),
         force_new_cluster: setup.force_new_cluster,
         max_learners: 9,
         wal: WalOptions {

@@ -3,37 +3,39 @@
 use bytes::Bytes;
 use coracle_core::error::Error;
 use coracle_core::platform::step::Executor;
-use coracle_core::platform::{Passwords, hash_password, is_password};
+use coracle_core::platform::{PasswordHasher, hash_password, verify_password};
 use coracle_core::sync::Mutex;
 use futures_util::future::{BoxFuture, ready};
 
-/// The minimum that bcrypt allows. These passwords protect nothing, and a node has only one thread.
-const COST: u32 = 4;
+/// The minimum cost that bcrypt allows. These passwords protect nothing, and a node has only one
+/// thread.
+const BCRYPT_COST: u32 = 4;
 
-/// How many correct passwords are stored, so that repeated logins are fast.
-const REMEMBERED: usize = 16;
+/// How many verified passwords are cached, so that repeated logins are fast.
+const VERIFIED_CACHE_MAX: usize = 16;
 
-/// Takes salts from the node's random numbers, so that a run can be repeated.
+/// Hashes passwords with salts from the node's seeded random numbers, so that a run is
+/// reproducible.
 pub(super) struct LabPasswords {
     executor: Executor,
-    /// Correct passwords with their hashes, the latest first.
-    right: Mutex<Vec<(String, Bytes)>>,
+    /// A cache of verified passwords with their hashes, newest first.
+    verified: Mutex<Vec<(String, Bytes)>>,
 }
 
 impl LabPasswords {
     pub(super) fn new(executor: Executor) -> LabPasswords {
-        LabPasswords { executor, right: Mutex::default() }
+        LabPasswords { executor, verified: Mutex::default() }
     }
 
-    fn fits(&self, password: String, hashed: Bytes) -> bool {
+    fn verify_cached(&self, password: String, hashed: Bytes) -> bool {
         let login = (password, hashed);
-        let mut right = self.right.lock();
-        if right.contains(&login) {
+        let mut verified = self.verified.lock();
+        if verified.contains(&login) {
             return true;
         }
-        if is_password(&login.0, &login.1) {
-            right.insert(0, login);
-            right.truncate(REMEMBERED);
+        if verify_password(&login.0, &login.1) {
+            verified.insert(0, login);
+            verified.truncate(VERIFIED_CACHE_MAX);
             return true;
         }
         false
@@ -41,11 +43,11 @@ impl LabPasswords {
 
     fn hash_now(&self, password: &str) -> Result<String, Error> {
         let random = u128::from(self.executor.random()) << 64 | u128::from(self.executor.random());
-        hash_password(password, COST, random.to_le_bytes())
+        hash_password(password, BCRYPT_COST, random.to_le_bytes())
     }
 }
 
-impl Passwords for LabPasswords {
+impl PasswordHasher for LabPasswords {
     fn hash(&self, password: String) -> BoxFuture<'static, Result<String, Error>> {
         Box::pin(ready(self.hash_now(&password)))
     }
@@ -55,6 +57,6 @@ impl Passwords for LabPasswords {
         password: String,
         hashed: Option<Bytes>,
     ) -> BoxFuture<'static, Result<bool, Error>> {
-        Box::pin(ready(Ok(hashed.is_some_and(|hashed| self.fits(password, hashed)))))
+        Box::pin(ready(Ok(hashed.is_some_and(|hashed| self.verify_cached(password, hashed)))))
     }
 }

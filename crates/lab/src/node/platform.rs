@@ -11,7 +11,7 @@ use coracle_core::journal::Journal;
 use coracle_core::logging;
 use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
 use coracle_core::platform::{
-    Disk, Passwords, PeerTarget, Platform, Transport, TransportError, Worker,
+    Disk, PasswordHasher, PeerTarget, Platform, Transport, TransportError, Worker,
 };
 use coracle_core::trace::Trace;
 use futures_channel::oneshot;
@@ -21,7 +21,7 @@ use prost::Message;
 use super::disk::LabDisk;
 use super::hang::DiskWorker;
 use super::passwords::LabPasswords;
-use super::{Shared, TAG};
+use super::{SharedState, TASK_TAG};
 use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup};
 
 /// The wall-clock time at virtual time zero: 2026-01-01. The node uses it only to create
@@ -31,32 +31,33 @@ const EPOCH_MILLIS: u64 = 1_767_225_600_000;
 /// The name of the worker whose jobs take as long as a sync of the disk.
 const LOG_WORKER: &str = "wal";
 
-/// The node logs a call that it gives up after this time, if the other node has not answered any
-/// call for [`SILENCE`]. This replaces the server's probes, which would add messages to all runs.
-const UNANSWERED: Nanos = 50 * MILLISECOND;
-const SILENCE: Nanos = 2_000 * MILLISECOND;
+/// The node logs a call that it abandons after at least this long, if the peer has not responded to
+/// any call for [`PEER_SILENCE_MIN`]. This replaces the server's probes, which would add messages
+/// to all runs.
+const CALL_WAIT_MIN: Nanos = 50 * MILLISECOND;
+const PEER_SILENCE_MIN: Nanos = 2_000 * MILLISECOND;
 
 /// The platform of one node.
-pub(crate) struct Lab {
+pub(crate) struct LabPlatform {
     executor: Executor,
     disk: Arc<LabDisk>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     number: NodeNumber,
     started_millis: u64,
     passwords: Arc<LabPasswords>,
     journal: Arc<Journal>,
 }
 
-impl Lab {
+impl LabPlatform {
     pub(super) fn new(
         setup: &NodeSetup,
         executor: Executor,
         disk: Arc<LabDisk>,
-        shared: Arc<Shared>,
-    ) -> Lab {
+        shared: Arc<SharedState>,
+    ) -> LabPlatform {
         let started_millis = EPOCH_MILLIS + shared.lock().now / 1_000_000;
         let passwords = Arc::new(LabPasswords::new(executor.clone()));
-        Lab {
+        LabPlatform {
             executor,
             disk,
             shared,
@@ -68,13 +69,13 @@ impl Lab {
     }
 }
 
-impl Platform for Lab {
+impl Platform for LabPlatform {
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
     }
 
     fn transport(&self) -> Arc<dyn Transport> {
-        Arc::new(LabTransport { shared: self.shared.clone(), own: self.number })
+        Arc::new(LabTransport { shared: self.shared.clone(), local_node: self.number })
     }
 
     fn monotonic(&self) -> Duration {
@@ -98,16 +99,16 @@ impl Platform for Lab {
                 let latency = Duration::from_micros(state.disk.latency_us.into());
                 state.sync_ends = now + latency;
                 state.sync_time += latency;
-                logging::report_sync(latency);
+                logging::log_slow_sync(latency);
                 latency
             }
             false => Duration::from_millis(shared.lock().disk.backend_latency_ms.into()),
         };
-        let below = Arc::new(StepWorker::new(&self.executor, TAG, Arc::new(latency)));
-        Arc::new(DiskWorker { below, shared: self.shared.clone(), writes_log })
+        let inner = Arc::new(StepWorker::new(&self.executor, TASK_TAG, Arc::new(latency)));
+        Arc::new(DiskWorker { inner, shared: self.shared.clone(), writes_log })
     }
 
-    fn passwords(&self) -> Option<Arc<dyn Passwords>> {
+    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
         Some(self.passwords.clone())
     }
 
@@ -116,7 +117,7 @@ impl Platform for Lab {
     }
 
     fn trace(&self) -> Trace {
-        Trace::to(self.shared.clone())
+        Trace::with_listener(self.shared.clone())
     }
 }
 
@@ -126,15 +127,15 @@ pub(crate) fn member_url(number: NodeNumber) -> String {
 }
 
 /// The node at a peer URL.
-pub fn number_at(url: &str) -> Option<NodeNumber> {
+pub fn node_at_url(url: &str) -> Option<NodeNumber> {
     let rest = url.strip_prefix("http://node")?;
     rest.split(':').next()?.parse().ok()
 }
 
-/// Calls between members. Each consists of two packets.
+/// The peer transport over the virtual network. Each call consists of two packets.
 struct LabTransport {
-    shared: Arc<Shared>,
-    own: NodeNumber,
+    shared: Arc<SharedState>,
+    local_node: NodeNumber,
 }
 
 impl Transport for LabTransport {
@@ -144,14 +145,14 @@ impl Transport for LabTransport {
         request: PeerRequest,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
-        let number = target.urls.iter().find_map(|url| number_at(url));
-        let Some(number) = number.filter(|number| *number != self.own) else {
+        let number = target.urls.iter().find_map(|url| node_at_url(url));
+        let Some(number) = number.filter(|number| *number != self.local_node) else {
             let text = format!("no node at {}", target.urls.join(", "));
             return Box::pin(async { Err(TransportError::Unreachable(text)) });
         };
         let shared = self.shared.clone();
         Box::pin(async move {
-            let (sender, answer) = oneshot::channel();
+            let (sender, response) = oneshot::channel();
             let call = {
                 let mut state = shared.lock();
                 if starts_campaign(&request) {
@@ -159,17 +160,22 @@ impl Transport for LabTransport {
                 }
                 state.next_call += 1;
                 let call = state.next_call;
-                state.waiting.insert(call, (number, sender));
+                state.pending_calls.insert(call, (number, sender));
                 call
             };
             let sent = shared.lock().now;
-            let _forget =
-                Forget { shared: shared.clone(), call, to: number, member: target.id, sent };
+            let _guard = PendingCallGuard {
+                shared: shared.clone(),
+                call,
+                to: number,
+                member: target.id,
+                sent,
+            };
             let member = shared.lock().member_id();
             let data = request.encode_to_vec();
             shared.send(number, Body::PeerRequest { call, member, to: target.id, data });
-            match within(timeout, answer).await {
-                Some(Ok(answer)) => Ok(answer),
+            match with_timeout(timeout, response).await {
+                Some(Ok(response)) => Ok(response),
                 Some(Err(_)) => Err(TransportError::Broken("it was closed".to_owned())),
                 None => Err(TransportError::Timeout(timeout)),
             }
@@ -177,36 +183,39 @@ impl Transport for LabTransport {
     }
 }
 
-async fn within<F: Future + Send>(timeout: Duration, future: F) -> Option<F::Output> {
+async fn with_timeout<F: Future + Send>(timeout: Duration, future: F) -> Option<F::Output> {
     use openraft_rt::AsyncRuntime;
     StepRuntime::timeout(timeout, future).await.ok()
 }
 
-/// Removes a call when its caller has the answer or stops waiting.
-struct Forget {
-    shared: Arc<Shared>,
+/// Unregisters a call when its caller gets the response or stops waiting.
+struct PendingCallGuard {
+    shared: Arc<SharedState>,
     call: u64,
     to: NodeNumber,
     member: u64,
     sent: Nanos,
 }
 
-impl Drop for Forget {
+impl Drop for PendingCallGuard {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
-        let is_unanswered = state.waiting.remove(&self.call).is_some();
-        let answered = state.answered.get(&self.to).copied().unwrap_or(0);
-        if is_unanswered && state.now >= (self.sent + UNANSWERED).max(answered + SILENCE) {
+        let has_no_response = state.pending_calls.remove(&self.call).is_some();
+        let last_response = state.last_response_at.get(&self.to).copied().unwrap_or(0);
+        if has_no_response
+            && state.now >= (self.sent + CALL_WAIT_MIN).max(last_response + PEER_SILENCE_MIN)
+        {
             let now = state.now;
-            state.answered.insert(self.to, now);
+            state.last_response_at.insert(self.to, now);
             let error =
                 TransportError::Timeout(Duration::from_millis((now - self.sent) / MILLISECOND));
-            logging::report_silence(self.member, &error);
+            logging::log_unresponsive_peer(self.member, &error);
         }
     }
 }
 
-/// A restarted node also sends pre-votes to probe the other logs, but for term 0.
+/// Whether this is a pre-vote for a campaign. A restarted node also sends pre-votes to probe its
+/// peers' logs, but with term 0.
 fn starts_campaign(request: &PeerRequest) -> bool {
     let Some(Request::PreVote(pre_vote)) = &request.request else { return false };
     pre_vote.vote.as_ref().is_some_and(|vote| vote.term > 0)
@@ -217,11 +226,11 @@ pub(super) fn restarts_timer(request: &PeerRequest) -> bool {
     matches!(request.request, Some(Request::AppendEntries(_) | Request::Vote(_)))
 }
 
-/// Whether the receiver has accepted such a request.
-pub(super) fn accepted(answer: &PeerResponse) -> bool {
-    match &answer.response {
-        Some(Response::AppendEntries(answer)) => answer.kind() != Kind::HigherVote,
-        Some(Response::Vote(answer)) => answer.granted,
+/// Whether the peer accepted an AppendEntries or a vote request.
+pub(super) fn is_accepted(response: &PeerResponse) -> bool {
+    match &response.response {
+        Some(Response::AppendEntries(response)) => response.kind() != Kind::HigherVote,
+        Some(Response::Vote(response)) => response.granted,
         _ => false,
     }
 }

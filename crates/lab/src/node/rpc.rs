@@ -1,7 +1,7 @@
-//! etcd's RPCs, with packets in place of gRPC.
+//! Serves etcd's RPCs over packets on the virtual network instead of gRPC.
 //!
 //! The first request opens a call, others may follow, and [`Body::RpcEnd`] ends it. This module
-//! decodes requests, passes them to the node, and encodes the answers.
+//! decodes requests, passes them to the node, and encodes the responses.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -23,21 +23,21 @@ use openraft_rt::AsyncRuntime;
 use prost::Message;
 
 use super::watchers::Watchers;
-use super::{LabNode, Shared};
-use crate::client::REFUSED;
-use crate::protocol::{Body, Method, NodeNumber, Who};
+use super::{LabNode, SharedState};
+use crate::client::CONNECTION_REFUSED;
+use crate::protocol::{Body, ClientIdentity, Method, NodeNumber};
 
 /// gRPC's status codes for errors of the transport.
 const INVALID_ARGUMENT: u32 = 3;
 const UNIMPLEMENTED_STREAM: u32 = 13;
 pub(crate) const UNAVAILABLE: u32 = 14;
 
-type Failure = (u32, String);
+type RpcStatus = (u32, String);
 
 /// The open calls.
 #[derive(Default)]
-pub(super) struct Calls {
-    /// By the client, and by the client's number for the call.
+pub(super) struct OpenCalls {
+    /// The open calls, by client and call ID.
     open: BTreeMap<(NodeNumber, u64), Call>,
 }
 
@@ -46,15 +46,15 @@ struct Call {
     abort: AbortHandle,
 }
 
-/// The node's data about an open call.
+/// Sends the responses of one open call.
 #[derive(Clone)]
-struct Replies {
-    shared: Arc<Shared>,
+struct Responder {
+    shared: Arc<SharedState>,
     client: NodeNumber,
     call: u64,
 }
 
-impl Replies {
+impl Responder {
     fn send(&self, message: &impl Message) {
         self.send_encoded(message.encode_to_vec());
     }
@@ -63,37 +63,37 @@ impl Replies {
         self.shared.send(self.client, Body::RpcReply { call: self.call, data });
     }
 
-    fn end(&self, result: Result<(), Failure>) {
+    fn end(&self, result: Result<(), RpcStatus>) {
         self.shared.send(self.client, Body::RpcEnd { call: self.call, error: result.err() });
     }
 }
 
-impl Calls {
+impl OpenCalls {
     /// Receives a client's packet. Without a `node`, it rejects the call like a closed port.
     pub(super) fn receive(
         &mut self,
         executor: &Executor,
         tag: Tag,
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedState>,
         node: Option<&Arc<LabNode>>,
         client: NodeNumber,
         body: Body,
     ) {
-        let (body, by) = match body {
-            Body::RpcBy { call, method, data, who } => {
-                let by = match who {
-                    Who::User(token) => Caller::with_token(token),
-                    Who::Operator => Caller::Internal,
+        let (body, caller) = match body {
+            Body::RpcBy { call, method, data, who: identity } => {
+                let caller = match identity {
+                    ClientIdentity::User(token) => Caller::with_token(token),
+                    ClientIdentity::Operator => Caller::Internal,
                 };
-                (Body::Rpc { call, method, data }, by)
+                (Body::Rpc { call, method, data }, caller)
             }
             body => (body, Caller::anonymous()),
         };
         match body {
             Body::Rpc { call, method, data } => {
-                let replies = Replies { shared: shared.clone(), client, call };
+                let responder = Responder { shared: shared.clone(), client, call };
                 let Some(node) = node.cloned() else {
-                    return replies.end(Err((UNAVAILABLE, REFUSED.to_owned())));
+                    return responder.end(Err((UNAVAILABLE, CONNECTION_REFUSED.to_owned())));
                 };
                 let (requests, stream) = mpsc::unbounded();
                 // This cannot fail, because the channel is new.
@@ -102,12 +102,12 @@ impl Calls {
                 self.open.retain(|_, call| !call.abort.is_aborted() && !call.requests.is_closed());
                 self.open.insert((client, call), Call { requests, abort });
                 let mut work = Box::pin(async move {
-                    let result = serve(node, &by, method, stream, &replies).await;
+                    let result = serve(node, &caller, method, stream, &responder).await;
 
-                    replies.end(result);
+                    responder.end(result);
                 });
                 let shared = shared.clone();
-                // Marks the node's events during this work as belonging to the call.
+                // Attribute the node's events to this call while its future is being polled.
                 let work = poll_fn(move |context| {
                     shared.lock().caller = Some((client, call));
                     let poll = work.as_mut().poll(context);
@@ -115,7 +115,7 @@ impl Calls {
                     poll
                 });
                 executor.spawn(tag, async move {
-                    // A cancelled call gets no answer.
+                    // A cancelled call gets no response.
                     let _ = Abortable::new(work, registration).await;
                 });
             }
@@ -140,7 +140,7 @@ impl Calls {
     }
 
     /// Tells clients with open calls that the node has stopped.
-    pub(super) fn refuse_all(&mut self, shared: &Arc<Shared>) {
+    pub(super) fn fail_all(&mut self, shared: &Arc<SharedState>) {
         for ((client, call), open) in std::mem::take(&mut self.open) {
             if !open.requests.is_closed() {
                 let error = Some((UNAVAILABLE, "error reading from server: EOF".to_owned()));
@@ -150,26 +150,26 @@ impl Calls {
     }
 }
 
-fn decode<T: Message + Default>(data: Vec<u8>) -> Result<T, Failure> {
+fn decode<T: Message + Default>(data: Vec<u8>) -> Result<T, RpcStatus> {
     T::decode(Bytes::from(data)).map_err(|error| (INVALID_ARGUMENT, error.to_string()))
 }
 
-fn failure(error: Error) -> Failure {
+fn to_status(error: Error) -> RpcStatus {
     (error.code() as u32, error.to_string())
 }
 
-/// Carries a call out until its end.
+/// Serves a call until it ends.
 async fn serve(
     node: Arc<LabNode>,
-    by: &Caller,
+    caller: &Caller,
     method: Method,
     mut requests: mpsc::UnboundedReceiver<Vec<u8>>,
-    replies: &Replies,
-) -> Result<(), Failure> {
+    responder: &Responder,
+) -> Result<(), RpcStatus> {
     check_learner(&node, method)?;
     match method {
-        Method::Watch => return watch(node, by, requests, replies).await,
-        Method::LeaseKeepAlive => return keep_alive(node, by, requests, replies).await,
+        Method::Watch => return watch(node, caller, requests, responder).await,
+        Method::LeaseKeepAlive => return keep_alive(node, caller, requests, responder).await,
         _ => {}
     }
     let first = requests.next().await;
@@ -178,47 +178,47 @@ async fn serve(
         Method::Range => {
             let request: RangeRequest = decode(data)?;
             if !request.serializable && node.reporter().is_learner() {
-                return Err(failure(Error::NotSupportedForLearner));
+                return Err(to_status(Error::NotSupportedForLearner));
             }
-            replies.send(&node.range(by, request).await.map_err(failure)?);
+            responder.send(&node.range(caller, request).await.map_err(to_status)?);
         }
-        Method::Snapshot => snapshot(node, by, data, replies).await?,
+        Method::Snapshot => snapshot(node, caller, data, responder).await?,
         Method::Metrics => {
-            let sync_time = replies.shared.lock().sync_time;
-            replies.send(&super::metrics::text(&node, sync_time));
+            let sync_time = responder.shared.lock().sync_time;
+            responder.send(&super::metrics::render(&node, sync_time));
         }
         _ => {
-            let response = coracle_step_node::call(&node, by, method.name(), data.into()).await;
-            replies.send_encoded(response.map_err(failure)?);
+            let response = coracle_step_node::call(&node, caller, method.name(), data.into()).await;
+            responder.send_encoded(response.map_err(to_status)?);
         }
     }
     Ok(())
 }
 
 /// Rejects the calls that a learner does not serve (W-07).
-fn check_learner(node: &LabNode, method: Method) -> Result<(), Failure> {
-    // `Metrics` stands in for an HTTP page, so the table of RPCs lacks it.
+fn check_learner(node: &LabNode, method: Method) -> Result<(), RpcStatus> {
+    // `Metrics` simulates an HTTP endpoint, so it is not in the table of RPCs.
     let is_served = || {
         method == Method::Metrics
             || rpcs::find(method.name()).is_some_and(|rpc| rpc.properties.learners)
     };
     match node.reporter().is_learner() && !is_served() {
-        true => Err(failure(Error::NotSupportedForLearner)),
+        true => Err(to_status(Error::NotSupportedForLearner)),
         false => Ok(()),
     }
 }
 
 async fn watch(
     node: Arc<LabNode>,
-    by: &Caller,
+    caller: &Caller,
     mut requests: mpsc::UnboundedReceiver<Vec<u8>>,
-    replies: &Replies,
-) -> Result<(), Failure> {
-    let mut watch = node.watch(by.clone()).await;
+    responder: &Responder,
+) -> Result<(), RpcStatus> {
+    let mut watch = node.watch(caller.clone()).await;
     let mut lost = Box::pin(node.leader_lost());
     let mut open = true;
-    let pause = replies.shared.lock().watch_pause;
-    let mut watchers = Watchers::new(replies.shared.clone(), replies.client, replies.call);
+    let pause = responder.shared.lock().watch_read_delay;
+    let mut watchers = Watchers::new(responder.shared.clone(), responder.client, responder.call);
     loop {
         let event = {
             let request = async {
@@ -231,43 +231,43 @@ async fn watch(
             match select(either, lost.as_mut()).await {
                 Either::Left((Either::Left((request, _)), _)) => Either::Left(request),
                 Either::Left((Either::Right((response, _)), _)) => Either::Right(response),
-                Either::Right(((), _)) => return Err(failure(Error::NoLeader)),
+                Either::Right(((), _)) => return Err(to_status(Error::NoLeader)),
             }
         };
         match event {
             Either::Left(Some(data)) => {
                 let request = decode::<WatchRequest>(data)?;
-                watchers.asked(&request);
+                watchers.pending_creates(&request);
                 watch.request(request);
             }
             Either::Left(None) => open = false,
             Either::Right(Some(response)) => {
-                watchers.answered(&response);
-                replies.send(&response);
+                watchers.on_response(&response);
+                responder.send(&response);
                 if !pause.is_zero() {
                     StepRuntime::sleep(pause).await;
                 }
             }
-            Either::Right(None) => return Err(failure(Error::Stopped)),
+            Either::Right(None) => return Err(to_status(Error::Stopped)),
         }
     }
 }
 
 async fn keep_alive(
     node: Arc<LabNode>,
-    by: &Caller,
+    caller: &Caller,
     mut requests: mpsc::UnboundedReceiver<Vec<u8>>,
-    replies: &Replies,
-) -> Result<(), Failure> {
-    let mut renewals = node.keep_alive(by);
+    responder: &Responder,
+) -> Result<(), RpcStatus> {
+    let mut renewals = node.keep_alive(caller);
     loop {
         let request = async {
             let request = LeaseKeepAliveRequest::decode(Bytes::from(requests.next().await?));
             Some(request.map_err(|error| Error::Other(Code::InvalidArgument, error.to_string())))
         };
-        match renewals.next(request).await.map_err(failure)? {
-            KeepAliveStep::Read => {}
-            KeepAliveStep::Answer(response) => replies.send(&response),
+        match renewals.next(request).await.map_err(to_status)? {
+            KeepAliveStep::RequestRead => {}
+            KeepAliveStep::Respond(response) => responder.send(&response),
             KeepAliveStep::End => return Ok(()),
         }
     }
@@ -275,14 +275,14 @@ async fn keep_alive(
 
 async fn snapshot(
     node: Arc<LabNode>,
-    by: &Caller,
+    caller: &Caller,
     data: Vec<u8>,
-    replies: &Replies,
-) -> Result<(), Failure> {
+    responder: &Responder,
+) -> Result<(), RpcStatus> {
     let _: SnapshotRequest = decode(data)?;
-    let mut snapshot = node.snapshot(by).await.map_err(failure)?;
+    let mut snapshot = node.snapshot(caller).await.map_err(to_status)?;
     while let Some(blob) = snapshot.next().await {
-        replies.send(&blob.map_err(failure)?);
+        responder.send(&blob.map_err(to_status)?);
     }
     Ok(())
 }

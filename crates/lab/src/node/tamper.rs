@@ -1,4 +1,4 @@
-//! Changes a node's disk without the node's knowledge.
+//! Injects faults by modifying a node's files behind its back.
 
 use std::io;
 use std::sync::Arc;
@@ -11,35 +11,37 @@ use coracle_core::node::REPLACE_FILE;
 use coracle_core::platform::{Disk, File};
 use prost::Message;
 
-use crate::protocol::Tamper;
+use crate::protocol::DiskTampering;
 
-/// The names of the log's files begin with this.
+/// The name prefix of the WAL files.
 const LOG_PREFIX: &str = "wal-";
-/// The names of the copy's files begin with this. The node does not see them.
+/// The name prefix of the files in a saved copy of the disk. They are hidden from the node.
 pub(super) const COPY_PREFIX: &str = "copy-";
-/// How many bytes an interrupted write has lost.
+/// How many bytes a torn write loses.
 const TORN_BYTES: u64 = 24;
-/// A damaged log is read this many bytes at a time.
-const CHUNK: usize = 64 * 1024;
+/// How many bytes are read at a time when searching for the end of a file's data.
+const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Changes a disk as requested.
-pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: Tamper) -> io::Result<()> {
+/// Applies the fault `kind` to a disk.
+pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: DiskTampering) -> io::Result<()> {
     let disk = &**shared;
     let names = disk.list()?;
     match kind {
-        Tamper::Wipe => return names.iter().try_for_each(|name| disk.remove(name)),
-        Tamper::PutBack => return put_back(disk),
-        Tamper::FlipBit(bit) => {
-            return at_place(disk, bit, |file, at| invert(file, at, 1 << (bit % 8)));
+        DiskTampering::Wipe => return names.iter().try_for_each(|name| disk.remove(name)),
+        DiskTampering::PutBack => return restore_copy(disk),
+        DiskTampering::FlipBit(bit) => {
+            return corrupt_at(disk, bit, |file, at| flip_bits(file, at, 1 << (bit % 8)));
         }
-        Tamper::CutFile(place) => return at_place(disk, place, |file, at| file.set_len(at)),
-        Tamper::ReplaceData => return disk.open(REPLACE_FILE, true).map(drop),
-        Tamper::AlterValue | Tamper::DropRevision => {
+        DiskTampering::CutFile(offset) => {
+            return corrupt_at(disk, offset, |file, at| file.set_len(at));
+        }
+        DiskTampering::ReplaceData => return disk.open(REPLACE_FILE, true).map(drop),
+        DiskTampering::AlterValue | DiskTampering::DropRevision => {
             // A database that cannot be opened stays as it is.
-            let _ = alter(shared.clone(), kind);
+            let _ = alter_newest_value(shared.clone(), kind);
             return Ok(());
         }
-        Tamper::TearLog | Tamper::CorruptLog => {}
+        DiskTampering::TearLog | DiskTampering::CorruptLog => {}
     }
     let Some(newest) = names.iter().rfind(|name| name.starts_with(LOG_PREFIX)) else {
         return Ok(());
@@ -47,18 +49,18 @@ pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: Tamper) -> io::Result<()> {
     let log = disk.open(newest, false)?;
     let end = written_end(&*log)?;
     match kind {
-        Tamper::TearLog => {
+        DiskTampering::TearLog => {
             let lost = TORN_BYTES.min(end);
             log.write_at(end - lost, &vec![0; lost as usize])?;
         }
-        _ => invert(&*log, end / 2, 1)?,
+        _ => flip_bits(&*log, end / 2, 1)?,
     }
     log.sync()
 }
 
 /// Changes or removes the newest stored value.
-fn alter(disk: Arc<dyn Disk>, kind: Tamper) -> Result<(), Fatal> {
-    if !Backend::is_on(&*disk)? {
+fn alter_newest_value(disk: Arc<dyn Disk>, kind: DiskTampering) -> Result<(), Fatal> {
+    if !Backend::exists_on(&*disk)? {
         return Ok(());
     }
     let backend = Backend::open(disk, BackendOptions::default())?;
@@ -68,25 +70,25 @@ fn alter(disk: Arc<dyn Disk>, kind: Tamper) -> Result<(), Fatal> {
     {
         let altered = KeyValue { value: "altered".into(), ..kv };
         match kind {
-            Tamper::DropRevision => backend.delete(Bucket::Key, key),
+            DiskTampering::DropRevision => backend.delete(Bucket::Key, key),
             _ => backend.put(Bucket::Key, key, altered.encode_to_vec().into()),
         }
     }
     backend.flush()
 }
 
-fn invert(file: &dyn File, offset: u64, mask: u8) -> io::Result<()> {
+fn flip_bits(file: &dyn File, offset: u64, mask: u8) -> io::Result<()> {
     let mut byte = [0];
     file.read_exact_at(offset, &mut byte)?;
     file.write_at(offset, &[byte[0] ^ mask])
 }
 
-/// The position after the last byte that is not zero. The space behind it was allocated in advance.
+/// The offset after the last non-zero byte. The rest of the file is preallocated space.
 fn written_end(file: &dyn File) -> io::Result<u64> {
-    let mut buffer = vec![0; CHUNK];
+    let mut buffer = vec![0; CHUNK_BYTES];
     let mut end = file.len()?;
     while end > 0 {
-        let start = end.saturating_sub(CHUNK as u64);
+        let start = end.saturating_sub(CHUNK_BYTES as u64);
         let chunk = &mut buffer[..(end - start) as usize];
         file.read_exact_at(start, chunk)?;
         if let Some(last) = chunk.iter().rposition(|byte| *byte != 0) {
@@ -97,39 +99,40 @@ fn written_end(file: &dyn File) -> io::Result<u64> {
     Ok(0)
 }
 
-/// Calls `damage` with a place in the written part of one of the node's files.
-fn at_place(
+/// Calls `corrupt` with one of the node's files and an offset in its written part, both chosen by
+/// `bit`.
+fn corrupt_at(
     disk: &dyn Disk,
     bit: u32,
-    damage: impl Fn(&dyn File, u64) -> io::Result<()>,
+    corrupt: impl Fn(&dyn File, u64) -> io::Result<()>,
 ) -> io::Result<()> {
-    let names = own_files(disk)?;
+    let names = node_files(disk)?;
     let Some(name) = names.get(bit as usize % names.len().max(1)) else { return Ok(()) };
     let file = disk.open(name, false)?;
     let end = written_end(&*file)?;
-    // Multiplies by a number without a pattern, so that consecutive values select distant bits.
-    let place = u64::from(bit).wrapping_mul(0x9e37_79b9).checked_rem(end);
-    match place {
-        Some(place) => damage(&*file, place),
+    // Multiplicative hashing, so that consecutive values select distant offsets.
+    let offset = u64::from(bit).wrapping_mul(0x9e37_79b9).checked_rem(end);
+    match offset {
+        Some(offset) => corrupt(&*file, offset),
         None => Ok(()),
     }
 }
 
-fn own_files(disk: &dyn Disk) -> io::Result<Vec<String>> {
+fn node_files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let mut names = disk.list()?;
     names.retain(|name| !name.starts_with(COPY_PREFIX));
     Ok(names)
 }
 
 /// Copies the node's files, and replaces an earlier copy.
-pub(super) fn keep_copy(disk: &dyn Disk) -> io::Result<()> {
+pub(super) fn save_copy(disk: &dyn Disk) -> io::Result<()> {
     remove_copy(disk)?;
-    let names = own_files(disk)?;
+    let names = node_files(disk)?;
     names.iter().try_for_each(|name| copy(disk, name, &format!("{COPY_PREFIX}{name}")))
 }
 
 /// Replaces the node's files with the copy, if there is one.
-fn put_back(disk: &dyn Disk) -> io::Result<()> {
+fn restore_copy(disk: &dyn Disk) -> io::Result<()> {
     let (copies, own): (Vec<String>, Vec<String>) =
         disk.list()?.into_iter().partition(|name| name.starts_with(COPY_PREFIX));
     if copies.is_empty() {

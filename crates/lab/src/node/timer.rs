@@ -5,40 +5,41 @@ use std::time::Duration;
 use coracle_core::trace::{Event, Role};
 
 use super::clock::Clock;
-use crate::protocol::{Nanos, Stall};
+use crate::protocol::{ElectionStall, Nanos};
 
 /// A node notices its timeout at its next poll. A timer that is overdue by more than this fraction
-/// of its duration is not what the node is waiting for.
+/// of its duration is assumed not to be running.
 const GRACE_DIVISOR: u64 = 10;
 
 #[derive(Default)]
-pub(crate) struct Timer {
-    /// When the node last heard its leader or granted a vote.
-    restarted: Option<Nanos>,
+pub(crate) struct ElectionTimer {
+    /// When the node last heard from its leader or granted a vote.
+    restarted_at: Option<Nanos>,
     timeout: Duration,
     role: Role,
     term: u64,
-    stall: Option<Stall>,
+    stall: Option<ElectionStall>,
 }
 
-impl Timer {
-    pub(super) fn follow(&mut self, event: &Event, now: Nanos) {
+impl ElectionTimer {
+    pub(super) fn on_event(&mut self, event: &Event, now: Nanos) {
         match *event {
             Event::ElectionTimeout { millis } => {
                 self.timeout = Duration::from_millis(millis);
                 self.restart(now);
             }
             Event::Role { role, term, .. } => {
-                let has_led = self.role == Role::Leader || self.stall == Some(Stall::SteppedDown);
+                let has_led =
+                    self.role == Role::Leader || self.stall == Some(ElectionStall::SteppedDown);
                 let has_stepped_down = has_led && role == Role::Follower && term == self.term;
-                self.stall = has_stepped_down.then_some(Stall::SteppedDown);
+                self.stall = has_stepped_down.then_some(ElectionStall::SteppedDown);
                 if has_led {
-                    self.restarted = Some(now);
+                    self.restarted_at = Some(now);
                 }
                 // No timer runs while votes are counted. In term 1, members only start as
                 // candidates.
                 if role == Role::Candidate && term > 1 {
-                    self.restarted = None;
+                    self.restarted_at = None;
                 }
                 (self.role, self.term) = (role, term);
             }
@@ -47,18 +48,18 @@ impl Timer {
     }
 
     pub(super) fn restart(&mut self, now: Nanos) {
-        self.restarted = Some(now);
-        self.stall.take_if(|stall| *stall == Stall::PreVote);
+        self.restarted_at = Some(now);
+        self.stall.take_if(|stall| *stall == ElectionStall::PreVote);
     }
 
-    /// The node has asked for a pre-vote in order to campaign.
+    /// Records that the node has requested pre-votes in order to campaign.
     pub(super) fn await_pre_votes(&mut self) {
         if self.role != Role::Leader {
-            self.stall.get_or_insert(Stall::PreVote);
+            self.stall.get_or_insert(ElectionStall::PreVote);
         }
     }
 
-    pub(super) fn stall(&self) -> Option<Stall> {
+    pub(super) fn stall(&self) -> Option<ElectionStall> {
         self.stall
     }
 
@@ -67,8 +68,8 @@ impl Timer {
         if matches!(self.role, Role::Leader | Role::Learner) || self.stall.is_some() {
             return None;
         }
-        let start = self.restarted?;
-        let end = clock.global(clock.local(start) + self.timeout);
+        let start = self.restarted_at?;
+        let end = clock.to_virtual(clock.to_local(start) + self.timeout);
         (now <= end + end.saturating_sub(start) / GRACE_DIVISOR).then_some((start, end))
     }
 }

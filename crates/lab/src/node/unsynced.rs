@@ -2,25 +2,25 @@
 //!
 //! Every change is written to the underlying disk immediately. This module stores the replaced data
 //! until the next sync, so that a power loss can undo any part of the change. It knows only the
-//! writes of the present process. If a process crashes without a power loss, the disk keeps all of
+//! writes of the current process. If a process crashes without a power loss, the disk keeps all of
 //! them.
 
 use std::collections::BTreeMap;
 use std::io;
 
-use coracle_core::platform::{Disk, File, SplitMix64, survivors};
+use coracle_core::platform::{Disk, File, SplitMix64, surviving_ranges};
 
 /// The changes of each file since its last sync, oldest first.
-pub(crate) struct Unsynced {
-    /// If this is false, changes are not stored, and cannot be lost.
-    pub(super) is_kept: bool,
-    changes: BTreeMap<String, Vec<Change>>,
+pub(crate) struct UnsyncedWrites {
+    /// Whether changes are tracked. Untracked changes cannot be lost.
+    pub(super) is_enabled: bool,
+    changes: BTreeMap<String, Vec<FileChange>>,
     random: SplitMix64,
 }
 
 /// A change, and the data that it replaced.
-pub(super) struct Change {
-    /// The position of the written data. Without data, the new length of the file.
+pub(super) struct FileChange {
+    /// The offset of the write or, if `data` is `None`, the new length of the file.
     offset: u64,
     data: Option<Vec<u8>>,
     /// The earlier data at `offset`, up to the end of the file.
@@ -28,14 +28,18 @@ pub(super) struct Change {
     length: u64,
 }
 
-impl Change {
+impl FileChange {
     /// Describes a change before it is made to `file`.
-    pub(super) fn of(file: &dyn File, offset: u64, data: Option<&[u8]>) -> io::Result<Change> {
+    pub(super) fn capture(
+        file: &dyn File,
+        offset: u64,
+        data: Option<&[u8]>,
+    ) -> io::Result<FileChange> {
         let length = file.len()?;
         let end = data.map_or(length, |data| length.min(offset + data.len() as u64));
         let mut replaced = vec![0; end.saturating_sub(offset) as usize];
         file.read_exact_at(offset, &mut replaced)?;
-        Ok(Change { offset, data: data.map(<[u8]>::to_vec), replaced, length })
+        Ok(FileChange { offset, data: data.map(<[u8]>::to_vec), replaced, length })
     }
 
     fn undo(&self, file: &dyn File) -> io::Result<()> {
@@ -43,11 +47,11 @@ impl Change {
         file.set_len(self.length)
     }
 
-    /// Repeats the part of the change that survives a power loss.
-    fn survive(&self, file: &dyn File, random: &mut SplitMix64) -> io::Result<()> {
+    /// Reapplies the part of the change that survives a power loss.
+    fn reapply_surviving_part(&self, file: &dyn File, random: &mut SplitMix64) -> io::Result<()> {
         match &self.data {
             Some(data) => {
-                for part in survivors(self.offset as usize, data.len(), random) {
+                for part in surviving_ranges(self.offset as usize, data.len(), random) {
                     file.write_at(self.offset + part.start as u64, &data[part])?;
                 }
                 Ok(())
@@ -58,20 +62,20 @@ impl Change {
     }
 }
 
-impl Default for Unsynced {
-    fn default() -> Unsynced {
-        Unsynced { is_kept: false, changes: BTreeMap::new(), random: SplitMix64(0) }
+impl Default for UnsyncedWrites {
+    fn default() -> UnsyncedWrites {
+        UnsyncedWrites { is_enabled: false, changes: BTreeMap::new(), random: SplitMix64(0) }
     }
 }
 
-impl Unsynced {
-    /// Begins to store changes. `seed` determines which parts are lost.
-    pub(super) fn keep(&mut self, seed: u64) {
-        self.is_kept = true;
+impl UnsyncedWrites {
+    /// Starts tracking changes. `seed` determines which parts are lost.
+    pub(super) fn enable(&mut self, seed: u64) {
+        self.is_enabled = true;
         self.random = SplitMix64(seed);
     }
 
-    pub(super) fn push(&mut self, name: &str, change: Change) {
+    pub(super) fn push(&mut self, name: &str, change: FileChange) {
         self.changes.entry(name.to_owned()).or_default().push(change);
     }
 
@@ -80,14 +84,14 @@ impl Unsynced {
         self.changes.remove(name);
     }
 
-    /// Changes the file as a power loss would.
+    /// Drops a random part of the file's unsynced changes, as a power loss would.
     pub(super) fn lose(&mut self, name: &str, file: &dyn File) -> io::Result<()> {
         let changes = self.changes.remove(name).unwrap_or_default();
         changes.iter().rev().try_for_each(|change| change.undo(file))?;
-        changes.iter().try_for_each(|change| change.survive(file, &mut self.random))
+        changes.iter().try_for_each(|change| change.reapply_surviving_part(file, &mut self.random))
     }
 
-    /// The same for all files of `disk`.
+    /// Simulates a power loss for all files on `disk`.
     pub(super) fn lose_all(&mut self, disk: &dyn Disk) -> io::Result<()> {
         let names: Vec<String> = self.changes.keys().cloned().collect();
         names.iter().try_for_each(|name| self.lose(name, &*disk.open(name, false)?))
@@ -113,10 +117,10 @@ mod tests {
             let disk = MemoryDisk::default();
             let file = disk.open("a", true).unwrap();
             file.write_at(0, &[1; 700]).unwrap();
-            let mut unsynced = Unsynced::default();
-            unsynced.keep(seed);
+            let mut unsynced = UnsyncedWrites::default();
+            unsynced.enable(seed);
             let mut change = |offset, data: Option<&[u8]>| {
-                unsynced.push("a", Change::of(&*file, offset, data).unwrap());
+                unsynced.push("a", FileChange::capture(&*file, offset, data).unwrap());
                 match data {
                     Some(data) => file.write_at(offset, data).unwrap(),
                     None => file.set_len(offset).unwrap(),

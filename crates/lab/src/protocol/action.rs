@@ -1,15 +1,16 @@
-//! The actions of a visitor or the simulator, which saved experiments contain.
+//! The actions of the user or the simulator, which saved experiments contain.
 
 use serde::{Deserialize, Serialize};
 
 use super::{NetworkChange, NodeNumber, PacketId};
-use crate::looks::json::decimal;
+use crate::queries::json::decimal;
 
-/// An action of the visitor. It is recorded, and repeated at the same virtual time.
+/// A user action. It is recorded, and replayed at the same virtual time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Ends the node at once; the other nodes only notice its silence. Its disk keeps its data.
+    /// Kills the node immediately; its peers only notice that it stops responding. Its disk keeps
+    /// its data.
     Crash(NodeNumber),
     Restart(NodeNumber),
     /// Stops the node's process (`SIGSTOP`), until [`Action::Resume`].
@@ -21,15 +22,15 @@ pub enum Action {
     LoseDisk(NodeNumber),
     /// Crashes the node and removes the end of its log's last record, as a power loss can.
     TearLog(NodeNumber),
-    /// Crashes the node and inverts a bit in the middle of its log.
+    /// Crashes the node and flips a bit in the middle of its log.
     CorruptLog(NodeNumber),
     /// With `true`, writes to the disk fail as if it were full; with `false`, they work again.
     FillDisk(NodeNumber, bool),
-    /// The duration of a sync of the log, in milliseconds.
+    /// Sets the latency of a WAL sync, in milliseconds.
     SlowDisk(NodeNumber, f64),
-    /// The speed of the node's clock; 1 is correct.
+    /// Sets the rate of the node's clock; 1 is accurate.
     SkewClock(NodeNumber, f64),
-    /// Makes the node stand for election now.
+    /// Makes the node campaign now.
     Elect(NodeNumber),
     /// Makes the leader transfer its leadership to this node.
     Transfer(NodeNumber),
@@ -37,14 +38,14 @@ pub enum Action {
     Cut(NodeNumber, NodeNumber),
     /// Cuts the direction from the first node to the second one.
     CutOneWay(NodeNumber, NodeNumber),
-    /// Mends the link between two nodes, and removes its own settings, in both directions.
+    /// Restores the link between two nodes and clears its overrides, in both directions.
     Mend(NodeNumber, NodeNumber),
-    /// Gives the link between two nodes its own settings, in both directions.
+    /// Overrides the settings of the link between two nodes, in both directions.
     Link(NodeNumber, NodeNumber, NetworkChange),
-    /// Cuts all links between nodes of different groups. A node without a group is alone.
+    /// Cuts all links between nodes in different groups. A node that is in no group is isolated.
     Partition(Vec<Vec<NodeNumber>>),
     Network(NetworkChange),
-    /// Mends links and disks, resumes and restarts nodes, and corrects clocks.
+    /// Repairs links and disks, resumes and restarts nodes, and corrects clocks.
     Heal(bool),
     /// Adds a node as a learner, and promotes it when it has caught up.
     AddNode(bool),
@@ -52,11 +53,12 @@ pub enum Action {
     AddLearner(bool),
     Promote(NodeNumber),
     RemoveNode(NodeNumber),
-    /// Adds a client to the picture. Actions on nodes also work on it, if they apply to clients.
+    /// Adds a simulated client. Those node actions that make sense for clients also accept its
+    /// number.
     AddClient(ClientSetup),
     RemoveClient(NodeNumber),
     DropMessage(#[serde(with = "decimal")] PacketId),
-    /// Delays a message that has not arrived by this number of milliseconds.
+    /// Delays an in-flight message by this many milliseconds.
     DelayMessage(#[serde(with = "decimal")] PacketId, f64),
     /// A command in the terminal. The conductor records it; `act` does not accept it.
     Exec {
@@ -76,39 +78,39 @@ pub enum Action {
     Interrupt {
         id: u64,
     },
-    /// A failure of the browser, such as missing memory, ended the node's process.
+    /// A browser failure, such as running out of memory, killed the node's process.
     Failed {
         node: NodeNumber,
         reason: String,
     },
     /// A fault that only the simulator causes.
     Fault(NodeNumber, Fault),
-    /// Writes to these files of the node do not end, and those to its other files continue. Only
-    /// the simulator uses this action and the following ones.
+    /// Makes writes to these files of the node hang, while writes to its other files continue. Only
+    /// the simulator uses this action and, unless noted, the following ones.
     HangDisk(NodeNumber, HungFiles),
-    /// The first node cannot call the second one, but still answers its calls, until
+    /// The first node cannot call the second one, but still responds to its calls, until
     /// [`Action::Mend`].
     BlockCalls(NodeNumber, NodeNumber),
     /// Limits each direction of a link to this number of bytes per second, until [`Action::Mend`].
     Bandwidth(NodeNumber, NodeNumber, u32),
-    /// Adds a node that votes from the beginning.
+    /// Adds a node directly as a voter, without a learner phase.
     AddVoter(bool),
-    /// In each later change of the membership, the operator cancels its first requests after this
-    /// number of microseconds. With `None`, it waits as usual.
+    /// In each later membership change, the operator cancels its first requests after this many
+    /// microseconds. With `None`, it waits as usual.
     CancelChanges(Option<u32>),
-    /// The second node finds that the first one has closed its connections and refuses a new one.
+    /// The second node sees the first one close its connections and refuse a new one.
     Disconnect(NodeNumber, NodeNumber),
     /// The node's election timeout from its next start on, in milliseconds.
     ElectionTimeout(NodeNumber, u32),
     /// Whether all nodes have `--self-healing` from their next start on.
     SelfHealing(bool),
-    /// For visitors too: as [`Action::CorruptLog`], and the node starts again with
-    /// `--self-healing`.
+    /// Like [`Action::CorruptLog`], but also restarts the node with `--self-healing`. Available to
+    /// users too.
     DamageDisk(NodeNumber),
     /// Makes the network or the disks defeat one of Raft's rules for the rest of the run.
     RuleOff(Rule),
-    /// For visitors too: mends all links and removes their own settings. Unlike [`Action::Heal`],
-    /// it leaves nodes, disks and clocks alone.
+    /// Restores all links and clears their overrides. Unlike [`Action::Heal`], it leaves nodes,
+    /// disks and clocks alone. Available to users too.
     HealNetwork(bool),
     /// Only for the simulator: each job of the node's backend worker takes this many milliseconds.
     /// The worker applies long entries, and flushes, compacts and defragments.
@@ -121,25 +123,27 @@ pub enum Action {
     LoseLarge(NodeNumber, NodeNumber, u32),
 }
 
-/// A rule of Raft. The nodes still follow it, so only its effect can be switched off.
+/// A rule of Raft that a challenge can disable. The nodes still follow it, so only its effect is
+/// defeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// A voter checks the candidate's log. The network makes each candidate's log look newest.
+    /// A voter checks that the candidate's log is up to date. When disabled, the network makes
+    /// every candidate's log look newest.
     LogCheck,
-    /// A node syncs before it answers. A crash undoes all that its disk has stored since this
-    /// action.
+    /// A node syncs before it responds. When disabled, a crash loses everything that its disk has
+    /// stored since the rule was disabled.
     Sync,
 }
 
-/// The files of a disk that hang.
+/// Which files of a disk hang.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HungFiles {
     pub log: bool,
     pub state: bool,
 }
 
-/// A client in the picture.
+/// The configuration of a simulated client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClientSetup {
@@ -170,26 +174,26 @@ pub enum Program {
         key: String,
         #[serde(default)]
         value: String,
-        #[serde(default = "ten")]
+        #[serde(default = "default_ttl")]
         ttl: i64,
     },
     /// Holds a lock, and writes to a key meanwhile. With `fenced`, a write fails if the client no
     /// longer has the lock.
     Lock {
         name: String,
-        #[serde(default = "ten")]
+        #[serde(default = "default_ttl")]
         ttl: i64,
         #[serde(default)]
         writes: Option<String>,
         #[serde(default)]
         fenced: bool,
     },
-    /// Takes part in an election among clients.
+    /// Campaigns in an election among clients.
     Elect {
         name: String,
         #[serde(default)]
         value: String,
-        #[serde(default = "ten")]
+        #[serde(default = "default_ttl")]
         ttl: i64,
     },
     /// Keeps the number of keys that begin with `into` equal to the value of the key `of`.
@@ -204,15 +208,15 @@ pub enum Program {
         #[serde(default)]
         prefix: Option<String>,
     },
-    /// Writes numbered orders below `prefix`, and checks that all confirmed ones are still there.
+    /// Writes numbered orders under `prefix`, and checks that all acknowledged orders still exist.
     /// With `lock`, it writes only while it holds this lock.
     Orders {
         prefix: String,
         #[serde(default)]
         lock: Option<String>,
     },
-    /// Copies the keys below `of` to `into` with a watch, from the revision in the key `progress`
-    /// on. It does not recover by itself if that revision is compacted.
+    /// Copies the keys under `of` to `into` with a watch, resuming from the revision in the key
+    /// `progress`. It does not recover automatically if that revision is compacted.
     Cache { of: String, into: String, progress: String },
 }
 
@@ -226,7 +230,7 @@ pub enum EventFilter {
     Deletes,
 }
 
-fn ten() -> i64 {
+fn default_ttl() -> i64 {
     10
 }
 
@@ -251,13 +255,13 @@ impl Program {
         matches!(self, Program::Watch { .. } | Program::WatchOnly { .. })
     }
 
-    /// Whether its status says if the cluster serves it.
+    /// Whether the program is an application, whose status reports whether the cluster serves it.
     pub fn is_application(&self) -> bool {
         matches!(self, Program::Orders { .. } | Program::Cache { .. })
     }
 }
 
-/// What a client is doing, according to itself.
+/// A simulated client's own view of its state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClientStatus {
@@ -265,51 +269,52 @@ pub enum ClientStatus {
     Connecting,
     Watching,
     Registered,
-    /// For a lock, or to become the leader.
+    /// Waiting to acquire a lock or to win an election.
     Waiting,
     Holding,
     Leading,
     Copying,
-    /// An application's latest requests have succeeded, and its check of the data too.
+    /// An application's latest requests and its data check have succeeded.
     Served,
     Failing,
-    /// Its writes are confirmed, but late.
+    /// The application's writes are acknowledged, but slowly.
     Slow,
-    /// A confirmed write is not in the store.
+    /// An acknowledged write is missing from the store.
     Lost,
-    /// Its copy differs from the original.
+    /// The cache's copy does not match the original keys.
     Stale,
 }
 
-/// Further faults of a node's disk. An operation is a write, a change of a file's length, or a
-/// sync.
+/// Additional disk faults, mainly for the simulator. An operation is a write, a change of a file's
+/// length, or a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// The power fails after this number of operations of the disk. The node ends immediately, and
-    /// any part of its unsynced data is lost.
+    /// The power fails after this many disk operations. The node stops immediately, and any part of
+    /// its unsynced data may be lost.
     PowerLoss(u32),
-    /// One operation fails after this number of them. If it is a sync, any part of the data that it
-    /// should have made durable may be lost.
+    /// One disk operation fails after this many have succeeded. If it is a sync, any part of the
+    /// data that it should have made durable may be lost.
     DiskError(u32),
     /// Stores a copy of the disk's current content.
     KeepCopy,
     /// Crashes the node, and restores the copy of its disk.
     PutBack,
-    /// Crashes the node, and inverts the bit on its disk that the number selects.
+    /// Crashes the node, and flips a bit on its disk. The number selects the bit.
     FlipBit(u32),
-    /// Crashes the node, and cuts off a file at the place that the number selects.
+    /// Crashes the node, and truncates a file. The number selects the file and the offset.
     CutFile(u32),
-    /// The last two without a crash.
+    /// Like `FlipBit` and `CutFile`, but while the node keeps running.
     FlipBitLive(u32),
     CutFileLive(u32),
     /// Crashes the node, and empties its disk. It starts with `--initial-cluster-state=existing` if
     /// this is true.
     Wipe(bool),
-    /// Crashes the node, and changes a stored value so that its checksums still fit.
+    /// Crashes the node, and changes a stored value so that its checksums still match.
     AlterValue,
-    /// The same, but it removes the last revision, so that later entries have other effects.
+    /// Like `AlterValue`, but removes the last revision, so that later entries have different
+    /// effects.
     DropRevision,
-    /// Crashes the node, and asks it to set its files aside and fetch the cluster's data.
+    /// Crashes the node, and tells it to quarantine its files and fetch the cluster's data.
     ReplaceData,
 }

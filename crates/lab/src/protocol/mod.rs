@@ -1,6 +1,6 @@
-//! The messages between the page, the conductor and the nodes.
+//! The messages between the web UI, the conductor and the nodes.
 //!
-//! The page and the conductor exchange lists of [`Request`]s and [`Report`]s; the conductor and a
+//! The web UI and the conductor exchange lists of [`Request`]s and [`Report`]s; the conductor and a
 //! node exchange [`StepInput`]s and [`StepOutput`]s. All messages are encoded with
 //! [`crate::encode`], so that the bytes can be transferred between workers without a copy. Virtual
 //! time is in nanoseconds since the start of the experiment.
@@ -30,12 +30,12 @@ pub const MILLISECOND: Nanos = 1_000_000;
 pub type NodeNumber = u8;
 pub const CLIENT: NodeNumber = 0;
 pub const MAX_NODES: NodeNumber = 9;
-/// The number of the first client in the picture.
+/// The number of the first simulated client.
 pub const FIRST_CLIENT: NodeNumber = 11;
 pub const MAX_CLIENTS: NodeNumber = 5;
 
-/// A client's call: the client, and its number for the call.
+/// Identifies a client's call: the client, and its call ID.
 pub type ClientCall = (NodeNumber, u64);
 
-/// The number of a message on the virtual network, in the order of sending.
+/// The ID of a message on the virtual network, assigned in send order.
 pub type PacketId = u64;

@@ -3,7 +3,7 @@
 use coracle_core::trace::{Event, Role};
 use serde::{Deserialize, Serialize};
 
-use super::{ClientCall, Fault, HungFiles, Nanos, NodeNumber, Refusal, Tuning};
+use super::{ClientCall, Fault, HungFiles, Nanos, NodeNumber, PutRejection, Tuning};
 
 /// The settings of a node's process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -21,11 +21,12 @@ pub struct NodeSetup {
     pub snapshot_count: u32,
     pub tuning: Tuning,
     pub disk: DiskFaults,
-    /// A change of the disk before the node opens it.
-    pub tamper: Option<Tamper>,
+    /// A fault to apply to the disk before the node opens it.
+    pub tamper: Option<DiskTampering>,
     /// The same as `--force-new-cluster`.
     pub force_new_cluster: bool,
-    /// Whether a command has deleted its data. It then asks the others if it has run before.
+    /// Whether a command has wiped the node's data. The node then asks its peers whether it has run
+    /// before.
     pub is_wiped: bool,
     pub self_healing: bool,
 }
@@ -40,7 +41,7 @@ pub struct DiskFaults {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tamper {
+pub enum DiskTampering {
     Wipe,
     TearLog,
     CorruptLog,
@@ -52,12 +53,13 @@ pub enum Tamper {
     ReplaceData,
 }
 
-/// The inputs of a process between two moments.
+/// The inputs of a process for one step, from `from` to `until`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StepInput {
-    /// The start of the step. Timers that ended before, while the process was paused, are due now.
+    /// The start of the step. Timers that expired earlier, while the process was paused, are due
+    /// now.
     pub from: Nanos,
-    /// In order of time.
+    /// The inputs with their times, in time order.
     pub inputs: Vec<(Nanos, Input)>,
     /// The end of the step. Everything that is due then belongs to this step.
     pub until: Nanos,
@@ -113,7 +115,7 @@ pub struct NodeStatus {
     pub member: u64,
     pub role: Role,
     pub term: u64,
-    /// A member id.
+    /// The member ID of the leader.
     pub leader: Option<u64>,
     pub voters: Vec<u64>,
     pub last_index: u64,
@@ -121,20 +123,20 @@ pub struct NodeStatus {
     pub applied: u64,
     pub revision: i64,
     pub election: Option<(Nanos, Nanos)>,
-    pub stall: Option<super::Stall>,
+    pub stall: Option<super::ElectionStall>,
     pub last_write: Option<Box<super::LastWrite>>,
     pub disk_busy_until: Nanos,
     pub uncommitted_since: Option<Nanos>,
-    pub refusal: Option<Refusal>,
-    pub stopped: Option<Stopped>,
+    pub refusal: Option<PutRejection>,
+    pub stopped: Option<ExitReason>,
     pub store_hash: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stopped {
+pub enum ExitReason {
     Removed,
     Failed(String),
-    /// It has found damage, and is started again.
+    /// The node has detected corruption, and will be restarted.
     Damaged,
 }
 
@@ -183,7 +185,7 @@ pub enum Body {
         call: u64,
         data: Vec<u8>,
     },
-    /// The end of an RPC. An error consists of gRPC's code and a text.
+    /// The end of an RPC. An error consists of gRPC's code and a message.
     RpcEnd {
         call: u64,
         error: Option<(u32, String)>,
@@ -193,13 +195,13 @@ pub enum Body {
         call: u64,
         method: Method,
         data: Vec<u8>,
-        who: Who,
+        who: ClientIdentity,
     },
 }
 
 /// The identity of a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Who {
+pub enum ClientIdentity {
     /// A user that has logged in, with the token from a node.
     User(String),
     /// The laboratory itself, which may change the membership even if authentication is enabled.

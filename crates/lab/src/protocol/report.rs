@@ -1,24 +1,24 @@
-//! The conductor's reports to the page.
+//! The reports from the conductor to the web UI.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Body, Flight, Lab, Nanos, NodeNumber, PacketId, Record, StorageKind};
-use crate::looks::Seen;
+use crate::queries::QueryResult;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Report {
     /// The changes since the last frame. The conductor sends one per animation frame while the
     /// cluster changes, and whenever [`crate::conductor::Conductor::needs_frame`] says so.
     Frame(Box<Frame>),
-    /// A repeated run has started a command.
+    /// A replay has started a command.
     Began {
         id: u64,
         line: String,
         node: Option<NodeNumber>,
     },
-    /// A repeated run has passed input to a command.
+    /// A replay has passed input to a command.
     Typed {
         id: u64,
         text: String,
@@ -26,7 +26,7 @@ pub enum Report {
     /// Output of a command.
     Output {
         id: u64,
-        stream: Stream,
+        stream: OutputStream,
         data: Vec<u8>,
     },
     /// A packet that a command has sent to `node`, or received from it. See [`LessonMode`].
@@ -36,25 +36,25 @@ pub enum Report {
         at: Nanos,
         body: Body,
     },
-    /// A command wrote a file, which the page offers to save.
+    /// A command wrote a file, which the web UI offers as a download.
     File {
         id: u64,
         name: String,
         data: Vec<u8>,
     },
-    /// The command ended.
+    /// The command exited.
     Exit {
         id: u64,
         code: i32,
     },
     Done {
         id: u64,
-        result: Result<Answer, String>,
+        result: Result<LabResponse, String>,
     },
     /// Where the disks are stored, and why.
     Storage(StorageReason),
-    /// The engine has ended.
-    Fatal(End),
+    /// The laboratory's engine has stopped for good.
+    Fatal(FatalReason),
 }
 
 /// Where the disks are stored, and why.
@@ -62,15 +62,15 @@ pub enum Report {
 pub enum StorageReason {
     /// In the browser's file system.
     Browser,
-    /// In memory, because the settings say so.
+    /// In memory, because the settings request that.
     Asked,
     /// In memory, because another tab uses the browser's file system.
     OtherTab,
     /// In memory, because the browser does not permit files. Contains the browser's reason.
     Refused(String),
-    /// In the browser's file system, which had no whole cluster of an earlier visit.
+    /// In the browser's file system, which held no complete cluster from an earlier visit.
     Empty,
-    /// In memory, because the browser has removed or damaged the files.
+    /// In memory, because the browser has removed or corrupted the files.
     Lost,
 }
 
@@ -83,12 +83,12 @@ impl StorageReason {
     }
 }
 
-/// Why the engine has ended or has not started.
+/// Why the laboratory's engine has stopped or failed to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum End {
-    /// The browser cannot run it. Contains the browser's reason.
+pub enum FatalReason {
+    /// The browser cannot run the engine. Contains the browser's reason.
     NotStarted(String),
-    /// The page and the engine are from different builds.
+    /// The web UI and the engine are from different builds.
     OtherBuild(String),
     /// A bug in the engine.
     Broken(String),
@@ -97,45 +97,48 @@ pub enum End {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stream {
+pub enum OutputStream {
     Stdout,
     Stderr,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum LabResponse {
     Nothing,
     State(Box<Lab>),
     Text(String),
-    Seen(Box<Seen>),
+    Seen(Box<QueryResult>),
     /// Whether the condition holds.
     Holds(bool),
     /// The number of virtual milliseconds until the condition held.
     Took(f64),
-    /// The experiment was loaded, but its trace differs from the saved one.
-    OtherCourse(OtherCourse),
+    /// The experiment was loaded, but its replay diverged from the saved trace.
+    OtherCourse(ReplayDivergence),
 }
 
-/// How a repeated run differs from the original. Its text is the result of `window.coracle.load`.
+/// How a replay diverged from the original run. Its `Display` output is the result of
+/// `window.coracle.load`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OtherCourse {
-    pub outcome: Outcome,
-    /// How many actions were impossible.
+pub struct ReplayDivergence {
+    pub outcome: ReplayOutcome,
+    /// How many actions were skipped because they were impossible.
     pub left_out: usize,
 }
 
-/// Whether a repeated run ends with the original's leader, keys, running nodes and cut links.
+/// Whether a replay ends with the same leader, keys, running nodes and cut links as the original
+/// run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum ReplayOutcome {
     Same,
     Changed,
-    /// The original has no digest of its outcome, but all of its actions were repeated.
+    /// The original has no outcome digest, but all of its actions were replayed.
     ProbablySame,
-    /// The original has no digest, and an action was impossible or names a message by its number.
+    /// The original has no outcome digest, and an action was impossible or refers to a message by
+    /// its ID.
     Doubtful,
 }
 
-impl fmt::Display for OtherCourse {
+impl fmt::Display for ReplayDivergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
             "The experiment is loaded, but it took another course than when it was saved, as \
@@ -154,19 +157,19 @@ pub struct Frame {
     pub lab: Lab,
     /// Virtual seconds per real second, while [`SlowMotion`] has replaced the chosen speed.
     pub slow_rate: Option<f64>,
-    /// Whether time stands still because of [`LessonMode::Waiting`].
+    /// Whether time is paused because of [`LessonMode::Waiting`].
     pub is_waiting: bool,
-    /// Whether a long run is going as fast as it can, so that the page should draw little. The host
-    /// sets it, because it depends on real time.
+    /// Whether a long run is advancing at full speed, so that the web UI should render less. The
+    /// host sets this, because it depends on real time.
     pub is_hurried: bool,
     /// Messages sent since the last frame.
     pub sent: Vec<Flight>,
     /// Messages that were lost since the last frame, and when.
     pub lost: Vec<(PacketId, Nanos)>,
-    /// Messages whose arrival a visitor changed.
+    /// Messages that the user has delayed, with their new arrival times.
     pub delayed: Vec<(PacketId, Nanos)>,
     /// The trace since the last frame, oldest first. If there are too many records, the oldest are
-    /// omitted, except actions of the visitor and violations.
+    /// omitted, except user actions and violations.
     pub records: Vec<Record>,
     /// The number of omitted records.
     pub omitted: u64,

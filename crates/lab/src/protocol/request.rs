@@ -1,18 +1,18 @@
-//! The requests of the page to the conductor.
+//! The requests from the web UI to the conductor.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Nanos, NodeNumber, Settings};
-use crate::looks::Look;
+use crate::queries::Query;
 
-/// A request of the page. A [`Report`] with the same `id` answers it.
+/// A request from the web UI. The response is a [`Report`] with the same `id`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {
     /// Ends the running experiment and begins another one.
     Start {
         settings: Settings,
     },
-    /// Takes the disks from the other tab that uses them, and begins again with them.
+    /// Takes over the disks from the tab that is using them, and restarts the cluster on them.
     TakeOver,
     Act {
         id: u64,
@@ -48,23 +48,24 @@ pub enum Request {
     /// that, so that a command does not overtake the one before it.
     CatchUp,
     /// Handles the next event, or all events until a message arrives, and then pauses time.
-    Step(Step),
+    Step(StepUnit),
     /// The tab was shown or hidden. The time of a hidden tab is paused.
     Visible(bool),
-    /// Asks for a frame that shows the effects of all earlier requests, including the time that
-    /// they advance. The answer follows that frame. It does not advance time itself.
+    /// Requests a frame that shows the effects of all earlier requests, including the time that
+    /// they advance. The response follows that frame. This request does not advance time itself.
     Frame {
         id: u64,
     },
     State {
         id: u64,
     },
-    /// Answers a query without changing anything.
+    /// Runs a read-only query.
     Look {
         id: u64,
-        look: Look,
+        look: Query,
     },
-    /// Checks whether a condition holds now: the text of a [`crate::looks::Condition`].
+    /// Checks whether a condition holds now. `condition` is the JSON of a
+    /// [`crate::queries::Condition`].
     Holds {
         id: u64,
         condition: String,
@@ -76,7 +77,7 @@ pub enum Request {
         condition: String,
         limit_ms: f64,
     },
-    /// Lets `millis` virtual milliseconds pass at this speed, and then pauses time. The visitor can
+    /// Lets `millis` virtual milliseconds pass at this speed, and then pauses time. The user can
     /// pause time and change its speed meanwhile; the run ends at the same virtual moment.
     Show {
         id: u64,
@@ -94,19 +95,19 @@ pub enum Request {
     Save {
         id: u64,
     },
-    /// Saves the experiment, up to now or to an earlier moment, as a text that is short enough for
+    /// Saves the experiment, up to now or to an earlier time, as a string that is short enough for
     /// a link after compression.
     Link {
         id: u64,
         until: Option<Nanos>,
     },
-    /// Begins again, and repeats the run up to an earlier moment. The rest of the run is discarded,
-    /// and time is paused.
+    /// Rewinds by replaying the run up to an earlier time. The rest of the run is discarded, and
+    /// time is paused.
     GoBack {
         id: u64,
         until: Nanos,
     },
-    /// Begins again from a saved experiment, repeats it, and pauses time at its end.
+    /// Replays a saved experiment from the start, and pauses time at its end.
     Load {
         id: u64,
         experiment: String,
@@ -123,7 +124,7 @@ pub enum Speed {
     Full,
 }
 
-/// For which commands of the terminal time slows down, besides elections.
+/// Which terminal commands are shown in slow motion, in addition to elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SlowMotion {
     /// Time does not slow down at all.
@@ -134,14 +135,15 @@ pub enum SlowMotion {
     All,
 }
 
-/// Whether a lesson judges the terminal's commands. It then gets [`Report::Packet`].
+/// Whether a lesson is checking the terminal's commands. If so, it receives [`Report::Packet`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LessonMode {
     #[default]
     Off,
     Running,
-    /// Time passes only while a command waits for its answer, and for [`SETTLE_MS`] after an action
-    /// or a packet of the terminal. Requests that advance time by a given amount are not affected.
+    /// Time passes only while a command waits for its response, and for [`SETTLE_MS`] after an
+    /// action or a packet of the terminal. Requests that advance time by a given amount are not
+    /// affected.
     Waiting,
 }
 
@@ -149,7 +151,7 @@ pub enum LessonMode {
 pub const SETTLE_MS: u32 = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Step {
+pub enum StepUnit {
     Event,
     Message,
 }

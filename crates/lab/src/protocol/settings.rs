@@ -4,7 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 
 use super::NodeNumber;
-use crate::looks::json::decimal;
+use crate::queries::json::decimal;
 
 /// The settings of an experiment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,9 +42,9 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The values of the settings that a saved run omits. They never change, so that the run keeps
-    /// its results.
-    pub(crate) fn omitted_in_saved() -> Settings {
+    /// The defaults for settings that a saved run omits. They never change, so that saved runs
+    /// replay identically.
+    pub(crate) fn saved_run_defaults() -> Settings {
         let tuning = Tuning { awaits_vote_sync: false, ..Tuning::default() };
         Settings { tuning, ..Settings::default() }
     }
@@ -52,18 +52,19 @@ impl Settings {
     /// Reads the settings of a saved run, which may be from an earlier release.
     ///
     /// # Errors
-    /// If they are not settings.
+    /// If the input does not contain valid settings.
     pub fn deserialize_saved<'de, D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
         let json = Value::deserialize(from)?;
         let mut settings = Settings::deserialize(&json).map_err(de::Error::custom)?;
         if json["tuning"]["awaits_vote_sync"].is_null() {
-            settings.tuning.awaits_vote_sync = Settings::omitted_in_saved().tuning.awaits_vote_sync;
+            settings.tuning.awaits_vote_sync =
+                Settings::saved_run_defaults().tuning.awaits_vote_sync;
         }
         Ok(settings)
     }
 }
 
-/// Settings that the page does not offer. Saved runs of the simulator use them.
+/// Settings that the web UI does not offer. The simulator's saved runs use them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tuning {
@@ -72,19 +73,20 @@ pub struct Tuning {
     pub catchup_entries: Option<u32>,
     /// The same as `--quota-backend-bytes`: 0 is the default quota.
     pub quota_bytes: i64,
-    /// The maximum size of a file of the log.
+    /// The maximum size of a WAL segment.
     pub segment_bytes: u32,
     pub pre_vote: bool,
     pub lease_reads: bool,
     /// The same as `--backend-batch-interval`.
     pub batch_interval_ms: u32,
-    /// Whether internal limits are so low that the code behind them runs often.
+    /// Whether to lower internal limits, so that the code that handles them runs often.
     pub low_limits: bool,
-    /// The same for the limits of unapplied entries and of revocations.
+    /// Whether to lower the limits on unapplied entries and on batches of lease revocations.
     pub low_backlog_limits: bool,
-    /// Whether nodes store their unsynced writes, so that [`Fault::PowerLoss`] can remove them.
+    /// Whether nodes track their unsynced writes, so that [`Fault::PowerLoss`] can drop them.
     pub loses_unsynced: bool,
-    /// The same as `--compare-interval`. Off by default, because its entries would distract.
+    /// The same as `--compare-interval`. Disabled by default, because its log entries would be
+    /// distracting.
     pub compare_seconds: Option<u32>,
     /// Limits the random part of election timeouts.
     pub election_spread_ms: Option<u32>,
@@ -135,12 +137,13 @@ pub enum StorageKind {
     Memory,
 }
 
-/// The settings of all links without own settings. Chances are in millionths.
+/// The settings of a link, or the defaults for all links without overrides. Probabilities are in
+/// parts per million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Network {
     pub delay_us: u32,
-    /// A random part of this time is added to the delay, so messages can overtake each other.
+    /// The maximum random delay added to each message, so that messages can be reordered.
     pub jitter_us: u32,
     pub loss_ppm: u32,
     pub duplicate_ppm: u32,

@@ -1,15 +1,15 @@
-//! The state of the laboratory, its messages and its trace, as the page shows them.
+//! The state of the laboratory, its messages and its trace, as the web UI shows them.
 
 use coracle_core::trace::{Event, Role};
 use serde::{Deserialize, Serialize};
 
 use super::{Action, ClientStatus, Nanos, Network, NodeNumber, PacketId, Program, Speed};
 
-/// The laboratory at one moment.
+/// The state of the whole laboratory at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Lab {
     pub time: Nanos,
-    /// The end of the run that is being repeated.
+    /// The time at which the replay ends, if one is in progress.
     pub repeated_until: Option<Nanos>,
     pub speed: Speed,
     pub seed: u64,
@@ -21,9 +21,9 @@ pub struct Lab {
     pub hindered: Vec<(NodeNumber, NodeNumber)>,
     pub heartbeat_ms: u32,
     pub election_ms: u32,
-    /// Guarantees of Raft and etcd that were violated, in words. Each is a bug of Coracle.
+    /// Descriptions of the Raft and etcd guarantees that were violated. Each is a bug in Coracle.
     pub violations: Vec<String>,
-    /// The entries before this index only set the cluster up.
+    /// The entries before this index only bootstrap the cluster.
     pub set_up: u64,
     /// The highest commit index that a node has reached since the last restore or forced bootstrap.
     /// A node's own commit index can be lower after a restart.
@@ -39,14 +39,14 @@ impl Lab {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// Its worker is starting.
+    /// The node's worker is starting.
     #[default]
     Starting,
     Up,
     Paused,
     /// Crashed.
     Down,
-    /// It has stopped by itself. Contains the reason.
+    /// The process has exited on its own. Contains the reason.
     Stopped(String),
     /// It was removed from the cluster.
     Removed,
@@ -80,10 +80,12 @@ pub struct NodeView {
     pub commit: u64,
     pub applied: u64,
     pub revision: i64,
-    /// When it last heard its leader (or its timer began), and when it will stand for election.
+    /// When the node's election timer was last reset, usually by the leader, and when the node will
+    /// campaign.
     pub election: Option<(Nanos, Nanos)>,
-    pub stall: Option<Stall>,
-    /// `None` if its store is empty, or if the change has been compacted.
+    pub stall: Option<ElectionStall>,
+    /// The latest change to the node's store. `None` if the store is empty, or the change has been
+    /// compacted.
     pub last_write: Option<LastWrite>,
     /// The nodes that granted it a vote in its current term.
     pub votes: Vec<NodeNumber>,
@@ -93,28 +95,30 @@ pub struct NodeView {
     pub disk_lost: bool,
     pub disk_full: bool,
     pub disk_latency_us: u32,
-    /// When its disk ends the latest sync that it has begun; `Nanos::MAX` while the disk hangs.
+    /// When the latest disk sync completes; `Nanos::MAX` while the disk hangs.
     pub disk_busy_until: Nanos,
     /// For a leader: since when it has had entries to commit, without committing any.
     pub uncommitted_since: Option<Nanos>,
-    /// Why it rejects all puts, if it does.
-    pub refusal: Option<Refusal>,
+    /// Why the node rejects all puts, if it does.
+    pub refusal: Option<PutRejection>,
     /// The speed of its clock in thousandths; 1000 is correct.
     pub clock_permille: u32,
-    /// HashKV at its revision. Only the answer to [`Request::State`] contains it.
+    /// The node's HashKV at its current revision. Only the response to [`Request::State`] contains
+    /// it.
     pub store_hash: Option<u32>,
     pub log: LogView,
-    /// The labels of the last [`TAIL`] entries of its log. Only reports for a page have them.
+    /// The labels of the last [`LOG_TAIL_ENTRIES`] entries of the node's log. Only set in reports
+    /// for the web UI.
     pub tail: Vec<String>,
-    /// For a leader. Only reports for a page have them.
+    /// For a leader, the replication progress of each follower. Only set in reports for the web UI.
     pub followers: Vec<FollowerView>,
-    /// Whether it waits until the cluster accepts it as a member.
+    /// Whether the node is waiting for the cluster to accept it as a member.
     pub is_joining: bool,
 }
 
 /// Why a node without a leader does not campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stall {
+pub enum ElectionStall {
     /// It was the leader of its term, and has no election timer until a majority responds.
     SteppedDown,
     /// It waits for a majority to respond to its pre-votes.
@@ -129,7 +133,8 @@ pub struct LastWrite {
     pub value: Option<String>,
 }
 
-/// A leader's `nextIndex` and `matchIndex` for a follower, as its messages and their answers show.
+/// A leader's `nextIndex` and `matchIndex` for a follower, as its messages and their responses
+/// show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowerView {
     pub node: NodeNumber,
@@ -139,7 +144,7 @@ pub struct FollowerView {
 
 /// Why a node rejects all puts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum PutRejection {
     /// Its database has reached the quota, or the alarm NOSPACE is raised.
     NoSpace,
     /// The alarm CORRUPT is raised.
@@ -147,7 +152,7 @@ pub enum Refusal {
 }
 
 /// The number of entries at the end of a log that have labels.
-pub const TAIL: u64 = 7;
+pub const LOG_TAIL_ENTRIES: u64 = 7;
 
 /// Which entries a node's log has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,7 +167,7 @@ pub struct LogView {
 
 impl LogView {
     /// The index that the next entry will have.
-    pub fn next(&self) -> u64 {
+    pub fn next_index(&self) -> u64 {
         self.terms.last().map_or(self.first, |(_, end)| *end)
     }
 
@@ -175,7 +180,7 @@ impl LogView {
     }
 }
 
-/// A client in the picture.
+/// A simulated client.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClientView {
     pub id: NodeNumber,
@@ -188,7 +193,7 @@ pub struct ClientView {
     pub lines: Vec<String>,
 }
 
-/// One direction of a link that is cut or has own settings.
+/// One direction of a link that is cut or has overrides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkView {
     pub from: NodeNumber,
@@ -197,7 +202,7 @@ pub struct LinkView {
     pub own: Option<Network>,
 }
 
-/// A message that has not arrived.
+/// A message in flight.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Flight {
     pub id: PacketId,
@@ -207,11 +212,12 @@ pub struct Flight {
     /// When it arrives or is lost.
     pub arrives: Nanos,
     pub message: Message,
-    /// The values of a vote or an append. They are not in `message`, which the trace's hash covers.
+    /// The typed fields of a vote or append message. They are kept out of `message`, which the
+    /// trace hash covers.
     pub raft: Option<RaftMessage>,
-    /// The entry or the terminal's call that it carries, in a few words. It may be empty.
+    /// A short label for the log entry or terminal call in the message. It may be empty.
     pub label: String,
-    /// Whether the network loses it.
+    /// Whether the network drops the message.
     pub lost: bool,
 }
 
@@ -242,8 +248,8 @@ pub enum AppendResult {
     },
 }
 
-/// A description of a message: its kind, and its fields in the order in which the page shows them.
-/// The values are for display; [`Flight::raft`] has them with their types.
+/// A description of a message: its kind, and its fields in the order in which the web UI shows
+/// them. The values are for display; [`Flight::raft`] has them with their types.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Message {
     pub kind: MessageKind,
@@ -252,8 +258,8 @@ pub struct Message {
 }
 
 impl Message {
-    /// Whether it is no part of Raft's elections and replication, nor of a client's read or write.
-    /// A restarted node asks for the ends of other logs with pre-votes in term 0.
+    /// Whether the message is a probe, and not part of an election, replication, or a client's read
+    /// or write. A restarted node probes the ends of its peers' logs with pre-votes in term 0.
     pub fn is_probe(&self) -> bool {
         self.kind == MessageKind::Other
             || self.kind == MessageKind::PreVote && self.field("term") == Some("0")
@@ -279,21 +285,21 @@ pub enum MessageKind {
     ReadIndex,
     /// All other messages between members.
     Other,
-    /// A client's request or the answer to it.
+    /// A client's request or its response.
     Client,
 }
 
-/// One line of the trace.
+/// One record in the trace.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
     pub at: Nanos,
-    /// The node of the event, or [`CLIENT`] for events of the network and the visitor.
+    /// The node of the event, or [`CLIENT`] for events of the network and the user.
     pub node: NodeNumber,
-    pub what: What,
+    pub what: TraceEventKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum What {
+pub enum TraceEventKind {
     Node(Event),
     Sent {
         id: PacketId,
@@ -307,7 +313,7 @@ pub enum What {
     Lost {
         id: PacketId,
         to: NodeNumber,
-        why: Loss,
+        why: LossReason,
     },
     Acted(Action),
     /// An action failed. Contains the reason.
@@ -316,7 +322,7 @@ pub enum What {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Loss {
+pub enum LossReason {
     Chance,
     Cut,
     Down,

@@ -1,48 +1,50 @@
 //! Finds the input of `txn` and `watch -i` in the lines that follow them in a manual.
 
-use super::scan::{self, is_blank};
-use super::{is_program, is_setting, without_prompt};
+use super::scan::{self, is_space};
+use super::{is_command_prefix, is_etcdctl, strip_prompt};
 
 /// A transaction has comparisons, requests for success and requests for failure. An empty line ends
 /// each part.
 pub const TRANSACTION_PARTS: usize = 3;
 /// The beginnings of the prompts that `txn -i` prints before each part.
-const LABELS: [&str; TRANSACTION_PARTS] = ["compares:", "success requests", "failure requests"];
+const PART_PROMPTS: [&str; TRANSACTION_PARTS] =
+    ["compares:", "success requests", "failure requests"];
 
-/// Removes the lines of a transaction from `text`, and returns them. `ended` parts are complete
-/// already. The transaction may need further lines.
-pub fn take_transaction(text: &mut &str, mut ended: usize) -> Vec<String> {
+/// Removes the lines of a transaction from `text`, and returns them. The first `complete_parts`
+/// parts have already been read. The transaction may need further lines.
+pub fn take_transaction(text: &mut &str, mut complete_parts: usize) -> Vec<String> {
     let mut lines = Vec::new();
-    while ended < TRANSACTION_PARTS && !text.is_empty() {
+    while complete_parts < TRANSACTION_PARTS && !text.is_empty() {
         let mut rest = *text;
-        let line = scan::line(&mut rest).trim_matches(is_blank);
+        let line = scan::line(&mut rest).trim_matches(is_space);
         let line = line.strip_prefix('>').unwrap_or(line).trim_start();
-        let first = line.split(is_blank).next().unwrap_or_default();
-        let is_command = is_program(first) || is_setting(first) || first == "txn";
-        if is_command || without_prompt(line).is_some() || matches!(line, "SUCCESS" | "FAILURE") {
+        let first = line.split(is_space).next().unwrap_or_default();
+        let is_command = is_etcdctl(first) || is_command_prefix(first) || first == "txn";
+        if is_command || strip_prompt(line).is_some() || matches!(line, "SUCCESS" | "FAILURE") {
             break;
         }
         *text = rest;
-        if let Some(part) = label(line) {
-            lines.extend((ended..part).map(|_| String::new()));
-            ended = ended.max(part);
+        if let Some(part) = prompt_index(line) {
+            lines.extend((complete_parts..part).map(|_| String::new()));
+            complete_parts = complete_parts.max(part);
         } else if line.is_empty() {
-            // A label decides which part follows, however many empty lines precede it.
-            if rest.trim_start().lines().next().and_then(label).is_none() {
+            // If a prompt follows, it determines the next part, however many empty lines precede
+            // it.
+            if rest.trim_start().lines().next().and_then(prompt_index).is_none() {
                 lines.push(String::new());
-                ended += 1;
+                complete_parts += 1;
             }
         } else if !line.starts_with('#') {
-            lines.push(straight(line));
+            lines.push(normalize_quotes(line));
         }
     }
     lines
 }
 
 /// Adds the empty lines that a transaction lacks at its end.
-pub(super) fn completed(mut lines: Vec<String>) -> Vec<String> {
-    let ended = lines.iter().filter(|line| line.is_empty()).count();
-    lines.extend((ended..TRANSACTION_PARTS).map(|_| String::new()));
+pub(super) fn pad_transaction(mut lines: Vec<String>) -> Vec<String> {
+    let complete_parts = lines.iter().filter(|line| line.is_empty()).count();
+    lines.extend((complete_parts..TRANSACTION_PARTS).map(|_| String::new()));
     lines
 }
 
@@ -52,36 +54,36 @@ pub(super) fn take_watches(text: &mut &str) -> Vec<String> {
     loop {
         let mut rest = *text;
         let line = scan::line(&mut rest);
-        let line = without_prompt(line).unwrap_or(line).trim_matches(is_blank);
+        let line = strip_prompt(line).unwrap_or(line).trim_matches(is_space);
         if !line.starts_with("watch ") && line != "progress" {
             return lines;
         }
-        lines.push(straight(line));
+        lines.push(normalize_quotes(line));
         *text = rest;
     }
 }
 
-fn label(line: &str) -> Option<usize> {
+fn prompt_index(line: &str) -> Option<usize> {
     let line = line.trim_start_matches(['#', '/', ' ']);
-    LABELS.iter().position(|label| line.starts_with(label))
+    PART_PROMPTS.iter().position(|label| line.starts_with(label))
 }
 
 /// Replaces typographic quotes and no-break spaces, except between straight quotes.
-fn straight(line: &str) -> String {
+fn normalize_quotes(line: &str) -> String {
     let (mut open, mut is_escaped) = (None, false);
-    let replace = |letter: char| {
+    let replace = |character: char| {
         let was_escaped = std::mem::replace(&mut is_escaped, false);
-        match (open, letter) {
+        match (open, character) {
             _ if was_escaped => {}
             (Some('"'), '\\') => is_escaped = true,
-            (Some(quote), _) if quote == letter => open = None,
+            (Some(quote), _) if quote == character => open = None,
             (Some(_), _) => {}
-            (None, '"' | '\'') => open = Some(letter),
+            (None, '"' | '\'') => open = Some(character),
             (None, '“' | '”' | '„' | '″') => return '"',
-            (None, _) if is_blank(letter) => return ' ',
+            (None, _) if is_space(character) => return ' ',
             (None, _) => {}
         }
-        letter
+        character
     };
     line.chars().map(replace).collect()
 }

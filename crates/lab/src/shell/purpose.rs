@@ -1,12 +1,12 @@
-//! What a command line asks for, as far as the page draws it.
+//! Classifies a command line, so that the web UI can draw what it does.
 
-use super::words::Words;
+use super::words::ParsedArguments;
 use crate::split_words;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Purpose {
-    /// `watch` or `elect --listen`. Locks and campaigns also call the RPC `Watch`, but only to
-    /// wait for their turn.
+pub enum CommandPurpose {
+    /// `watch` or `elect --listen`. Locks and campaigns also call the `Watch` RPC, but only to wait
+    /// in the queue.
     Watch,
     Transaction,
     SerializableRead,
@@ -17,23 +17,23 @@ pub enum Purpose {
     Other,
 }
 
-impl Purpose {
+impl CommandPurpose {
     /// The purpose of a command line, which may begin with global flags.
-    pub fn of(line: &str) -> Purpose {
+    pub fn classify(line: &str) -> CommandPurpose {
         let words = split_words(line).unwrap_or_default();
-        let Words { flags, arguments } = Words::of(&words);
+        let ParsedArguments { flags, arguments } = ParsedArguments::parse(&words);
         let has = |flag: &str| flags.iter().any(|word| word == flag);
         let is_serializable =
             has("--consistency=s") || flags.windows(2).any(|it| it == ["--consistency", "s"]);
         match coracle_ctl::command_names(&words)[..] {
-            ["watch"] => Purpose::Watch,
-            ["elect"] if has("-l") || has("--listen") => Purpose::Watch,
-            ["txn"] => Purpose::Transaction,
-            ["get"] if is_serializable => Purpose::SerializableRead,
-            ["snapshot", "save"] => {
-                Purpose::SaveSnapshot { file: arguments.into_iter().next().unwrap_or_default() }
-            }
-            _ => Purpose::Other,
+            ["watch"] => CommandPurpose::Watch,
+            ["elect"] if has("-l") || has("--listen") => CommandPurpose::Watch,
+            ["txn"] => CommandPurpose::Transaction,
+            ["get"] if is_serializable => CommandPurpose::SerializableRead,
+            ["snapshot", "save"] => CommandPurpose::SaveSnapshot {
+                file: arguments.into_iter().next().unwrap_or_default(),
+            },
+            _ => CommandPurpose::Other,
         }
     }
 }
@@ -43,17 +43,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_decides_and_not_its_arguments() {
+    fn purpose_depends_on_the_command_not_its_arguments() {
         for line in ["watch a", "--command-timeout 1s watch a", "elect -l a", "elect a --listen"] {
-            assert_eq!(Purpose::of(line), Purpose::Watch, "{line}");
+            assert_eq!(CommandPurpose::classify(line), CommandPurpose::Watch, "{line}");
         }
         for line in ["lock watch", "elect watch a", "lock a -- ls -l", "put a --consistency=s", ""]
         {
-            assert_eq!(Purpose::of(line), Purpose::Other, "{line}");
+            assert_eq!(CommandPurpose::classify(line), CommandPurpose::Other, "{line}");
         }
-        assert_eq!(Purpose::of("get a --consistency s"), Purpose::SerializableRead);
+        assert_eq!(
+            CommandPurpose::classify("get a --consistency s"),
+            CommandPurpose::SerializableRead
+        );
         let file = "my copy.db".to_owned();
-        let saved = Purpose::of("snapshot save --command-timeout 9s \"my copy.db\"");
-        assert_eq!(saved, Purpose::SaveSnapshot { file });
+        let saved = CommandPurpose::classify("snapshot save --command-timeout 9s \"my copy.db\"");
+        assert_eq!(saved, CommandPurpose::SaveSnapshot { file });
     }
 }

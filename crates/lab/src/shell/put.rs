@@ -1,25 +1,25 @@
 //! Recognises a `put` that reads its value from standard input, or is written as an assignment.
 
-use super::words::Words;
+use super::words::ParsedArguments;
 use crate::split_words;
 
-/// The words of a command line with `put`, without that word.
+/// The flags and arguments of a `put` command.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Put {
-    /// With their values.
+pub struct PutCommand {
+    /// The flags, each followed by its value if it takes one.
     pub flags: Vec<String>,
     pub arguments: Vec<String>,
 }
 
-impl Put {
-    /// Returns `None` for other commands.
-    pub fn of(line: &str) -> Option<Put> {
+impl PutCommand {
+    /// Parses a `put` command line. Returns `None` for other commands.
+    pub fn parse(line: &str) -> Option<PutCommand> {
         let words = split_words(line).ok()?;
         if coracle_ctl::command_names(&words) != ["put"] {
             return None;
         }
-        let Words { flags, arguments } = Words::of(&words);
-        Some(Put { flags, arguments })
+        let ParsedArguments { flags, arguments } = ParsedArguments::parse(&words);
+        Some(PutCommand { flags, arguments })
     }
 
     pub fn reads_value(&self) -> bool {
@@ -28,7 +28,7 @@ impl Put {
     }
 
     /// The key and the value that `put x=1`, `put x =1` and `put x = 1` are meant to have.
-    pub fn meant(&self) -> Option<(&str, &str)> {
+    pub fn intended_key_value(&self) -> Option<(&str, &str)> {
         let (key, value) = match &self.arguments[..] {
             [assignment] if self.reads_value() => assignment.split_once('=')?,
             [key, value] => (key.as_str(), value.strip_prefix('=').filter(|it| !it.is_empty())?),
@@ -43,8 +43,8 @@ impl Put {
 mod tests {
     use super::*;
 
-    fn put(line: &str) -> Put {
-        Put::of(line).expect(line)
+    fn put(line: &str) -> PutCommand {
+        PutCommand::parse(line).expect(line)
     }
 
     #[test]
@@ -55,16 +55,16 @@ mod tests {
         for line in ["put x 1", "put x \"\"", "put -- x -1", "put x --ignore-value", "put"] {
             assert!(!put(line).reads_value(), "{line}");
         }
-        assert_eq!(Put::of("get put"), None);
+        assert_eq!(PutCommand::parse("get put"), None);
     }
 
     #[test]
     fn an_assignment_is_recognised_with_its_flags() {
         for line in ["put x=1", "put x = 1", "put x =1", "put --lease 7 x=1"] {
-            assert_eq!(put(line).meant(), Some(("x", "1")), "{line}");
+            assert_eq!(put(line).intended_key_value(), Some(("x", "1")), "{line}");
         }
         for line in ["put x 1", "put L2E= 1", "put x =", "put x", "put =1", "put x a=1"] {
-            assert_eq!(put(line).meant(), None, "{line}");
+            assert_eq!(put(line).intended_key_value(), None, "{line}");
         }
         assert_eq!(put("put --lease 7 x=1 --prev-kv").flags, ["--lease", "7", "--prev-kv"]);
     }

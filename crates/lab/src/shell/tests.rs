@@ -1,4 +1,4 @@
-//! Texts as manuals and blogs print them, and the commands in them.
+//! Tests parsing commands from text as manuals and blogs print it.
 
 use super::*;
 
@@ -67,7 +67,7 @@ fn values_stay_as_they_were_typed() {
 }
 
 #[test]
-fn typographic_signs_are_replaced() {
+fn typographic_quotes_and_dashes_are_normalized() {
     let words = |text| split_words(&lines(text)[0]).unwrap();
     assert_eq!(words("put “a b” ‘it’s’"), ["put", "a b", "it’s"]);
     assert_eq!(words("put a ‘{“b”: 1}’"), ["put", "a", r#"{"b": 1}"#]);
@@ -116,25 +116,34 @@ fn other_commands_get_input_too() {
 }
 
 #[test]
-fn a_waiting_transaction_takes_only_the_parts_that_it_lacks() {
+fn a_partial_transaction_takes_only_its_missing_parts() {
     let mut text = "put a 1\n\n\nget a\n";
     assert_eq!(take_transaction(&mut text, 1), ["put a 1", "", ""]);
     assert_eq!(text, "get a\n");
 }
 
 #[test]
-fn the_next_command_does_not_wait_for_an_endless_one() {
+fn the_next_command_does_not_wait_for_a_long_running_one() {
     let text = "-w json watch a\nlease keep-alive 1\nlease keep-alive --once 1\nget a && get b &";
     let next: Vec<_> = split_script(text, &Variables::default())
         .unwrap()
         .into_iter()
         .map(|(_, next)| next)
         .collect();
-    assert_eq!(next, [Next::AtOnce, Next::AtOnce, Next::AfterEnd, Next::IfSucceeded, Next::AtOnce]);
+    assert_eq!(
+        next,
+        [
+            Sequencing::Immediately,
+            Sequencing::Immediately,
+            Sequencing::AfterExit,
+            Sequencing::IfSucceeded,
+            Sequencing::Immediately
+        ]
+    );
 }
 
 #[test]
-fn what_needs_a_shell_is_refused_as_a_whole() {
+fn scripts_that_need_a_real_shell_are_rejected_as_a_whole() {
     for (text, cause) in [
         ("get a | jq .", "pipes"),
         ("get a|sort", "pipes"),
@@ -158,13 +167,13 @@ fn what_needs_a_shell_is_refused_as_a_whole() {
         ("txn\nmod(\"a\") > \"0\"", "after its comparisons"),
         (&"get a\n".repeat(COMMANDS_MAX), "at most"),
     ] {
-        let sentence = split_commands(&format!("put a 1\n{text}")).expect_err(text);
-        assert!(sentence.contains(cause), "{text}: {sentence}");
+        let message = split_commands(&format!("put a 1\n{text}")).expect_err(text);
+        assert!(message.contains(cause), "{text}: {message}");
     }
 }
 
 #[test]
-fn no_beginning_or_end_of_a_text_panics() {
+fn parsing_any_prefix_or_suffix_does_not_panic() {
     let text = "é@~$ A=“b” ./etcdctl –w ‘é’ txn <<<'é' \\\n; x\\é&& ❯ $é ${ <<É\n> é\n#é\nÉ\n–";
     for (at, _) in text.char_indices() {
         let _ = (split_commands(&text[..at]), split_commands(&text[at..]));
@@ -172,13 +181,13 @@ fn no_beginning_or_end_of_a_text_panics() {
 }
 
 #[test]
-fn an_inserted_value_is_never_read_as_quotes_or_commands() {
+fn an_expanded_value_is_never_parsed_as_quotes_or_commands() {
     let value = r#"it's "a" \ $(del a); b"#;
     for (line, is_one_word) in [("$A", true), ("\"${A}\"", false), ("\"$(get \"a)\")\"", false)] {
-        let insert = |it: &expand::Piece<'_>| {
-            it.inserts.map_or(it.text.into(), |_| it.escape(value, is_one_word))
+        let insert = |it: &expand::Segment<'_>| {
+            it.expansion.map_or(it.text.into(), |_| it.escape(value, is_one_word))
         };
-        let line: String = pieces(line, false).iter().map(insert).collect();
+        let line: String = segments(line, false).iter().map(insert).collect();
         assert_eq!(split_words(&line).unwrap(), [value]);
     }
 }

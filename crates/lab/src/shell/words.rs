@@ -1,15 +1,15 @@
 //! Separates the flags of a command line from its arguments.
 
-/// The words of a command line, without the names of its command.
+/// The flags and arguments of a command line, without the names of the command and subcommands.
 #[derive(Default)]
-pub(super) struct Words {
-    /// With their values.
+pub(super) struct ParsedArguments {
+    /// The flags, each followed by its value if it takes one.
     pub(super) flags: Vec<String>,
     pub(super) arguments: Vec<String>,
 }
 
-impl Words {
-    pub(super) fn of(words: &[String]) -> Words {
+impl ParsedArguments {
+    pub(super) fn parse(words: &[String]) -> ParsedArguments {
         let (root, names) = (coracle_ctl::outline(), coracle_ctl::command_names(words));
         let command = names.iter().fold(&root, |command, name| {
             command.commands.iter().find(|it| it.name == *name).unwrap_or(command)
@@ -20,7 +20,7 @@ impl Words {
                     || flag.short.is_some_and(|short| word == format!("-{short}"))
             })
         };
-        let (mut found, mut words) = (Words::default(), words.iter().cloned());
+        let (mut found, mut words) = (ParsedArguments::default(), words.iter().cloned());
         while let Some(word) = words.next() {
             match word.as_str() {
                 "--" => found.arguments.extend(words.by_ref()),

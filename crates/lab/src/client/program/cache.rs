@@ -1,6 +1,6 @@
-//! An application that keeps a copy of keys with a watch, and stores the revision up to which it
-//! has copied. It has a frequent bug on purpose: if that revision is compacted, it asks for it
-//! again and again. It reads all keys only if no revision is stored.
+//! An application that mirrors keys with a watch, and stores the revision up to which it has
+//! copied. It deliberately has a common bug: if that revision is compacted, it retries the watch
+//! from it forever. It reads all keys only if no revision is stored.
 
 use std::time::Duration;
 
@@ -13,28 +13,28 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use openraft_rt::AsyncRuntime;
 
-use super::watch::{self, Range, ended};
-use super::{Host, put, text};
+use super::watch::{self, WatchRange, stream_error};
+use super::{ProgramEnv, abbreviate, put};
 use crate::protocol::ClientStatus;
 
-/// The time between two attempts, and between two comparisons of the copy with the original.
+/// The interval between retries, and between comparisons of the copy with the original.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Cache<'a> {
-    pub(super) host: &'a Host,
+    pub(super) host: &'a ProgramEnv,
     /// The prefixes of the original and of the copy.
-    pub(super) of: &'a str,
-    pub(super) into: &'a str,
-    /// The key with the revision up to which the copy is complete.
-    pub(super) progress: &'a str,
+    pub(super) source: &'a str,
+    pub(super) target: &'a str,
+    /// The key that stores the revision up to which the copy is complete.
+    pub(super) progress_key: &'a str,
 }
 
 impl Cache<'_> {
     pub(super) async fn run<T>(&self) -> T {
         loop {
             if let Err(error) = self.follow().await {
-                self.host.fails(ClientStatus::Failing, error.message);
-                self.host.turn_away();
+                self.host.report_failure(ClientStatus::Failing, error.message);
+                self.host.fail_over();
                 StepRuntime::sleep(INTERVAL).await;
             }
         }
@@ -42,93 +42,102 @@ impl Cache<'_> {
 
     /// Copies changes until another client changes the stored revision.
     async fn follow(&self) -> Result<(), RpcError> {
-        let Some(mut done) = self.stored().await? else { return self.copy_all().await };
-        let mut stream = watch::open(self.host, &Range::below(self.of), done + 1);
+        let Some(mut copied_revision) = self.load_progress().await? else {
+            return self.copy_all().await;
+        };
+        let mut stream =
+            watch::open(self.host, &WatchRange::with_prefix(self.source), copied_revision + 1);
         loop {
             let next = select(stream.replies.next(), StepRuntime::sleep(INTERVAL)).await;
             let Either::Left((reply, _)) = next else {
-                if self.stored().await? != Some(done) {
+                if self.load_progress().await? != Some(copied_revision) {
                     return Ok(());
                 }
-                self.compare().await?;
+                self.check_copy().await?;
                 continue;
             };
-            let reply = reply.ok_or_else(|| ended("the stream ended".to_owned()))??;
+            let reply = reply.ok_or_else(|| stream_error("the stream ended".to_owned()))??;
             if reply.canceled {
                 let why = match reply.compact_revision {
                     0 => &reply.cancel_reason,
                     _ => "required revision has been compacted",
                 };
-                return Err(ended(format!("watch from revision {} failed: {why}", done + 1)));
+                return Err(stream_error(format!(
+                    "watch from revision {} failed: {why}",
+                    copied_revision + 1
+                )));
             }
             for event in &reply.events {
                 let Some(kv) = &event.kv else { continue };
                 self.copy(kv, event.r#type()).await?;
-                done = kv.mod_revision;
+                copied_revision = kv.mod_revision;
             }
             if !reply.events.is_empty() {
-                self.store(done).await?;
+                self.store_progress(copied_revision).await?;
             }
         }
     }
 
-    async fn stored(&self) -> Result<Option<i64>, RpcError> {
-        let (found, now) = self.read(Range::new(Some(self.progress.to_owned()), None)).await?;
+    async fn load_progress(&self) -> Result<Option<i64>, RpcError> {
+        let (found, now) =
+            self.read(WatchRange::new(Some(self.progress_key.to_owned()), None)).await?;
         let Some(kv) = found.first() else { return Ok(None) };
-        let value = text(&kv.value);
+        let value = abbreviate(&kv.value);
         let revision = value.trim().parse().ok().filter(|it| (0..=now).contains(it));
-        let invalid = || ended(format!("{} is {value}, not a past revision", self.progress));
+        let invalid =
+            || stream_error(format!("{} is {value}, not a past revision", self.progress_key));
         revision.map(Some).ok_or_else(invalid)
     }
 
-    async fn store(&self, revision: i64) -> Result<(), RpcError> {
-        let request = put(self.progress, &revision.to_string(), 0);
-        self.host.within(self.host.client().put(request)).await.map(drop)
+    async fn store_progress(&self, revision: i64) -> Result<(), RpcError> {
+        let request = put(self.progress_key, &revision.to_string(), 0);
+        self.host.with_timeout(self.host.client().put(request)).await.map(drop)
     }
 
     /// The keys of a range, and the revision of the store.
-    async fn read(&self, range: Range) -> Result<(Vec<KeyValue>, i64), RpcError> {
-        let found = self.host.within(self.host.client().range(range.request())).await?;
+    async fn read(&self, range: WatchRange) -> Result<(Vec<KeyValue>, i64), RpcError> {
+        let found = self.host.with_timeout(self.host.client().range(range.request())).await?;
         Ok((found.kvs, found.header.map_or(0, |header| header.revision)))
     }
 
     async fn copy_all(&self) -> Result<(), RpcError> {
-        self.host.say(format!("{} is missing: listing all of {}", self.progress, self.of));
-        let (originals, revision) = self.read(Range::below(self.of)).await?;
-        let all = Range::below(self.into).request();
+        self.host
+            .print(format!("{} is missing: listing all of {}", self.progress_key, self.source));
+        let (originals, revision) = self.read(WatchRange::with_prefix(self.source)).await?;
+        let all = WatchRange::with_prefix(self.target).request();
         let all =
             DeleteRangeRequest { key: all.key, range_end: all.range_end, ..Default::default() };
-        self.host.within(self.host.client().delete_range(all)).await?;
+        self.host.with_timeout(self.host.client().delete_range(all)).await?;
         for kv in &originals {
             self.copy(kv, EventType::Put).await?;
         }
-        self.store(revision).await
+        self.store_progress(revision).await
     }
 
     async fn copy(&self, kv: &KeyValue, kind: EventType) -> Result<(), RpcError> {
         let (host, client) = (self.host, self.host.client());
-        let key = [self.into.as_bytes(), &kv.key[self.of.len()..]].concat().into();
+        let key = [self.target.as_bytes(), &kv.key[self.source.len()..]].concat().into();
         if kind == EventType::Delete {
-            host.say(format!("removed its copy of {}", text(&kv.key)));
+            host.print(format!("removed its copy of {}", abbreviate(&kv.key)));
             let request = DeleteRangeRequest { key, ..Default::default() };
-            return host.within(client.delete_range(request)).await.map(drop);
+            return host.with_timeout(client.delete_range(request)).await.map(drop);
         }
-        host.say(format!("copied {}", text(&kv.key)));
+        host.print(format!("copied {}", abbreviate(&kv.key)));
         let request = PutRequest { key, value: kv.value.clone(), ..Default::default() };
-        host.within(client.put(request)).await.map(drop)
+        host.with_timeout(client.put(request)).await.map(drop)
     }
 
     /// Sets the status according to whether the copy equals the original.
-    async fn compare(&self) -> Result<(), RpcError> {
+    async fn check_copy(&self) -> Result<(), RpcError> {
         let content = async |prefix: &str| -> Result<Vec<_>, RpcError> {
-            let (found, _) = self.read(Range::below(prefix)).await?;
+            let (found, _) = self.read(WatchRange::with_prefix(prefix)).await?;
             Ok(found.into_iter().map(|kv| (kv.key.slice(prefix.len()..), kv.value)).collect())
         };
-        if content(self.of).await? == content(self.into).await? {
-            self.host.succeeds();
+        if content(self.source).await? == content(self.target).await? {
+            self.host.report_success();
         } else {
-            let line = format!("watching, but {} differs from {}", self.into, self.of);
-            self.host.fails(ClientStatus::Stale, line);
+            let line = format!("watching, but {} differs from {}", self.target, self.source);
+            self.host.report_failure(ClientStatus::Stale, line);
         }
         Ok(())
     }

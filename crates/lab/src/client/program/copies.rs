@@ -1,5 +1,5 @@
-//! Controllers as in Kubernetes. They compare the desired keys with the existing keys, correct the
-//! difference, and repeat this after each change.
+//! Kubernetes-style controllers. They reconcile the existing keys with the desired keys after each
+//! change.
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::DeleteRangeRequest;
@@ -7,103 +7,118 @@ use coracle_ctl::client::{Client, RpcError};
 use futures_util::StreamExt;
 use futures_util::future::select;
 
-use super::watch::{self, Range};
-use super::{Host, pause, put};
+use super::watch::{self, WatchRange};
+use super::{ProgramEnv, put, retry_delay};
 use crate::protocol::ClientStatus;
 
-/// The maximum number of keys.
+/// The maximum number of keys that a controller creates.
 const COPIES_MAX: usize = 20;
 
-/// Creates and deletes keys `into1`, `into2`, … so that their number is the value of the key `of`.
-pub(super) async fn run<T>(host: &Host, of: &str, into: &str) -> T {
-    control(host, async || count(host, of, into).await).await
+/// Creates and deletes keys with the prefix `target` and the suffixes 1, 2, … so that their number
+/// equals the value of the key `source`.
+pub(super) async fn run<T>(host: &ProgramEnv, source: &str, target: &str) -> T {
+    reconcile_loop(host, async || reconcile_count(host, source, target).await).await
 }
 
-/// Keeps the key `into` equal to the key `of`.
-pub(super) async fn mirror<T>(host: &Host, of: &str, into: &str) -> T {
-    control(host, async || equal(host, of, into).await).await
+/// Keeps the key `target` equal to the key `source`.
+pub(super) async fn mirror<T>(host: &ProgramEnv, source: &str, target: &str) -> T {
+    reconcile_loop(host, async || reconcile_value(host, source, target).await).await
 }
 
-/// Repeats a correction, which returns after the next change.
-async fn control<T>(host: &Host, correct: impl AsyncFn() -> Result<(), RpcError>) -> T {
+/// Calls `reconcile` forever. Each call returns after the next change.
+async fn reconcile_loop<T>(
+    host: &ProgramEnv,
+    reconcile: impl AsyncFn() -> Result<(), RpcError>,
+) -> T {
     loop {
-        if let Err(error) = correct().await {
-            host.is(ClientStatus::Connecting);
-            host.say(format!("retrying on another node: {}", error.message));
-            host.turn_away();
-            pause().await;
+        if let Err(error) = reconcile().await {
+            host.set_status(ClientStatus::Connecting);
+            host.print(format!("retrying on another node: {}", error.message));
+            host.fail_over();
+            retry_delay().await;
         }
     }
 }
 
 /// The number of replicas in a value such as `3` or `replicas=3 image=v1`.
-pub fn replicas(value: &[u8]) -> Option<usize> {
+pub fn parse_replicas(value: &[u8]) -> Option<usize> {
     let value = str::from_utf8(value).ok()?;
     let named = value.split_whitespace().find_map(|word| word.strip_prefix("replicas="));
     named.unwrap_or(value).trim().parse().ok()
 }
 
-/// Corrects the number of keys.
-async fn count(host: &Host, of: &str, into: &str) -> Result<(), RpcError> {
-    let (wanted, copies) = (Range::new(Some(of.to_owned()), None), Range::below(into));
-    let found = host.within(host.client().range(wanted.request())).await?;
+/// Reconciles the number of keys, and waits for the next change.
+async fn reconcile_count(host: &ProgramEnv, source: &str, target: &str) -> Result<(), RpcError> {
+    let (desired, copies) =
+        (WatchRange::new(Some(source.to_owned()), None), WatchRange::with_prefix(target));
+    let found = host.with_timeout(host.client().range(desired.request())).await?;
     // The watches begin at this revision, so they miss no change after the read.
     let next = found.header.map_or(0, |header| header.revision) + 1;
     let value = found.kvs.first().map_or(&b"0"[..], |kv| &kv.value);
-    let Some(count) = replicas(value).map(|count| count.min(COPIES_MAX)) else {
-        host.say(format!("nothing to do: \"{}\" is not a replica count", super::text(value)));
-        return changed(host, [wanted, copies], next).await;
+    let Some(count) = parse_replicas(value).map(|count| count.min(COPIES_MAX)) else {
+        host.print(format!(
+            "nothing to do: \"{}\" is not a replica count",
+            super::abbreviate(value)
+        ));
+        return wait_for_change(host, [desired, copies], next).await;
     };
-    let there = host.within(host.client().range(copies.request())).await?;
-    let names: Vec<String> = (1..=count).map(|number| format!("{into}{number}")).collect();
+    let existing = host.with_timeout(host.client().range(copies.request())).await?;
+    let names: Vec<String> = (1..=count).map(|number| format!("{target}{number}")).collect();
     for name in &names {
-        if !there.kvs.iter().any(|kv| kv.key == name.as_bytes()) {
-            host.within(host.client().put(put(name, &host.name, 0))).await?;
-            host.say(format!("created {name}"));
+        if !existing.kvs.iter().any(|kv| kv.key == name.as_bytes()) {
+            host.with_timeout(host.client().put(put(name, &host.name, 0))).await?;
+            host.print(format!("created {name}"));
         }
     }
-    for kv in &there.kvs {
+    for kv in &existing.kvs {
         if !names.iter().any(|name| kv.key == name.as_bytes()) {
             delete(host, &kv.key).await?;
         }
     }
-    changed(host, [wanted, copies], next).await
+    wait_for_change(host, [desired, copies], next).await
 }
 
-/// Corrects the value of `into`.
-async fn equal(host: &Host, of: &str, into: &str) -> Result<(), RpcError> {
-    let [wanted, copy] = [of, into].map(|key| Range::new(Some(key.to_owned()), None));
-    let found = host.within(host.client().range(wanted.request())).await?;
+/// Reconciles the value of `target`, and waits for the next change.
+async fn reconcile_value(host: &ProgramEnv, source: &str, target: &str) -> Result<(), RpcError> {
+    let [desired, copy] = [source, target].map(|key| WatchRange::new(Some(key.to_owned()), None));
+    let found = host.with_timeout(host.client().range(desired.request())).await?;
     let next = found.header.map_or(0, |header| header.revision) + 1;
-    let there = host.within(host.client().range(copy.request())).await?;
-    match (found.kvs.first(), there.kvs.first()) {
-        (Some(wanted), there) if there.is_none_or(|there| there.value != wanted.value) => {
-            let value = String::from_utf8_lossy(&wanted.value);
-            host.within(host.client().put(put(into, &value, 0))).await?;
-            host.say(format!("wrote {}: {}", into, super::text(&wanted.value)));
+    let existing = host.with_timeout(host.client().range(copy.request())).await?;
+    match (found.kvs.first(), existing.kvs.first()) {
+        (Some(desired), existing)
+            if existing.is_none_or(|existing| existing.value != desired.value) =>
+        {
+            let value = String::from_utf8_lossy(&desired.value);
+            host.with_timeout(host.client().put(put(target, &value, 0))).await?;
+            host.print(format!("wrote {}: {}", target, super::abbreviate(&desired.value)));
         }
-        (None, Some(there)) => delete(host, &there.key).await?,
+        (None, Some(existing)) => delete(host, &existing.key).await?,
         _ => {}
     }
-    changed(host, [wanted, copy], next).await
+    wait_for_change(host, [desired, copy], next).await
 }
 
-async fn delete(host: &Host, key: &Bytes) -> Result<(), RpcError> {
+async fn delete(host: &ProgramEnv, key: &Bytes) -> Result<(), RpcError> {
     let request = DeleteRangeRequest { key: key.clone(), ..Default::default() };
-    host.within(host.client().delete_range(request)).await?;
-    host.say(format!("removed {}", super::text(key)));
+    host.with_timeout(host.client().delete_range(request)).await?;
+    host.print(format!("removed {}", super::abbreviate(key)));
     Ok(())
 }
 
-/// Waits for a change of one of the ranges since the revision `next`.
-async fn changed(host: &Host, ranges: [Range; 2], next: i64) -> Result<(), RpcError> {
-    host.is(ClientStatus::Copying);
+/// Waits for a change in either range at revision `next` or later.
+async fn wait_for_change(
+    host: &ProgramEnv,
+    ranges: [WatchRange; 2],
+    next: i64,
+) -> Result<(), RpcError> {
+    host.set_status(ClientStatus::Copying);
     let mut streams = ranges.map(|range| watch::open(host, &range, next).replies);
     let [one, other] = &mut streams;
     loop {
         let (reply, _) = select(one.next(), other.next()).await.factor_first();
-        let reply = reply.ok_or_else(|| watch::ended("the stream ended".to_owned()))??;
-        // The first events may be its own changes. The next comparison finds no difference then.
+        let reply = reply.ok_or_else(|| watch::stream_error("the stream ended".to_owned()))??;
+        // The first events may be the controller's own writes. The next reconciliation is then a
+        // no-op.
         if reply.canceled || !reply.events.is_empty() {
             return Ok(());
         }

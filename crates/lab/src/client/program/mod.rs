@@ -1,11 +1,11 @@
-//! The programs of the clients that the picture of the cluster shows.
+//! The programs that simulated clients run.
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`watch`] | watches keys |
-//! | [`session`] | registers a service, holds a lock, or stands for election |
+//! | [`session`] | registers a service, holds a lock, or campaigns in an election |
 //! | [`copies`] | controllers |
-//! | [`orders`], [`cache`] | applications that notice whether the cluster serves them |
+//! | [`orders`], [`cache`] | applications that report whether the cluster serves them |
 //! | this file | what all programs use |
 
 mod cache;
@@ -26,142 +26,143 @@ use coracle_ctl::client::{Reply, RpcError};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use openraft_rt::AsyncRuntime;
 
-pub use self::copies::replicas;
-use super::Ended;
+pub use self::copies::parse_replicas;
+use super::FinishedTask;
 use super::rpc::LabClient;
 use crate::protocol::{ClientSetup, ClientStatus, Program};
 
-/// The time limit of a request; the same as etcdctl's `--command-timeout`.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause before a retry.
-const PAUSE: Duration = Duration::from_millis(200);
+/// The request timeout; the same as etcdctl's `--command-timeout`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before a retry.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How many lines of a client's output are stored.
-const LINES: usize = 20;
+const OUTPUT_LINES_MAX: usize = 20;
 /// How many characters of a key or value a line contains.
-const SHORT: usize = 40;
-/// After this number of good rounds in a row, an application counts as served.
-const STEADY: u32 = 2;
+const PRINTED_CHARS_MAX: usize = 40;
+/// After this many consecutive successful rounds, an application's status is `Served`.
+const HEALTHY_ROUNDS_MIN: u32 = 2;
 
 /// The status and output of a client.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Notebook {
+pub(crate) struct ProgramState {
     pub(crate) status: ClientStatus,
     pub(crate) lines: VecDeque<String>,
-    /// The number of orders that the cluster has confirmed. It survives a restart of the client,
-    /// like the receipts of customers.
-    pub(crate) confirmed: u32,
-    /// The number of an application's good rounds in a row.
-    good_rounds: u32,
+    /// The number of orders that the cluster has acknowledged. It survives a restart of the client,
+    /// like receipts held by customers.
+    pub(crate) acknowledged_orders: u32,
+    /// The number of consecutive successful rounds of an application.
+    healthy_rounds: u32,
 }
 
-impl Notebook {
-    /// Prepares it for a new process of the client.
-    pub(crate) fn begin_again(&mut self) {
-        *self = Notebook { confirmed: self.confirmed, ..Notebook::default() };
+impl ProgramState {
+    /// Resets the state for a new process of the client.
+    pub(crate) fn reset_for_restart(&mut self) {
+        *self = ProgramState {
+            acknowledged_orders: self.acknowledged_orders,
+            ..ProgramState::default()
+        };
     }
 
-    /// Makes an application check the store again before it counts as served.
-    pub(crate) fn doubt(&mut self) {
-        self.good_rounds = 0;
+    /// Makes an application verify the store again before its status returns to `Served`.
+    pub(crate) fn reset_health(&mut self) {
+        self.healthy_rounds = 0;
         if self.status == ClientStatus::Served {
             self.status = ClientStatus::Connecting;
         }
     }
 }
 
-pub(crate) type SharedNotebook = Rc<RefCell<Notebook>>;
+pub(crate) type SharedProgramState = Rc<RefCell<ProgramState>>;
 
 /// The environment of a program.
-pub(super) struct Host {
+pub(super) struct ProgramEnv {
     client: LabClient,
-    /// Which node is asked first. It changes when a node does not respond.
-    first: Cell<usize>,
+    /// The index of the node to try first. It advances when a node does not respond.
+    preferred_node: Cell<usize>,
     name: String,
-    notebook: SharedNotebook,
+    state: SharedProgramState,
 }
 
-impl Host {
-    /// Returns a client that begins with the node that responded last.
+impl ProgramEnv {
+    /// Returns a client that first tries the node that responded last.
     fn client(&self) -> LabClient {
-        self.client.beginning_with(self.first.get())
+        self.client.starting_at(self.preferred_node.get())
     }
 
-    /// Makes the next request begin with another node.
-    fn turn_away(&self) {
-        self.first.set(self.first.get() + 1);
+    /// Fails over: the next request tries another node first.
+    fn fail_over(&self) {
+        self.preferred_node.set(self.preferred_node.get() + 1);
     }
 
-    fn say(&self, line: impl Into<String>) {
-        let lines = &mut self.notebook.borrow_mut().lines;
-        if lines.len() == LINES {
+    fn print(&self, line: impl Into<String>) {
+        let lines = &mut self.state.borrow_mut().lines;
+        if lines.len() == OUTPUT_LINES_MAX {
             lines.pop_front();
         }
         lines.push_back(line.into());
     }
 
-    fn is(&self, status: ClientStatus) {
-        self.notebook.borrow_mut().status = status;
+    fn set_status(&self, status: ClientStatus) {
+        self.state.borrow_mut().status = status;
     }
 
     fn now(&self) -> Duration {
         Executor::current().now()
     }
 
-    /// Notes a round in which an application got all that it needs.
-    fn succeeds(&self) {
-        let mut notebook = self.notebook.borrow_mut();
-        notebook.good_rounds = STEADY.min(notebook.good_rounds + 1);
-        let is_steady = notebook.good_rounds == STEADY;
-        notebook.status = if is_steady { ClientStatus::Served } else { ClientStatus::Connecting };
+    /// Records a round in which all of an application's requests and checks succeeded.
+    fn report_success(&self) {
+        let mut state = self.state.borrow_mut();
+        state.healthy_rounds = HEALTHY_ROUNDS_MIN.min(state.healthy_rounds + 1);
+        let is_steady = state.healthy_rounds == HEALTHY_ROUNDS_MIN;
+        state.status = if is_steady { ClientStatus::Served } else { ClientStatus::Connecting };
     }
 
-    /// Notes a round in which it did not.
-    fn doubts(&self, status: ClientStatus) {
-        self.notebook.borrow_mut().doubt();
-        self.is(status);
+    /// Records an unsuccessful round, and sets the status.
+    fn report_unhealthy(&self, status: ClientStatus) {
+        self.state.borrow_mut().reset_health();
+        self.set_status(status);
     }
 
-    fn fails(&self, status: ClientStatus, line: String) {
-        self.doubts(status);
-        self.say(line);
+    fn report_failure(&self, status: ClientStatus, line: String) {
+        self.report_unhealthy(status);
+        self.print(line);
     }
 
-    /// Waits for a response for up to [`PATIENCE`]. After an error, the next request begins with
-    /// another node.
-    async fn within<T>(&self, reply: Reply<'_, T>) -> Result<T, RpcError> {
-        let answer = match select(reply, StepRuntime::sleep(PATIENCE)).await {
-            Either::Left((answer, _)) => answer,
+    /// Waits up to [`REQUEST_TIMEOUT`] for a response. After an error, it fails over to another
+    /// node.
+    async fn with_timeout<T>(&self, reply: Reply<'_, T>) -> Result<T, RpcError> {
+        let response = match select(reply, StepRuntime::sleep(REQUEST_TIMEOUT)).await {
+            Either::Left((response, _)) => response,
             Either::Right(_) => {
                 let message = "no response within 5 s".to_owned();
                 Err(RpcError { code: DEADLINE_EXCEEDED, message })
             }
         };
-        if answer.is_err() {
-            self.turn_away();
+        if response.is_err() {
+            self.fail_over();
         }
-        answer
+        response
     }
 }
 
 const DEADLINE_EXCEEDED: u32 = 4;
 
-async fn pause() {
-    StepRuntime::sleep(PAUSE).await;
+async fn retry_delay() {
+    StepRuntime::sleep(RETRY_DELAY).await;
 }
 
 /// Runs the program of a client until the client's process ends.
 pub(super) fn run(
     client: LabClient,
     setup: ClientSetup,
-    notebook: SharedNotebook,
-) -> LocalBoxFuture<'static, Ended> {
-    let host = Host { client, first: Cell::new(0), name: setup.name, notebook };
+    state: SharedProgramState,
+) -> LocalBoxFuture<'static, FinishedTask> {
+    let host = ProgramEnv { client, preferred_node: Cell::new(0), name: setup.name, state };
     match setup.does {
-        Program::Watch { key, prefix, revision } => {
-            Box::pin(
-                async move { watch::run(&host, watch::Range::new(key, prefix), revision).await },
-            )
-        }
+        Program::Watch { key, prefix, revision } => Box::pin(async move {
+            watch::run(&host, watch::WatchRange::new(key, prefix), revision).await
+        }),
         Program::Register { key, value, ttl } => {
             Box::pin(async move { session::register(&host, &key, &value, ttl).await })
         }
@@ -171,21 +172,23 @@ pub(super) fn run(
         Program::Elect { name, value, ttl } => {
             Box::pin(async move { session::elect(&host, &name, &value, ttl).await })
         }
-        Program::Copies { of, into } => {
-            Box::pin(async move { copies::run(&host, &of, &into).await })
+        Program::Copies { of: source, into: target } => {
+            Box::pin(async move { copies::run(&host, &source, &target).await })
         }
-        Program::Mirrors { of, into } => {
-            Box::pin(async move { copies::mirror(&host, &of, &into).await })
+        Program::Mirrors { of: source, into: target } => {
+            Box::pin(async move { copies::mirror(&host, &source, &target).await })
         }
         Program::WatchOnly { events, key, prefix } => {
-            let range = watch::Range::new(key, prefix).only(events);
+            let range = watch::WatchRange::new(key, prefix).with_filter(events);
             Box::pin(async move { watch::run(&host, range, 0).await })
         }
         Program::Orders { prefix, lock } => {
             Box::pin(async move { orders::run(&host, &prefix, lock.as_deref()).await })
         }
-        Program::Cache { of, into, progress } => Box::pin(async move {
-            cache::Cache { host: &host, of: &of, into: &into, progress: &progress }.run().await
+        Program::Cache { of: source, into: target, progress } => Box::pin(async move {
+            cache::Cache { host: &host, source: &source, target: &target, progress_key: &progress }
+                .run()
+                .await
         }),
     }
 }
@@ -200,9 +203,9 @@ fn op(request: OpRequest) -> RequestOp {
 }
 
 /// Shortens a key or value for a line of output.
-fn text(bytes: &[u8]) -> String {
+fn abbreviate(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
-    match text.char_indices().nth(SHORT) {
+    match text.char_indices().nth(PRINTED_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.into_owned(),
     }

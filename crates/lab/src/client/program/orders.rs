@@ -1,4 +1,4 @@
-//! An application that stores numbered orders, and checks that no confirmed order is lost.
+//! An application that stores numbered orders, and checks that no acknowledged order is lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,83 +10,91 @@ use coracle_ctl::client::{Client, RpcError};
 use futures_util::future::select;
 use openraft_rt::AsyncRuntime;
 
-use super::watch::Range;
-use super::{Host, op, put, session};
+use super::watch::WatchRange;
+use super::{ProgramEnv, op, put, session};
 use crate::protocol::ClientStatus;
 
 /// The time between two orders.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// An order that takes longer is confirmed, but the application does not count as served.
-const SLOW: Duration = Duration::from_millis(300);
-/// After this number of orders, the application writes the last one again and again.
+/// If an order takes longer than this to be acknowledged, the application's status is `Slow` rather
+/// than `Served`.
+const SLOW_THRESHOLD: Duration = Duration::from_millis(300);
+/// After this many orders, the application keeps rewriting the last one.
 const ORDERS_MAX: u32 = 2_000;
-/// The time to live of the lease with which it holds a lock, in seconds.
-const TTL: i64 = 10;
+/// The TTL of the lease for the application's lock, in seconds.
+const LOCK_TTL: i64 = 10;
 const GOODS: [&str; 5] = ["lamps", "chairs", "cups", "books", "plants"];
 
-/// Writes orders below `prefix`. With `lock`, it writes only while it holds this lock.
-pub(super) async fn run<T>(host: &Host, prefix: &str, lock: Option<&str>) -> T {
+/// Writes orders under `prefix`. With `lock`, it writes only while it holds this lock.
+pub(super) async fn run<T>(host: &ProgramEnv, prefix: &str, lock: Option<&str>) -> T {
     loop {
         let Some(name) = lock else {
-            sell(host, prefix, None).await;
+            write_orders(host, prefix, None).await;
             continue;
         };
-        let lease = session::grant(host, TTL).await;
-        let mut gone: session::Gone<'_> = Box::pin(session::keep_alive(host, lease, TTL));
-        host.say(format!("waiting for the lock {name}"));
-        if let Some(place) = session::place(host, name, &host.name, lease, &mut gone).await {
-            select(Box::pin(sell(host, prefix, Some(place.is_there()))), gone).await;
-            host.fails(ClientStatus::Failing, format!("lost the lock {name}"));
+        let lease = session::grant(host, LOCK_TTL).await;
+        let mut expiry: session::LeaseExpiry<'_> =
+            Box::pin(session::keep_alive(host, lease, LOCK_TTL));
+        host.print(format!("waiting for the lock {name}"));
+        if let Some(queue_key) = session::acquire(host, name, &host.name, lease, &mut expiry).await
+        {
+            select(Box::pin(write_orders(host, prefix, Some(queue_key.exists()))), expiry).await;
+            host.report_failure(ClientStatus::Failing, format!("lost the lock {name}"));
         }
-        super::pause().await;
+        super::retry_delay().await;
     }
 }
 
-/// Writes and checks orders until the condition `fence` is false.
-async fn sell(host: &Host, prefix: &str, fence: Option<Compare>) {
+/// Writes and verifies orders until the fencing comparison `fence` fails.
+async fn write_orders(host: &ProgramEnv, prefix: &str, fence: Option<Compare>) {
     loop {
-        let number = ORDERS_MAX.min(host.notebook.borrow().confirmed + 1);
+        let number = ORDERS_MAX.min(host.state.borrow().acknowledged_orders + 1);
         let (key, value) = order(prefix, number);
         let request = TxnRequest {
             compare: fence.iter().cloned().collect(),
             success: vec![op(OpRequest::RequestPut(put(&key, &value, 0)))],
             failure: vec![],
         };
-        let (client, begun) = (host.client(), host.now());
+        let (client, started) = (host.client(), host.now());
         let written = match fence {
-            Some(_) => host.within(client.txn(request)).await.map(|answer| answer.succeeded),
-            None => host.within(client.put(put(&key, &value, 0))).await.map(|_| true),
+            Some(_) => {
+                host.with_timeout(client.txn(request)).await.map(|response| response.succeeded)
+            }
+            None => host.with_timeout(client.put(put(&key, &value, 0))).await.map(|_| true),
         };
-        let took = host.now() - begun;
+        let took = host.now() - started;
         let millis = took.as_millis();
         let is_good = match written {
             Ok(false) => return,
             Ok(true) => {
-                host.notebook.borrow_mut().confirmed = number;
-                host.say(format!("order {number} confirmed in {millis} ms"));
-                took <= SLOW
+                host.state.borrow_mut().acknowledged_orders = number;
+                host.print(format!("order {number} confirmed in {millis} ms"));
+                took <= SLOW_THRESHOLD
             }
             Err(ref error) => {
-                host.say(format!("order {number} failed: {}", error.message));
+                host.print(format!("order {number} failed: {}", error.message));
                 false
             }
         };
         let status = if written.is_ok() { ClientStatus::Slow } else { ClientStatus::Failing };
-        // A known loss remains the status until a check shows that the orders are back.
-        let is_lost = host.notebook.borrow().status == ClientStatus::Lost;
+        // The status stays `Lost` until a check finds the missing orders again.
+        let is_lost = host.state.borrow().status == ClientStatus::Lost;
         if !is_good && !is_lost {
-            host.doubts(status);
+            host.report_unhealthy(status);
         }
-        match missing(host, prefix).await.as_deref() {
-            Ok([]) if is_good => host.succeeds(),
-            Ok([]) => host.doubts(status),
+        match missing_orders(host, prefix).await.as_deref() {
+            Ok([]) if is_good => host.report_success(),
+            Ok([]) => host.report_unhealthy(status),
             Ok(all @ [first, ..]) => {
                 let line = format!("confirmed orders lost: {}, first order {first}", all.len());
-                host.fails(ClientStatus::Lost, line);
+                host.report_failure(ClientStatus::Lost, line);
             }
             Err(_) if is_lost || !is_good => {}
             Err(error) => {
-                host.fails(ClientStatus::Failing, format!("cannot read: {}", error.message));
+                host.report_failure(
+                    ClientStatus::Failing,
+                    format!("cannot read: {}", error.message),
+                );
             }
         }
         StepRuntime::sleep(INTERVAL).await;
@@ -99,13 +107,14 @@ fn order(prefix: &str, number: u32) -> (String, String) {
     (format!("{prefix}{number:04}"), format!("{} {goods}", number % 7 + 2))
 }
 
-/// The numbers of the confirmed orders that a linearizable read does not find with their values.
-async fn missing(host: &Host, prefix: &str) -> Result<Vec<u32>, RpcError> {
-    let found = host.within(host.client().range(Range::below(prefix).request())).await?;
+/// The numbers of the acknowledged orders that a linearizable read does not find with their values.
+async fn missing_orders(host: &ProgramEnv, prefix: &str) -> Result<Vec<u32>, RpcError> {
+    let found =
+        host.with_timeout(host.client().range(WatchRange::with_prefix(prefix).request())).await?;
     let stored: BTreeSet<_> = found.kvs.iter().map(|kv| (&kv.key[..], &kv.value[..])).collect();
     let is_missing = |number: &u32| {
         let (key, value) = order(prefix, *number);
         !stored.contains(&(key.as_bytes(), value.as_bytes()))
     };
-    Ok((1..=host.notebook.borrow().confirmed).filter(is_missing).collect())
+    Ok((1..=host.state.borrow().acknowledged_orders).filter(is_missing).collect())
 }

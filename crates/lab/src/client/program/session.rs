@@ -4,8 +4,9 @@
 //! `name/<lease>`, and the client with the oldest key holds the lock or leads. The create revision
 //! of that key is greater than those of all earlier holders, so it serves as the fencing token.
 //!
-//! A program assumes that it holds the lock until the cluster reports that the lease has ended. It
-//! does not check the time before each write, so that a paused client shows the consequences.
+//! A program assumes that it holds the lock until the cluster reports that the lease has expired.
+//! It does not check the time before each write, so that a paused client demonstrates the
+//! consequences.
 
 use std::time::Duration;
 
@@ -22,34 +23,34 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use openraft_rt::AsyncRuntime;
 
-use super::watch::{self, Range, ended};
-use super::{Host, op, pause, put};
+use super::watch::{self, WatchRange, stream_error};
+use super::{ProgramEnv, op, put, retry_delay};
 use crate::protocol::ClientStatus;
 
-/// The time between two writes of a lock's holder.
-const WORK: Duration = Duration::from_secs(1);
+/// The interval between the writes of a lock holder.
+const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Puts a key with a lease, and keeps the lease alive.
-pub(super) async fn register<T>(host: &Host, key: &str, value: &str, ttl: i64) -> T {
+pub(super) async fn register<T>(host: &ProgramEnv, key: &str, value: &str, ttl: i64) -> T {
     loop {
         let lease = grant(host, ttl).await;
-        match host.within(host.client().put(put(key, value, lease))).await {
+        match host.with_timeout(host.client().put(put(key, value, lease))).await {
             Ok(_) => {
-                host.is(ClientStatus::Registered);
-                host.say(format!("registered {key} with lease {lease:016x}"));
+                host.set_status(ClientStatus::Registered);
+                host.print(format!("registered {key} with lease {lease:016x}"));
                 keep_alive(host, lease, ttl).await;
-                host.say("its lease has expired, and its key is deleted");
+                host.print("its lease has expired, and its key is deleted");
             }
-            Err(error) => host.say(format!("could not register: {}", error.message)),
+            Err(error) => host.print(format!("could not register: {}", error.message)),
         }
-        host.is(ClientStatus::Connecting);
-        pause().await;
+        host.set_status(ClientStatus::Connecting);
+        retry_delay().await;
     }
 }
 
 /// Waits for a lock and holds it. Writes to the key `writes` while it holds the lock.
 pub(super) async fn lock<T>(
-    host: &Host,
+    host: &ProgramEnv,
     name: &str,
     ttl: i64,
     writes: Option<String>,
@@ -57,70 +58,72 @@ pub(super) async fn lock<T>(
 ) -> T {
     loop {
         let lease = grant(host, ttl).await;
-        let mut gone: Gone<'_> = Box::pin(keep_alive(host, lease, ttl));
-        if let Some(place) = place(host, name, "", lease, &mut gone).await {
-            host.is(ClientStatus::Holding);
-            host.say(format!("holds the lock; its token is {}", place.revision));
+        let mut expiry: LeaseExpiry<'_> = Box::pin(keep_alive(host, lease, ttl));
+        if let Some(queue_key) = acquire(host, name, "", lease, &mut expiry).await {
+            host.set_status(ClientStatus::Holding);
+            host.print(format!("holds the lock; its token is {}", queue_key.revision));
             match &writes {
-                Some(key) => work(host, key, fenced.then_some(&place), &mut gone).await,
-                None => gone.await,
+                Some(key) => {
+                    write_while_holding(host, key, fenced.then_some(&queue_key), &mut expiry).await
+                }
+                None => expiry.await,
             }
-            host.say("the lock is not its own any more: its lease has expired");
+            host.print("the lock is not its own any more: its lease has expired");
         }
-        host.is(ClientStatus::Connecting);
-        pause().await;
+        host.set_status(ClientStatus::Connecting);
+        retry_delay().await;
     }
 }
 
-/// Stands for election, and leads until the lease ends.
-pub(super) async fn elect<T>(host: &Host, name: &str, value: &str, ttl: i64) -> T {
+/// Campaigns in an election, and leads until the lease expires.
+pub(super) async fn elect<T>(host: &ProgramEnv, name: &str, value: &str, ttl: i64) -> T {
     loop {
         let lease = grant(host, ttl).await;
-        let mut gone: Gone<'_> = Box::pin(keep_alive(host, lease, ttl));
-        if let Some(place) = place(host, name, value, lease, &mut gone).await {
-            host.is(ClientStatus::Leading);
-            host.say(format!("leader since revision {}", place.revision));
-            gone.await;
-            host.say("no longer the leader: its lease has expired");
+        let mut expiry: LeaseExpiry<'_> = Box::pin(keep_alive(host, lease, ttl));
+        if let Some(queue_key) = acquire(host, name, value, lease, &mut expiry).await {
+            host.set_status(ClientStatus::Leading);
+            host.print(format!("leader since revision {}", queue_key.revision));
+            expiry.await;
+            host.print("no longer the leader: its lease has expired");
         }
-        host.is(ClientStatus::Connecting);
-        pause().await;
+        host.set_status(ClientStatus::Connecting);
+        retry_delay().await;
     }
 }
 
-/// Completes when the cluster reports that the lease has ended.
-pub(super) type Gone<'a> = LocalBoxFuture<'a, ()>;
+/// A future that completes when the cluster reports that the lease has expired.
+pub(super) type LeaseExpiry<'a> = LocalBoxFuture<'a, ()>;
 
-/// Waits until this client is the first in the queue. Returns nothing if the lease ends before.
-pub(super) async fn place(
-    host: &Host,
+/// Waits until this client is first in the queue. Returns `None` if the lease expires first.
+pub(super) async fn acquire(
+    host: &ProgramEnv,
     name: &str,
     value: &str,
     lease: i64,
-    gone: &mut Gone<'_>,
-) -> Option<Place> {
-    host.is(ClientStatus::Waiting);
-    match select(Box::pin(queue_up(host, name, value, lease)), gone).await {
-        Either::Left((Ok(place), _)) => return Some(place),
-        Either::Left((Err(error), _)) => host.say(error.message),
-        Either::Right(_) => host.say("its lease has expired, so it lost its place in the queue"),
+    expiry: &mut LeaseExpiry<'_>,
+) -> Option<QueueKey> {
+    host.set_status(ClientStatus::Waiting);
+    match select(Box::pin(enqueue_and_wait(host, name, value, lease)), expiry).await {
+        Either::Left((Ok(queue_key), _)) => return Some(queue_key),
+        Either::Left((Err(error), _)) => host.print(error.message),
+        Either::Right(_) => host.print("its lease has expired, so it lost its place in the queue"),
     }
     None
 }
 
 /// Requests a lease until the cluster grants one.
-pub(super) async fn grant(host: &Host, ttl: i64) -> i64 {
+pub(super) async fn grant(host: &ProgramEnv, ttl: i64) -> i64 {
     loop {
-        match host.within(host.client().lease_grant(LeaseGrantRequest { ttl, id: 0 })).await {
+        match host.with_timeout(host.client().lease_grant(LeaseGrantRequest { ttl, id: 0 })).await {
             Ok(granted) => return granted.id,
-            Err(error) => host.say(format!("could not get a lease: {}", error.message)),
+            Err(error) => host.print(format!("could not get a lease: {}", error.message)),
         }
-        pause().await;
+        retry_delay().await;
     }
 }
 
-/// Renews the lease three times per TTL, until the cluster reports that it has ended.
-pub(super) async fn keep_alive(host: &Host, id: i64, ttl: i64) {
+/// Sends three keep-alives per TTL, until the cluster reports that the lease has expired.
+pub(super) async fn keep_alive(host: &ProgramEnv, id: i64, ttl: i64) {
     let interval = Duration::from_secs(u64::try_from(ttl).unwrap_or(1)) / 3;
     loop {
         let mut stream = host.client().lease_keep_alive();
@@ -132,20 +135,20 @@ pub(super) async fn keep_alive(host: &Host, id: i64, ttl: i64) {
                 Either::Left((Some(Err(_)) | None, _)) | Either::Right(_) => break,
             }
         }
-        host.turn_away();
-        pause().await;
+        host.fail_over();
+        retry_delay().await;
     }
 }
 
 /// This client's key in the queue of a lock or election.
-pub(super) struct Place {
+pub(super) struct QueueKey {
     key: String,
     revision: i64,
 }
 
-impl Place {
-    /// The condition of a transaction that this key still exists.
-    pub(super) fn is_there(&self) -> Compare {
+impl QueueKey {
+    /// A transaction comparison that holds while this key still exists.
+    pub(super) fn exists(&self) -> Compare {
         created_at(&self.key, self.revision)
     }
 }
@@ -161,7 +164,12 @@ fn created_at(key: &str, revision: i64) -> Compare {
 }
 
 /// Creates a key in the queue `name`, and returns when it is the oldest one.
-async fn queue_up(host: &Host, name: &str, value: &str, lease: i64) -> Result<Place, RpcError> {
+async fn enqueue_and_wait(
+    host: &ProgramEnv,
+    name: &str,
+    value: &str,
+    lease: i64,
+) -> Result<QueueKey, RpcError> {
     let key = format!("{name}/{lease:x}");
     let get = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
     let request = TxnRequest {
@@ -169,31 +177,32 @@ async fn queue_up(host: &Host, name: &str, value: &str, lease: i64) -> Result<Pl
         success: vec![op(OpRequest::RequestPut(put(&key, value, lease)))],
         failure: vec![],
     };
-    host.within(host.client().txn(request)).await?;
-    // An earlier attempt may have created it without a response.
-    let own = host.within(host.client().range(get)).await?;
-    let own = own.kvs.first().ok_or_else(|| ended("lost its place in the queue".to_owned()))?;
-    let place = Place { key, revision: own.create_revision };
+    host.with_timeout(host.client().txn(request)).await?;
+    // An earlier attempt whose response was lost may have created the key, so read its revision.
+    let own = host.with_timeout(host.client().range(get)).await?;
+    let own =
+        own.kvs.first().ok_or_else(|| stream_error("lost its place in the queue".to_owned()))?;
+    let queue_key = QueueKey { key, revision: own.create_revision };
     loop {
-        let mut before = Range::below(&format!("{name}/")).request();
+        let mut before = WatchRange::with_prefix(&format!("{name}/")).request();
         before.limit = 1;
         before.set_sort_order(SortOrder::Descend);
         before.set_sort_target(SortTarget::Create);
-        before.max_create_revision = place.revision - 1;
-        let found = host.within(host.client().range(before)).await?;
-        let Some(predecessor) = found.kvs.first() else { return Ok(place) };
-        host.is(ClientStatus::Waiting);
+        before.max_create_revision = queue_key.revision - 1;
+        let found = host.with_timeout(host.client().range(before)).await?;
+        let Some(predecessor) = found.kvs.first() else { return Ok(queue_key) };
+        host.set_status(ClientStatus::Waiting);
         let revision = found.header.map_or(0, |header| header.revision) + 1;
         let key = String::from_utf8_lossy(&predecessor.key).into_owned();
-        if let Err(error) = wait_deleted(host, Range::new(Some(key), None), revision).await {
-            host.say(format!("retrying on another node: {}", error.message));
-            host.turn_away();
-            pause().await;
+        if let Err(error) = wait_deleted(host, WatchRange::new(Some(key), None), revision).await {
+            host.print(format!("retrying on another node: {}", error.message));
+            host.fail_over();
+            retry_delay().await;
         }
     }
 }
 
-async fn wait_deleted(host: &Host, key: Range, revision: i64) -> Result<(), RpcError> {
+async fn wait_deleted(host: &ProgramEnv, key: WatchRange, revision: i64) -> Result<(), RpcError> {
     let mut stream = watch::open(host, &key, revision);
     while let Some(reply) = stream.replies.next().await {
         let reply = reply?;
@@ -202,32 +211,37 @@ async fn wait_deleted(host: &Host, key: Range, revision: i64) -> Result<(), RpcE
             return Ok(());
         }
     }
-    Err(ended("the stream ended".to_owned()))
+    Err(stream_error("the stream ended".to_owned()))
 }
 
-/// Writes to `key` each second until the lease ends. With `fence`, each write fails if that key no
-/// longer exists. Completes a write that has begun when the lease ends.
-async fn work(host: &Host, key: &str, fence: Option<&Place>, gone: &mut Gone<'_>) {
+/// Writes to `key` every second until the lease expires. With `fence`, a write fails if that key no
+/// longer exists. A write that is in flight when the lease expires is completed.
+async fn write_while_holding(
+    host: &ProgramEnv,
+    key: &str,
+    fence: Option<&QueueKey>,
+    expiry: &mut LeaseExpiry<'_>,
+) {
     for line in 1_u64.. {
         let value = format!("{} {line}", host.name);
         let request = TxnRequest {
-            compare: fence.iter().map(|place| place.is_there()).collect(),
+            compare: fence.iter().map(|queue_key| queue_key.exists()).collect(),
             success: vec![op(OpRequest::RequestPut(put(key, &value, 0)))],
             failure: vec![],
         };
         let client = host.client();
-        let write = Box::pin(host.within(client.txn(request)));
-        let (answer, is_gone) = match select(write, &mut *gone).await {
-            Either::Left((answer, _)) => (answer, false),
+        let write = Box::pin(host.with_timeout(client.txn(request)));
+        let (response, is_expired) = match select(write, &mut *expiry).await {
+            Either::Left((response, _)) => (response, false),
             Either::Right((_, write)) => (write.await, true),
         };
-        match answer {
-            Ok(answer) if answer.succeeded => host.say(format!("wrote {value}")),
-            Ok(_) => host.say(format!("write of {value} rejected: its token is stale")),
-            Err(error) => host.say(format!("may have written {value}: {}", error.message)),
+        match response {
+            Ok(response) if response.succeeded => host.print(format!("wrote {value}")),
+            Ok(_) => host.print(format!("write of {value} rejected: its token is stale")),
+            Err(error) => host.print(format!("may have written {value}: {}", error.message)),
         }
-        let rest = select(Box::pin(StepRuntime::sleep(WORK)), &mut *gone);
-        if is_gone || matches!(rest.await, Either::Right(_)) {
+        let rest = select(Box::pin(StepRuntime::sleep(WRITE_INTERVAL)), &mut *expiry);
+        if is_expired || matches!(rest.await, Either::Right(_)) {
             return;
         }
     }

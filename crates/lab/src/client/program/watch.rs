@@ -1,5 +1,5 @@
-//! Watches a range of keys. If the connection to a node is lost, it continues at another node from
-//! the first revision that it has not received.
+//! Watches a range of keys. If the connection to a node is lost, the watch resumes on another node
+//! from the first revision that it has not received.
 
 use std::convert::Infallible;
 
@@ -9,45 +9,45 @@ use coracle_core::api::etcdserverpb::{
     RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use coracle_core::api::mvccpb::event::EventType;
-use coracle_ctl::client::{Client, Duplex, RpcError};
+use coracle_ctl::client::{BidiStream, Client, RpcError};
 use futures_util::StreamExt;
 
-use super::{Host, pause, text};
+use super::{ProgramEnv, abbreviate, retry_delay};
 use crate::protocol::{ClientStatus, EventFilter};
 
 /// One key, all keys with a prefix, or all keys.
 #[derive(Clone)]
-pub(super) struct Range {
+pub(super) struct WatchRange {
     key: Vec<u8>,
     end: Vec<u8>,
     /// The kind of events that a watch omits.
     filter: Option<FilterType>,
 }
 
-impl Range {
-    pub(super) fn new(key: Option<String>, prefix: Option<String>) -> Range {
+impl WatchRange {
+    pub(super) fn new(key: Option<String>, prefix: Option<String>) -> WatchRange {
         match (key, prefix) {
-            (Some(key), _) => Range { key: key.into(), end: Vec::new(), filter: None },
-            (None, Some(prefix)) if !prefix.is_empty() => Range::below(&prefix),
-            _ => Range { key: vec![0], end: vec![0], filter: None },
+            (Some(key), _) => WatchRange { key: key.into(), end: Vec::new(), filter: None },
+            (None, Some(prefix)) if !prefix.is_empty() => WatchRange::with_prefix(&prefix),
+            _ => WatchRange { key: vec![0], end: vec![0], filter: None },
         }
     }
 
     /// All keys that begin with `prefix`, which must not be empty.
-    pub(super) fn below(prefix: &str) -> Range {
+    pub(super) fn with_prefix(prefix: &str) -> WatchRange {
         let mut end = prefix.as_bytes().to_vec();
         // UTF-8 contains no byte 255, so this cannot overflow.
         end.last_mut().into_iter().for_each(|last| *last += 1);
-        Range { key: prefix.into(), end, filter: None }
+        WatchRange { key: prefix.into(), end, filter: None }
     }
 
-    /// The same keys, for a watch that wants only these events.
-    pub(super) fn only(self, events: EventFilter) -> Range {
+    /// Restricts a watch of this range to these kinds of events.
+    pub(super) fn with_filter(self, events: EventFilter) -> WatchRange {
         let filter = match events {
             EventFilter::Puts => FilterType::Nodelete,
             EventFilter::Deletes => FilterType::Noput,
         };
-        Range { filter: Some(filter), ..self }
+        WatchRange { filter: Some(filter), ..self }
     }
 
     pub(super) fn request(&self) -> RangeRequest {
@@ -58,10 +58,10 @@ impl Range {
 
 /// Opens a watch of `range` from `revision` on, or from now on if it is 0.
 pub(super) fn open(
-    host: &Host,
-    range: &Range,
+    host: &ProgramEnv,
+    range: &WatchRange,
     revision: i64,
-) -> Duplex<WatchRequest, WatchResponse> {
+) -> BidiStream<WatchRequest, WatchResponse> {
     let stream = host.client().watch();
     let create = WatchCreateRequest {
         key: range.key.clone().into(),
@@ -76,24 +76,28 @@ pub(super) fn open(
     stream
 }
 
-pub(super) async fn run<T>(host: &Host, range: Range, revision: i64) -> T {
+pub(super) async fn run<T>(host: &ProgramEnv, range: WatchRange, revision: i64) -> T {
     let mut next = revision;
     loop {
         let Err(error) = follow(host, &range, &mut next).await;
-        host.is(ClientStatus::Connecting);
-        host.say(format!("resuming on another node: {}", error.message));
-        host.turn_away();
-        pause().await;
+        host.set_status(ClientStatus::Connecting);
+        host.print(format!("resuming on another node: {}", error.message));
+        host.fail_over();
+        retry_delay().await;
     }
 }
 
 /// Prints all changes until the stream ends. `next` is the first revision that is not printed yet.
-async fn follow(host: &Host, range: &Range, next: &mut i64) -> Result<Infallible, RpcError> {
+async fn follow(
+    host: &ProgramEnv,
+    range: &WatchRange,
+    next: &mut i64,
+) -> Result<Infallible, RpcError> {
     let mut stream = open(host, range, *next);
     while let Some(reply) = stream.replies.next().await {
         let reply = reply?;
         if reply.canceled && reply.compact_revision > 0 {
-            host.say(format!(
+            host.print(format!(
                 "missed changes: those before {} are compacted",
                 reply.compact_revision
             ));
@@ -102,27 +106,27 @@ async fn follow(host: &Host, range: &Range, next: &mut i64) -> Result<Infallible
             continue;
         }
         if reply.canceled {
-            return Err(ended(reply.cancel_reason));
+            return Err(stream_error(reply.cancel_reason));
         }
         if reply.created {
-            host.is(ClientStatus::Watching);
+            host.set_status(ClientStatus::Watching);
             if *next == 0 {
                 *next = reply.header.as_ref().map_or(0, |header| header.revision) + 1;
             }
         }
         for event in reply.events {
             let kv = event.kv.clone().unwrap_or_default();
-            let (key, revision) = (text(&kv.key), kv.mod_revision);
-            host.say(match event.r#type() {
-                EventType::Put => format!("{revision}: put {key} {}", text(&kv.value)),
+            let (key, revision) = (abbreviate(&kv.key), kv.mod_revision);
+            host.print(match event.r#type() {
+                EventType::Put => format!("{revision}: put {key} {}", abbreviate(&kv.value)),
                 EventType::Delete => format!("{revision}: del {key}"),
             });
             *next = revision + 1;
         }
     }
-    Err(ended("the stream ended".to_owned()))
+    Err(stream_error("the stream ended".to_owned()))
 }
 
-pub(super) fn ended(message: String) -> RpcError {
+pub(super) fn stream_error(message: String) -> RpcError {
     RpcError { code: 14, message }
 }

@@ -1,9 +1,9 @@
-//! The command lines of the tools.
+//! Parses the command lines of the operator tools.
 
 use crate::protocol::{MAX_NODES, NodeNumber};
 use crate::split_words;
 
-/// The first words of the tools' command lines.
+/// The program names of the operator tools.
 pub const TOOLS: [&str; 10] =
     ["etcdutl", "firewall", "logs", "ls", "metrics", "ps", "restart", "start", "stop", "wipe"];
 
@@ -44,7 +44,7 @@ pub(super) enum Tool {
 }
 
 impl Tool {
-    /// The names of its flags. Those that take a value end with `=`.
+    /// The names of the tool's flags. Those that take a value end with `=`.
     fn flags(self) -> &'static [&'static str] {
         match self {
             Tool::Firewall => &["flush"],
@@ -54,7 +54,7 @@ impl Tool {
                 "initial-cluster-state=",
                 "endpoints=",
             ],
-            // A node has one folder and one peer URL, so the last two flags change nothing.
+            // A node has a fixed data directory and peer URL, so the last two flags are ignored.
             Tool::Restore => &[
                 "name=",
                 "initial-cluster=",
@@ -69,16 +69,17 @@ impl Tool {
     }
 }
 
-pub(super) struct Line {
+pub(super) struct ToolCommand {
     pub(super) tool: Tool,
     /// The arguments that are not flags.
-    pub(super) words: Vec<String>,
+    pub(super) arguments: Vec<String>,
     flags: Vec<(String, String)>,
 }
 
-impl Line {
-    /// Returns nothing if the line is for etcdctl, and a sentence if a tool cannot accept it.
-    pub(super) fn parse(line: &str) -> Option<Result<Line, String>> {
+impl ToolCommand {
+    /// Parses a tool's command line. Returns `None` if the line is for etcdctl, and an error if it
+    /// is invalid.
+    pub(super) fn parse(line: &str) -> Option<Result<ToolCommand, String>> {
         let words = split_words(line).ok()?;
         let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
         move_restore_before_flags(&mut words);
@@ -103,15 +104,19 @@ impl Line {
             _ => return None,
         };
         let wants_help = rest.iter().any(|word| ["--help", "-h"].contains(word));
-        Some(if wants_help { Line::of(Tool::Help, &[]) } else { Line::of(tool, rest) })
+        Some(if wants_help {
+            ToolCommand::parse_arguments(Tool::Help, &[])
+        } else {
+            ToolCommand::parse_arguments(tool, rest)
+        })
     }
 
-    fn of(tool: Tool, words: &[&str]) -> Result<Line, String> {
-        let mut line = Line { tool, words: Vec::new(), flags: Vec::new() };
+    fn parse_arguments(tool: Tool, words: &[&str]) -> Result<ToolCommand, String> {
+        let mut line = ToolCommand { tool, arguments: Vec::new(), flags: Vec::new() };
         let mut words = words.iter().copied();
         while let Some(word) = words.next() {
             if !word.starts_with('-') {
-                line.words.push(word.to_owned());
+                line.arguments.push(word.to_owned());
                 continue;
             }
             let flag = word.trim_start_matches('-');
@@ -125,19 +130,19 @@ impl Line {
             let value = value.ok_or_else(|| format!("{word} needs a value"))?;
             line.flags.push((name.to_owned(), value.to_owned()));
         }
-        if tool == Tool::Ls && !line.words.is_empty() {
+        if tool == Tool::Ls && !line.arguments.is_empty() {
             return Err("ls lists saved snapshots; `get / --prefix --keys-only` lists keys".into());
         }
         Ok(line)
     }
 
-    pub(super) fn first(&self) -> Result<&str, String> {
-        let what = if self.tool == Tool::Restore { "a file: `ls`" } else { "a name: `ps`" };
-        let first = self.words.first().map(String::as_str);
-        first.ok_or_else(|| format!("this command needs {what} lists them"))
+    pub(super) fn first_argument(&self) -> Result<&str, String> {
+        let kind = if self.tool == Tool::Restore { "a file: `ls`" } else { "a name: `ps`" };
+        let first = self.arguments.first().map(String::as_str);
+        first.ok_or_else(|| format!("this command needs {kind} lists them"))
     }
 
-    /// The value of a flag; an empty one for a flag that takes none.
+    /// The value of a flag, which is an empty string for a boolean flag.
     pub(super) fn flag(&self, name: &str) -> Option<&str> {
         self.flags.iter().rfind(|(flag, _)| flag == name).map(|(_, value)| value.as_str())
     }
@@ -150,7 +155,7 @@ impl Line {
         self.flag(name).map(parse).transpose()
     }
 
-    /// The nodes in a flag's list, in order and without repetitions.
+    /// The nodes in a flag's comma-separated list, sorted and deduplicated.
     pub(super) fn nodes(&self, name: &str) -> Result<Option<Vec<NodeNumber>>, String> {
         let Some(list) = self.flag(name) else { return Ok(None) };
         let mut nodes = Vec::new();
@@ -165,11 +170,11 @@ impl Line {
 }
 
 /// Reorders `etcdutl --data-dir DIR snapshot restore FILE`, the form in Kubernetes' manual, so that
-/// the command's names follow the program's.
+/// the subcommand directly follows the program name.
 fn move_restore_before_flags(words: &mut [&str]) {
     let ["etcdutl", words @ ..] = words else { return };
-    for (place, name) in ["snapshot", "restore"].into_iter().enumerate() {
-        let rest = &mut words[place..];
+    for (index, name) in ["snapshot", "restore"].into_iter().enumerate() {
+        let rest = &mut words[index..];
         let Some(at) = rest.iter().position(|word| *word == name) else { return };
         if at > 0 && !rest[0].starts_with('-') {
             return;
@@ -178,7 +183,7 @@ fn move_restore_before_flags(words: &mut [&str]) {
     }
 }
 
-/// The node in `node2`, `2`, `node2:2379`, `http://node2:2379` or `node2=http://node2:2380`.
+/// Parses a node from `node2`, `2`, `node2:2379`, `http://node2:2379` or `node2=http://node2:2380`.
 pub(super) fn node_named(word: &str) -> Option<NodeNumber> {
     let host = word.strip_prefix("http://").unwrap_or(word).split([':', '=']).next()?;
     let number = host.strip_prefix("node").unwrap_or(host).parse().ok()?;

@@ -1,11 +1,12 @@
-//! The terminal's commands besides etcdctl: what an operator does on the machines themselves.
+//! The operator tools: terminal commands other than etcdctl, which an operator would run on the
+//! machines themselves.
 //!
-//! They are part of the action that runs the command line, so a repeated run repeats them.
+//! They run as part of the action that executes the command line, so a replay runs them again.
 //!
 //! | module | holds |
 //! |---|---|
-//! | this file | the commands that only look, and the firewall |
-//! | [`line`] | the words of a command line, and the help |
+//! | this file | the read-only commands, and the firewall |
+//! | [`line`] | command-line parsing, and the help text |
 //! | [`processes`] | starts and stops nodes and clients, and deletes data |
 //! | [`restore`] | restores a snapshot |
 
@@ -13,51 +14,57 @@ mod line;
 mod processes;
 mod restore;
 
-use self::line::{Line, Tool, node_named};
 pub use self::line::{TOOLS, TOOLS_HELP};
+use self::line::{Tool, ToolCommand, node_named};
 use super::Conductor;
 use crate::node::node_name;
 use crate::protocol::{Condition, NodeNumber};
 
-/// What a command prints, or the sentence with which it fails.
-type Printed = Result<String, String>;
+/// A tool's output, or its error message.
+type ToolOutput = Result<String, String>;
 
 /// Whether a command line is for one of the tools, and not for etcdctl.
 pub fn is_tool(line: &str) -> bool {
-    Line::parse(line).is_some()
+    ToolCommand::parse(line).is_some()
 }
 
 impl Conductor {
-    /// Runs a command line if it is one of the tools. Returns whether it is.
-    pub(super) fn use_tool(&mut self, id: u64, line: &str) -> bool {
-        let Some(line) = Line::parse(line) else { return false };
-        let printed = line.and_then(|line| match line.tool {
+    /// Runs a command line if it invokes an operator tool. Returns whether it did.
+    pub(super) fn run_tool(&mut self, id: u64, line: &str) -> bool {
+        let Some(line) = ToolCommand::parse(line) else { return false };
+        let output = line.and_then(|line| match line.tool {
             Tool::Help => Ok(Some(TOOLS_HELP.to_owned())),
-            Tool::Ps => Ok(Some(self.processes())),
+            Tool::Ps => Ok(Some(self.list_processes())),
             Tool::Ls => Ok(Some(self.client.files().list())),
             Tool::Logs => self.logs_of(&line).map(Some),
             Tool::Metrics => {
-                let node = self.machine(line.first()?)?;
-                self.client.metrics(id, node, line.words.get(1).cloned().unwrap_or_default());
+                let node = self.existing_node(line.first_argument()?)?;
+                self.client.start_metrics(
+                    id,
+                    node,
+                    line.arguments.get(1).cloned().unwrap_or_default(),
+                );
                 Ok(None)
             }
             Tool::Firewall => self.firewall(&line).map(Some),
-            Tool::Start | Tool::Stop | Tool::Restart | Tool::Wipe => self.manage(&line).map(Some),
+            Tool::Start | Tool::Stop | Tool::Restart | Tool::Wipe => {
+                self.manage_processes(&line).map(Some)
+            }
             Tool::Restore => self.restore(&line).map(Some),
         });
-        if let Some(printed) = printed.transpose() {
-            self.client.print(id, printed);
+        if let Some(output) = output.transpose() {
+            self.client.finish_with_output(id, output);
         }
         true
     }
 
     /// The existing node with this name.
-    fn machine(&self, name: &str) -> Result<NodeNumber, String> {
+    fn existing_node(&self, name: &str) -> Result<NodeNumber, String> {
         let node = node_named(name).filter(|node| self.nodes.contains_key(node));
         node.ok_or_else(|| format!("there is no node {name}: `ps` lists the names"))
     }
 
-    fn processes(&self) -> String {
+    fn list_processes(&self) -> String {
         let state = |condition: &Condition| match condition {
             Condition::Up | Condition::Starting => "running",
             Condition::Paused => "paused",
@@ -74,23 +81,23 @@ impl Conductor {
         nodes.chain(clients).collect()
     }
 
-    fn logs_of(&self, line: &Line) -> Printed {
-        let name = line.first()?;
+    fn logs_of(&self, line: &ToolCommand) -> ToolOutput {
+        let name = line.first_argument()?;
         if let Some(client) = self.clients.views().iter().find(|client| client.name == name) {
             return Ok(client.lines.iter().map(|line| format!("{line}\n")).collect());
         }
-        // The log of a removed node remains.
-        let text = node_named(name).map(|node| self.journal.text(node)).unwrap_or_default();
+        // A removed node's log is still available.
+        let text = node_named(name).map(|node| self.process_logs.text(node)).unwrap_or_default();
         if text.is_empty() {
-            self.machine(name)?;
+            self.existing_node(name)?;
         }
         Ok(text)
     }
 
-    /// Lists or removes the cuts of the directions that lead to a node.
-    fn firewall(&mut self, line: &Line) -> Printed {
-        let node = self.machine(line.first()?)?;
-        if let Some(word) = line.words.get(1) {
+    /// Lists a node's cut inbound links, or restores them with `--flush`.
+    fn firewall(&mut self, line: &ToolCommand) -> ToolOutput {
+        let node = self.existing_node(line.first_argument()?)?;
+        if let Some(word) = line.arguments.get(1) {
             return Err(format!("firewall does not take {word}: --flush removes the rules"));
         }
         let (is_flush, mut text) = (line.flag("flush").is_some(), String::new());

@@ -1,35 +1,40 @@
 //! Starts and stops the processes of nodes and clients, and deletes the data of nodes.
 
-use super::Printed;
-use super::line::{Line, Tool, node_named};
+use super::ToolOutput;
+use super::line::{Tool, ToolCommand, node_named};
 use crate::conductor::nodes::NodeState;
 use crate::conductor::{Conductor, DiskImage, Task};
 use crate::node::node_name;
 use crate::protocol::{Action, Condition, NodeNumber, NodeStatus};
 
 impl Conductor {
-    /// Applies the command to one name after the other, until it fails.
-    pub(super) fn manage(&mut self, line: &Line) -> Printed {
-        line.first()?;
-        let mut printed = String::new();
-        for name in &line.words {
+    /// Applies `start`, `stop`, `restart` or `wipe` to each named node or client, stopping at the
+    /// first error.
+    pub(super) fn manage_processes(&mut self, line: &ToolCommand) -> ToolOutput {
+        line.first_argument()?;
+        let mut output = String::new();
+        for name in &line.arguments {
             let client = self.clients.views().into_iter().find(|client| client.name == *name);
             let done = match client {
                 Some(client) => self.manage_client(client.id, line),
                 None => self.manage_node(name, line),
             };
             match done {
-                Ok(done) => printed += &format!("{name} {done}\n"),
-                Err(reason) if printed.is_empty() => return Err(reason),
+                Ok(done) => output += &format!("{name} {done}\n"),
+                Err(reason) if output.is_empty() => return Err(reason),
                 Err(reason) => {
-                    return Err(format!("{reason}\nBefore that: {}", printed.trim_end()));
+                    return Err(format!("{reason}\nBefore that: {}", output.trim_end()));
                 }
             }
         }
-        Ok(printed)
+        Ok(output)
     }
 
-    fn manage_client(&mut self, number: NodeNumber, line: &Line) -> Result<&'static str, String> {
+    fn manage_client(
+        &mut self,
+        number: NodeNumber,
+        line: &ToolCommand,
+    ) -> Result<&'static str, String> {
         let endpoints = line.nodes("endpoints")?;
         match line.tool {
             Tool::Wipe => return Err("an application has no data directory".to_owned()),
@@ -49,10 +54,10 @@ impl Conductor {
         Ok("started")
     }
 
-    fn manage_node(&mut self, name: &str, line: &Line) -> Result<&'static str, String> {
+    fn manage_node(&mut self, name: &str, line: &ToolCommand) -> Result<&'static str, String> {
         let node = match (line.tool, node_named(name)) {
             (Tool::Start | Tool::Restart | Tool::Wipe, Some(node)) => node,
-            _ => self.machine(name)?,
+            _ => self.existing_node(name)?,
         };
         let runs = self.nodes.get(&node).is_some_and(NodeState::has_process);
         match line.tool {
@@ -71,7 +76,7 @@ impl Conductor {
 
     fn stop_node(&mut self, node: NodeNumber) {
         if self.node(node).has_process() {
-            self.journal.write(node, vec![crate::node::log::terminated(self.now)]);
+            self.process_logs.write(node, vec![crate::node::log::sigterm_line(self.now)]);
             self.crash(node, Condition::Down);
         }
     }
@@ -83,36 +88,39 @@ impl Conductor {
         state.tamper = None;
         state.is_superseded = false;
         state.status = NodeStatus { member: state.status.member, ..NodeStatus::default() };
-        self.logs.lost(node);
+        self.logs.on_disk_lost(node);
         self.checker.expect_losses();
-        self.tasks.push_back(Task::Discard { node });
+        self.tasks.push_back(Task::DeleteDisk { node });
     }
 
     /// Whether the node's disk is known to be empty.
-    pub(super) fn is_empty(&self, node: NodeNumber) -> bool {
+    pub(super) fn has_empty_disk(&self, node: NodeNumber) -> bool {
         self.nodes.get(&node).is_none_or(|state| state.is_wiped && !state.has_process())
     }
 
-    fn start_node(&mut self, node: NodeNumber, line: &Line) -> Result<(), String> {
+    fn start_node(&mut self, node: NodeNumber, line: &ToolCommand) -> Result<(), String> {
         let (name, quota) = (node_name(node), line.number("quota-backend-bytes")?);
-        if self.nodes.get(&node).is_some_and(|state| state.disk_lost) || self.is_changing(node) {
+        if self.nodes.get(&node).is_some_and(|state| state.disk_lost)
+            || self.has_membership_change(node)
+        {
             return Err(format!(
                 "a membership change for {name} is in progress: use the laboratory's buttons"
             ));
         }
         let others = || self.nodes.values().filter(|other| other.number != node);
-        // A first member keeps the flags of a new cluster until it is removed, as on a machine.
+        // As on a real machine, an initial member keeps its bootstrap flags until it is removed.
         let keeps_flags = self.nodes.get(&node).is_some_and(|own| {
             let lists_it = |other: &NodeState| other.status.voters.contains(&own.status.member);
-            !own.existing && others().filter(|other| other.runs()).any(lists_it)
+            !own.joins_existing && others().filter(|other| other.is_running()).any(lists_it)
         });
         let joins = match line.flag("initial-cluster-state") {
-            None => !keeps_flags && others().any(|other| !self.is_empty(other.number)),
+            None => !keeps_flags && others().any(|other| !self.has_empty_disk(other.number)),
             Some("existing") => true,
             Some("new") => false,
             Some(other) => return Err(format!("the state must be new or existing, not {other}")),
         };
-        let (is_empty, is_forced) = (self.is_empty(node), line.flag("force-new-cluster").is_some());
+        let (is_empty, is_forced) =
+            (self.has_empty_disk(node), line.flag("force-new-cluster").is_some());
         if is_forced && is_empty {
             return Err(format!("{name} has no data to start a cluster from"));
         }
@@ -122,27 +130,27 @@ impl Conductor {
                 "{other} is running: stop all other nodes first, or you will have two clusters"
             ));
         }
-        self.add_machine(node);
+        self.add_empty_node(node);
         self.stop_node(node);
         if is_forced {
             self.highest_commit = 0;
-            self.begin_new_cluster(&[node]);
+            self.reset_for_new_cluster(&[node]);
         }
         let state = self.node(node);
-        state.is_forced = is_forced;
+        state.force_new_cluster = is_forced;
         state.is_superseded &= !is_forced;
         state.quota_bytes = quota.or(state.quota_bytes);
         if is_empty {
-            state.existing = joins;
+            state.joins_existing = joins;
         }
         self.spawn(node, None);
         Ok(())
     }
 
     /// Adds a node without data and without a process, unless it exists.
-    pub(super) fn add_machine(&mut self, node: NodeNumber) {
+    pub(super) fn add_empty_node(&mut self, node: NodeNumber) {
         if !self.nodes.contains_key(&node) {
-            let starts = self.former_starts.get(&node).copied().unwrap_or(0);
+            let starts = self.removed_incarnations.get(&node).copied().unwrap_or(0);
             let state = self.node(node);
             state.incarnation = starts;
             state.is_wiped = true;
@@ -150,15 +158,16 @@ impl Conductor {
         }
     }
 
-    /// Notes that `members` begin a history that need not continue the present one.
-    pub(super) fn begin_new_cluster(&mut self, members: &[NodeNumber]) {
-        self.checker.begin_again();
+    /// Resets the conductor's state because `members` bootstrap a new cluster, whose history may
+    /// diverge from the current one.
+    pub(super) fn reset_for_new_cluster(&mut self, members: &[NodeNumber]) {
+        self.checker.reset();
         self.logs.forget_entries();
-        self.clients.doubt();
+        self.clients.reset_health();
         let numbers: Vec<NodeNumber> = self.nodes.keys().copied().collect();
         for node in numbers {
-            if self.is_empty(node) && !members.contains(&node) {
-                self.forget(node);
+            if self.has_empty_disk(node) && !members.contains(&node) {
+                self.remove_node(node);
                 continue;
             }
             let state = self.node(node);

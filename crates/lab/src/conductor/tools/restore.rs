@@ -8,15 +8,15 @@ use coracle_bolt::Database;
 use coracle_core::platform::{Disk, MemoryDisk};
 use coracle_core::snapshot::{Import, NewCluster};
 
-use super::Printed;
-use super::line::Line;
+use super::ToolOutput;
+use super::line::ToolCommand;
 use crate::conductor::{Conductor, DiskImage};
 use crate::node::{member_url, node_name};
 
 impl Conductor {
-    pub(super) fn restore(&mut self, line: &Line) -> Printed {
-        let name = line.first()?;
-        if let Some(word) = line.words.get(1) {
+    pub(super) fn restore(&mut self, line: &ToolCommand) -> ToolOutput {
+        let name = line.first_argument()?;
+        if let Some(word) = line.arguments.get(1) {
             return Err(format!("restore takes one file, not {word}: see `help tools`"));
         }
         let file = self.client.files().get(name);
@@ -25,9 +25,10 @@ impl Conductor {
         if bump.is_some() != line.flag("mark-compacted").is_some() {
             return Err("--bump-revision and --mark-compacted must be used together".to_owned());
         }
-        let members = line.nodes("initial-cluster")?.unwrap_or_else(|| self.initial.clone());
+        let members =
+            line.nodes("initial-cluster")?.unwrap_or_else(|| self.initial_members.clone());
         let restored = line.nodes("name")?.unwrap_or_else(|| members.clone());
-        if let Some(node) = restored.iter().find(|node| !self.is_empty(**node)) {
+        if let Some(node) = restored.iter().find(|node| !self.has_empty_disk(**node)) {
             let node = node_name(*node);
             return Err(format!("the data-dir of {node} is not empty: stop and wipe it first"));
         }
@@ -42,26 +43,26 @@ impl Conductor {
         };
         let images: Result<Vec<_>, _> = restored.iter().copied().map(image).collect();
         let images = images.map_err(|error| error.to_string())?;
-        self.begin_new_cluster(&members);
+        self.reset_for_new_cluster(&members);
         self.highest_commit = 0;
-        let mut printed = String::new();
+        let mut output = String::new();
         for (node, image) in restored.into_iter().zip(images) {
-            self.add_machine(node);
+            self.add_empty_node(node);
             let state = self.node(node);
             state.image = Some(image);
             state.is_wiped = false;
-            state.existing = true;
-            printed += &format!("restored {name} as the data of {}\n", node_name(node));
+            state.joins_existing = true;
+            output += &format!("restored {name} as the data of {}\n", node_name(node));
         }
-        // Nodes of the former cluster that still run have another history.
+        // Nodes of the old cluster that are still running have a different history.
         if self.nodes.values().any(|node| node.has_process() && node.is_superseded) {
-            self.checker.give_up();
+            self.checker.disable();
         }
-        Ok(printed)
+        Ok(output)
     }
 }
 
-/// The files of a member of `cluster` with the state in `file`.
+/// Builds the disk image of a member of `cluster` from the snapshot in `file`.
 fn import(file: Bytes, cluster: &NewCluster) -> Result<DiskImage, Box<dyn Error>> {
     let (database, disk) = (Database::open(file)?, MemoryDisk::default());
     let mut import = Import::create(Arc::new(disk.clone()), crate::node::LIMITS.large_value_bytes)?;
@@ -69,7 +70,7 @@ fn import(file: Bytes, cluster: &NewCluster) -> Result<DiskImage, Box<dyn Error>
         let name = String::from_utf8_lossy(bucket.name());
         let mut entries = database.entries(bucket)?;
         while let Some(entry) = entries.next()? {
-            import.entry(&name, entry.key, entry.value)?;
+            import.add_entry(&name, entry.key, entry.value)?;
         }
     }
     import.finish(cluster)?;

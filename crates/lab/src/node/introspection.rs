@@ -1,4 +1,4 @@
-//! Answers looks from the state of the process, without running its tasks.
+//! Serves queries from the state of the process, without running its tasks.
 
 use coracle_core::api::etcdserverpb::{AlarmType, Member, MemberListRequest, RangeRequest};
 use coracle_core::api::mvccpb::KeyValue;
@@ -9,49 +9,49 @@ use coracle_core::lease::LeaseView;
 use futures_util::FutureExt;
 use sha2::{Digest, Sha256};
 
-use super::{LabNode, NodeProcess, TAG};
+use super::{LabNode, NodeProcess, TASK_TAG};
 use crate::conductor::labels;
-use crate::looks::history::{History, REVISIONS};
-use crate::looks::{Key, Keys, KeysOf, Lease, Leases, Look, Seen, Watches};
 use crate::protocol::LastWrite;
+use crate::queries::history::{HISTORY_REVISIONS, StoreHistory};
+use crate::queries::{Key, Keys, KeysQuery, Lease, Leases, Query, QueryResult, Watches};
 
-/// The maximum number of present keys in a [`History`], and of bytes in one of its values.
+/// The maximum number of current keys in a [`StoreHistory`], and of bytes in each of its values.
 const HISTORY_KEYS: i64 = 60;
 const HISTORY_VALUE_BYTES: usize = 120;
 
 impl NodeProcess {
-    /// How the node's data compares with that of its peers; `None` unless it runs.
-    pub fn standing(&self) -> Option<coracle_core::node::Standing> {
+    /// Whether the node's data has diverged from its peers'; `None` if the node is not running.
+    pub fn divergence_status(&self) -> Option<coracle_core::node::DivergenceStatus> {
         let node = self.shared.lock().node.clone()?;
-        Some(node.reporter().standing())
+        Some(node.reporter().divergence_status())
     }
 
-    /// What a serializable `member list` shows, if the node runs.
+    /// The result of a serializable `member list`, if the node is running.
     pub fn members(&self) -> Option<Vec<Member>> {
         let node = self.shared.lock().node.clone()?;
         let request = MemberListRequest { linearizable: false };
         let list = || node.member_list(&Caller::Internal, request).now_or_never();
-        Some(self.executor.enter(TAG, list)?.ok()?.members)
+        Some(self.executor.enter(TASK_TAG, list)?.ok()?.members)
     }
 
     /// The metric `etcd_server_proposals_pending`, if the node runs.
     pub fn proposals_pending(&self) -> Option<u64> {
         let node = self.shared.lock().node.clone()?;
-        Some(self.executor.enter(TAG, || node.info().proposals_pending))
+        Some(self.executor.enter(TASK_TAG, || node.info().proposals_pending))
     }
 
-    /// Updates `last_write` if the revision has changed. It spawns no task, which could change the
-    /// course of a seeded run.
+    /// Updates `last_write` if the revision has changed. It spawns no task, because that could
+    /// change the scheduling of a seeded run.
     pub(super) fn read_last_write(&mut self) {
-        // The simulator corrupts the files of running nodes, so a read could change what a node
-        // has cached. It displays nothing.
+        // Skip this in the simulator, which displays nothing. It corrupts the files of running
+        // nodes, so a read could change what a node has cached.
         let is_shown = self.setup.as_ref().is_some_and(|it| !it.tuning.loses_unsynced);
         let Some(node) = self.shared.lock().node.clone().filter(|_| is_shown) else { return };
         let revision = node.progress().revision;
-        if std::mem::replace(&mut self.written, revision) == revision {
+        if std::mem::replace(&mut self.last_write_revision, revision) == revision {
             return;
         }
-        let change = self.executor.enter(TAG, || node.inspector().look_at_change(revision));
+        let change = self.executor.enter(TASK_TAG, || node.inspector().peek_change(revision));
         self.last_write = change.and_then(|event| {
             let is_put = event.r#type() == EventType::Put;
             let KeyValue { key, value, .. } = event.kv?;
@@ -59,45 +59,46 @@ impl NodeProcess {
         });
     }
 
-    /// Answers a look that only the node can answer.
+    /// Serves a query that needs the node's own state.
     ///
     /// # Errors
-    /// Returns a sentence if the node does not run or cannot answer.
-    pub fn look(&self, look: &Look) -> Result<Seen, String> {
+    /// If the node is not running or cannot serve the query.
+    pub fn query(&self, query: &Query) -> Result<QueryResult, String> {
         let setup = self.setup.as_ref().ok_or("the node does not run")?;
         let node = self.shared.lock().node.clone();
         let node = node.ok_or_else(|| format!("node {} is starting", setup.number))?;
         let number = setup.number;
-        match look {
-            Look::Keys(of) => {
-                let found =
-                    self.executor.enter(TAG, || node.inspector().look_at_keys(&request(of)));
+        match query {
+            Query::Keys(options) => {
+                let found = self
+                    .executor
+                    .enter(TASK_TAG, || node.inspector().peek_keys(&range_request(options)));
                 let (found, compact_revision) = found.map_err(|error| error.to_string())?;
                 let newest = found.header.map_or(0, |header| header.revision);
-                Ok(Seen::Keys(Keys {
+                Ok(QueryResult::Keys(Keys {
                     node: number,
-                    revision: if of.revision > 0 { of.revision } else { newest },
+                    revision: if options.revision > 0 { options.revision } else { newest },
                     compact_revision,
                     count: u32::try_from(found.count).unwrap_or(u32::MAX),
                     keys: found.kvs.into_iter().map(key).collect(),
                 }))
             }
-            Look::Leases(_) => {
-                let leases = self.executor.enter(TAG, || node.inspector().look_at_leases());
+            Query::Leases(_) => {
+                let leases = self.executor.enter(TASK_TAG, || node.inspector().peek_leases());
                 let leases = leases.into_iter().map(lease).collect();
-                Ok(Seen::Leases(Leases { node: number, leases }))
+                Ok(QueryResult::Leases(Leases { node: number, leases }))
             }
-            Look::Watches(_) => {
+            Query::Watches(_) => {
                 let watches = self.shared.lock().watches.values().cloned().collect();
-                Ok(Seen::Watches(Watches { node: number, watches }))
+                Ok(QueryResult::Watches(Watches { node: number, watches }))
             }
-            Look::History(from) => {
-                let history = self.executor.enter(TAG, || history(&node, from));
-                history.map(Seen::History).map_err(|error| error.to_string())
+            Query::History(from) => {
+                let history = self.executor.enter(TASK_TAG, || history(&node, from));
+                history.map(QueryResult::History).map_err(|error| error.to_string())
             }
-            Look::KeysDigest => {
-                let digest = self.executor.enter(TAG, || keys_digest(&node));
-                digest.map(Seen::KeysDigest).map_err(|error| error.to_string())
+            Query::KeysDigest => {
+                let digest = self.executor.enter(TASK_TAG, || keys_digest(&node));
+                digest.map(QueryResult::KeysDigest).map_err(|error| error.to_string())
             }
             _ => Err("a node does not know this".to_owned()),
         }
@@ -106,8 +107,8 @@ impl NodeProcess {
 
 /// Hashes all keys and values. Shared links depend on the result, so it must not change.
 fn keys_digest(node: &LabNode) -> Result<[u8; 32], Error> {
-    let all = RangeRequest { limit: 0, ..request(&KeysOf::default()) };
-    let (found, _) = node.inspector().look_at_keys(&all)?;
+    let all = RangeRequest { limit: 0, ..range_request(&KeysQuery::default()) };
+    let (found, _) = node.inspector().peek_keys(&all)?;
     let hash_of = |kv: &KeyValue| {
         // The key of a lock or an election ends with the ID of its lease.
         let lease = format!("/{:x}", kv.lease);
@@ -116,14 +117,14 @@ fn keys_digest(node: &LabNode) -> Result<[u8; 32], Error> {
         let length = (name.len() as u64).to_le_bytes();
         Sha256::new().chain_update(length).chain_update(name).chain_update(&kv.value).finalize()
     };
-    // The order of such keys depends on the IDs too.
+    // Sort the hashes, because the order of those keys also depends on the lease IDs.
     let mut hashes = Vec::from_iter(found.kvs.iter().map(hash_of));
     hashes.sort_unstable();
     Ok(hashes.iter().fold(Sha256::new(), Sha256::chain_update).finalize().into())
 }
 
 /// Reads the same section of the store at each of its latest revisions.
-fn history(node: &LabNode, from: &[u8]) -> Result<History, Error> {
+fn history(node: &LabNode, from: &[u8]) -> Result<StoreHistory, Error> {
     let info = node.info();
     let is_large = info.keys > HISTORY_KEYS as u64 && !from.is_empty();
     let mut section = RangeRequest {
@@ -133,13 +134,13 @@ fn history(node: &LabNode, from: &[u8]) -> Result<History, Error> {
         keys_only: true,
         ..RangeRequest::default()
     };
-    let (newest, compact_revision) = node.inspector().look_at_keys(&section)?;
+    let (newest, compact_revision) = node.inspector().peek_keys(&section)?;
     if let Some(last) = newest.kvs.last().filter(|_| newest.more) {
         section.range_end = [&last.key[..], &[0]].concat().into();
     }
     let revision = newest.header.map_or(1, |header| header.revision);
-    let mut history = History {
-        first: (revision - REVISIONS + 1).max(compact_revision).max(1),
+    let mut history = StoreHistory {
+        first: (revision - HISTORY_REVISIONS + 1).max(compact_revision).max(1),
         revision,
         compact_revision,
         count: info.keys,
@@ -151,7 +152,7 @@ fn history(node: &LabNode, from: &[u8]) -> Result<History, Error> {
     };
     for revision in history.first..=revision {
         let request = RangeRequest { revision, keys_only: false, ..section.clone() };
-        let (found, _) = node.inspector().look_at_keys(&request)?;
+        let (found, _) = node.inspector().peek_keys(&request)?;
         let shortened = |mut kv: KeyValue| {
             kv.value.truncate(HISTORY_VALUE_BYTES);
             key(kv)
@@ -161,24 +162,24 @@ fn history(node: &LabNode, from: &[u8]) -> Result<History, Error> {
     Ok(history)
 }
 
-fn request(of: &KeysOf) -> RangeRequest {
-    let (key, range_end) = match (&of.key, &of.prefix) {
+fn range_request(options: &KeysQuery) -> RangeRequest {
+    let (key, range_end) = match (&options.key, &options.prefix) {
         (Some(key), _) => (key.clone().into_bytes(), Vec::new()),
-        (None, Some(prefix)) if !prefix.is_empty() => (prefix.clone().into(), after_all(prefix)),
+        (None, Some(prefix)) if !prefix.is_empty() => (prefix.clone().into(), prefix_end(prefix)),
         // All keys.
         _ => (vec![0], vec![0]),
     };
     RangeRequest {
         key: key.into(),
         range_end: range_end.into(),
-        revision: of.revision,
-        limit: of.limit().into(),
+        revision: options.revision,
+        limit: options.limit().into(),
         ..RangeRequest::default()
     }
 }
 
 /// The first key after all keys with `prefix`. UTF-8 contains no byte 255, so this cannot overflow.
-fn after_all(prefix: &str) -> Vec<u8> {
+fn prefix_end(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
         *last += 1;
@@ -201,8 +202,8 @@ fn lease(view: LeaseView) -> Lease {
     let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
     Lease {
         id: view.id,
-        ttl: view.granted,
-        left_ms: view.left.map(|left| left.as_secs_f64() * 1e3),
+        ttl: view.granted_ttl,
+        left_ms: view.remaining.map(|left| left.as_secs_f64() * 1e3),
         keys: view.keys.iter().map(|key| text(key)).collect(),
     }
 }

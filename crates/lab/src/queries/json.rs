@@ -62,7 +62,7 @@ pub mod optional {
     }
 }
 
-/// Writes bytes as text, and replaces what is not UTF-8.
+/// Serializes bytes as a string, replacing invalid UTF-8.
 pub mod text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -129,21 +129,24 @@ pub mod fields {
 mod tests {
     use serde_json::json;
 
-    use crate::looks::{Key, LogOf};
+    use crate::queries::{Key, LogQuery};
 
     #[test]
-    fn numbers_are_read_from_texts_and_from_numbers() {
+    fn integers_deserialize_from_strings_and_numbers() {
         for from in [json!("12"), json!(12), json!(12.0)] {
-            let log: LogOf = serde_json::from_value(json!({ "from": from })).unwrap();
+            let log: LogQuery = serde_json::from_value(json!({ "from": from })).unwrap();
             assert_eq!(log.from, 12);
         }
         for wrong in [json!(1.5), json!("x"), json!(-1), json!(null)] {
-            assert!(serde_json::from_value::<LogOf>(json!({ "from": wrong })).is_err(), "{wrong}");
+            assert!(
+                serde_json::from_value::<LogQuery>(json!({ "from": wrong })).is_err(),
+                "{wrong}"
+            );
         }
     }
 
     #[test]
-    fn written_values_are_read_back() {
+    fn values_round_trip() {
         let key = Key { key: b"/a".into(), lease: 26, version: i64::MAX, ..Key::default() };
         let json = serde_json::to_value(&key).unwrap();
         assert_eq!((&json["key"], &json["lease"]), (&json!("/a"), &json!("000000000000001a")));

@@ -1,4 +1,4 @@
-//! The cluster at one moment.
+//! The cluster's state at one point in time, as `window.coracle.state` returns it.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::json;
 use crate::protocol::{Condition, Lab, LinkView, MILLISECOND, NodeNumber, NodeView};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct State {
+pub struct ClusterState {
     pub time_ms: f64,
     pub paused: bool,
     pub nodes: Vec<Node>,
@@ -42,7 +42,7 @@ pub struct Link {
     pub from: NodeNumber,
     pub to: NodeNumber,
     pub cut: bool,
-    /// The settings of this link, if it does not use those of the network.
+    /// This link's settings, if they override the network's defaults.
     pub network: Option<Network>,
 }
 
@@ -54,20 +54,20 @@ pub struct Network {
     pub duplicate: f64,
 }
 
-impl State {
-    pub fn of(lab: &Lab) -> State {
-        State {
+impl ClusterState {
+    pub fn from_lab(lab: &Lab) -> ClusterState {
+        ClusterState {
             time_ms: lab.time as f64 / MILLISECOND as f64,
             paused: lab.is_paused(),
-            nodes: lab.nodes.iter().map(Node::of).collect(),
-            links: lab.links.iter().map(Link::of).collect(),
+            nodes: lab.nodes.iter().map(Node::from_view).collect(),
+            links: lab.links.iter().map(Link::from_view).collect(),
             violations: lab.violations.clone(),
         }
     }
 }
 
 impl Node {
-    fn of(node: &NodeView) -> Node {
+    fn from_view(node: &NodeView) -> Node {
         Node {
             id: node.id,
             up: node.condition == Condition::Up,
@@ -88,7 +88,7 @@ impl Node {
 }
 
 impl Link {
-    fn of(link: &LinkView) -> Link {
+    fn from_view(link: &LinkView) -> Link {
         let network = link.own.map(|own| Network {
             delay_ms: f64::from(own.delay_us) / 1e3,
             jitter_ms: f64::from(own.jitter_us) / 1e3,
@@ -121,7 +121,7 @@ mod tests {
         let own = Some(crate::protocol::Network::default());
         let links = vec![LinkView { from: 1, to: 2, cut: true, own }];
         let lab = Lab { time: 1_500_000, nodes: vec![node], links, ..Lab::default() };
-        let text = serde_json::to_string(&State::of(&lab)).unwrap();
+        let text = serde_json::to_string(&ClusterState::from_lab(&lab)).unwrap();
         assert_eq!(
             text,
             r#"{"time_ms":1.5,"paused":true,"nodes":[{"id":1,"up":true,"condition":"up","#

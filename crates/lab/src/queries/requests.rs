@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use super::json;
 use crate::protocol::NodeNumber;
 
-/// A request of a client and its steps.
+/// A client's request, and the steps that it took through the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Request {
+pub struct RequestTrace {
     /// The number of the client; 0 is the terminal.
     pub client: NodeNumber,
     /// The command in the terminal that sent the request.
@@ -18,29 +18,29 @@ pub struct Request {
     pub method: String,
     pub begun_ms: f64,
     /// The steps in the order of their times.
-    pub steps: Vec<Step>,
+    pub steps: Vec<RequestStep>,
     /// While the entry is not committed: the voters that have not acknowledged it.
     pub missing: Vec<NodeNumber>,
     pub error: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Step {
+pub struct RequestStep {
     pub at_ms: f64,
     /// The node or client where the step happened.
     pub node: NodeNumber,
-    pub step: Passed,
-    /// The other node or client of the step; see [`Passed`].
+    pub step: RequestStepKind,
+    /// The other node or client of the step; see [`RequestStepKind`].
     pub other: Option<NodeNumber>,
-    /// The index or revision of the step; see [`Passed`].
+    /// The index or revision of the step; see [`RequestStepKind`].
     #[serde(with = "json::decimal")]
     pub number: i64,
 }
 
-/// A kind of step.
+/// The kinds of step that a request can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Passed {
+pub enum RequestStepKind {
     /// The client sent the request.
     Sent,
     /// The node received the request.
@@ -74,10 +74,15 @@ pub enum Passed {
     Received,
 }
 
-impl Request {
+impl RequestTrace {
     /// Returns the first step of a kind, at one node or at any node.
-    pub fn first(&self, passed: Passed, node: Option<NodeNumber>) -> Option<&Step> {
-        let is = |step: &&Step| step.step == passed && node.is_none_or(|node| node == step.node);
+    pub fn first_step(
+        &self,
+        kind: RequestStepKind,
+        node: Option<NodeNumber>,
+    ) -> Option<&RequestStep> {
+        let is =
+            |step: &&RequestStep| step.step == kind && node.is_none_or(|node| node == step.node);
         self.steps.iter().find(is)
     }
 }

@@ -1,17 +1,17 @@
-//! Queries about the state of the laboratory, called looks, and their answers.
+//! Queries about the state of the laboratory, and their results.
 //!
-//! A look does not advance virtual time, is not recorded, and does not change the run. The JSON
-//! formats of these types are the interface `window.coracle`, which `docs/laboratory-api.md`
-//! describes, so existing properties must not change.
+//! A query does not advance virtual time, is not recorded, and does not change the run. The JSON
+//! formats of these types are the `window.coracle` API, which `docs/laboratory-api.md` describes,
+//! so existing properties must not change.
 //!
 //! | module | holds |
 //! |---|---|
-//! | this file | looks, and the answers about nodes and messages |
-//! | [`state`] | the cluster at one moment |
-//! | [`events`] | the history |
+//! | this file | queries, and the results about nodes and messages |
+//! | [`state`] | the cluster's state at one point in time |
+//! | [`events`] | the event history |
 //! | [`requests`] | the steps of clients' requests |
-//! | [`activity`], [`diagram`], [`history`] | what only the page's pictures use |
-//! | [`condition`] | patterns for answers |
+//! | [`activity`], [`diagram`], [`history`] | data that only the web UI's pictures use |
+//! | [`condition`] | patterns that results must match |
 //! | [`json`] | formats of numbers, bytes and leases |
 
 pub mod activity;
@@ -28,39 +28,40 @@ use coracle_core::error::Error;
 pub use events::Events;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use state::State;
+pub use state::ClusterState;
 
 use crate::protocol::{
     ClientStatus, ClientView, Flight, Lab, MILLISECOND, MessageKind, Nanos, NodeNumber, PacketId,
 };
 
-/// The maximum number of keys in an answer.
+/// The maximum number of keys in a query result.
 const KEYS_MAX: u32 = 1_000;
-/// The default number of log entries in an answer.
-const ENTRIES: u32 = 100;
-/// The default number of events in an answer.
-const EVENTS: u32 = 1_000;
+/// The default number of log entries in a query result.
+const DEFAULT_ENTRIES: u32 = 100;
+/// The default number of events in a query result.
+const DEFAULT_EVENTS: u32 = 1_000;
 
-/// The default number of requests in an answer.
-const REQUESTS: u32 = 10;
+/// The default number of requests in a query result.
+const DEFAULT_REQUESTS: u32 = 10;
 
 /// A query about the state of the laboratory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Look {
+pub enum Query {
     State,
-    Keys(KeysOf),
-    Leases(NodeOf),
-    Watches(NodeOf),
-    Log(LogOf),
+    Keys(KeysQuery),
+    Leases(NodeQuery),
+    Watches(NodeQuery),
+    Log(LogQuery),
     Messages,
-    Events(EventsOf),
+    Events(EventsQuery),
     Clients,
-    Requests(RequestsOf),
+    Requests(RequestsQuery),
     Activity,
-    /// Of a store with many keys, the section that begins with this key.
+    /// The recent revisions of the keys. In a large store, only the section that starts at this
+    /// key.
     History(Vec<u8>),
-    Diagram(diagram::Stretch),
-    /// The request and the answer of which this message is one.
+    Diagram(diagram::TimeRange),
+    /// The request and response pair that this message belongs to.
     Exchange(PacketId),
     /// The cluster at an earlier time.
     Moment(Nanos),
@@ -72,23 +73,23 @@ pub enum Look {
 /// terminal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct RequestsOf {
+pub struct RequestsQuery {
     pub client: Option<NodeNumber>,
     pub command: Option<u64>,
     pub limit: u32,
 }
 
-impl Default for RequestsOf {
-    fn default() -> RequestsOf {
-        RequestsOf { client: None, command: None, limit: REQUESTS }
+impl Default for RequestsQuery {
+    fn default() -> RequestsQuery {
+        RequestsQuery { client: None, command: None, limit: DEFAULT_REQUESTS }
     }
 }
 
-/// Selects keys: one, those with a prefix, or all. Without `node`, the leader is asked, or the node
-/// with the highest applied index.
+/// Selects one key, the keys with a prefix, or all keys. `node` defaults to the leader, or else the
+/// node with the highest applied index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct KeysOf {
+pub struct KeysQuery {
     pub node: Option<NodeNumber>,
     pub key: Option<String>,
     pub prefix: Option<String>,
@@ -98,91 +99,95 @@ pub struct KeysOf {
     pub limit: u32,
 }
 
-impl Default for KeysOf {
-    fn default() -> KeysOf {
-        KeysOf { node: None, key: None, prefix: None, revision: 0, limit: KEYS_MAX }
+impl Default for KeysQuery {
+    fn default() -> KeysQuery {
+        KeysQuery { node: None, key: None, prefix: None, revision: 0, limit: KEYS_MAX }
     }
 }
 
-impl KeysOf {
-    /// The maximum number of keys in the answer.
+impl KeysQuery {
+    /// The maximum number of keys in the result.
     pub fn limit(&self) -> u32 {
         self.limit.clamp(1, KEYS_MAX)
     }
 }
 
-/// Selects a node, as in [`KeysOf`].
+/// Selects a node, as in [`KeysQuery`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct NodeOf {
+pub struct NodeQuery {
     pub node: Option<NodeNumber>,
 }
 
 /// Selects `limit` entries from an index on, or the last ones if `from` is 0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct LogOf {
+pub struct LogQuery {
     pub node: Option<NodeNumber>,
     #[serde(with = "json::decimal")]
     pub from: u64,
     pub limit: u32,
 }
 
-impl Default for LogOf {
-    fn default() -> LogOf {
-        LogOf { node: None, from: 0, limit: ENTRIES }
+impl Default for LogQuery {
+    fn default() -> LogQuery {
+        LogQuery { node: None, from: 0, limit: DEFAULT_ENTRIES }
     }
 }
 
-/// Selects the first `limit` events after a number, or the latest ones without it.
+/// Selects the first `limit` events after the event numbered `after`, or the latest events if
+/// `after` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct EventsOf {
+pub struct EventsQuery {
     #[serde(with = "json::optional")]
     pub after: Option<u64>,
     pub node: Option<NodeNumber>,
     pub limit: u32,
 }
 
-impl Default for EventsOf {
-    fn default() -> EventsOf {
-        EventsOf { after: None, node: None, limit: EVENTS }
+impl Default for EventsQuery {
+    fn default() -> EventsQuery {
+        EventsQuery { after: None, node: None, limit: DEFAULT_EVENTS }
     }
 }
 
-impl Look {
-    /// Returns the look with this name in `window.coracle`. Removes its options from `options`;
-    /// what remains in a condition is the pattern of the answer.
+impl Query {
+    /// Builds the query with this name in `window.coracle`, and removes its options from `options`.
+    /// In a condition, the remaining properties are the pattern that the result must match.
     ///
     /// # Errors
-    /// Returns a sentence if the look does not exist or an option is wrong.
-    pub fn take(name: &str, options: &mut serde_json::Map<String, Value>) -> Result<Look, String> {
+    /// If there is no such query, or an option is invalid.
+    pub fn from_options(
+        name: &str,
+        options: &mut serde_json::Map<String, Value>,
+    ) -> Result<Query, String> {
         let mut given = |names: &[&str]| {
             let taken = names.iter().filter_map(|name| options.remove_entry(*name));
             Value::Object(taken.collect())
         };
         let wrong = |error: serde_json::Error| format!("{name} does not take this: {error}");
         Ok(match name {
-            "state" => Look::State,
+            "state" => Query::State,
             "keys" => {
                 let given = given(&["node", "key", "prefix", "revision", "limit"]);
-                Look::Keys(serde_json::from_value(given).map_err(wrong)?)
+                Query::Keys(serde_json::from_value(given).map_err(wrong)?)
             }
-            "leases" => Look::Leases(serde_json::from_value(given(&["node"])).map_err(wrong)?),
-            "watches" => Look::Watches(serde_json::from_value(given(&["node"])).map_err(wrong)?),
+            "leases" => Query::Leases(serde_json::from_value(given(&["node"])).map_err(wrong)?),
+            "watches" => Query::Watches(serde_json::from_value(given(&["node"])).map_err(wrong)?),
             "log" => {
                 let given = given(&["node", "from", "limit"]);
-                Look::Log(serde_json::from_value(given).map_err(wrong)?)
+                Query::Log(serde_json::from_value(given).map_err(wrong)?)
             }
-            "messages" => Look::Messages,
-            "clients" => Look::Clients,
+            "messages" => Query::Messages,
+            "clients" => Query::Clients,
             "requests" => {
                 let given = given(&["client", "command", "limit"]);
-                Look::Requests(serde_json::from_value(given).map_err(wrong)?)
+                Query::Requests(serde_json::from_value(given).map_err(wrong)?)
             }
             "events" => {
                 let given = given(&["after", "node", "limit"]);
-                Look::Events(serde_json::from_value(given).map_err(wrong)?)
+                Query::Events(serde_json::from_value(given).map_err(wrong)?)
             }
             _ => {
                 return Err(format!(
@@ -193,56 +198,56 @@ impl Look {
         })
     }
 
-    /// The node in the options.
+    /// The node that the query's options name, if any.
     pub fn node(&self) -> Option<NodeNumber> {
         match self {
-            Look::Keys(of) => of.node,
-            Look::Leases(of) | Look::Watches(of) => of.node,
-            Look::Log(of) => of.node,
+            Query::Keys(options) => options.node,
+            Query::Leases(options) | Query::Watches(options) => options.node,
+            Query::Log(options) => options.node,
             _ => None,
         }
     }
 }
 
-/// The answer to the [`Look`] of the same name.
+/// The result of the [`Query`] variant with the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Seen {
-    State(State),
+pub enum QueryResult {
+    State(ClusterState),
     Keys(Keys),
     Leases(Leases),
     Watches(Watches),
     Log(Log),
-    Messages(Vec<UnderWay>),
+    Messages(Vec<InFlightMessage>),
     Events(Events),
     Clients(Vec<Client>),
-    Requests(Vec<requests::Request>),
+    Requests(Vec<requests::RequestTrace>),
     Activity(activity::Activity),
-    History(history::History),
+    History(history::StoreHistory),
     Diagram(diagram::Diagram),
     Exchange(Box<diagram::Exchange>),
     Moment(Box<(Lab, Vec<Flight>)>),
     KeysDigest([u8; 32]),
 }
 
-impl Seen {
-    /// Returns the value of the call in `window.coracle`.
+impl QueryResult {
+    /// The result as `window.coracle` returns it.
     pub fn to_json(&self) -> Value {
         let json = match self {
-            Seen::State(state) => serde_json::to_value(state),
-            Seen::Keys(keys) => serde_json::to_value(keys),
-            Seen::Leases(leases) => serde_json::to_value(leases),
-            Seen::Watches(watches) => serde_json::to_value(watches),
-            Seen::Log(log) => serde_json::to_value(log),
-            Seen::Messages(messages) => serde_json::to_value(messages),
-            Seen::Clients(clients) => serde_json::to_value(clients),
-            Seen::Requests(requests) => serde_json::to_value(requests),
-            Seen::Diagram(_)
-            | Seen::Exchange(_)
-            | Seen::Moment(_)
-            | Seen::KeysDigest(_)
-            | Seen::Activity(_)
-            | Seen::History(_) => Ok(Value::Null),
-            Seen::Events(events) => Ok(events.to_json(|_| None)),
+            QueryResult::State(state) => serde_json::to_value(state),
+            QueryResult::Keys(keys) => serde_json::to_value(keys),
+            QueryResult::Leases(leases) => serde_json::to_value(leases),
+            QueryResult::Watches(watches) => serde_json::to_value(watches),
+            QueryResult::Log(log) => serde_json::to_value(log),
+            QueryResult::Messages(messages) => serde_json::to_value(messages),
+            QueryResult::Clients(clients) => serde_json::to_value(clients),
+            QueryResult::Requests(requests) => serde_json::to_value(requests),
+            QueryResult::Diagram(_)
+            | QueryResult::Exchange(_)
+            | QueryResult::Moment(_)
+            | QueryResult::KeysDigest(_)
+            | QueryResult::Activity(_)
+            | QueryResult::History(_) => Ok(Value::Null),
+            QueryResult::Events(events) => Ok(events.to_json(|_| None)),
         };
         // Serialization cannot fail, because these types contain only data.
         json.unwrap_or_default()
@@ -341,9 +346,9 @@ pub struct LogEntry {
     pub command: String,
 }
 
-/// A message that has not arrived yet.
+/// A message in flight.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct UnderWay {
+pub struct InFlightMessage {
     #[serde(with = "json::decimal")]
     pub id: PacketId,
     pub from: NodeNumber,
@@ -352,22 +357,22 @@ pub struct UnderWay {
     pub answer: bool,
     pub sent_ms: f64,
     pub arrives_ms: f64,
-    /// Whether the network will lose it.
+    /// Whether the network will drop the message.
     pub lost: bool,
     #[serde(with = "json::fields")]
     pub fields: Vec<(String, String)>,
 }
 
-impl From<Flight> for UnderWay {
-    fn from(flight: Flight) -> UnderWay {
+impl From<Flight> for InFlightMessage {
+    fn from(flight: Flight) -> InFlightMessage {
         let Flight { id, from, to, sent, arrives, message, lost, .. } = flight;
         let [sent_ms, arrives_ms] = [sent, arrives].map(|at| at as f64 / MILLISECOND as f64);
-        let (kind, answer, fields) = (message.kind, message.answer, message.fields);
-        UnderWay { id, from, to, kind, answer, sent_ms, arrives_ms, lost, fields }
+        let (kind, response, fields) = (message.kind, message.answer, message.fields);
+        InFlightMessage { id, from, to, kind, answer: response, sent_ms, arrives_ms, lost, fields }
     }
 }
 
-/// A client that the picture of the cluster shows.
+/// A simulated client.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Client {
     pub id: NodeNumber,
@@ -386,28 +391,30 @@ impl From<ClientView> for Client {
     }
 }
 
-/// The failures of a look that the page explains. They reach it as text, like all errors of
-/// `window.coracle`.
+/// The query errors that the web UI explains to the user. They are sent as strings, like all errors
+/// of `window.coracle`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LookError {
+pub enum QueryError {
     FutureRevision,
     Compacted,
     NotRunning,
 }
 
-impl LookError {
-    /// The text of this failure at `node`.
+impl QueryError {
+    /// The error message for this failure at `node`.
     pub(crate) fn to_wire(self, node: NodeNumber) -> String {
         match self {
-            LookError::FutureRevision => Error::FutureRev.to_string(),
-            LookError::Compacted => Error::Compacted.to_string(),
-            LookError::NotRunning => format!("node {node} is not running: its data is on its disk"),
+            QueryError::FutureRevision => Error::FutureRev.to_string(),
+            QueryError::Compacted => Error::Compacted.to_string(),
+            QueryError::NotRunning => {
+                format!("node {node} is not running: its data is on its disk")
+            }
         }
     }
 
-    /// `None` for any other failure.
-    pub fn from_wire(node: NodeNumber, text: &str) -> Option<LookError> {
-        let all = [LookError::FutureRevision, LookError::Compacted, LookError::NotRunning];
+    /// Parses an error message from `node`. Returns `None` for any other error.
+    pub fn from_wire(node: NodeNumber, text: &str) -> Option<QueryError> {
+        let all = [QueryError::FutureRevision, QueryError::Compacted, QueryError::NotRunning];
         all.into_iter().find(|error| error.to_wire(node) == text)
     }
 }

@@ -2,50 +2,50 @@
 
 use serde_json::{Map, Value};
 
-use super::Look;
+use super::Query;
 
-/// Patterns that the answers to looks must match, all at the same time.
+/// Queries, each with a pattern that its result must match. All must match at the same time.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Condition(pub Vec<(Look, Value)>);
+pub struct Condition(pub Vec<(Query, Value)>);
 
 impl Condition {
-    /// Parses an object that has a property for each look. Its value contains the options of the
-    /// look and the pattern of the answer.
+    /// Parses an object with one property per query. Each value contains the query's options and
+    /// the pattern for its result.
     ///
     /// # Errors
-    /// Returns a sentence that describes the mistake.
+    /// If the condition is invalid.
     pub fn parse(text: &str) -> Result<Condition, String> {
         const EXAMPLE: &str = "a condition is an object such as \
                                {state: {nodes: [{id: 2, role: \"leader\"}]}}";
-        let looks: Map<String, Value> =
+        let queries: Map<String, Value> =
             serde_json::from_str(text).map_err(|error| format!("{EXAMPLE}: {error}"))?;
-        if looks.is_empty() {
+        if queries.is_empty() {
             return Err(EXAMPLE.to_owned());
         }
         let clause = |(name, mut pattern): (String, Value)| {
-            let look = match &mut pattern {
-                Value::Object(fields) => Look::take(&name, fields)?,
-                // A list is the pattern of an answer that is a list, and contains no options.
-                _ => Look::take(&name, &mut Map::new())?,
+            let query = match &mut pattern {
+                Value::Object(fields) => Query::from_options(&name, fields)?,
+                // An array is the pattern for a result that is an array, and contains no options.
+                _ => Query::from_options(&name, &mut Map::new())?,
             };
-            Ok((look, pattern))
+            Ok((query, pattern))
         };
-        looks.into_iter().map(clause).collect::<Result<_, String>>().map(Condition)
+        queries.into_iter().map(clause).collect::<Result<_, String>>().map(Condition)
     }
 }
 
 /// Returns whether `value` matches `pattern`. An object matches if it has at least the properties
 /// of the pattern. A list matches if each element of the pattern matches a different element.
 /// `{not: …}`, `{has: …}`, `{min: …}` and `{max: …}` match values of any type.
-pub fn fits(pattern: &Value, value: &Value) -> bool {
+pub fn matches_pattern(pattern: &Value, value: &Value) -> bool {
     match (pattern, value) {
-        (Value::Object(wanted), value) => match bounds(wanted) {
-            Some(bounds) => bounds.iter().all(|bound| bound.admits(value)),
-            None => wanted
-                .iter()
-                .all(|(name, pattern)| value.get(name).is_some_and(|value| fits(pattern, value))),
+        (Value::Object(expected), value) => match operators(expected) {
+            Some(bounds) => bounds.iter().all(|operator| operator.accepts(value)),
+            None => expected.iter().all(|(name, pattern)| {
+                value.get(name).is_some_and(|value| matches_pattern(pattern, value))
+            }),
         },
-        (Value::Array(wanted), Value::Array(found)) => can_assign(wanted, found),
+        (Value::Array(expected), Value::Array(found)) => can_assign(expected, found),
         (Value::Number(_), Value::Number(_)) => pattern.as_f64() == value.as_f64(),
         // A pattern may contain a number where the value is a decimal string.
         (Value::Number(number), Value::String(text)) => number.to_string() == *text,
@@ -53,45 +53,45 @@ pub fn fits(pattern: &Value, value: &Value) -> bool {
     }
 }
 
-/// A special pattern.
-enum Bound<'a> {
+/// An operator in a pattern: `not`, `has`, `min` or `max`.
+enum PatternOperator<'a> {
     Not(&'a Value),
-    /// A text that contains this one.
+    /// Matches a string that contains this substring.
     Has(&'a str),
     Min(f64),
     Max(f64),
 }
 
-impl Bound<'_> {
-    fn admits(&self, value: &Value) -> bool {
+impl PatternOperator<'_> {
+    fn accepts(&self, value: &Value) -> bool {
         let number = || match value {
             Value::String(text) => text.parse().ok(),
             value => value.as_f64(),
         };
         match self {
-            Bound::Not(pattern) => !fits(pattern, value),
-            Bound::Has(part) => value.as_str().is_some_and(|text| text.contains(part)),
-            Bound::Min(least) => number().is_some_and(|number| number >= *least),
-            Bound::Max(most) => number().is_some_and(|number| number <= *most),
+            PatternOperator::Not(pattern) => !matches_pattern(pattern, value),
+            PatternOperator::Has(part) => value.as_str().is_some_and(|text| text.contains(part)),
+            PatternOperator::Min(least) => number().is_some_and(|number| number >= *least),
+            PatternOperator::Max(most) => number().is_some_and(|number| number <= *most),
         }
     }
 }
 
-/// Returns the special patterns of an object, if it contains nothing else.
-fn bounds(object: &Map<String, Value>) -> Option<Vec<Bound<'_>>> {
-    let bound = |(name, value): (&String, &'_ Value)| match name.as_str() {
-        "min" => value.as_f64().map(Bound::Min),
-        "max" => value.as_f64().map(Bound::Max),
+/// Returns the operators in an object, if it contains nothing else.
+fn operators(object: &Map<String, Value>) -> Option<Vec<PatternOperator<'_>>> {
+    let operator = |(name, value): (&String, &'_ Value)| match name.as_str() {
+        "min" => value.as_f64().map(PatternOperator::Min),
+        "max" => value.as_f64().map(PatternOperator::Max),
         _ => None,
     };
     if let (Some(pattern), 1) = (object.get("not"), object.len()) {
-        return Some(vec![Bound::Not(pattern)]);
+        return Some(vec![PatternOperator::Not(pattern)]);
     }
     if let (Some(Value::String(part)), 1) = (object.get("has"), object.len()) {
-        return Some(vec![Bound::Has(part)]);
+        return Some(vec![PatternOperator::Has(part)]);
     }
-    let bounds: Option<Vec<_>> = object.iter().map(bound).collect();
-    bounds.filter(|bounds| !bounds.is_empty())
+    let operators: Option<Vec<_>> = object.iter().map(operator).collect();
+    operators.filter(|operators| !operators.is_empty())
 }
 
 /// Returns whether each pattern matches a different element.
@@ -113,7 +113,7 @@ fn assign(
     tried: &mut [bool],
 ) -> bool {
     for element in 0..found.len() {
-        if tried[element] || !fits(&patterns[pattern], &found[element]) {
+        if tried[element] || !matches_pattern(&patterns[pattern], &found[element]) {
             continue;
         }
         tried[element] = true;
@@ -134,7 +134,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::looks::KeysOf;
+    use crate::queries::KeysQuery;
 
     #[test]
     fn objects_and_lists_may_have_more_elements() {
@@ -142,7 +142,7 @@ mod tests {
             {"id": 1, "role": "follower", "term": "2"},
             {"id": 2, "role": "leader", "term": "2"},
         ]});
-        let is = |pattern: Value| fits(&pattern, &state);
+        let is = |pattern: Value| matches_pattern(&pattern, &state);
         assert!(is(json!({"nodes": [{"role": "leader"}]})));
         assert!(is(json!({"nodes": [{"term": 2}, {"role": "leader", "id": 2}]})));
         assert!(!is(json!({"nodes": [{"role": "leader"}, {"role": "leader"}]})), "there is one");
@@ -154,32 +154,32 @@ mod tests {
     #[test]
     fn elements_are_assigned_again_if_necessary() {
         let found = json!([{"a": 1, "b": 1}, {"a": 1}]);
-        assert!(fits(&json!([{"a": 1}, {"b": 1}]), &found));
-        assert!(fits(&json!([{"b": 1}, {"a": 1}]), &found));
+        assert!(matches_pattern(&json!([{"a": 1}, {"b": 1}]), &found));
+        assert!(matches_pattern(&json!([{"b": 1}, {"a": 1}]), &found));
     }
 
     #[test]
     fn patterns_can_limit_numbers_and_exclude_values() {
         for (value, is_in) in [(json!(3), true), (json!("4"), true), (json!(6), false)] {
-            assert_eq!(fits(&json!({"min": 3, "max": 5}), &value), is_in, "{value}");
+            assert_eq!(matches_pattern(&json!({"min": 3, "max": 5}), &value), is_in, "{value}");
         }
-        assert!(!fits(&json!({"min": 3}), &json!("x")));
-        assert!(fits(&json!({"not": "leader"}), &json!("follower")));
-        assert!(!fits(&json!({"not": "leader"}), &json!("leader")));
-        assert!(fits(&json!({"has": "lead"}), &json!("a leader")));
-        assert!(!fits(&json!({"has": "lead"}), &json!("a follower")));
+        assert!(!matches_pattern(&json!({"min": 3}), &json!("x")));
+        assert!(matches_pattern(&json!({"not": "leader"}), &json!("follower")));
+        assert!(!matches_pattern(&json!({"not": "leader"}), &json!("leader")));
+        assert!(matches_pattern(&json!({"has": "lead"}), &json!("a leader")));
+        assert!(!matches_pattern(&json!({"has": "lead"}), &json!("a follower")));
         assert!(
-            fits(&json!({"min": {"a": 1}}), &json!({"min": {"a": 1}})),
+            matches_pattern(&json!({"min": {"a": 1}}), &json!({"min": {"a": 1}})),
             "an object like others"
         );
     }
 
     #[test]
-    fn options_are_separated_from_the_expected_answer() {
+    fn options_are_separated_from_the_expected_result() {
         let text = r#"{"keys": {"node": 3, "prefix": "/a", "count": 1}}"#;
-        let of = KeysOf { node: Some(3), prefix: Some("/a".into()), ..KeysOf::default() };
+        let of = KeysQuery { node: Some(3), prefix: Some("/a".into()), ..KeysQuery::default() };
         let condition = Condition::parse(text).unwrap();
-        assert_eq!(condition.0, [(Look::Keys(of), json!({"count": 1}))]);
+        assert_eq!(condition.0, [(Query::Keys(of), json!({"count": 1}))]);
         assert!(Condition::parse("{}").unwrap_err().starts_with("a condition is"));
         assert!(Condition::parse(r#"{"kees": {}}"#).unwrap_err().starts_with("`kees` is not"));
         let wrong = Condition::parse(r#"{"keys": {"node": "x"}}"#).unwrap_err();

@@ -4,20 +4,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::{Flight, NodeNumber, PacketId, Record};
 
-/// A period of a run.
+/// A range of virtual time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stretch {
+pub struct TimeRange {
     pub from_ms: u64,
     pub to_ms: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Diagram {
-    /// The properties of `window.coracle.diagram` that need no words of the page.
+    /// The properties of `window.coracle.diagram` that need no strings from the web UI, as JSON.
     pub json: String,
     pub exchanges: Vec<Exchange>,
     pub faults: Vec<Record>,
-    /// The node of each member id.
+    /// Maps member IDs to nodes.
     pub members: Vec<(u64, NodeNumber)>,
 }
 
@@ -27,7 +27,7 @@ pub struct Exchange {
     pub(crate) call: u64,
     pub request: Flight,
     pub answer: Option<Flight>,
-    /// The voter's reason, if it has refused its vote.
+    /// The voter's reason, if it rejected the vote request.
     pub refusal: Option<Record>,
 }
 
@@ -36,7 +36,7 @@ impl Exchange {
         [&self.request].into_iter().chain(&self.answer)
     }
 
-    pub(crate) fn has(&self, id: PacketId) -> bool {
+    pub(crate) fn contains(&self, id: PacketId) -> bool {
         self.flights().any(|flight| flight.id == id)
     }
 }

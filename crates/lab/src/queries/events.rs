@@ -5,25 +5,25 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::json;
-use crate::protocol::{MILLISECOND, NodeNumber, Record, What};
+use crate::protocol::{MILLISECOND, NodeNumber, Record, TraceEventKind};
 
 /// Events in the order in which they happened.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Events {
-    /// The number after which the next request continues.
+    /// The cursor to pass as `after` in the next query.
     #[serde(with = "json::decimal")]
     pub last: u64,
     /// How many of the requested events are not stored any more.
     #[serde(with = "json::decimal")]
     pub missed: u64,
-    pub events: Vec<Told>,
-    /// The node of each member id.
+    pub events: Vec<NumberedEvent>,
+    /// Maps member IDs to nodes.
     pub members: Vec<(u64, NodeNumber)>,
 }
 
 /// An event and its number.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Told {
+pub struct NumberedEvent {
     pub number: u64,
     pub record: Record,
 }
@@ -31,16 +31,16 @@ pub struct Told {
 impl Events {
     /// Returns the value of `window.coracle.events`. `text` describes an event in words.
     pub fn to_json(&self, text: impl Fn(&Record) -> Option<String>) -> Value {
-        let event = |told: &Told| {
+        let event = |numbered: &NumberedEvent| {
             let mut event = Map::new();
             let mut add = |name: &str, value: Value| _ = event.insert(name.to_owned(), value);
-            add("number", told.number.to_string().into());
-            add("time_ms", (told.record.at as f64 / MILLISECOND as f64).into());
-            add("node", told.record.node.into());
-            if let Some(text) = text(&told.record) {
+            add("number", numbered.number.to_string().into());
+            add("time_ms", (numbered.record.at as f64 / MILLISECOND as f64).into());
+            add("node", numbered.record.node.into());
+            if let Some(text) = text(&numbered.record) {
                 add("text", text.into());
             }
-            event.extend(self.fields(&told.record.what));
+            event.extend(self.fields(&numbered.record.what));
             Value::Object(event)
         };
         let events: Vec<Value> = self.events.iter().map(event).collect();
@@ -51,24 +51,30 @@ impl Events {
         })
     }
 
-    fn fields(&self, what: &What) -> Map<String, Value> {
+    fn fields(&self, what: &TraceEventKind) -> Map<String, Value> {
         let alone = |kind: &str, value: Value| {
             let fields = [("kind".to_owned(), kind.into()), ("is".to_owned(), value)];
             fields.into_iter().collect()
         };
         match what {
-            What::Node(Event::Note(note)) => self.variant(serde_json::to_value(note)),
-            What::Node(event) => self.variant(serde_json::to_value(event)),
-            What::Acted(action) => alone("acted", serde_json::to_value(action).unwrap_or_default()),
-            What::Failed(sentence) => alone("failed", sentence.as_str().into()),
-            What::Violation(sentence) => alone("violation", sentence.as_str().into()),
+            TraceEventKind::Node(Event::Note(note)) => {
+                self.flatten_variant(serde_json::to_value(note))
+            }
+            TraceEventKind::Node(event) => self.flatten_variant(serde_json::to_value(event)),
+            TraceEventKind::Acted(action) => {
+                alone("acted", serde_json::to_value(action).unwrap_or_default())
+            }
+            TraceEventKind::Failed(message) => alone("failed", message.as_str().into()),
+            TraceEventKind::Violation(message) => alone("violation", message.as_str().into()),
             // The history contains no messages.
-            What::Sent { .. } | What::Delivered { .. } | What::Lost { .. } => Map::new(),
+            TraceEventKind::Sent { .. }
+            | TraceEventKind::Delivered { .. }
+            | TraceEventKind::Lost { .. } => Map::new(),
         }
     }
 
     /// Converts `{"Voted": {"term": 2}}` to `{"kind": "voted", "term": "2"}`.
-    fn variant(&self, json: serde_json::Result<Value>) -> Map<String, Value> {
+    fn flatten_variant(&self, json: serde_json::Result<Value>) -> Map<String, Value> {
         let kind = |name: &str| ("kind".to_owned(), Value::String(snake_case(name)));
         match json {
             Ok(Value::String(name)) => [kind(&name)].into_iter().collect(),
@@ -78,7 +84,7 @@ impl Events {
                     fields.extend([kind(&name)]);
                     let Value::Object(inner) = value else { continue };
                     for (name, value) in inner {
-                        let value = self.field(&name, value);
+                        let value = self.convert_field(&name, value);
                         fields.insert(name, value);
                     }
                 }
@@ -88,13 +94,13 @@ impl Events {
         }
     }
 
-    fn field(&self, name: &str, value: Value) -> Value {
+    fn convert_field(&self, name: &str, value: Value) -> Value {
         let node = |member: &Value| {
             let found = self.members.iter().find(|(id, _)| Some(*id) == member.as_u64());
             found.map_or(Value::Null, |(_, node)| (*node).into())
         };
         match (name, value) {
-            ("change" | "why", value) => Value::Object(self.variant(Ok(value))),
+            ("change" | "why", value) => Value::Object(self.flatten_variant(Ok(value))),
             ("key" | "range_end", Value::Array(bytes)) => {
                 let bytes = bytes.iter().map(|byte| byte.as_u64().unwrap_or(0) as u8);
                 String::from_utf8_lossy(&bytes.collect::<Vec<u8>>()).into_owned().into()
@@ -129,12 +135,25 @@ mod tests {
 
     #[test]
     fn an_event_is_an_object_with_its_kind() {
-        let told = |number, what| Told { number, record: Record { at: 1_500_000, node: 2, what } };
+        let numbered = |number, kind| NumberedEvent {
+            number,
+            record: Record { at: 1_500_000, node: 2, what: kind },
+        };
         let change = Change::Put { key: b"/a".into(), lease: 0 };
         let events = vec![
-            told(7, What::Node(Event::Voted { term: 3, candidate: u64::MAX, committed: false })),
-            told(8, What::Node(Event::Applied { index: 4, term: 3, revision: 2, change })),
-            told(9, What::Acted(Action::Crash(1))),
+            numbered(
+                7,
+                TraceEventKind::Node(Event::Voted {
+                    term: 3,
+                    candidate: u64::MAX,
+                    committed: false,
+                }),
+            ),
+            numbered(
+                8,
+                TraceEventKind::Node(Event::Applied { index: 4, term: 3, revision: 2, change }),
+            ),
+            numbered(9, TraceEventKind::Acted(Action::Crash(1))),
         ];
         let events = Events { last: 9, missed: 0, events, members: vec![(u64::MAX, 1)] };
         let json = events.to_json(|record| (record.node == 2).then(|| "words".to_owned()));

@@ -1,21 +1,21 @@
-//! The text that each node's process has logged, for the command `logs`. It remains when the
-//! process ends.
+//! The log output of each node's process, for the `logs` command. It is kept after the process
+//! exits.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::protocol::NodeNumber;
 
 /// How many lines are stored for a node.
-const LINES: usize = 300;
+const LINES_MAX: usize = 300;
 
 #[derive(Default)]
-pub(super) struct Journal(BTreeMap<NodeNumber, VecDeque<String>>);
+pub(super) struct ProcessLogs(BTreeMap<NodeNumber, VecDeque<String>>);
 
-impl Journal {
+impl ProcessLogs {
     pub(super) fn write(&mut self, node: NodeNumber, new: Vec<String>) {
         let lines = self.0.entry(node).or_default();
         lines.extend(new);
-        lines.drain(..lines.len().saturating_sub(LINES));
+        lines.drain(..lines.len().saturating_sub(LINES_MAX));
     }
 
     pub(super) fn text(&self, node: NodeNumber) -> String {

@@ -1,26 +1,26 @@
-//! What clients have recently asked and received, for the page's pictures. It is not a part of
+//! Clients' recent requests and responses, for the web UI's pictures. This is not part of
 //! `window.coracle`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::{Method, Nanos, NodeNumber};
 
-/// Each list has the oldest element first.
+/// The recent activity of clients. Each list has the oldest element first.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Activity {
     /// The terminal's calls, except streams.
     pub calls: Vec<Call>,
     pub transactions: Vec<Transaction>,
     pub watchers: Vec<Watcher>,
-    pub leases: Vec<LeaseUse>,
+    pub leases: Vec<LeaseActivity>,
 }
 
-/// The client that has sent a request, the node that it has asked, and the time.
+/// Which client sent a request, to which node, and when.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    /// 0 is the terminal.
+pub struct RequestOrigin {
+    /// The client's number; 0 is the terminal.
     pub client: NodeNumber,
-    /// The page's number of the command in the terminal.
+    /// The web UI's ID for the terminal command that sent the request.
     pub command: Option<u64>,
     pub node: NodeNumber,
     pub at: Nanos,
@@ -43,7 +43,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether it consists of the keys that begin with `key`.
+    /// Whether the range is exactly the keys with the prefix `key`.
     pub fn is_prefix(&self) -> bool {
         match (self.key.split_last(), self.end.split_last()) {
             (Some((last, start)), Some((next, same))) => {
@@ -56,18 +56,18 @@ impl KeyRange {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Call {
-    pub origin: Origin,
+    pub origin: RequestOrigin,
     pub method: Method,
     /// The request in a few words, such as `put a=1`.
     pub label: String,
     /// The keys of a get, put or del.
     pub range: Option<KeyRange>,
-    /// The revision that a get asks for, or 0.
+    /// The revision at which a get reads, or 0.
     pub revision: i64,
     pub reply: Option<Reply>,
 }
 
-/// The end of a call.
+/// The response or error that ended a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
     pub at: Nanos,
@@ -80,7 +80,7 @@ pub struct Reply {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Transaction {
-    pub origin: Origin,
+    pub origin: RequestOrigin,
     pub comparisons: Vec<Comparison>,
     /// The operations as commands of etcdctl.
     pub success: Vec<String>,
@@ -106,7 +106,7 @@ pub enum Operator {
     Greater,
 }
 
-/// A field of a key, with a value for it.
+/// The field of a key that a comparison tests, and the value to compare it with.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Operand {
     Value(Vec<u8>),
@@ -116,21 +116,22 @@ pub enum Operand {
     Lease(i64),
 }
 
-/// A watch as its client sees it. It remains the same one when the client connects again.
+/// A watch as its client sees it. It keeps its identity when the client reconnects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Watcher {
-    /// The node is that of the latest connection.
-    pub origin: Origin,
+    /// Where the watch was opened. The node is that of the latest connection.
+    pub origin: RequestOrigin,
     pub range: KeyRange,
-    /// The first revision that it wants, or 0 until the node has told the present one.
+    /// The watch's start revision. For a watch from now on, it is 0 until the node reports its
+    /// current revision.
     pub start: i64,
     /// The latest events that have reached the client.
     pub events: Vec<WatchEvent>,
-    /// The number of all such events.
+    /// The total number of events that have reached the client.
     pub count: u64,
-    /// The revision of the compaction that has ended it, or 0.
+    /// The compaction revision that cancelled the watch, or 0.
     pub compacted: i64,
-    /// When the client has closed it.
+    /// When the watch was closed.
     pub closed: Option<Nanos>,
 }
 
@@ -144,14 +145,16 @@ pub struct WatchEvent {
 }
 
 impl WatchEvent {
-    /// The key, and the first word of a value of several words, such as the writer in `bob 7`.
+    /// Identifies the series of writes that an event belongs to: the key, and the first word of a
+    /// multi-word value, such as the writer in `bob 7`.
     fn series(&self) -> Option<(&str, &str)> {
         Some((&self.key, self.value.as_ref()?.split_once(' ')?.0))
     }
 
-    /// Shortens a list to `limit` events. Events in the middle of a series go before older ones, so
-    /// that a client which writes every second does not displace the only write of another client.
-    pub fn shorten(events: &mut Vec<WatchEvent>, limit: usize) {
+    /// Trims a list to `limit` events. Events in the middle of a series are evicted before older
+    /// ones, so that a client that writes every second does not displace another client's only
+    /// write.
+    pub fn trim(events: &mut Vec<WatchEvent>, limit: usize) {
         let is_series = |three: &[WatchEvent]| {
             three[1].series().is_some() && three.iter().all(|it| it.series() == three[1].series())
         };
@@ -163,10 +166,10 @@ impl WatchEvent {
 
 /// A lease as its clients see it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct LeaseUse {
+pub struct LeaseActivity {
     pub id: i64,
     pub ttl: i64,
-    /// The latest renewal, or else the grant.
-    pub origin: Origin,
+    /// The origin of the latest keep-alive, or else of the grant.
+    pub origin: RequestOrigin,
     pub renewals: u64,
 }
