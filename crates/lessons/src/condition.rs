@@ -1,29 +1,31 @@
-//! The conditions of goals: about the learner's requests, and about the state of the cluster.
+//! Goal conditions, on the learner's requests and on the state of the cluster.
 //!
-//! Keys and values of writes and events are patterns: `*` stands for any text, `#` for a number.
+//! Keys and values of writes and events are patterns: `*` matches any string, `#` any number.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// In the keys of a [`Read`]: the keys that the learner wrote to reach the earlier goals.
+/// Placeholder in the keys of a [`Read`]. Expands to the keys that the learner wrote to reach the
+/// earlier goals.
 pub const WRITTEN: &str = "{written}";
 
-/// A condition. All of its parts must hold, and those about commands for the same command.
+/// A condition. All fields that are set must hold, and those that concern a command must hold for
+/// the same command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Condition {
-    /// One of these holds.
+    /// At least one of these conditions holds.
     pub any: Vec<Condition>,
-    /// Each of these holds, each for a command of its own.
+    /// All of these conditions hold; each may match a different command.
     pub all: Vec<Condition>,
     pub not: Option<Box<Condition>>,
-    /// One of the goals with these numbers is being worked on. The first goal is 1.
+    /// The learner is working on one of these goals, numbered from 1.
     pub during: Vec<usize>,
 
     pub read: Option<Read>,
     pub write: Option<Write>,
-    /// Patterns of keys, of which a request has deleted one.
+    /// A request deleted a key that matches one of these patterns.
     pub delete: Vec<String>,
     pub txn: Option<Txn>,
     pub watch: Option<Watch>,
@@ -31,57 +33,58 @@ pub struct Condition {
     pub request: Option<String>,
     /// The node that received the request.
     pub node: Option<String>,
-    /// The request got no result because the cluster could not decide. With `exec`: any error.
+    /// The request failed with an unknown outcome, such as a timeout. With `exec`, any error
+    /// counts.
     pub fails: bool,
-    /// The request was refused with an error that contains this text.
+    /// The request was rejected with an error that contains this string.
     pub error: Option<String>,
-    /// The time until the response.
+    /// The latency of the request.
     pub took_ms: Option<Bounds>,
     /// The command is still running.
     pub runs: bool,
-    /// The command has ended, by itself or by Ctrl-C.
+    /// The command has exited, normally or after Ctrl-C.
     pub ended: bool,
-    /// A lease of the learner has keys, and renewals have kept it alive for longer than its TTL.
+    /// The learner has a lease with keys attached, and keep-alives have extended it past its TTL.
     pub kept_alive: bool,
 
-    /// Words of a command line that the learner has run, beginning with the command. Other words
-    /// may be between and after them, and flags anywhere.
+    /// The learner ran a command line that contains these words, starting with the command name.
+    /// Other words may come between and after them, and flags may appear anywhere.
     pub exec: Option<String>,
-    /// The complete output.
+    /// The command's exact standard output.
     pub stdout: Option<String>,
-    /// Parts of the output, including standard error.
+    /// Substrings that the command printed, on standard output or standard error.
     pub prints: Vec<String>,
     /// The minimum number of lines in the output.
     pub lines: Option<u32>,
 
-    /// The node that leads with a majority: a name, `any`, `none`, `new` for another node than at
-    /// the beginning of the step, or `changed` for another one than at the previous goal.
+    /// The leader that a majority follows: a node name, `any`, `none`, `new` (changed since the
+    /// step began) or `changed` (changed since the previous goal).
     pub leader: Option<String>,
     /// The number of running nodes.
     pub up: Option<u8>,
-    /// This node does not run.
+    /// This node is down.
     pub down: Option<String>,
-    /// This node has stopped by itself.
+    /// This node has shut itself down.
     pub stopped: Option<String>,
     /// This node follows the leader.
     pub follows: Option<String>,
     /// The log of this node ends with entries that it does not know to be committed.
     pub uncommitted: Option<String>,
-    /// All links of this node are cut.
+    /// This node is isolated: all its links are cut.
     pub cut: Option<String>,
     /// No link is cut.
     pub whole: bool,
-    /// The sizes of the groups of nodes that reach each other.
+    /// The sizes of the network partitions.
     pub groups: Vec<usize>,
-    /// The delay of the network.
+    /// The network's message delay.
     pub delay_ms: Option<Bounds>,
     pub voters: Option<u8>,
     pub learners: Option<u8>,
     /// The minimum number of candidates.
     pub candidates: Option<u8>,
-    /// The minimum number of terms that have begun since the beginning of the step.
+    /// The minimum number of new terms since the step began.
     pub terms: Option<u32>,
-    /// The revision of all running nodes.
+    /// Every running node's revision is in this range.
     pub revision: Option<Bounds>,
     /// All running nodes have the same revision.
     pub agree: bool,
@@ -89,27 +92,28 @@ pub struct Condition {
     pub holds: Option<String>,
     /// A guarantee of Raft or etcd was violated.
     pub violation: bool,
-    pub applications: Option<Applications>,
+    pub applications: Option<ApplicationStatus>,
     /// The cluster has at least this number of voters, and all of them follow its leader and
     /// accept writes.
     pub healthy: Option<u8>,
 }
 
-/// The state of the clients that check whether the cluster serves them.
+/// The status of the simulated applications, which are clients that monitor whether the cluster
+/// serves them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Applications {
-    /// All of them run and are served.
+pub enum ApplicationStatus {
+    /// All applications are running and working.
     Served,
-    /// One of them gets errors.
+    /// An application is getting errors.
     Failing,
-    /// One of them misses a confirmed write.
+    /// An application has found that an acknowledged write is missing.
     Lost,
-    /// One of them has an old copy of the data.
+    /// An application has a stale copy of the data.
     Stale,
 }
 
-/// A range of numbers, including both ends.
+/// An inclusive range of numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Bounds {
@@ -117,21 +121,21 @@ pub struct Bounds {
     pub max: Option<i64>,
 }
 
-/// A `get`, alone or in a transaction.
+/// A condition on a `get`, alone or in a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Read {
-    /// The keys that it finds. Several requests may find them, unless `only` is set.
+    /// The keys that must be returned, possibly over several requests unless `only` is set.
     pub key: Vec<String>,
-    /// It finds no other key.
+    /// The response contains no keys other than `key`.
     pub only: bool,
-    /// It shows that this key does not exist.
+    /// The response shows that this key does not exist.
     pub absent: Option<String>,
-    /// It lists all keys with this prefix.
+    /// The response lists all keys with this prefix.
     pub prefix: Option<String>,
-    /// The number of keys with that prefix.
+    /// The number of keys under `prefix`.
     pub count: Option<Bounds>,
-    /// It selects keys with that prefix by their revisions, instead of listing all.
+    /// The request filters the keys under `prefix` by revision instead of listing them all.
     pub filtered: bool,
     pub value: Vec<String>,
     pub create_revision: Option<Bounds>,
@@ -140,11 +144,11 @@ pub struct Read {
     /// The output shows revisions.
     pub fields: bool,
     pub serializable: Option<bool>,
-    /// It may read an earlier revision.
+    /// The request may read at an earlier revision.
     pub past: bool,
 }
 
-/// A `put`, alone or in a transaction.
+/// A condition on a `put`, alone or in a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Write {
@@ -152,59 +156,60 @@ pub struct Write {
     pub key: Vec<String>,
     pub value: Vec<String>,
     pub not_value: Vec<String>,
-    /// The key belongs to a lease.
+    /// The key is attached to a lease.
     pub lease: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Txn {
-    /// Keys that one of its branches writes, and so in one revision, with patterns of their values.
+    /// Keys that a single branch must write, and thus in one revision, each with patterns for its
+    /// value.
     pub writes: BTreeMap<String, Vec<String>>,
-    /// The minimum number of keys that this branch writes.
+    /// The minimum number of keys that the writing branch puts.
     pub puts: usize,
-    /// What its comparisons must ensure before that branch is taken.
+    /// For each key, what the comparisons must guarantee before the writing branch is taken.
     pub guards: BTreeMap<String, Guard>,
-    /// Its comparisons selected the other branch.
+    /// The comparisons prevented the write by selecting the other branch.
     pub refused: bool,
-    /// It compares this key.
+    /// The transaction has a comparison on this key.
     pub compares: Option<String>,
 }
 
-/// The state of a key in which a transaction may write.
+/// The state that a key must be in for a transaction to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Guard {
     Absent,
-    /// No other client has written it.
+    /// No other client has written the key.
     Unchanged,
-    /// It is still the key that was created at this revision.
+    /// A fencing token: the key still has this create revision.
     Token(i64),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Watch {
-    /// It covers these keys.
+    /// The watch covers these keys.
     pub key: Vec<String>,
-    /// It covers all keys with this prefix.
+    /// The watch covers all keys with this prefix.
     pub prefix: Option<String>,
-    /// The revision at which it begins.
+    /// The watch's start revision.
     pub from: Option<Bounds>,
-    /// It begins directly after the revision at which the learner has listed `prefix`.
+    /// The watch starts right after the revision at which the learner listed `prefix`.
     pub resumes: bool,
-    /// Events in this order, such as `put /a 1`, `put /a` or `del /a`.
+    /// The watch received these events in order, such as `put /a 1`, `put /a` or `del /a`.
     pub events: Vec<String>,
-    /// It has received no other event.
+    /// The watch received no events other than `events`.
     pub only: bool,
-    /// It was cancelled because its revision is compacted.
+    /// The watch was cancelled because its start revision is compacted.
     pub compacted: bool,
-    /// It has received a progress notice with this revision.
+    /// The watch received a progress notification for this revision.
     pub progress: Option<Bounds>,
 }
 
 impl Condition {
-    /// Whether it is about a request of a command.
+    /// Whether the condition examines a request that a command sent.
     pub fn has_request(&self) -> bool {
         self.read.is_some()
             || self.write.is_some()
@@ -214,36 +219,36 @@ impl Condition {
             || self.request.is_some()
     }
 
-    /// The conditions that it consists of.
-    pub fn parts(&self) -> impl Iterator<Item = &Condition> {
+    /// The nested conditions in `any`, `all` and `not`.
+    pub fn subconditions(&self) -> impl Iterator<Item = &Condition> {
         self.any.iter().chain(&self.all).chain(self.not.as_deref())
     }
 }
 
 impl Bounds {
     /// `Less` if the number is below the range, and `Greater` if it is above.
-    pub fn place(self, number: i64) -> std::cmp::Ordering {
+    pub fn compare(self, number: i64) -> std::cmp::Ordering {
         let inside = number.max(self.min.unwrap_or(i64::MIN)).min(self.max.unwrap_or(i64::MAX));
         number.cmp(&inside)
     }
 
     pub fn contains(self, number: i64) -> bool {
-        self.place(number).is_eq()
+        self.compare(number).is_eq()
     }
 }
 
-/// Whether a text matches a pattern.
+/// Whether `text` matches `pattern`.
 pub fn matches(pattern: &str, text: &[u8]) -> bool {
-    // For each length: whether the pattern so far matches the text's beginning of that length.
+    // `ends[n]` is true if the pattern so far matches the first `n` bytes of the text.
     let mut ends = vec![false; text.len() + 1];
     ends[0] = true;
-    for sign in pattern.bytes() {
-        let mut next = vec![sign == b'*' && ends[0]];
+    for character in pattern.bytes() {
+        let mut next = vec![character == b'*' && ends[0]];
         for (at, byte) in text.iter().enumerate() {
-            next.push(match sign {
+            next.push(match character {
                 b'*' => ends[at + 1] || next[at],
                 b'#' => byte.is_ascii_digit() && (ends[at] || next[at]),
-                sign => ends[at] && sign == *byte,
+                character => ends[at] && character == *byte,
             });
         }
         ends = next;
@@ -251,8 +256,8 @@ pub fn matches(pattern: &str, text: &[u8]) -> bool {
     ends[text.len()]
 }
 
-/// Whether a text matches one of the patterns, or there is none.
-pub fn matches_one(patterns: &[String], text: &[u8]) -> bool {
+/// Whether `text` matches any of the patterns. An empty list matches everything.
+pub fn matches_any(patterns: &[String], text: &[u8]) -> bool {
     patterns.is_empty() || patterns.iter().any(|pattern| matches(pattern, text))
 }
 
@@ -261,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_stand_for_texts_and_numbers() {
+    fn wildcards_match_strings_and_numbers() {
         for (pattern, text) in [("/a/*", "/a/"), ("*", ""), ("n=#", "n=12"), ("n=# *", "n=1 x")] {
             assert!(matches(pattern, text.as_bytes()), "{pattern} {text}");
         }

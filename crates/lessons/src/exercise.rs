@@ -4,19 +4,20 @@ use serde::{Deserialize, Serialize};
 
 /// The number of runs that a solution must pass.
 pub const RUNS: u32 = 35;
-/// The size of the longest code that is run or stored.
+/// The maximum size of the code that is run or stored.
 pub const CODE_BYTES_MAX: usize = 20_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exercise {
     pub checker: Checker,
-    /// Without any, the clients only run at the same time.
+    /// The faults to inject. If there are none, the only hazard is that the clients run
+    /// concurrently.
     pub faults: Vec<Fault>,
-    /// The JavaScript with which the student begins.
+    /// The JavaScript starter code.
     pub code: String,
 }
 
-/// Determines the function that the student writes, its calls, and the properties that must hold.
+/// Determines which function the student writes, how it is called, and which invariants must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Checker {
@@ -32,37 +33,37 @@ pub enum Checker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// A write gets no answer. It has happened, never happens, or happens later.
+    /// A write gets no response. It may have been applied, be applied later, or never be applied.
     LostAnswers,
     ClientCrashes,
-    /// A client stands still for longer than its leases last.
+    /// A client freezes for longer than the TTL of its leases.
     Pauses,
-    /// A client is cut off from all nodes, or the leader from its followers.
+    /// A client is isolated from all nodes, or the leader from its followers.
     Partitions,
     NodeCrashes,
-    /// The history is compacted while a client is cut off.
+    /// The history is compacted while a client is isolated.
     Compactions,
     /// Another client writes first, ten times in a row.
     Conflicts,
-    /// A service crashes, and starts again before its lease has expired.
+    /// A service crashes and restarts before its lease expires.
     Restarts,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// How many runs were tried. The first failure ends the search.
+    /// The number of runs executed. Testing stops at the first failure.
     pub runs: u32,
     /// `None` if the code has passed.
     pub failure: Option<Failure>,
-    /// The run that failed, or else the first run, in JSON for `www/exercises/diagram.js`. It is
-    /// empty if the code has done nothing, as after a syntax error.
+    /// The diagram of the failing run, or else of the first run, in JSON for
+    /// `www/exercises/diagram.js`. Empty if the code did nothing, for example after a syntax error.
     pub diagram: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// It can contain any text of the student's code.
+    /// The failure message. It can contain arbitrary text from the student's code.
     pub sentence: String,
-    /// The line of an error. The first line is 1.
+    /// The line on which the error occurred, counted from 1.
     pub line: Option<u32>,
 }

@@ -1,4 +1,4 @@
-//! A lesson in the form that the page loads: JSON, written by the build or by `read`.
+//! A lesson as the web UI loads it: JSON, written by the build or by `read`.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub struct Lesson {
     pub minutes: u32,
     /// One sentence for the list of lessons.
     pub about: String,
-    /// The heading under which the list of lessons shows it. It may be empty.
+    /// The heading under which the lesson appears in the lesson list. May be empty.
     #[serde(default)]
     pub part: String,
     /// The summary at the end of the lesson. It may be empty.
@@ -32,7 +32,8 @@ pub struct Lesson {
 }
 
 impl Lesson {
-    /// The symbols of a step, unless neither it nor a step before it has chosen any.
+    /// The symbols that a step draws: its own, or else those of the closest earlier step that sets
+    /// any. `None` if no such step exists.
     pub fn symbols(&self, step: usize) -> Option<&[Symbol]> {
         self.steps[..=step].iter().rev().find_map(|step| step.task.symbols.as_deref())
     }
@@ -40,61 +41,62 @@ impl Lesson {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its name in links.
+    /// The step's ID in links.
     pub id: String,
     pub title: String,
     pub text: Vec<Text>,
     pub task: Task,
-    /// The text that the page shows when the goals are reached.
+    /// The explanation shown once the goals are reached.
     pub after: Vec<Text>,
 }
 
-/// The task of a step.
+/// The options in a step's `coracle` block: its cluster, goals, hints and scripts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
-    /// The settings of its cluster: the argument of `window.coracle.start`, in JSON.
+    /// The cluster settings: the argument of `window.coracle.start`, in JSON.
     pub setup: String,
-    /// If the cause of the trouble is hidden: names of details, each with the texts of which the
-    /// seed chooses one.
+    /// Set if the step is an incident, whose cause is hidden. Maps each placeholder to the strings
+    /// from which the seed chooses its value.
     #[serde(default)]
     pub incident: Option<BTreeMap<String, Vec<String>>>,
     /// The script that prepares the cluster for the learner.
     pub scene: Vec<Instruction>,
-    /// The pictures that the author has chosen. It is empty if the page chooses them.
+    /// The pictures that the author chose. If empty, the web UI picks the defaults.
     #[serde(default)]
     pub show: Vec<Picture>,
-    /// Without them, it has those of the step before.
+    /// The symbols to draw. If `None`, the step inherits those of the previous step.
     #[serde(default)]
     pub symbols: Option<Vec<Symbol>>,
     #[serde(default)]
     pub focus: Focus,
     pub predict: Option<Prediction>,
-    /// The learner reaches them one after the other, except those with [`Goal::any_order`].
-    /// A step that is only read has none, and then no solution and no mistake.
+    /// The goals, which must be reached in order except for those with [`Goal::any_order`]. A
+    /// reading step has no goals, and thus no solution or mistake.
     pub goals: Vec<Goal>,
-    /// Conditions with sentences. While the goals are not reached, the page shows the sentence of a
-    /// condition that holds.
+    /// Custom feedback. Until the goals are reached, the web UI shows the message of an entry whose
+    /// condition holds.
     pub advice: Vec<Goal>,
     /// Conditions under which the goals can no longer be reached, each with the reason.
     #[serde(default)]
     pub stuck: Vec<Goal>,
-    /// While one of these holds, time waits for the learner.
+    /// Time pauses while any of these conditions holds.
     #[serde(default)]
     pub wait: Vec<Condition>,
-    /// The page shows one at a time, when the learner asks.
+    /// Hints, revealed one at a time on request.
     pub hints: Vec<Vec<Text>>,
     pub solution: Vec<Instruction>,
-    /// What many learners do instead. It does not reach the goals.
+    /// A script with a common mistake, which must not reach the goals.
     pub mistake: Vec<Instruction>,
     #[serde(default)]
     pub stop: Option<Stop>,
     #[serde(default)]
     pub challenge: Option<Challenge>,
-    /// A step with an exercise has no goals, and does not use the page's cluster.
+    /// The programming exercise, if any. Such a step has no goals and does not use the web UI's
+    /// cluster.
     #[serde(default)]
     pub exercise: Option<Exercise>,
-    /// A discovery step has no `goals`, because its experiment brings its own. It therefore counts
-    /// for neither progress nor homework.
+    /// The experiment of a discovery step. It has built-in goals, so `goals` is empty and the step
+    /// counts towards neither progress nor homework.
     #[serde(default)]
     pub discovery: Option<Discovery>,
 }
@@ -110,48 +112,49 @@ pub enum Discovery {
 }
 
 impl Task {
-    /// Whether the step can be solved, and so counts for the learner's progress.
-    pub fn counts(&self) -> bool {
+    /// Whether the step can be solved, and thus counts towards the learner's progress.
+    pub fn is_solvable(&self) -> bool {
         !self.goals.is_empty() || self.exercise.is_some()
     }
 }
 
-/// A step of a story. The page plays a script, and the learner reads.
+/// A step of a story: the web UI plays a script while the learner reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
-    /// Whether it begins with a new cluster. Otherwise it continues from the stop before.
+    /// Whether the stop starts a new cluster instead of continuing from the previous stop.
     pub is_first: bool,
     pub script: Vec<Instruction>,
-    /// What the text says about the cluster at the end. The check of a lesson tests it.
+    /// The condition that must hold when the script ends, according to the text. The lesson check
+    /// tests it.
     pub expected: Condition,
-    /// In a scenario, the number of latest commands whose output is shown below the text. A
-    /// question also shows this number of lines from each client.
+    /// In a scenario, how many of the latest commands have their output shown below the text. In a
+    /// question, also how many lines are shown from each client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<usize>,
 }
 
 /// The default of [`Stop::outputs`] in the story of a question.
-pub const OUTPUTS_OF_QUESTION: usize = 2;
+pub const DEFAULT_QUESTION_OUTPUTS: usize = 2;
 
-/// The rules of a step in which the learner has only a few moves. The lines of its solution and
-/// its mistake are names of moves.
+/// The rules of a step that limits the learner to a fixed set of moves. The step's `solution` and
+/// `mistake` list move names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     /// The time that passes after each move.
     pub turn_ms: u32,
     pub moves: Vec<Move>,
-    /// The script that switches a rule off. It is empty if all rules apply.
+    /// The script that disables a safety rule of Raft. Empty if all rules apply.
     pub rule_off: Vec<Instruction>,
-    /// Why the same moves fail with the rule on.
+    /// Explains why the same moves fail with the rule enabled.
     pub rule_on: Vec<Text>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// Its name in scripts and links, such as `cut-1-2`.
+    /// The move's name in scripts and links, such as `cut-1-2`.
     pub name: String,
     pub say: String,
-    /// What distinguishes it from other moves with the same words, such as `1–2`. It may be empty.
+    /// The suffix that distinguishes moves with the same label, such as `1–2`. May be empty.
     pub choice: String,
     pub script: Vec<Instruction>,
 }
@@ -160,7 +163,8 @@ pub struct Move {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Picture {
-    /// The nodes with their logs and messages. Without it, the page shows a small row of nodes.
+    /// The nodes with their logs and messages. Without this picture, the web UI shows a compact row
+    /// of nodes.
     Cluster,
     Keys,
     Revisions,
@@ -188,7 +192,7 @@ pub struct Prediction {
     pub choices: Vec<Vec<Text>>,
     /// The index of the correct choice.
     pub right: usize,
-    /// The reason for the correct choice, for the lesson's ending. It can be empty.
+    /// Explains the correct choice, in the lesson's ending. May be empty.
     #[serde(default)]
     pub why: Vec<Text>,
 }
@@ -197,28 +201,28 @@ pub struct Prediction {
 pub struct Goal {
     pub say: Vec<Text>,
     pub when: Condition,
-    /// Whether it may also be reached before the previous goal.
+    /// Whether this goal may be reached before the previous one.
     #[serde(default)]
     pub any_order: bool,
 }
 
-/// Formatted text: a tree with only these kinds of nodes, so that a lesson cannot contain other
+/// Formatted text. The tree has only these kinds of nodes, so a lesson cannot contain arbitrary
 /// HTML.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Text {
     Plain(String),
-    /// One of [`ELEMENTS`], and its content.
+    /// One of [`ALLOWED_ELEMENTS`], and its content.
     Element(String, Vec<Text>),
-    /// An address that `read` has accepted, and the text of the link.
+    /// A URL that `read` has validated, and the link text.
     Link(String, Vec<Text>),
-    /// An address that `read` has accepted, and the alternative text of the image.
+    /// A URL that `read` has validated, and the image's alt text.
     Image(String, String),
     /// Buttons, each with its label and its script.
     Buttons(Vec<(String, Vec<Instruction>)>),
 }
 
-/// A text without its formatting.
+/// Returns the text without its formatting.
 pub fn plain(texts: &[Text]) -> String {
     let plain = |text: &Text| match text {
         Text::Plain(text) | Text::Image(_, text) => text.clone(),
@@ -228,8 +232,8 @@ pub fn plain(texts: &[Text]) -> String {
     texts.iter().map(plain).collect()
 }
 
-/// The permitted elements of HTML.
-pub const ELEMENTS: [&str; 19] = [
+/// The allowed HTML elements.
+pub const ALLOWED_ELEMENTS: [&str; 19] = [
     "blockquote",
     "br",
     "code",
@@ -251,7 +255,7 @@ pub const ELEMENTS: [&str; 19] = [
     "ul",
 ];
 
-/// The name of a lesson in links: that of its file, without the number that determines the order.
+/// A lesson's ID in links: its file name without the numeric prefix that orders the lessons.
 pub fn id(file: &str) -> &str {
     file.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == '-')
 }
@@ -259,20 +263,21 @@ pub fn id(file: &str) -> &str {
 /// An entry in the list of lessons.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The name in links and of the file.
+    /// The lesson's ID in links, which is also its file name.
     pub id: String,
     pub title: String,
     pub minutes: u32,
     pub about: String,
     #[serde(default)]
     pub part: String,
-    /// The names and titles of its steps that count. The lesson is complete when they are solved.
+    /// The IDs and titles of the solvable steps. The lesson is complete when all of them are
+    /// solved.
     pub steps: Vec<(String, String)>,
 }
 
 impl Entry {
-    pub fn of(id: &str, lesson: &Lesson) -> Entry {
-        let steps = lesson.steps.iter().filter(|step| step.task.counts());
+    pub fn new(id: &str, lesson: &Lesson) -> Entry {
+        let steps = lesson.steps.iter().filter(|step| step.task.is_solvable());
         Entry {
             id: id.to_owned(),
             title: lesson.title.clone(),

@@ -1,7 +1,7 @@
-//! Lessons for the laboratory: their format, and the check of their goals.
+//! Lessons for the laboratory: their format, their parser, and the code that checks their goals.
 //!
-//! Lessons are written in Markdown (`docs/lessons.md`). The build converts each of them to a
-//! [`Lesson`], which the page loads. The page itself converts only lessons from other sites.
+//! Lessons are written in Markdown (`docs/lessons.md`). The build converts each one to a
+//! [`Lesson`], which the web UI loads. Only lessons from other sites are converted in the browser.
 //!
 //! | module | holds | with the feature |
 //! |---|---|---|
@@ -11,12 +11,12 @@
 //! | [`condition`] | the conditions of goals | |
 //! | [`sketch`] | the drawings beside a lesson's takeaways | |
 //! | [`exercise`] | programming exercises, and their verdicts | |
-//! | [`read`] | converts Markdown to a lesson, or to a list of mistakes | `read` |
-//! | [`question`] | a question with its own page, and its still | `read` |
+//! | [`read`] | parses Markdown into a lesson, or a list of errors | `read` |
+//! | [`question`] | a question with its own page and still image | `read` |
 //! | [`play`] | prepares a step's cluster, and checks its goals | `play` |
 //! | [`decide`] | the situations of "You are the node" | `play` |
 //! | [`discover`] | the experiments of discovery steps | `play` |
-//! | [`homework`] | links, files and marks of homework | `play` |
+//! | [`homework`] | homework links, submissions and grading | `play` |
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,6 @@
-//! Converts lessons. The native program converts those in a folder, and generates the pages of
-//! the questions, for the build of the site. In the browser, it converts lessons from other sites.
+//! Converts lessons from Markdown to JSON. The native program is part of the site's build: it
+//! converts a directory of lessons and generates the question pages. The WebAssembly build converts
+//! lessons from other sites in the browser.
 
 #[cfg(not(target_arch = "wasm32"))]
 mod manifest;
@@ -31,30 +32,31 @@ mod build {
         }
     }
 
-    /// Converts the lessons in each folder of `from`, which has one folder for each language. An
-    /// error lists all mistakes.
+    /// Converts the lessons in `from`, which has one subdirectory per language. The error lists
+    /// every problem found.
     fn convert(from: &str, to: &str) -> Result<(), String> {
         let mut problems = Vec::new();
-        for language in files(Path::new(from))? {
+        for language in sorted_entries(Path::new(from))? {
             let name = language.file_name().unwrap_or_default();
-            translate(&language, &Path::new(to).join(name), &mut problems)?;
+            convert_language(&language, &Path::new(to).join(name), &mut problems)?;
         }
         if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
     }
 
-    pub(crate) fn files(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    pub(crate) fn sorted_entries(directory: &Path) -> Result<Vec<PathBuf>, String> {
         let entries =
-            fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-        let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-        files.sort();
-        Ok(files)
+            fs::read_dir(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        let mut sorted_entries: Vec<PathBuf> =
+            entries.flatten().map(|entry| entry.path()).collect();
+        sorted_entries.sort();
+        Ok(sorted_entries)
     }
 
-    fn translate(from: &Path, to: &Path, problems: &mut Vec<String>) -> Result<(), String> {
+    fn convert_language(from: &Path, to: &Path, problems: &mut Vec<String>) -> Result<(), String> {
         let failed = |error: std::io::Error| format!("{}: {error}", to.display());
         fs::create_dir_all(to).map_err(failed)?;
         let mut lessons = Vec::new();
-        for file in files(from)? {
+        for file in sorted_entries(from)? {
             let shown = file.display();
             let markdown =
                 fs::read_to_string(&file).map_err(|error| format!("{shown}: {error}"))?;
@@ -69,7 +71,7 @@ mod build {
         for (name, lesson) in &lessons {
             fs::write(to.join(format!("{name}.json")), json(lesson)).map_err(failed)?;
         }
-        // The page that shows lessons in a learning platform speaks English (www/scorm.js).
+        // The SCORM player (www/scorm.js) is only available in English.
         if to.ends_with("en") {
             fs::write(to.join("imsmanifest.xml"), manifest(&lessons)).map_err(failed)?;
         }
@@ -95,5 +97,5 @@ fn main() {}
 #[cfg(target_arch = "wasm32")]
 #[wasm_bindgen::prelude::wasm_bindgen]
 pub fn read(markdown: &str) -> String {
-    coracle_lessons::read::answer(markdown)
+    coracle_lessons::read::read_to_json(markdown)
 }

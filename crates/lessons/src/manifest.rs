@@ -1,11 +1,11 @@
-//! The list of lessons for learning platforms: the file `imsmanifest.xml` of SCORM 1.2. With it,
-//! the site's folder is a package that such a platform takes.
+//! Generates `imsmanifest.xml`, the SCORM 1.2 list of lessons, which makes the site's directory a
+//! package that learning platforms can import.
 
 use std::fmt::Write;
 
 use coracle_lessons::Lesson;
 
-const HEAD: &str = r#"<?xml version="1.0" encoding="UTF-8"?>
+const MANIFEST_HEADER: &str = r#"<?xml version="1.0" encoding="UTF-8"?>
 <manifest identifier="coracle" version="1"
   xmlns="http://www.imsproject.org/xsd/imscp_rootv1p1p2"
   xmlns:adlcp="http://www.adlnet.org/xsd/adlcp_rootv1p2">
@@ -14,7 +14,7 @@ const HEAD: &str = r#"<?xml version="1.0" encoding="UTF-8"?>
     <organization identifier="course">
       <title>etcd on a real cluster</title>
 "#;
-const TAIL: &str = r#"    </organization>
+const MANIFEST_FOOTER: &str = r#"    </organization>
   </organizations>
   <resources>
     <resource identifier="lesson" type="webcontent" adlcp:scormtype="sco" href="scorm.html">
@@ -24,9 +24,9 @@ const TAIL: &str = r#"    </organization>
 </manifest>
 "#;
 
-/// The list of these lessons, each with its name in links. `www/scorm.js` shows them.
+/// Renders the manifest for these lessons, each given with its ID. `www/scorm.js` displays them.
 pub(crate) fn manifest(lessons: &[(String, Lesson)]) -> String {
-    let mut text = HEAD.to_owned();
+    let mut text = MANIFEST_HEADER.to_owned();
     for (name, lesson) in lessons {
         let title = lesson.title.replace('&', "&amp;").replace('<', "&lt;");
         let _ = writeln!(
@@ -36,5 +36,5 @@ pub(crate) fn manifest(lessons: &[(String, Lesson)]) -> String {
       </item>"#
         );
     }
-    text + TAIL
+    text + MANIFEST_FOOTER
 }

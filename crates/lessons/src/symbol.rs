@@ -1,31 +1,32 @@
-//! The parts of the cluster's picture. A step draws only those that its reader knows and needs.
+//! The elements of the cluster picture. A step draws only those that the learner already knows and
+//! needs.
 
 use serde::{Deserialize, Serialize};
 
-/// Nodes, links and their faults are always drawn.
+/// An optional element of the cluster picture. Nodes, links and their faults are always drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Symbol {
-    /// The reader as a client, with the latest request and its answer.
+    /// The learner as a client, with the latest request and response.
     You,
     /// The shapes and names of leader, candidate and follower.
     Roles,
     /// The election timers.
     Timers,
-    /// The messages of an election, and a candidate's count.
+    /// Election messages, and each candidate's vote count.
     Votes,
     Heartbeats,
     /// The term of each node, and a colour for each term.
     Terms,
-    /// The entries of clients, and the messages that copy them.
+    /// Log entries written by clients, and the messages that replicate them.
     Logs,
     /// Whether an entry is committed.
     Commits,
-    /// The index and term of each entry, and the entries that nodes write for themselves.
+    /// The index and term of each entry, and the nodes' internal entries, such as no-op entries.
     Indexes,
     /// The revision of each node's store.
     Revisions,
-    /// The names that messages have in the Raft paper, in place of plain words.
+    /// The Raft paper's message names, instead of plain-language labels.
     Names,
 }
 
@@ -45,19 +46,20 @@ impl Symbol {
     ];
 }
 
-/// What a step is about. The picture emphasises it, and makes the rest paler.
+/// The nodes and the part of them that a step is about. The picture highlights these and dims the
+/// rest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Focus {
-    /// If it is empty, all nodes.
+    /// The nodes to highlight. Empty means all nodes.
     pub nodes: Vec<u8>,
-    pub part: Option<Part>,
+    pub part: Option<FocusPart>,
 }
 
-/// A part of each node in a [`Focus`].
+/// The part of each node that a [`Focus`] highlights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Part {
+pub enum FocusPart {
     Timers,
     Terms,
     Logs,

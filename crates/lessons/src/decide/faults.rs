@@ -1,4 +1,4 @@
-//! The writes and faults that make the nodes' terms and logs differ.
+//! Injects the writes and faults that make the nodes' terms and logs diverge.
 
 use coracle_core::platform::SplitMix64;
 use coracle_core::trace::Role;
@@ -6,12 +6,12 @@ use coracle_lab::protocol::{Action, Flight, Lab, MILLISECOND, MessageKind, Nanos
 
 use super::{NODES, Question};
 use crate::play::Laboratory;
-use crate::play::local::Local;
+use crate::play::local::LocalLab;
 
-/// Until then, the cluster is formed without faults.
-pub(super) const FORMED: Nanos = 2_500 * MILLISECOND;
+/// No faults are injected before this time, so that the cluster can bootstrap.
+pub(super) const BOOTSTRAP_TIME: Nanos = 2_500 * MILLISECOND;
 
-pub(super) struct Faults {
+pub(super) struct FaultInjector {
     question: Question,
     random: SplitMix64,
     next_write: Nanos,
@@ -19,57 +19,57 @@ pub(super) struct Faults {
     writes: u32,
 }
 
-impl Faults {
-    pub(super) fn new(question: Question, seed: u64) -> Faults {
-        Faults {
+impl FaultInjector {
+    pub(super) fn new(question: Question, seed: u64) -> FaultInjector {
+        FaultInjector {
             question,
             random: SplitMix64(seed),
-            next_write: FORMED,
-            next_partition: FORMED,
+            next_write: BOOTSTRAP_TIME,
+            next_partition: BOOTSTRAP_TIME,
             writes: 0,
         }
     }
 
-    fn below(&mut self, end: u64) -> u64 {
+    fn random_below(&mut self, end: u64) -> u64 {
         self.random.next_u64() % end
     }
 
-    /// Carries out what is due.
-    pub(super) async fn cause(&mut self, local: &Local, lab: &Lab) -> Result<(), String> {
+    /// Injects the partition and the writes that are due.
+    pub(super) async fn inject_due(&mut self, local: &LocalLab, lab: &Lab) -> Result<(), String> {
         let leaders = || lab.nodes.iter().filter(|node| node.role == Role::Leader);
         if lab.time >= self.next_partition {
-            self.next_partition = lab.time + (400 + self.below(1_400)) * MILLISECOND;
+            self.next_partition = lab.time + (400 + self.random_below(1_400)) * MILLISECOND;
             local.act(Action::Heal(true)).await?;
-            // The leader is in the minority, so that its next entries are not committed.
+            // Put the leader in the minority, so that its next entries are not committed.
             if let Some(leader) = leaders().max_by_key(|node| node.term) {
-                let companion = 1 + self.below(NODES.into()) as NodeNumber;
+                let companion = 1 + self.random_below(NODES.into()) as NodeNumber;
                 let (few, many) = (1..=NODES).partition(|it| [leader.id, companion].contains(it));
                 local.act(Action::Partition(vec![few, many])).await?;
             }
         }
         if lab.time >= self.next_write {
-            self.next_write = lab.time + self.below(700) * MILLISECOND;
+            self.next_write = lab.time + self.random_below(700) * MILLISECOND;
             for leader in leaders() {
                 self.writes += 1;
                 let line = format!("put x {} --command-timeout=200ms", self.writes);
-                local.enter(&line, Some(leader.id), None);
+                local.queue_command(&line, Some(leader.id), None);
             }
         }
         Ok(())
     }
 
     /// Delays some messages, so that they arrive in a later term or after later messages.
-    pub(super) async fn delay(&mut self, local: &Local, flight: &mut Flight) {
+    pub(super) async fn maybe_delay(&mut self, local: &LocalLab, flight: &mut Flight) {
         let is_subject = match self.question {
             Question::Vote => flight.message.kind == MessageKind::Vote,
             Question::Append => flight.message.kind == MessageKind::Append,
-            // Unlike the paper's leader, Coracle's ignores an answer that comes too late.
+            // Unlike the leader in the Raft paper, Coracle's ignores a late response.
             Question::Commit => false,
         };
-        if !is_subject || self.below(5) > 0 {
+        if !is_subject || self.random_below(5) > 0 {
             return;
         }
-        let millis = self.below(1_500);
+        let millis = self.random_below(1_500);
         if local.act(Action::DelayMessage(flight.id, millis as f64)).await.is_ok() {
             flight.arrives += millis * MILLISECOND;
         }

@@ -13,7 +13,7 @@ mod search;
 
 use std::ops::RangeInclusive;
 
-use coracle_core::trace::VoteRefusal;
+use coracle_core::trace::VoteRejection;
 use coracle_lab::protocol::{NodeNumber, NodeView};
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +21,8 @@ pub use self::rule::Rule;
 pub use self::search::find;
 
 pub const NODES: NodeNumber = 5;
-/// The number of entries that fit side by side on a phone.
-const COLUMNS: u64 = 7;
+/// The number of log entries that fit side by side on a phone screen.
+const VISIBLE_ENTRIES: u64 = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
@@ -35,17 +35,17 @@ impl Question {
     pub const ALL: [Question; 3] = [Question::Vote, Question::Append, Question::Commit];
 }
 
-/// One situation of a series.
+/// Identifies one situation in a quiz series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Round {
+pub struct QuizRound {
     pub question: Question,
-    /// It determines the whole series.
+    /// The seed that determines the whole series.
     pub seed: u64,
-    /// How many situations of the series come before this one.
+    /// The position in the series, counted from 0.
     pub number: u64,
 }
 
-/// Identifies an entry. Of two logs, that with the greater last entry is more up to date.
+/// Identifies a log entry. Of two logs, the one with the greater last entry is more up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Entry {
     pub term: u64,
@@ -82,41 +82,41 @@ pub struct Situation {
 pub enum Decision {
     Yes,
     No,
-    /// The commit index afterwards.
+    /// The leader's commit index after it has handled the message.
     Commit(u64),
 }
 
 /// A situation, and what the real node did in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Case {
+pub struct QuizCase {
     pub situation: Situation,
     pub decision: Decision,
-    /// The node's own reason, if it has refused its vote.
-    pub refusal: Option<VoteRefusal>,
+    /// The reason that the node gave, if it rejected the vote request.
+    pub refusal: Option<VoteRejection>,
     pub after: NodeView,
-    /// The run up to the arrival, for a link.
+    /// The run up to the message's arrival, as a URL fragment.
     pub run: String,
 }
 
 impl Situation {
-    /// The last entry of the receiver.
-    pub fn last(&self) -> Entry {
-        let index = self.node.log.next().saturating_sub(1);
+    /// The receiver's last log entry.
+    pub fn last_entry(&self) -> Entry {
+        let index = self.node.log.next_index().saturating_sub(1);
         Entry { index, term: self.node.log.term(index).unwrap_or(0) }
     }
 
     pub fn choices(&self) -> Vec<Decision> {
         match self.message {
             Message::Stored { .. } => {
-                (self.node.commit..=self.last().index).map(Decision::Commit).collect()
+                (self.node.commit..=self.last_entry().index).map(Decision::Commit).collect()
             }
             _ => vec![Decision::Yes, Decision::No],
         }
     }
 
-    /// The indexes that the decision depends on.
-    fn needed(&self) -> RangeInclusive<u64> {
-        let own = self.last().index;
+    /// The log indexes that the decision depends on.
+    fn relevant_indexes(&self) -> RangeInclusive<u64> {
+        let own = self.last_entry().index;
         match &self.message {
             Message::RequestVote { last } => own.min(last.index)..=own.max(last.index),
             Message::AppendEntries { previous, entries } => {
@@ -126,9 +126,9 @@ impl Situation {
         }
     }
 
-    /// The indexes that the page shows.
-    pub fn columns(&self) -> RangeInclusive<u64> {
-        let end = *self.needed().end();
-        end.saturating_sub(COLUMNS - 1).max(1)..=end
+    /// The log indexes that the web UI shows.
+    pub fn visible_indexes(&self) -> RangeInclusive<u64> {
+        let end = *self.relevant_indexes().end();
+        end.saturating_sub(VISIBLE_ENTRIES - 1).max(1)..=end
     }
 }

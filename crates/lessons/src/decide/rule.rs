@@ -1,9 +1,9 @@
-//! The rules of the Raft paper's Figure 2. They select and explain situations; the real node
-//! decides them.
+//! The rules in Figure 2 of the Raft paper. They are used to select and explain situations; the
+//! decision itself comes from the real node.
 
 use coracle_core::platform::SplitMix64;
 
-use super::{Decision, Entry, Message, NODES, Question, Round, Situation};
+use super::{Decision, Entry, Message, NODES, Question, QuizRound, Situation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
@@ -25,7 +25,8 @@ pub enum Rule {
 }
 
 impl Question {
-    /// The rules that a series asks about. Some are repeated, so that half of them say yes.
+    /// The rules that a series covers. Some appear twice, so that the right answer is yes half of
+    /// the time.
     pub fn rules(self) -> &'static [Rule] {
         use Rule::*;
         match self {
@@ -47,8 +48,9 @@ impl Question {
     }
 }
 
-impl Round {
-    /// A series goes through all rules of its question, and then again in another order.
+impl QuizRound {
+    /// The rule that this round is about. A series covers all rules of its question, then repeats
+    /// them in a different order.
     pub fn rule(self) -> Rule {
         let mut rules = self.question.rules().to_vec();
         let count = rules.len() as u64;
@@ -64,7 +66,7 @@ impl Situation {
         match &self.message {
             Message::RequestVote { last } => self.vote_rule(*last),
             Message::AppendEntries { previous, entries } => self.append_rule(*previous, entries),
-            Message::Stored { .. } => match self.on_majority() {
+            Message::Stored { .. } => match self.quorum_index() {
                 index if index <= self.node.commit => Rule::NoMajority,
                 index if self.node.log.term(index) == Some(self.node.term) => Rule::Majority,
                 _ => Rule::EarlierTerm,
@@ -72,26 +74,28 @@ impl Situation {
         }
     }
 
-    /// What follows from [`Situation::rule`].
-    pub fn by_the_paper(&self) -> Decision {
+    /// The decision that the Raft paper prescribes, according to [`Situation::rule`].
+    pub fn paper_decision(&self) -> Decision {
         use Rule::*;
         match self.rule() {
             NewerLastTerm | LongEnough | Replaces | Appends | NothingNew => Decision::Yes,
             StaleCandidate | HasVoted | OlderLastTerm | ShorterLog => Decision::No,
             StaleLeader | NoPrevious | OtherPrevious => Decision::No,
-            Majority => Decision::Commit(self.on_majority()),
+            Majority => Decision::Commit(self.quorum_index()),
             NoMajority | EarlierTerm => Decision::Commit(self.node.commit),
         }
     }
 
-    /// The highest index that a leader knows to be on a majority, after the message.
-    pub fn on_majority(&self) -> u64 {
-        let has_majority = |index: &u64| self.copies(*index) > usize::from(NODES / 2);
-        (0..=self.last().index).rfind(has_majority).unwrap_or(0)
+    /// The highest index that the leader knows to be replicated on a majority, once it has handled
+    /// the message.
+    pub fn quorum_index(&self) -> u64 {
+        let has_majority = |index: &u64| self.replica_count(*index) > usize::from(NODES / 2);
+        (0..=self.last_entry().index).rfind(has_majority).unwrap_or(0)
     }
 
-    /// On how many nodes a leader knows one of its entries to be, after the message.
-    pub fn copies(&self, entry: u64) -> usize {
+    /// The number of nodes on which the leader knows the entry at this index to be stored, once it
+    /// has handled the message.
+    pub fn replica_count(&self, entry: u64) -> usize {
         let is_confirmed = matches!(self.message, Message::Stored { index } if index >= entry);
         let followers = self.node.followers.iter();
         1 + followers
@@ -100,7 +104,7 @@ impl Situation {
     }
 
     fn vote_rule(&self, theirs: Entry) -> Rule {
-        let own = self.last();
+        let own = self.last_entry();
         let has_voted = self.node.voted_for.is_some_and(|candidate| candidate != self.from);
         match () {
             () if self.term < self.node.term => Rule::StaleCandidate,

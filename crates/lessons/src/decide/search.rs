@@ -1,75 +1,80 @@
-//! Runs a real cluster under faults, stops it as a suitable message arrives, and notes what the
-//! receiver does.
+//! Runs a real cluster under faults, pauses it when a suitable message arrives, and records what
+//! the receiver does.
 //!
-//! It omits the situations in which Coracle has rules beyond the paper. It never compares the
-//! node's decision with the paper's, so the tests can do that.
+//! The search skips situations in which Coracle has rules beyond the Raft paper's. It never
+//! compares the node's decision with the paper's, which leaves that comparison to the tests.
 
 use coracle_core::platform::SplitMix64;
-use coracle_core::trace::{Event, Note, Role, VoteRefusal};
-use coracle_lab::looks::diagram::Exchange;
-use coracle_lab::looks::{Look, Seen};
+use coracle_core::trace::{Event, Note, Role, VoteRejection};
 use coracle_lab::protocol::{
     AppendResult, Flight, Lab, LogId, MILLISECOND, MessageKind, Nanos, Network, NodeNumber,
-    NodeView, PacketId, RaftMessage, Settings, StorageKind, Tuning, What,
+    NodeView, PacketId, RaftMessage, Settings, StorageKind, TraceEventKind, Tuning,
 };
+use coracle_lab::queries::diagram::Exchange;
+use coracle_lab::queries::{Query, QueryResult};
 
-use super::faults::{FORMED, Faults};
-use super::{Case, Decision, Entry, Message, NODES, Question, Round, Rule, Situation};
+use super::faults::{BOOTSTRAP_TIME, FaultInjector};
+use super::{Decision, Entry, Message, NODES, Question, QuizCase, QuizRound, Rule, Situation};
 use crate::play::Laboratory;
-use crate::play::local::Local;
+use crate::play::local::LocalLab;
 
-/// No message is faster than the delay, so a stride of that length misses no arrival.
+/// Every message takes at least `delay_us`, so polling at that interval misses no arrival.
 const NETWORK: Network =
     Network { delay_us: 20_000, jitter_us: 40_000, loss_ppm: 0, duplicate_ppm: 0 };
-/// Every round trip is shorter than a heartbeat interval. After that time, a leader may send its
-/// entries again and ignore the first answer, which the paper's leader would count.
+/// Keeps every round trip shorter than the heartbeat interval. After that interval, a leader may
+/// resend its entries and ignore the first response, which the paper's leader would count.
 const NETWORK_FOR_COMMITS: Network = Network { jitter_us: 20_000, ..NETWORK };
-const STRIDE: Nanos = NETWORK.delay_us as Nanos * 1_000 - 1;
-/// The time in which a node answers. No other message may arrive this long before or after.
-const QUIET: Nanos = 3 * MILLISECOND;
-/// Then a new cluster begins, which keeps terms and indexes small.
+const POLL_INTERVAL: Nanos = NETWORK.delay_us as Nanos * 1_000 - 1;
+/// The time that a node takes to respond. No other message may arrive within this time before or
+/// after the chosen one.
+const QUIET_PERIOD: Nanos = 3 * MILLISECOND;
+/// The length of one run. The search then starts a new cluster, which keeps terms and indexes
+/// small.
 const RUN_TIME: Nanos = 20_000 * MILLISECOND;
-/// The first situations of all runs are alike, so a random part of this time is skipped.
-const SKIPPED_MAX: Nanos = 5_000 * MILLISECOND;
-/// It only ends a search that cannot succeed. Most rules occur in the first run.
+/// All runs start with similar situations, so the search skips a random initial period of up to
+/// this length.
+const WARM_UP_MAX: Nanos = 5_000 * MILLISECOND;
+/// The maximum number of runs, which only stops a search that cannot succeed. Most rules occur in
+/// the first run.
 const RUNS_MAX: usize = 100;
 
-/// The same round gives the same case. The future never waits, and can take seconds.
+/// Finds a case for the round, deterministically. The future never yields, and can block for
+/// seconds.
 ///
 /// # Errors
-/// Returns a sentence if the laboratory fails.
-pub async fn find(round: Round) -> Result<Case, String> {
-    let wanted = round.rule();
+/// Returns an error message if the laboratory fails.
+pub async fn find(round: QuizRound) -> Result<QuizCase, String> {
+    let target_rule = round.rule();
     let mut random = SplitMix64(SplitMix64(round.seed).next_u64() ^ round.number);
     for _ in 0..RUNS_MAX {
-        let earliest = FORMED + random.next_u64() % SKIPPED_MAX;
-        let search = Search::new(round.question, random.next_u64());
-        if let Some(case) = search.run(wanted, earliest).await? {
+        let earliest = BOOTSTRAP_TIME + random.next_u64() % WARM_UP_MAX;
+        let search = CaseSearch::new(round.question, random.next_u64());
+        if let Some(case) = search.run(target_rule, earliest).await? {
             return Ok(case);
         }
     }
     Err("no suitable message was sent".to_owned())
 }
 
-/// A message that is on its way.
-struct Coming {
+/// A message in flight.
+struct PendingMessage {
     flight: Flight,
     term: u64,
     message: Message,
 }
 
-struct Search {
-    local: Local,
-    faults: Faults,
+struct CaseSearch {
+    local: LocalLab,
+    faults: FaultInjector,
     lab: Lab,
-    coming: Vec<Coming>,
-    /// The recent arrivals of all messages, each with its receiver.
+    in_flight: Vec<PendingMessage>,
+    /// The arrival time and receiver of every recent message.
     arrivals: Vec<(Nanos, NodeNumber)>,
 }
 
-impl Search {
-    fn new(question: Question, seed: u64) -> Search {
-        let local = Local::new(Settings {
+impl CaseSearch {
+    fn new(question: Question, seed: u64) -> CaseSearch {
+        let local = LocalLab::new(Settings {
             seed,
             nodes: NODES,
             network: if question == Question::Commit { NETWORK_FOR_COMMITS } else { NETWORK },
@@ -77,24 +82,30 @@ impl Search {
             tuning: Tuning { pre_vote: false, ..Tuning::default() },
             ..Settings::default()
         });
-        let faults = Faults::new(question, seed);
-        Search { local, faults, lab: Lab::default(), coming: Vec::new(), arrivals: Vec::new() }
+        let faults = FaultInjector::new(question, seed);
+        CaseSearch {
+            local,
+            faults,
+            lab: Lab::default(),
+            in_flight: Vec::new(),
+            arrivals: Vec::new(),
+        }
     }
 
-    async fn run(mut self, wanted: Rule, earliest: Nanos) -> Result<Option<Case>, String> {
-        self.advance(FORMED).await?;
+    async fn run(mut self, target_rule: Rule, earliest: Nanos) -> Result<Option<QuizCase>, String> {
+        self.advance(BOOTSTRAP_TIME).await?;
         while self.lab.time < RUN_TIME {
-            self.faults.cause(&self.local, &self.lab).await?;
-            let end = self.lab.time + STRIDE;
-            let Some(coming) = self.coming.pop_if(|it| it.flight.arrives <= end) else {
+            self.faults.inject_due(&self.local, &self.lab).await?;
+            let end = self.lab.time + POLL_INTERVAL;
+            let Some(pending) = self.in_flight.pop_if(|it| it.flight.arrives <= end) else {
                 self.advance(end - 1).await?;
                 continue;
             };
-            let Coming { flight, term, message } = coming;
+            let PendingMessage { flight, term, message } = pending;
             self.advance(flight.arrives - 1).await?;
             let node = self.node(flight.to).clone();
             let situation = Situation { node, from: flight.from, term, message };
-            if situation.rule() == wanted
+            if situation.rule() == target_rule
                 && flight.arrives > earliest
                 && is_suitable(&situation)
                 && let Some(case) = self.deliver(&flight, situation).await?
@@ -109,34 +120,35 @@ impl Search {
         &self.lab.nodes[usize::from(number - 1)]
     }
 
-    /// Advances time. Afterwards, the last one of the coming messages arrives first.
+    /// Advances time. Leaves `in_flight` sorted so that its last element arrives first.
     async fn advance(&mut self, time: Nanos) -> Result<(), String> {
         self.local.run_to(time)?;
         let frame = self.local.frame();
         self.lab = frame.lab;
-        let delivered = frame.records.iter().filter(|it| matches!(it.what, What::Delivered { .. }));
+        let delivered =
+            frame.records.iter().filter(|it| matches!(it.what, TraceEventKind::Delivered { .. }));
         self.arrivals.extend(delivered.map(|record| (record.at, record.node)));
-        self.arrivals.retain(|(at, _)| at + 2 * QUIET >= time);
+        self.arrivals.retain(|(at, _)| at + 2 * QUIET_PERIOD >= time);
         for flight in frame.sent.into_iter().filter(|it| !it.lost && it.arrives > time) {
-            if let Some(mut coming) = self.read(flight).await {
-                self.faults.delay(&self.local, &mut coming.flight).await;
-                self.coming.push(coming);
+            if let Some(mut pending) = self.decode_message(flight).await {
+                self.faults.maybe_delay(&self.local, &mut pending.flight).await;
+                self.in_flight.push(pending);
             }
         }
-        self.coming.retain(|it| it.flight.arrives > time);
-        self.coming.sort_by_key(|it| std::cmp::Reverse(it.flight.arrives));
+        self.in_flight.retain(|it| it.flight.arrives > time);
+        self.in_flight.sort_by_key(|it| std::cmp::Reverse(it.flight.arrives));
         Ok(())
     }
 
     async fn exchange(&self, id: PacketId) -> Option<Exchange> {
-        match self.local.look(Look::Exchange(id)).await {
-            Ok(Seen::Exchange(exchange)) => Some(*exchange),
+        match self.local.query(Query::Exchange(id)).await {
+            Ok(QueryResult::Exchange(exchange)) => Some(*exchange),
             _ => None,
         }
     }
 
-    /// The fields of a message that was just sent, if a question can be about it.
-    async fn read(&self, flight: Flight) -> Option<Coming> {
+    /// Decodes a message that was just sent. Returns `None` if no quiz question can be about it.
+    async fn decode_message(&self, flight: Flight) -> Option<PendingMessage> {
         let is_success = flight.raft? == RaftMessage::AppendResponse(AppendResult::Success);
         let request =
             if is_success { self.exchange(flight.id).await?.request.raft } else { flight.raft };
@@ -144,7 +156,7 @@ impl Search {
         let (term, previous, last) = match request? {
             RaftMessage::RequestVote { term, last } if flight.message.kind == MessageKind::Vote => {
                 let message = Message::RequestVote { last: entry(last?) };
-                return Some(Coming { flight, term, message });
+                return Some(PendingMessage { flight, term, message });
             }
             RaftMessage::AppendEntries { term, previous: Some(previous), entries, .. } => {
                 (term, entry(previous), previous.index + entries)
@@ -152,22 +164,22 @@ impl Search {
             _ => return None,
         };
         if is_success {
-            return Some(Coming { flight, term, message: Message::Stored { index: last } });
+            return Some(PendingMessage { flight, term, message: Message::Stored { index: last } });
         }
         // A leader's entries do not change during its term.
         let leader = Some(self.node(flight.from)).filter(|node| node.term == term)?;
         let own = |index| Some(Entry { index, term: leader.log.term(index)? });
         let entries = (previous.index + 1..=last).map(own).collect::<Option<_>>()?;
-        Some(Coming { flight, term, message: Message::AppendEntries { previous, entries } })
+        Some(PendingMessage { flight, term, message: Message::AppendEntries { previous, entries } })
     }
 
-    /// Lets the message arrive. Returns `None` unless it alone has caused the node's decision.
+    /// Delivers the message. Returns `None` unless it was the sole cause of the node's decision.
     async fn deliver(
         &mut self,
         flight: &Flight,
         situation: Situation,
-    ) -> Result<Option<Case>, String> {
-        self.advance(flight.arrives + QUIET).await?;
+    ) -> Result<Option<QuizCase>, String> {
+        self.advance(flight.arrives + QUIET_PERIOD).await?;
         let arrivals = self.arrivals.iter().filter(|(_, node)| *node == flight.to);
         let is_alone = arrivals.map(|(at, _)| *at).eq([flight.arrives]);
         let after = self.node(flight.to).clone();
@@ -177,7 +189,7 @@ impl Search {
             return Ok(None);
         };
         let refusal = refusal.and_then(|record| match record.what {
-            What::Node(Event::Note(Note::VoteRefused { why, .. })) => Some(why),
+            TraceEventKind::Node(Event::Note(Note::VoteRefused { why, .. })) => Some(why),
             _ => None,
         });
         let decision = match answer.raft {
@@ -192,24 +204,27 @@ impl Search {
             _ => return Ok(None),
         };
         let run = self.local.link(Some(flight.arrives - 1))?;
-        Ok(Some(Case { situation, decision, refusal, after, run }))
+        Ok(Some(QuizCase { situation, decision, refusal, after, run }))
     }
 }
 
-fn is_beyond_the_paper(refusal: &VoteRefusal) -> bool {
-    use VoteRefusal::{HasVoted, OlderLog, OlderTerm};
+fn is_beyond_the_paper(refusal: &VoteRejection) -> bool {
+    use VoteRejection::{HasVoted, OlderLog, OlderTerm};
     !matches!(refusal, HasVoted { .. } | OlderLog { .. } | OlderTerm { .. })
 }
 
-/// Whether the page can show all that matters, and the node's variables are those of the paper.
+/// Whether the web UI can show all relevant entries, and the node's state can be described by the
+/// Raft paper's variables.
 fn is_suitable(situation: &Situation) -> bool {
     let Situation { node, term, message, .. } = situation;
-    let fits = situation.columns().contains(situation.needed().start());
-    let is_synced = node.log.durable == node.log.next();
+    let fits = situation.visible_indexes().contains(situation.relevant_indexes().start());
+    let is_synced = node.log.durable == node.log.next_index();
     let is_plain = match message {
-        // The node and the paper check in different orders, so only one reason may apply.
-        Message::RequestVote { last } if *term <= node.term && *last < situation.last() => false,
-        // A node that learns of a term in another way than by voting gives no vote in it.
+        // Coracle and the paper check in different orders, so allow only one reason for rejection.
+        Message::RequestVote { last } if *term <= node.term && *last < situation.last_entry() => {
+            false
+        }
+        // A node that learns of a term other than by voting grants no vote in that term.
         Message::RequestVote { .. } if *term == node.term => {
             node.leader.is_none() && node.voted_for.is_some()
         }

@@ -5,28 +5,29 @@
 //! break ties by member ID and so hide the effect of randomness.
 
 use coracle_core::trace::{Event, Role};
-use coracle_lab::looks::{EventsOf, Look, Seen};
 use coracle_lab::protocol::{
-    Action, Lab, MILLISECOND, Nanos, Network, NodeNumber, Settings, StorageKind, Tuning, What,
+    Action, Lab, MILLISECOND, Nanos, Network, NodeNumber, Settings, StorageKind, TraceEventKind,
+    Tuning,
 };
+use coracle_lab::queries::{EventsQuery, Query, QueryResult};
 use serde::{Deserialize, Serialize};
 
 use crate::play::Laboratory;
-use crate::play::local::Local;
+use crate::play::local::LocalLab;
 
 pub const NODES: NodeNumber = 5;
 pub const MAJORITY: usize = NODES as usize / 2 + 1;
 /// The first leader, which crashes.
-pub const CRASHED: NodeNumber = 3;
-/// The number of trials for each spread. Their seeds are 1 to this number.
+pub const FIRST_LEADER: NodeNumber = 3;
+/// The number of trials for each timeout spread. Their seeds run from 1 to this number.
 pub const TRIALS: usize = 100;
 
 const ELECTION_MS: u32 = 150;
 /// Nodes wait between 1.1 and 2 election timeouts.
 pub const SHORTEST_TIMEOUT_MS: u32 = ELECTION_MS * 11 / 10;
 pub const SPREAD_MAX_MS: u32 = 2 * ELECTION_MS - SHORTEST_TIMEOUT_MS;
-/// A trial gives up this long after the crash.
-pub const LIMIT_MS: u32 = 800;
+/// A trial times out this long after the crash.
+pub const TRIAL_TIMEOUT_MS: u32 = 800;
 /// The learner's goal is a spread with fewer split votes than this.
 pub const SPLIT_VOTES_GOAL: usize = 15;
 
@@ -34,11 +35,12 @@ const HEARTBEAT_MS: u32 = 70;
 /// A round trip takes about 15 ms, like the paper's broadcast time.
 const NETWORK: Network =
     Network { delay_us: 6_000, jitter_us: 3_000, loss_ppm: 0, duplicate_ppm: 0 };
-/// The time for the nodes to start, and then for the first leader to replicate the bootstrap.
+/// The time allowed for the nodes to start, and then for the first leader to replicate the
+/// bootstrap entries.
 const START_MS: u32 = 5;
 const WARM_UP_MS: u32 = 170;
-/// How often a trial looks for the new leader. The result has the exact time.
-const STRIDE_MS: u32 = 40;
+/// How often a trial polls for a new leader. The reported election time is exact regardless.
+const POLL_INTERVAL_MS: u32 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
@@ -53,18 +55,17 @@ pub struct Election {
     pub seed: u64,
     /// The term of the crashed leader.
     pub first_term: u64,
-    /// One for each later term. If there is a winner, it won the last one.
-    pub rounds: Vec<Round>,
+    /// One round for each term after the crash. The winner, if any, won the last round.
+    pub rounds: Vec<ElectionRound>,
     pub winner: Option<Winner>,
-    /// The run up to the crash, as the part of an address that begins with `#`. The election
-    /// follows when time continues.
+    /// The run up to the crash, as a URL fragment. The election follows when time is resumed.
     pub link: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Round {
+pub struct ElectionRound {
     pub term: u64,
-    /// In the order in which they were cast. A candidate votes for itself.
+    /// The votes in the order in which they were cast, including each candidate's vote for itself.
     pub votes: Vec<Vote>,
 }
 
@@ -86,12 +87,12 @@ pub enum RoundResult {
     Won(NodeNumber),
     /// Several nodes campaigned, and none of them won.
     Split,
-    /// A higher term or the end of the trial cut it short.
+    /// The round was interrupted by a higher term or by the end of the trial.
     Undecided,
 }
 
-impl Round {
-    /// The votes with which nodes started their campaigns.
+impl ElectionRound {
+    /// The votes that candidates cast for themselves when they started to campaign.
     pub fn campaigns(&self) -> impl Iterator<Item = &Vote> {
         self.votes.iter().filter(|vote| vote.voter == vote.candidate)
     }
@@ -101,18 +102,18 @@ impl Round {
     }
 
     /// Whether no candidate can reach a majority, even with the votes that are still missing.
-    fn is_hopeless(&self) -> bool {
+    fn cannot_be_won(&self) -> bool {
         let missing = (usize::from(NODES) - 1).saturating_sub(self.votes.len());
         self.campaigns().all(|it| self.votes_for(it.candidate) + missing < MAJORITY)
     }
 }
 
 impl Election {
-    pub fn result(&self, round: &Round) -> RoundResult {
+    pub fn result(&self, round: &ElectionRound) -> RoundResult {
         let is_last = self.rounds.last().is_some_and(|last| last.term == round.term);
         match self.winner {
             Some(winner) if is_last => RoundResult::Won(winner.node),
-            None if is_last && !round.is_hopeless() => RoundResult::Undecided,
+            None if is_last && !round.cannot_be_won() => RoundResult::Undecided,
             _ if round.campaigns().count() > 1 => RoundResult::Split,
             _ => RoundResult::Undecided,
         }
@@ -122,9 +123,9 @@ impl Election {
         self.rounds.iter().filter(|round| self.result(round) == RoundResult::Split).count()
     }
 
-    /// The time without a leader, or the limit if none was elected.
+    /// How long the cluster had no leader, or the trial's timeout if none was elected.
     pub fn duration_ms(&self) -> f64 {
-        self.winner.map_or(LIMIT_MS.into(), |winner| winner.at_ms)
+        self.winner.map_or(TRIAL_TIMEOUT_MS.into(), |winner| winner.at_ms)
     }
 }
 
@@ -143,20 +144,21 @@ impl Trial {
         }
     }
 
-    /// Runs the trial. The future never waits.
+    /// Runs the trial. The future never yields.
     ///
     /// # Errors
-    /// Returns the laboratory's sentence.
+    /// Returns the laboratory's error message.
     pub async fn run(self) -> Result<Election, String> {
-        let local = Local::new(self.settings());
+        let local = LocalLab::new(self.settings());
         local.run(START_MS).await?;
-        // Without randomness, the nodes would not elect their first leader either.
-        local.act(Action::Elect(CRASHED)).await?;
+        // Force the first election, which would also fail without randomized timeouts.
+        local.act(Action::Elect(FIRST_LEADER)).await?;
         local.run(WARM_UP_MS).await?;
         let before = local.state().await?;
-        let leader = before.nodes.iter().find(|it| it.id == CRASHED && it.role == Role::Leader);
+        let leader =
+            before.nodes.iter().find(|it| it.id == FIRST_LEADER && it.role == Role::Leader);
         let first_term = leader.ok_or("the cluster did not elect its first leader")?.term;
-        local.act(Action::Crash(CRASHED)).await?;
+        local.act(Action::Crash(FIRST_LEADER)).await?;
         let mut election = Election {
             seed: self.seed,
             first_term,
@@ -165,14 +167,16 @@ impl Trial {
             link: String::new(),
         };
         let mut read = None;
-        for _ in 0..LIMIT_MS / STRIDE_MS {
-            local.run(STRIDE_MS).await?;
-            let wanted = EventsOf { after: read, node: None, limit: u32::MAX };
-            let Seen::Events(events) = local.look(Look::Events(wanted)).await? else { continue };
+        for _ in 0..TRIAL_TIMEOUT_MS / POLL_INTERVAL_MS {
+            local.run(POLL_INTERVAL_MS).await?;
+            let query = EventsQuery { after: read, node: None, limit: u32::MAX };
+            let QueryResult::Events(events) = local.query(Query::Events(query)).await? else {
+                continue;
+            };
             read = Some(events.last);
             for record in events.events.iter().map(|told| &told.record) {
-                if let What::Node(event) = &record.what {
-                    election.note(&before, record.node, record.at, event);
+                if let TraceEventKind::Node(event) = &record.what {
+                    election.record_event(&before, record.node, record.at, event);
                 }
             }
             if election.winner.is_some() {
@@ -184,8 +188,9 @@ impl Trial {
 }
 
 impl Election {
-    /// `crash` is the cluster at the moment of the crash.
-    fn note(&mut self, crash: &Lab, node: NodeNumber, at: Nanos, event: &Event) {
+    /// Records a vote or an election win. `crash` is the state of the cluster at the time of the
+    /// crash.
+    fn record_event(&mut self, crash: &Lab, node: NodeNumber, at: Nanos, event: &Event) {
         if at <= crash.time || self.winner.is_some() {
             return;
         }
@@ -204,7 +209,7 @@ impl Election {
                 match self.rounds.iter_mut().find(|round| round.term == term) {
                     Some(round) if round.votes.iter().any(|it| it.voter == node) => {}
                     Some(round) => round.votes.push(vote),
-                    None => self.rounds.push(Round { term, votes: vec![vote] }),
+                    None => self.rounds.push(ElectionRound { term, votes: vec![vote] }),
                 }
             }
             _ => {}

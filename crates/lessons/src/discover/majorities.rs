@@ -14,13 +14,14 @@ pub enum Side {
     B,
 }
 
-/// The learner's answer to "What is the smallest size at which the groups must overlap?"
+/// The verdict on the learner's answer to "What is the smallest size at which the groups must
+/// overlap?"
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Two groups of this size fit side by side.
+    /// Two groups of this size can be disjoint.
     TooSmall,
     Right,
-    /// They must overlap, but so must smaller ones.
+    /// Groups of this size must overlap, but so must smaller ones.
     TooLarge,
 }
 
@@ -31,9 +32,9 @@ pub struct Puzzle {
     /// The members of each group, in the order in which they were picked.
     a: Vec<NodeNumber>,
     b: Vec<NodeNumber>,
-    /// The fewest shared nodes that the learner has achieved for each size.
+    /// The smallest overlap that the learner has achieved for each group size.
     pub fewest_shared: BTreeMap<NodeNumber, usize>,
-    /// The answer for the current size, until the learner changes something.
+    /// The verdict on the current size. Cleared when the learner changes anything.
     pub verdict: Option<Verdict>,
 }
 
@@ -56,12 +57,12 @@ impl Puzzle {
         [&self.a, &self.b].iter().all(|group| group.len() == usize::from(self.size))
     }
 
-    /// Keeps as many of the picked nodes as fit.
+    /// Changes the group size, keeping as many of the picked nodes as fit.
     pub fn resize(&mut self, size: NodeNumber) {
         self.size = size.clamp(1, self.nodes);
         self.a.truncate(self.size.into());
         self.b.truncate(self.size.into());
-        self.changed();
+        self.on_change();
     }
 
     /// Adds a node to a group or removes it. A full group drops its oldest node to make room.
@@ -73,11 +74,12 @@ impl Puzzle {
             group.push(node);
             group.drain(..group.len().saturating_sub(self.size.into()));
         }
-        self.changed();
+        self.on_change();
     }
 
-    /// Judges the current size. If it is too small, the groups become a counterexample.
-    pub fn answer(&mut self) {
+    /// Submits the current size as the answer. If it is too small, the groups are set to a
+    /// counterexample.
+    pub fn submit(&mut self) {
         let verdict = match self.size.cmp(&(self.nodes / 2 + 1)) {
             std::cmp::Ordering::Less => Verdict::TooSmall,
             std::cmp::Ordering::Equal => Verdict::Right,
@@ -86,12 +88,12 @@ impl Puzzle {
         if verdict == Verdict::TooSmall && !(self.is_full() && self.shared().is_empty()) {
             self.a = (1..=self.size).collect();
             self.b = (self.size + 1..=2 * self.size).collect();
-            self.changed();
+            self.on_change();
         }
         self.verdict = Some(verdict);
     }
 
-    fn changed(&mut self) {
+    fn on_change(&mut self) {
         self.verdict = None;
         if self.is_full() {
             let shared = self.shared().len();
@@ -116,7 +118,7 @@ mod tests {
             for size in 1..=nodes {
                 let mut puzzle = Puzzle::new(nodes);
                 puzzle.resize(size);
-                puzzle.answer();
+                puzzle.submit();
                 let expected = match (must_overlap(size), must_overlap(size - 1)) {
                     (false, _) => Verdict::TooSmall,
                     (true, false) => Verdict::Right,

@@ -1,4 +1,4 @@
-//! The file that a student hands in. A student can edit all of it.
+//! The file that a student submits. It is untrusted: a student can edit any part of it.
 
 use std::collections::BTreeMap;
 
@@ -6,41 +6,44 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::link::TASKS_MAX;
-use super::tidy;
+use super::sanitize_name;
 
-/// The field that says what the file is, and in which version.
-const FORMAT: &str = "coracle_homework";
+/// The JSON field that identifies a homework file and holds its format version.
+const FORMAT_FIELD: &str = "coracle_homework";
 pub const FILE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandIn {
+pub struct Submission {
     pub name: String,
-    /// The link that the student has used, after its `#`. A progress file has none.
+    /// The URL fragment of the homework link that the student used. `None` in a file from "Export
+    /// progress".
     pub homework: Option<String>,
-    /// By `LESSON/STEP`.
-    pub tasks: BTreeMap<String, Work>,
+    /// The work on each task, keyed by `LESSON/STEP`.
+    pub tasks: BTreeMap<String, TaskWork>,
 }
 
 /// A student's work on one task. The browser stores it in the same form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Work {
+pub struct TaskWork {
     pub solved: bool,
-    /// The hash of the site with which it was done.
+    /// The hash of the site build on which the work was done.
     pub release: String,
-    /// The index of the latest choice before the step first ended, which shows the right one.
+    /// The student's prediction: the index of the last choice made before the step first ended and
+    /// revealed the right one.
     pub prediction: Option<usize>,
-    /// Whether the step has never ended. Releases up to 0.6.0 stored work only when it had.
+    /// Whether the prediction can still change, because the step has never ended. Releases up to
+    /// 0.6.0 stored work only after the step had ended.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_prediction_open: bool,
     /// The solution, or else the latest attempt.
-    pub answer: Option<Evidence>,
+    pub answer: Option<StudentAnswer>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Evidence {
-    /// The commands and actions of a step, as [`crate::play::moment`] encodes them.
+pub enum StudentAnswer {
+    /// The commands and actions of a step, as [`crate::play::run_link`] encodes them.
     Run(String),
     Moves(Vec<String>),
     Code(String),
@@ -48,62 +51,63 @@ pub enum Evidence {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadFile {
-    /// It is JSON of another kind.
-    Other,
-    Damaged,
-    Newer,
+    /// The file is valid JSON, but not a homework file.
+    NotHomework,
+    Corrupt,
+    NewerFormat,
     TooLarge,
 }
 
-/// Why a file in a ZIP gets no row in the table.
+/// Why a file in a ZIP archive is left out of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Skip {
-    NoHomework,
-    /// It is a ZIP itself.
-    Nested,
-    /// It is encrypted, or compressed by a rare method.
-    Locked,
+pub enum SkipReason {
+    NotHomework,
+    /// The file is itself a ZIP archive.
+    NestedArchive,
+    /// The file is encrypted, or uses an unsupported compression method.
+    Unreadable,
 }
 
-/// Why a whole ZIP is refused.
+/// Why a whole ZIP archive is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadArchive {
-    Damaged,
+    Corrupt,
     TooLarge,
     TooManyFiles,
     UnpacksTooLarge,
 }
 
-impl HandIn {
-    pub fn write(&self) -> String {
+impl Submission {
+    pub fn to_json(&self) -> String {
         let mut file = serde_json::json!(self);
-        file[FORMAT] = 1.into();
+        file[FORMAT_FIELD] = 1.into();
         format!("{file:#}\n")
     }
 
     /// # Errors
-    /// If it is no complete file of this version.
-    pub fn read(text: &str) -> Result<HandIn, BadFile> {
+    /// Fails unless the text is a complete homework file in this format version.
+    pub fn from_json(text: &str) -> Result<Submission, BadFile> {
         // Some editors add a byte order mark.
         let text = text.trim_start_matches('\u{feff}');
-        let file: Value = serde_json::from_str(text).map_err(|_| BadFile::Damaged)?;
-        let read: HandIn = match file[FORMAT].as_u64() {
-            Some(1) => serde_json::from_value(file).map_err(|_| BadFile::Damaged)?,
-            Some(2..) => return Err(BadFile::Newer),
-            _ => return Err(BadFile::Other),
+        let file: Value = serde_json::from_str(text).map_err(|_| BadFile::Corrupt)?;
+        let read: Submission = match file[FORMAT_FIELD].as_u64() {
+            Some(1) => serde_json::from_value(file).map_err(|_| BadFile::Corrupt)?,
+            Some(2..) => return Err(BadFile::NewerFormat),
+            _ => return Err(BadFile::NotHomework),
         };
-        let name = tidy(&read.name);
+        let name = sanitize_name(&read.name);
         if name.is_empty() || read.homework.is_none() || read.tasks.len() > TASKS_MAX {
-            return Err(BadFile::Damaged);
+            return Err(BadFile::Corrupt);
         }
-        Ok(HandIn { name, ..read })
+        Ok(Submission { name, ..read })
     }
 }
 
-impl Work {
-    /// Records a solution. An earlier one stays if it has fewer moves in the same release.
-    pub fn solve(&mut self, answer: Evidence, release: String) {
-        if let (Some(Evidence::Moves(old)), Evidence::Moves(new)) = (&self.answer, &answer)
+impl TaskWork {
+    /// Records a solution. An earlier solution from the same release is kept if it has fewer moves.
+    pub fn record_solution(&mut self, answer: StudentAnswer, release: String) {
+        if let (Some(StudentAnswer::Moves(old)), StudentAnswer::Moves(new)) =
+            (&self.answer, &answer)
             && self.solved
             && old.len() < new.len()
             && self.release == release
@@ -114,29 +118,29 @@ impl Work {
     }
 
     /// Records an attempt that has not solved the task. It never replaces a solution.
-    pub fn attempt(&mut self, answer: Evidence, release: String) {
+    pub fn record_attempt(&mut self, answer: StudentAnswer, release: String) {
         if !self.solved {
             (self.release, self.answer) = (release, Some(answer));
         }
     }
 
-    /// Records the student's choice, unless the step has already shown the right one.
-    pub fn predict(&mut self, choice: Option<usize>, has_ended: bool) {
+    /// Records the student's prediction, unless the step has already revealed the right choice.
+    pub fn record_prediction(&mut self, choice: Option<usize>, has_ended: bool) {
         if self.is_prediction_open {
             self.prediction = choice.or(self.prediction);
             self.is_prediction_open = !has_ended;
         }
     }
 
-    /// Whether it has a run or moves that the student's browser did not credit. Code is different:
-    /// a draft can be right although the student never tested it.
+    /// Whether the work is a run or a list of moves that the student's browser did not accept as a
+    /// solution. Code never counts as failed, because an untested draft can be correct.
     pub fn is_failed_attempt(&self) -> bool {
-        !self.solved && matches!(self.answer, Some(Evidence::Run(_) | Evidence::Moves(_)))
+        !self.solved && matches!(self.answer, Some(StudentAnswer::Run(_) | StudentAnswer::Moves(_)))
     }
 
     pub fn code(&self) -> Option<&str> {
         match &self.answer {
-            Some(Evidence::Code(code)) => Some(code),
+            Some(StudentAnswer::Code(code)) => Some(code),
             _ => None,
         }
     }

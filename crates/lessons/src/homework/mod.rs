@@ -2,11 +2,11 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`link`] | the teacher's link, and the variants that a name gets |
-//! | [`mod@file`] | the file that a student hands in |
-//! | [`replay`] | plays a student's moves or commands on the teacher's set-up |
+//! | [`link`] | the teacher's link, and each student's incident variants |
+//! | [`mod@file`] | a student's submission |
+//! | [`replay`] | replays a student's moves or commands on the teacher's setup |
 //! | [`table`] | the marks of a class |
-//! | [`csv`] | text for a spreadsheet |
+//! | [`csv`] | CSV export |
 
 pub mod csv;
 pub mod file;
@@ -19,24 +19,27 @@ pub const NAME_MAX: usize = 80;
 /// The maximum number of characters of a file's path.
 const PATH_MAX: usize = 1_000;
 
-/// Whether it is a space, ends a line, or reverses the text after it.
-fn is_gap(sign: char) -> bool {
-    let sets_direction = matches!(sign, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    sign.is_whitespace() || sign.is_control() || sets_direction
+/// Whether a character is whitespace, a control character or a bidirectional text control.
+fn is_invisible(character: char) -> bool {
+    let sets_direction = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    character.is_whitespace() || character.is_control() || sets_direction
 }
 
-/// A file's path on one line, without invisible signs.
-pub fn tidy_path(path: &str) -> String {
-    path.chars().take(PATH_MAX).map(|sign| if is_gap(sign) { ' ' } else { sign }).collect()
+/// Truncates a file path, and replaces line breaks and invisible characters with spaces.
+pub fn sanitize_path(path: &str) -> String {
+    path.chars()
+        .take(PATH_MAX)
+        .map(|character| if is_invisible(character) { ' ' } else { character })
+        .collect()
 }
 
-/// A name or a title on one line, without invisible signs.
-pub fn tidy(name: &str) -> String {
+/// Truncates a name or title, and collapses whitespace and invisible characters to single spaces.
+pub fn sanitize_name(name: &str) -> String {
     let short: String = name.trim().chars().take(NAME_MAX).collect();
-    short.split(is_gap).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
+    short.split(is_invisible).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-/// The two parts of `LESSON/STEP`. The lesson can be an address.
-pub fn lesson_and_step(place: &str) -> (&str, &str) {
-    place.rsplit_once('/').unwrap_or(("", place))
+/// Splits `LESSON/STEP` into its two parts. The lesson can be a URL.
+pub fn split_step_key(step_key: &str) -> (&str, &str) {
+    step_key.rsplit_once('/').unwrap_or(("", step_key))
 }

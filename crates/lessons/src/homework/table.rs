@@ -1,37 +1,37 @@
-//! The marks of a class: a row for each file, and a column for each task.
+//! The grading table of a class: a row for each submitted file, and a column for each task.
 
 use std::collections::BTreeMap;
 
-use super::file::{BadFile, Evidence, HandIn, Work};
+use super::file::{BadFile, StudentAnswer, Submission, TaskWork};
 use super::link::Homework;
-use super::replay::{Finding, Outcome};
+use super::replay::{ReplayOutcome, ReplayVerdict};
 use crate::lesson::Task;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// `LESSON/STEP`.
-    pub place: String,
+    /// The task, as `LESSON/STEP`.
+    pub step_key: String,
     pub title: String,
-    /// `None` if the page has no such task.
+    /// The task's definition, or `None` if the site has no such task.
     pub task: Option<Task>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct File {
-    /// For a file from a ZIP, its whole path in there.
+pub struct SubmittedFile {
+    /// The file name, or the full path within the archive for a file from a ZIP.
     pub name: String,
-    pub content: Result<HandIn, BadFile>,
+    pub content: Result<Submission, BadFile>,
 }
 
-/// An answer to check. Equal answers of several students are checked once.
+/// An answer to check. Identical answers from several students are checked only once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Check {
-    pub place: String,
+pub struct AnswerCheck {
+    pub step_key: String,
     pub variant: Option<u64>,
-    pub answer: Evidence,
+    pub answer: StudentAnswer,
 }
 
-pub type Outcomes = BTreeMap<Check, Outcome>;
+pub type Outcomes = BTreeMap<AnswerCheck, ReplayOutcome>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
@@ -42,12 +42,12 @@ pub enum Mark {
     NotDone,
 }
 
-/// What a teacher should know about a whole file.
+/// A note for the teacher about a whole file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remark {
     Unreadable(BadFile),
-    Progress,
-    /// It is homework, and the teacher has given no link.
+    ProgressFile,
+    /// The file is a homework submission, but the teacher has not entered the homework link.
     NeedsLink,
     OtherHomework,
     SameName,
@@ -55,13 +55,14 @@ pub enum Remark {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cell {
-    pub work: Work,
-    pub check: Option<Check>,
+    pub work: TaskWork,
+    pub check: Option<AnswerCheck>,
     /// Whether the file cannot be read, or the task is unknown.
     pub is_unknown: bool,
     pub is_other_release: bool,
     pub is_prediction_right: Option<bool>,
-    /// Cells of a column with the same number have equal code. The first group is 1.
+    /// The "Same code" group, numbered from 1. Cells in a column that share a group have the same
+    /// code.
     pub code_group: Option<usize>,
 }
 
@@ -80,12 +81,12 @@ pub struct Table {
 }
 
 impl Cell {
-    fn new(column: &Column, work: Work, variant: Option<u64>, release: &str) -> Cell {
+    fn new(column: &Column, work: TaskWork, variant: Option<u64>, release: &str) -> Cell {
         let Some(task) = &column.task else {
             return Cell { is_unknown: work.solved, work, ..Cell::default() };
         };
         let variant = variant.filter(|_| task.incident.is_some());
-        let check = |answer| Check { place: column.place.clone(), variant, answer };
+        let check = |answer| AnswerCheck { step_key: column.step_key.clone(), variant, answer };
         let predicted = task.predict.as_ref().zip(work.prediction);
         Cell {
             check: work.answer.clone().map(check),
@@ -96,7 +97,7 @@ impl Cell {
         }
     }
 
-    pub fn outcome<'a>(&self, outcomes: &'a Outcomes) -> Option<&'a Outcome> {
+    pub fn outcome<'a>(&self, outcomes: &'a Outcomes) -> Option<&'a ReplayOutcome> {
         outcomes.get(self.check.as_ref()?)
     }
 
@@ -107,38 +108,50 @@ impl Cell {
             _ if self.work.is_failed_attempt() => Mark::Failed,
             None if self.work.solved => Mark::Claimed,
             None => Mark::NotDone,
-            Some(Finding::Solved) => Mark::Checked,
-            Some(Finding::WithoutMoves) => Mark::Claimed,
-            Some(Finding::Damaged | Finding::TooLong | Finding::Trouble(_)) => Mark::NotCheckable,
-            // Another release may elect another leader, so that a right answer fails here.
+            Some(ReplayVerdict::Solved) => Mark::Checked,
+            Some(ReplayVerdict::WithoutMoves) => Mark::Claimed,
+            Some(ReplayVerdict::Damaged | ReplayVerdict::TooLong | ReplayVerdict::Trouble(_)) => {
+                Mark::NotCheckable
+            }
+            // Another release may elect a different leader, which can make a correct answer fail
+            // here.
             Some(_) if self.is_other_release => Mark::NotCheckable,
-            Some(Finding::Missed(_) | Finding::WrongCode(_) | Finding::OtherTask) => Mark::Failed,
+            Some(
+                ReplayVerdict::Missed(_) | ReplayVerdict::WrongCode(_) | ReplayVerdict::OtherTask,
+            ) => Mark::Failed,
         }
     }
 
     /// The number of moves in a challenge, or of commands and actions in a replayed step.
-    pub fn moves(&self, outcomes: &Outcomes) -> Option<usize> {
+    pub fn move_count(&self, outcomes: &Outcomes) -> Option<usize> {
         match &self.work.answer {
-            Some(Evidence::Moves(moves)) => Some(moves.len()),
+            Some(StudentAnswer::Moves(moves)) => Some(moves.len()),
             _ => self.outcome(outcomes).filter(|it| it.run.is_some()).map(|it| it.actions.len()),
         }
     }
 }
 
 impl Row {
-    fn new(file: &File, homework: Option<&Homework>, columns: &[Column], release: &str) -> Row {
+    fn new(
+        file: &SubmittedFile,
+        homework: Option<&Homework>,
+        columns: &[Column],
+        release: &str,
+    ) -> Row {
         let content = file.content.as_ref();
         let remark = match (content.map(|it| &it.homework), homework) {
             (Err(bad), _) => Some(Remark::Unreadable(*bad)),
-            (Ok(None), _) => Some(Remark::Progress),
+            (Ok(None), _) => Some(Remark::ProgressFile),
             (Ok(Some(_)), None) => Some(Remark::NeedsLink),
-            (Ok(Some(link)), Some(set)) => (*link != set.write()).then_some(Remark::OtherHomework),
+            (Ok(Some(link)), Some(set)) => {
+                (*link != set.to_fragment()).then_some(Remark::OtherHomework)
+            }
         };
         let name = content.map_or(&file.name, |content| &content.name).clone();
         let cell = |column: &Column| match content {
             Ok(content) if remark != Some(Remark::NeedsLink) => {
-                let work = content.tasks.get(&column.place).cloned().unwrap_or_default();
-                let variant = homework.map(|it| it.student(&name).variant(&column.place));
+                let work = content.tasks.get(&column.step_key).cloned().unwrap_or_default();
+                let variant = homework.map(|it| it.student(&name).variant(&column.step_key));
                 Cell::new(column, work, variant, release)
             }
             _ => Cell { is_unknown: true, ..Cell::default() },
@@ -147,22 +160,22 @@ impl Row {
         Row { name, file: file.name.clone(), remarks: Vec::from_iter(remark), cells }
     }
 
-    /// Homework is graded only against the teacher's link.
+    /// Whether the row can be graded. A homework submission needs the teacher's link for that.
     pub fn is_graded(&self) -> bool {
         !self.remarks.contains(&Remark::NeedsLink)
     }
 
-    pub fn checked(&self, outcomes: &Outcomes) -> usize {
+    pub fn solved_count(&self, outcomes: &Outcomes) -> usize {
         self.cells.iter().filter(|cell| cell.mark(outcomes) == Mark::Checked).count()
     }
 }
 
 impl Table {
-    /// `release` is the hash of this site. The rows are sorted by name.
+    /// Builds the table, with rows sorted by name. `release` is the hash of this site build.
     pub fn new(
         homework: Option<&Homework>,
         columns: Vec<Column>,
-        files: &[File],
+        files: &[SubmittedFile],
         release: &str,
     ) -> Table {
         let row = |file| Row::new(file, homework, &columns, release);
@@ -180,34 +193,40 @@ impl Table {
         Table { columns, rows }
     }
 
-    /// The answers that have no outcome yet, row by row.
-    pub fn open<'a>(&'a self, outcomes: &Outcomes) -> impl Iterator<Item = (&'a Task, &'a Check)> {
+    /// The answers that have not been checked yet, row by row.
+    pub fn pending_checks<'a>(
+        &'a self,
+        outcomes: &Outcomes,
+    ) -> impl Iterator<Item = (&'a Task, &'a AnswerCheck)> {
         let cells = self.rows.iter().flat_map(|row| self.columns.iter().zip(&row.cells));
         let all = cells.filter_map(|(column, cell)| column.task.as_ref().zip(cell.check.as_ref()));
         all.filter(|(_, check)| !outcomes.contains_key(check))
     }
 }
 
-impl Check {
+impl AnswerCheck {
     pub fn is_code(&self) -> bool {
-        matches!(self.answer, Evidence::Code(_))
+        matches!(self.answer, StudentAnswer::Code(_))
     }
 }
 
-/// Numbers the groups of equal code. Students who have left the starting code form no group.
+/// Numbers the groups of identical code. Unchanged starter code does not form a group.
 fn group_code<'a>(cells: impl Iterator<Item = &'a mut Cell>, start: &str) {
     let mut groups: BTreeMap<String, Vec<&mut Cell>> = BTreeMap::new();
     for cell in cells {
-        groups.entry(essence(cell.work.code().unwrap_or(start))).or_default().push(cell);
+        groups.entry(normalize_code(cell.work.code().unwrap_or(start))).or_default().push(cell);
     }
-    groups.remove(&essence(start));
+    groups.remove(&normalize_code(start));
     for (index, group) in groups.into_values().filter(|group| group.len() > 1).enumerate() {
         group.into_iter().for_each(|cell| cell.code_group = Some(index + 1));
     }
 }
 
-/// Code without spacing, semicolons, and the rest of a line after `//`.
-fn essence(code: &str) -> String {
+/// Strips whitespace, semicolons and `//` comments from code.
+fn normalize_code(code: &str) -> String {
     let lines = code.lines().filter_map(|line| line.split("//").next());
-    lines.flat_map(str::chars).filter(|sign| !sign.is_whitespace() && *sign != ';').collect()
+    lines
+        .flat_map(str::chars)
+        .filter(|character| !character.is_whitespace() && *character != ';')
+        .collect()
 }

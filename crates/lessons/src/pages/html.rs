@@ -11,7 +11,7 @@ pub(super) fn escape(text: &str) -> String {
 }
 
 /// Replaces each `{{name}}` in a template by HTML, and removes the template's indentation.
-pub(super) fn fill(template: &str, values: &[(&str, &str)]) -> String {
+pub(super) fn fill_template(template: &str, values: &[(&str, &str)]) -> String {
     let template: String = template.lines().flat_map(|line| [line.trim_start(), "\n"]).collect();
     let part = |part: &str| match part.split_once("}}") {
         Some((name, rest)) => {
@@ -23,25 +23,26 @@ pub(super) fn fill(template: &str, values: &[(&str, &str)]) -> String {
     template.split("{{").map(part).collect()
 }
 
-/// The class with the colours of a term.
+/// The CSS class that gives a Raft term its colours.
 pub(super) fn term_class(term: u64) -> String {
     format!("term-{}", term % 4)
 }
 
-/// Code that is the label of one of `entries` takes the colour of that entry's term.
-pub(super) fn formatted(texts: &[Text], entries: &[&Entry]) -> String {
+/// Renders formatted text as HTML. Inline code that matches the label of one of `entries` gets the
+/// colour of that entry's term.
+pub(super) fn render_text(texts: &[Text], entries: &[&Entry]) -> String {
     let one = |text: &Text| match text {
-        Text::Plain(text) => with_terms(&escape(text)),
+        Text::Plain(text) => colour_terms(&escape(text)),
         Text::Element(tag, parts) if tag == "code" => {
             let code = plain(parts);
             let entry = entries.iter().find(|entry| entry.label == code);
             let class = entry.map(|it| format!(r#" class="{}""#, term_class(it.term)));
             format!("<code{}>{}</code>", class.unwrap_or_default(), escape(&code))
         }
-        Text::Element(tag, parts) => format!("<{tag}>{}</{tag}>", formatted(parts, entries)),
+        Text::Element(tag, parts) => format!("<{tag}>{}</{tag}>", render_text(parts, entries)),
         Text::Link(address, parts) => {
             let site = if address.starts_with('#') { "../" } else { "" };
-            format!(r#"<a href="{site}{}">{}</a>"#, escape(address), formatted(parts, entries))
+            format!(r#"<a href="{site}{}">{}</a>"#, escape(address), render_text(parts, entries))
         }
         Text::Image(_, description) => escape(description),
         Text::Buttons(_) => String::new(),
@@ -50,7 +51,7 @@ pub(super) fn formatted(texts: &[Text], entries: &[&Entry]) -> String {
 }
 
 /// Gives words such as "term 2" the colour of their term.
-fn with_terms(text: &str) -> String {
+fn colour_terms(text: &str) -> String {
     let mut parts = text.split("term ");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |before, part| {
@@ -70,10 +71,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_text_and_terms_take_their_colour() {
+    fn text_is_escaped_and_terms_are_coloured() {
         let text = [Text::Plain("<i>{{a}} a term of term 6.".to_owned())];
         assert_eq!(
-            fill("  <p>{{a}}</p>", &[("a", &formatted(&text, &[]))]),
+            fill_template("  <p>{{a}}</p>", &[("a", &render_text(&text, &[]))]),
             "<p>&lt;i&gt;{{a}} a term of <b class=\"word term-2\">term 6</b>.</p>\n"
         );
     }

@@ -2,8 +2,8 @@
 
 use coracle_lessons::question::Topic;
 
-use super::html::{CHEVRON, escape, fill, formatted};
-use super::{Head, INDEX, Page, Site};
+use super::html::{CHEVRON, escape, fill_template, render_text};
+use super::{INDEX, Page, PageMetadata, Site};
 
 pub(super) fn page(site: &Site) -> String {
     let of = |topic: Topic| site.pages.iter().filter(move |page| page.question.topic == topic);
@@ -17,7 +17,7 @@ pub(super) fn page(site: &Site) -> String {
     };
     let section = |topic: Topic| {
         let rows: String = of(topic).map(searchable).collect();
-        let (id, name, about) = (topic.id(), topic.name(), topic.about());
+        let (id, name, about) = (topic.id(), topic.name(), topic.description());
         format!(
             "<section class=\"topic\" id=\"{id}\"><header><h2>{name}</h2><p>{about}</p>\
              <svg viewBox=\"-16 -11 152 112\" aria-hidden=\"true\"><use href=\"#of-{id}\"/></svg>\
@@ -29,18 +29,18 @@ pub(super) fn page(site: &Site) -> String {
         ("jumps", &Topic::ALL.map(jump).concat()),
         ("topics", &Topic::ALL.map(section).concat()),
     ];
-    let head = Head {
+    let head = PageMetadata {
         name: INDEX,
         title: "Questions about Raft and etcd",
         description: "Short answers about elections, logs, partitions, reads, leases and locks, \
                       each shown on a live cluster.",
-        kind: "question-index",
+        asset_name: "question-index",
     };
-    site.document(&head, &fill(include_str!("index.html"), &values))
+    site.render_document(&head, &fill_template(include_str!("index.html"), &values))
 }
 
 /// A question with its short answer, as a link.
 pub(super) fn link(page: &Page) -> String {
-    let (title, answer) = (escape(&page.question.title), formatted(&page.question.answer, &[]));
+    let (title, answer) = (escape(&page.question.title), render_text(&page.question.answer, &[]));
     format!(r#"<a href="{}.html"><h3>{title}</h3><p>{answer}</p>{CHEVRON}</a>"#, page.name)
 }

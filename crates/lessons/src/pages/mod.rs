@@ -3,7 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`question`], [`index`] | the page of one question; the list of all |
-//! | [`still`], [`ring`] | the picture of the decisive step; its nodes and links |
+//! | [`still`], [`ring`] | the still image of the decisive step; its nodes and links |
 //! | [`html`] | escaping, templates and formatted text |
 
 mod html;
@@ -21,14 +21,14 @@ use coracle_lessons::question::Question;
 use coracle_lessons::question::still::Still;
 use coracle_lessons::read;
 
-use self::html::{escape, fill};
+use self::html::{escape, fill_template};
 
 /// The directory of the pages in the site.
 const DIRECTORY: &str = "questions";
 const INDEX: &str = "index";
 
 struct Page {
-    /// The name of its files in the site.
+    /// The base name of the page's files in the site.
     name: String,
     question: Question,
     still: Still,
@@ -37,11 +37,12 @@ struct Page {
 struct Site {
     pages: Vec<Page>,
     course: Vec<Entry>,
-    /// The public address without a trailing slash, if it is known.
+    /// The site's public URL without a trailing slash, if known.
     url: Option<String>,
 }
 
-/// Writes the pages for the questions in `from` below `to`. `course` is the list of lessons.
+/// Generates the pages for the questions in `from`, and writes them under `to`. `course` is the
+/// path of the lesson index.
 pub(crate) fn write(
     from: &Path,
     course: &Path,
@@ -49,7 +50,7 @@ pub(crate) fn write(
     url: Option<&str>,
 ) -> Result<(), String> {
     let course = serde_json::from_str(&load(course)?).map_err(|error| error.to_string())?;
-    let files = crate::build::files(&from.join("en"))?;
+    let files = crate::build::sorted_entries(&from.join("en"))?;
     let pages = files.iter().map(|file| page(file, from)).collect::<Result<_, _>>()?;
     let site = Site { pages, course, url: url.map(|url| url.trim_end_matches('/').to_owned()) };
     let directory = to.join(DIRECTORY);
@@ -83,29 +84,29 @@ fn page(file: &Path, from: &Path) -> Result<Page, String> {
     Ok(Page { name, question, still })
 }
 
-/// The text that the index's filter searches besides titles, answers and keywords.
+/// The body text that the index's filter searches, in addition to titles, answers and keywords.
 fn full_text(question: &Question) -> String {
     let sections = question.sections.iter().flat_map(|section| &section.text);
     let blocks = question.lead.iter().chain(sections);
     blocks.map(|block| plain(std::slice::from_ref(block)) + " ").collect()
 }
 
-/// What distinguishes the frame of one page from that of another.
-struct Head<'a> {
+/// The per-page values of the HTML document template.
+struct PageMetadata<'a> {
     name: &'a str,
     title: &'a str,
     description: &'a str,
-    /// The name of its script and its style sheet.
-    kind: &'a str,
+    /// The base name of the page's script and style sheet.
+    asset_name: &'a str,
 }
 
 impl Site {
-    fn address(&self, name: &str) -> Option<String> {
+    fn page_url(&self, name: &str) -> Option<String> {
         Some(escape(&format!("{}/{DIRECTORY}/{name}.html", self.url.as_ref()?)))
     }
 
-    fn document(&self, head: &Head<'_>, main: &str) -> String {
-        let canonical = self.address(head.name).map(|url| {
+    fn render_document(&self, head: &PageMetadata<'_>, main: &str) -> String {
+        let canonical = self.page_url(head.name).map(|url| {
             format!(
                 r#"<link rel="canonical" href="{url}"><meta property="og:url" content="{url}">"#
             )
@@ -114,18 +115,19 @@ impl Site {
             ("title", &*escape(head.title)),
             ("description", &escape(head.description)),
             ("canonical", &canonical.unwrap_or_default()),
-            ("kind", head.kind),
+            ("kind", head.asset_name),
             ("current", if head.name == INDEX { "page" } else { "true" }),
             ("main", main),
         ];
-        fill(include_str!("document.html"), &values)
+        fill_template(include_str!("document.html"), &values)
     }
 
-    /// A sitemap needs absolute addresses.
+    /// Renders the sitemap. Returns `None` if the site's URL is unknown, because a sitemap needs
+    /// absolute URLs.
     fn sitemap(&self) -> Option<String> {
         let front = format!("{}/", escape(self.url.as_ref()?));
         let names = [INDEX].into_iter().chain(self.pages.iter().map(|page| &*page.name));
-        let addresses = [front].into_iter().chain(names.filter_map(|name| self.address(name)));
+        let addresses = [front].into_iter().chain(names.filter_map(|name| self.page_url(name)));
         let urls: String = addresses.map(|it| format!("<url><loc>{it}</loc></url>\n")).collect();
         Some(format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn absolute_addresses_need_the_url_of_the_site() {
+    fn absolute_urls_require_the_site_url() {
         let (public, private) = (site(Some("https://example.org/a&b")), site(None));
         let sitemap = public.sitemap().unwrap();
         for path in ["", "questions/index.html", "questions/split-brain.html"] {

@@ -1,4 +1,5 @@
-//! The page of one question. It is complete without `www/question.js`, which adds the live cluster.
+//! Renders the page of one question. The page works without `www/question.js`, which adds the live
+//! cluster.
 
 use std::slice;
 
@@ -6,8 +7,8 @@ use coracle_lessons::lesson::{Step, Text, plain};
 use coracle_lessons::question::Section;
 use coracle_lessons::question::still::Entry;
 
-use super::html::{CHEVRON, escape, fill, formatted};
-use super::{Head, Page, Site, index, still};
+use super::html::{CHEVRON, escape, fill_template, render_text};
+use super::{Page, PageMetadata, Site, index, still};
 
 pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
     let Page { name, question, .. } = page;
@@ -20,13 +21,14 @@ pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
     let entries: Vec<&Entry> =
         page.still.nodes.iter().flat_map(|node| node.entries.iter().flatten()).collect();
     let steps = || question.story.steps.iter().enumerate();
-    let current = |at: usize| if at == question.decisive { r#" aria-current="step""# } else { "" };
+    let current =
+        |at: usize| if at == question.decisive_index { r#" aria-current="step""# } else { "" };
     let button = |(at, step): (usize, &Step)| {
         let (current, number, title) = (current(at), at + 1, escape(&step.title));
         format!(r#"<button type="button"{current}>{number} <span>{title}</span></button>"#)
     };
     let caption = |(at, step): (usize, &Step)| {
-        let (title, text) = (escape(&step.title), formatted(&step.text, &entries));
+        let (title, text) = (escape(&step.title), render_text(&step.text, &entries));
         format!("<li{}><b>{title}</b>{text}</li>\n", current(at))
     };
     let sections = question.sections.iter().map(|it| section(it, &entries));
@@ -36,9 +38,9 @@ pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
         ("topic_id", question.topic.id()),
         ("topic", question.topic.name()),
         ("title", &escape(&question.title)),
-        ("lead", &formatted(&question.lead, &[])),
-        ("moment", &formatted(&question.moment, &entries)),
-        ("decisive", &(question.decisive + 1).to_string()),
+        ("lead", &render_text(&question.lead, &[])),
+        ("moment", &render_text(&question.caption, &entries)),
+        ("decisive", &(question.decisive_index + 1).to_string()),
         ("still", &still::draw(&page.still, question)),
         ("buttons", &steps().map(button).collect::<String>()),
         ("captions", &steps().map(caption).collect::<String>()),
@@ -51,23 +53,29 @@ pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
         ("related", &question.related.iter().map(related).collect::<Result<String, _>>()?),
     ];
     let description = plain(&question.answer);
-    let head = Head { name, title: &question.title, description: &description, kind: "question" };
-    Ok(site.document(&head, &fill(include_str!("question.html"), &values)))
+    let head = PageMetadata {
+        name,
+        title: &question.title,
+        description: &description,
+        asset_name: "question",
+    };
+    Ok(site.render_document(&head, &fill_template(include_str!("question.html"), &values)))
 }
 
-/// A section that is only a list becomes a box of notes.
+/// Renders a section of the explanation. A section that consists only of a list becomes a box of
+/// notes.
 fn section(section: &Section, entries: &[&Entry]) -> String {
     let is = |text: &Text, name: &str| matches!(text, Text::Element(tag, _) if tag == name);
     let title = escape(&section.title);
     let block = |text: &Text| match text {
         Text::Element(_, parts) if is(text, "blockquote") => {
-            format!(r#"<div class="source">{}</div>"#, formatted(parts, &[]))
+            format!(r#"<div class="source">{}</div>"#, render_text(parts, &[]))
         }
         _ if is(text, "table") => format!(
             r#"<div class="table" role="group" aria-label="{title}" tabindex="0">{}</div>"#,
-            formatted(slice::from_ref(text), entries)
+            render_text(slice::from_ref(text), entries)
         ),
-        _ => formatted(slice::from_ref(text), entries),
+        _ => render_text(slice::from_ref(text), entries),
     };
     let passage = |texts: &[Text]| {
         format!("<div class=\"passage\">{}</div>\n", texts.iter().map(block).collect::<String>())

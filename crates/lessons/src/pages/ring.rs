@@ -10,11 +10,11 @@ use super::html::{escape, term_class};
 const WIDTH: f64 = 504.0;
 const CENTRE: Point = Point { x: WIDTH / 2.0, y: 228.0 };
 const RADIUS: f64 = 146.0;
-/// Longer values do not fit into a node.
-const VALUE_LETTERS_MAX: usize = 7;
+/// The length of the longest value that fits inside a node.
+const VALUE_CHARS_MAX: usize = 7;
 const TALLY_WIDTH: f64 = 116.0;
-/// Longer labels leave no room for a tally's dots.
-const TALLY_LETTERS_MAX: usize = 4;
+/// The length of the longest entry label that leaves room for a tally's dots.
+const TALLY_CHARS_MAX: usize = 4;
 const CROWN: &str = r#"<path class="crown" d="M-15-5l-1-7 4 3 3-5 3 5 4-3-1 7z"/>"#;
 
 #[derive(Clone, Copy)]
@@ -30,16 +30,19 @@ impl fmt::Display for Point {
 }
 
 impl Point {
-    fn towards(self, other: Point, part: f64) -> Point {
-        Point { x: self.x + (other.x - self.x) * part, y: self.y + (other.y - self.y) * part }
+    fn lerp(self, other: Point, fraction: f64) -> Point {
+        Point {
+            x: self.x + (other.x - self.x) * fraction,
+            y: self.y + (other.y - self.y) * fraction,
+        }
     }
 
     fn distance(self, other: Point) -> f64 {
         (self.x - other.x).hypot(self.y - other.y)
     }
 
-    /// Proportional to its signed distance from the line through these points.
-    fn side(self, [a, b]: [Point; 2]) -> f64 {
+    /// A value proportional to this point's signed distance from the line through `a` and `b`.
+    fn side_of_line(self, [a, b]: [Point; 2]) -> f64 {
         (b.x - a.x) * (self.y - a.y) - (b.y - a.y) * (self.x - a.x)
     }
 }
@@ -49,20 +52,22 @@ struct Ring<'a>(&'a Still);
 pub(super) fn draw(still: &Still, description: &str) -> String {
     let ring = Ring(still);
     let nodes = still.nodes.iter().enumerate();
-    let nodes: String = nodes.map(|(at, it)| node(it, ring.place(at)) + &ring.tally(at)).collect();
-    let messages: String = still.messages.iter().filter_map(|it| ring.message(it)).collect();
-    let (label, parts) = (escape(description), ring.groups() + &ring.links() + &messages + &nodes);
+    let nodes: String =
+        nodes.map(|(at, it)| node(it, ring.node_position(at)) + &ring.draw_tally(at)).collect();
+    let messages: String = still.messages.iter().filter_map(|it| ring.draw_message(it)).collect();
+    let (label, parts) =
+        (escape(description), ring.draw_groups() + &ring.draw_links() + &messages + &nodes);
     format!(r#"<svg viewBox="0 0 {WIDTH} 440" role="img" aria-label="{label}">{parts}</svg>"#)
 }
 
 /// Whether a partition separates the nodes at these positions.
 pub(super) fn separates(still: &Still, pair: [usize; 2]) -> bool {
     let ring = Ring(still);
-    ring.is_cut(pair) && ring.partition().is_some()
+    ring.is_cut(pair) && ring.partition_line().is_some()
 }
 
 impl Ring<'_> {
-    fn place(&self, at: usize) -> Point {
+    fn node_position(&self, at: usize) -> Point {
         let (sine, cosine) = (TAU * at as f64 / self.0.nodes.len() as f64).sin_cos();
         Point { x: CENTRE.x + RADIUS * sine, y: CENTRE.y - RADIUS * cosine }
     }
@@ -78,30 +83,32 @@ impl Ring<'_> {
     }
 
     /// Two points of the straight line that crosses exactly the cut links, if there is one.
-    fn partition(&self) -> Option<[Point; 2]> {
+    fn partition_line(&self) -> Option<[Point; 2]> {
         let count = self.0.nodes.len();
         let edges = (0..count).map(|at| [at, (at + 1) % count]).filter(|edge| self.is_cut(*edge));
-        let middles = edges.map(|[a, b]| self.place(a).towards(self.place(b), 0.5));
+        let middles = edges.map(|[a, b]| self.node_position(a).lerp(self.node_position(b), 0.5));
         let line: [Point; 2] = middles.collect::<Vec<_>>().try_into().ok()?;
-        let crosses =
-            |[a, b]: [usize; 2]| self.place(a).side(line) * self.place(b).side(line) < 0.0;
+        let crosses = |[a, b]: [usize; 2]| {
+            self.node_position(a).side_of_line(line) * self.node_position(b).side_of_line(line)
+                < 0.0
+        };
         self.pairs().all(|pair| crosses(pair) == self.is_cut(pair)).then_some(line)
     }
 
     /// Shades each side of a partition.
-    fn groups(&self) -> String {
-        let Some(line) = self.partition() else { return String::new() };
-        let group = |sign: f64| {
-            let places = (0..self.0.nodes.len()).map(|at| self.place(at));
-            let corners = places.filter(|place| place.side(line) * sign > 0.0);
-            let corners: Vec<_> = corners.map(|place| place.to_string()).collect();
+    fn draw_groups(&self) -> String {
+        let Some(line) = self.partition_line() else { return String::new() };
+        let group = |character: f64| {
+            let places = (0..self.0.nodes.len()).map(|at| self.node_position(at));
+            let corners = places.filter(|point| point.side_of_line(line) * character > 0.0);
+            let corners: Vec<_> = corners.map(|point| point.to_string()).collect();
             format!(r#"<path class="group" d="M{}z"/>"#, corners.join("L"))
         };
         group(1.0) + &group(-1.0)
     }
 
-    fn link(&self, pair: [usize; 2], partition: Option<[Point; 2]>) -> String {
-        let [a, b] = pair.map(|at| self.place(at));
+    fn draw_link(&self, pair: [usize; 2], partition: Option<[Point; 2]>) -> String {
+        let [a, b] = pair.map(|at| self.node_position(at));
         let has = |status| pair.map(|at| self.0.nodes[at].status == status);
         let leads = has(Status::Leader);
         let class = match () {
@@ -113,25 +120,25 @@ impl Ring<'_> {
         let cross = |at: Point| format!(r#"<path class="lost" d="M{at}m-4-4l8 8m0-8l-8 8"/>"#);
         match partition {
             _ if !self.is_cut(pair) => path(a, b),
-            None => path(a, b) + &cross(a.towards(b, 0.5)),
+            None => path(a, b) + &cross(a.lerp(b, 0.5)),
             Some(_) if !leads.contains(&true) => String::new(),
-            // Only leaders keep sending, and their messages get as far as the partition.
+            // Only leaders keep sending, and their messages stop at the partition line.
             Some(line) => {
-                let end = a.towards(b, a.side(line) / (a.side(line) - b.side(line)));
-                let stub = |(from, _): (Point, bool)| {
-                    path(from, end.towards(from, 9.0 / end.distance(from)))
-                };
+                let end =
+                    a.lerp(b, a.side_of_line(line) / (a.side_of_line(line) - b.side_of_line(line)));
+                let stub =
+                    |(from, _): (Point, bool)| path(from, end.lerp(from, 9.0 / end.distance(from)));
                 let leaders = [a, b].into_iter().zip(leads).filter(|(_, leads)| *leads);
                 leaders.map(stub).chain([cross(end)]).collect()
             }
         }
     }
 
-    fn links(&self) -> String {
-        let partition = self.partition();
+    fn draw_links(&self) -> String {
+        let partition = self.partition_line();
         let line = partition.map(|[a, b]| {
             let more = 64.0 / a.distance(b);
-            let [a, b] = [a.towards(b, -more), a.towards(b, 1.0 + more)];
+            let [a, b] = [a.lerp(b, -more), a.lerp(b, 1.0 + more)];
             let top = if a.y < b.y { a } else { b };
             let word = Point { y: top.y - 14.0, ..top };
             format!(
@@ -139,14 +146,15 @@ impl Ring<'_> {
                  <text class=\"cut-word\" transform=\"translate({word})\">partition</text>"
             )
         });
-        self.pairs().map(|pair| self.link(pair, partition)).chain(line).collect()
+        self.pairs().map(|pair| self.draw_link(pair, partition)).chain(line).collect()
     }
 
-    /// It is drawn nearer to its sender, so that messages in opposite directions do not overlap.
-    fn message(&self, message: &Message) -> Option<String> {
+    /// Draws a message, closer to its sender so that messages in opposite directions do not
+    /// overlap.
+    fn draw_message(&self, message: &Message) -> Option<String> {
         let position = |id| self.0.nodes.iter().position(|node| node.id == id);
         let pair = [position(message.from)?, position(message.to)?];
-        let [from, to] = pair.map(|at| self.place(at));
+        let [from, to] = pair.map(|at| self.node_position(at));
         let shape = match &message.label {
             None if self.is_cut(pair) => return None,
             None => r#"<circle r="5"/>"#.to_owned(),
@@ -163,20 +171,21 @@ impl Ring<'_> {
                 )
             }
         };
-        let place = from.towards(to, 0.36);
-        Some(format!(r#"<g class="message" transform="translate({place})">{shape}</g>"#))
+        let point = from.lerp(to, 0.36);
+        Some(format!(r#"<g class="message" transform="translate({point})">{shape}</g>"#))
     }
 
-    /// For a leader whose last entry is a write: how many nodes have it.
-    fn tally(&self, at: usize) -> String {
+    /// Draws the replica count for a leader whose last entry is a write: how many nodes have stored
+    /// that entry.
+    fn draw_tally(&self, at: usize) -> String {
         let Still { nodes, store, .. } = self.0;
-        let (node, place) = (&nodes[at], self.place(at));
+        let (node, point) = (&nodes[at], self.node_position(at));
         let Some(column) = node.entries.iter().rposition(Option::is_some) else {
             return String::new();
         };
         let is_shown = node.status == Status::Leader && store.is_none();
         let last = &node.entries[column];
-        let fits = |label: &str| label.contains('=') && label.len() <= TALLY_LETTERS_MAX;
+        let fits = |label: &str| label.contains('=') && label.len() <= TALLY_CHARS_MAX;
         let Some(entry) = last.as_ref().filter(|it| is_shown && fits(&it.label)) else {
             return String::new();
         };
@@ -193,7 +202,7 @@ impl Ring<'_> {
              <text class=\"value\" x=\"12\" y=\"15\">{}</text>{}\
              <text x=\"12\" y=\"34\">{copies} of {} stored</text></g>",
             term_class(entry.term),
-            tally_corner(place),
+            tally_corner(point),
             escape(&entry.label),
             (0..nodes.len()).map(dot).collect::<String>(),
             nodes.len(),
@@ -201,7 +210,7 @@ impl Ring<'_> {
     }
 }
 
-/// The top left corner of a tally: next to its node, outside the ring, and clear of the role.
+/// The top left corner of a tally: next to its node, outside the ring, and clear of the role label.
 fn tally_corner(node: Point) -> Point {
     let outwards = if node.x < CENTRE.x - 1.0 { -1.0 } else { 1.0 };
     let (right, down) = ((node.x - CENTRE.x).abs() / RADIUS, (node.y - CENTRE.y) / RADIUS);
@@ -214,11 +223,11 @@ fn tally_corner(node: Point) -> Point {
     Point { x: node.x + outwards * x - TALLY_WIDTH / 2.0, y: node.y + y - 24.0 }
 }
 
-fn node(node: &Node, place: Point) -> String {
+fn node(node: &Node, point: Point) -> String {
     let Node { id, term, status, .. } = *node;
     let (name, is_leader) = (status.name(), status == Status::Leader);
     let mut values = node.write.iter().flat_map(|[key, it]| [format!("{key} = {it}"), it.clone()]);
-    let value = values.find(|it| it.chars().count() <= VALUE_LETTERS_MAX);
+    let value = values.find(|it| it.chars().count() <= VALUE_CHARS_MAX);
     let value = value.map(|it| format!(r#"<text class="value" y="13">{}</text>"#, escape(&it)));
     let (number_x, number_y) =
         (if is_leader { 8 } else { 0 }, if value.is_some() { -9 } else { 0 });
@@ -226,17 +235,18 @@ fn node(node: &Node, place: Point) -> String {
         true => format!(r#"<g transform="translate(0 {})">{CROWN}</g>"#, number_y + 9),
         false => String::new(),
     };
-    // The role and the term stand outside the ring: in a row above or below, or stacked beside it.
-    let (right, down) = ((place.x - CENTRE.x) / RADIUS, (place.y - CENTRE.y) / RADIUS);
+    // The role and term labels go outside the ring: in a row above or below the node, or stacked
+    // next to it.
+    let (right, down) = ((point.x - CENTRE.x) / RADIUS, (point.y - CENTRE.y) / RADIUS);
     let (is_row, half) = (down.abs() > 0.4, 3.4 * name.len() as f64);
-    // A row's role ends at its badge, since phones use a larger font.
+    // In a row, right-align the role label against the term badge, since phones use a larger font.
     let anchor = if is_row { "end" } else { "middle" };
     let [role, badge] = match is_row {
         true => [half - 16.0, half + 4.0].map(|x| Point { x, y: down.signum() * 56.0 }),
         false => [-11.0, 11.0].map(|y| Point { x: right.signum() * 76.0, y }),
     };
     format!(
-        "\n<g class=\"{name}\" transform=\"translate({place})\"><circle r=\"34\"/>{crown}\
+        "\n<g class=\"{name}\" transform=\"translate({point})\"><circle r=\"34\"/>{crown}\
          <text class=\"number\" x=\"{number_x}\" y=\"{number_y}\">{id}</text>{}\
          <text class=\"role\" text-anchor=\"{anchor}\" transform=\"translate({role})\">{name}\
          </text><g class=\"badge {}\" transform=\"translate({badge})\">\

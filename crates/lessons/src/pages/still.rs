@@ -1,4 +1,4 @@
-//! Draws a still: the ring, the logs or the keys, and the commands.
+//! Renders a question's still image: the ring of nodes, the logs or keys, and the commands.
 
 use coracle_lessons::lesson::{Picture, plain};
 use coracle_lessons::question::Question;
@@ -7,16 +7,16 @@ use coracle_lessons::question::still::{Call, Entry, Key, Node, Still, Store};
 use super::html::{escape, term_class};
 use super::ring;
 
-const LOST: &str = r#"<span class="remark">can no longer <br>be committed</span>"#;
+const LOST_ENTRY_REMARK: &str = r#"<span class="remark">can no longer <br>be committed</span>"#;
 
 pub(super) fn draw(still: &Still, question: &Question) -> String {
     let has_variables = question.decisive_step().task.show.contains(&Picture::Logs);
-    let view = still.store.as_ref().map_or_else(|| logs(still, has_variables), keys);
+    let view = still.store.as_ref().map_or_else(|| logs_table(still, has_variables), keys_table);
     let calls = match still.calls.iter().map(call).collect::<String>() {
         calls if calls.is_empty() => calls,
         calls => format!(r#"<ul class="card calls">{calls}</ul>"#),
     };
-    let ring = ring::draw(still, &plain(&question.moment));
+    let ring = ring::draw(still, &plain(&question.caption));
     format!("{ring}\n<div class=\"stack\">{view}\n{calls}</div>")
 }
 
@@ -27,7 +27,7 @@ fn card(title: &str, note: &str, table: &str) -> String {
     )
 }
 
-fn logs(still: &Still, has_variables: bool) -> String {
+fn logs_table(still: &Still, has_variables: bool) -> String {
     let count = still.nodes.first().map_or(0, |node| node.entries.len() as u64);
     let indexes = || still.first..still.first + count;
     let line = |index: u64| if index == still.committed { " class=\"commit\"" } else { "" };
@@ -39,7 +39,7 @@ fn logs(still: &Still, has_variables: bool) -> String {
                 Some(slot) if has_lost(index) => entry(slot, " open is-lost"),
                 Some(slot) => entry(slot, if index <= node.commit { "" } else { " open" }),
                 None if index < node.start => r#"<span class="entry">snapshot</span>"#.to_owned(),
-                None if has_lost(index - 1) => LOST.to_owned(),
+                None if has_lost(index - 1) => LOST_ENTRY_REMARK.to_owned(),
                 None => String::new(),
             };
             format!("<td{}>{content}", line(index))
@@ -65,7 +65,8 @@ fn logs(still: &Still, has_variables: bool) -> String {
             variable(format!(r#"<td class="variable">{commit}<td class="variable">{next}"#)),
         )
     };
-    // The flag ends at the commit line, after the columns of the nodes and the earlier entries.
+    // The "committed" label ends at the commit line. Its span includes the columns for the node and
+    // for earlier entries.
     let flag = (still.committed + 3).checked_sub(still.first).filter(|span| *span >= 2);
     let flag = flag.map(|span| {
         format!(r#"<tfoot><tr><td colspan="{span}"><span class="flag">committed</span>"#)
@@ -82,7 +83,7 @@ fn logs(still: &Still, has_variables: bool) -> String {
     card("Logs", legend, &table)
 }
 
-/// Whether another entry has been committed at the index of this node's entry.
+/// Whether a different entry has been committed at the index of this node's entry.
 fn is_lost(still: &Still, node: &Node, index: u64) -> bool {
     let term = |node: &Node| {
         let column = index.checked_sub(still.first)? as usize;
@@ -98,7 +99,7 @@ fn entry(entry: &Entry, classes: &str) -> String {
     format!(r#"<span class="entry {}{classes}"><b>t{term}</b> {label}</span>"#, term_class(term))
 }
 
-fn keys(store: &Store) -> String {
+fn keys_table(store: &Store) -> String {
     let has_leases = store.keys.iter().any(|key| key.lease_seconds.is_some());
     let row = |key: &Key| {
         let Key { create_revision, mod_revision, version, .. } = key;

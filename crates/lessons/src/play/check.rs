@@ -1,46 +1,48 @@
-//! Plays a script as a learner would, and judges it like the page. Tests and authors use it to
-//! check lessons.
+//! Plays a script as a learner would, and checks the goals as the web UI does. Tests and authors
+//! use this to check lessons.
 
 use std::cell::{Cell, RefCell};
 
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Lab, NodeNumber, SETTLE_MS, Settings};
+use coracle_lab::queries::{Query, QueryResult};
 
 use super::challenge;
-use super::facts::Facts;
-use super::goals::{Progress, Ran};
+use super::facts::NodeFacts;
+use super::goals::{ExecutedCommand, Progress};
 use super::{Laboratory, prepare};
 use crate::lesson::Task;
 use crate::script::{Command, Instruction};
 
-/// The time in which the cluster completes the effects of the last line, such as an election.
-const COMPLETED_MS: u32 = 20_000;
-/// The time limit of a command that ends by itself.
-const COMMAND_MS: u32 = 30_000;
-/// The intervals at which the goals are checked, during a command and otherwise.
-const SHORT_STRIDE_MS: u32 = 50;
-const STRIDE_MS: u32 = 200;
+/// How long the cluster keeps running after the last line, so that effects such as an election can
+/// complete.
+const FINAL_WAIT_MS: u32 = 20_000;
+/// The timeout for a command that is expected to exit.
+const COMMAND_TIMEOUT_MS: u32 = 30_000;
+/// The intervals at which the goals are checked: the short one while a command runs, the long one
+/// otherwise.
+const SHORT_POLL_MS: u32 = 50;
+const POLL_INTERVAL_MS: u32 = 200;
 
 /// A laboratory with a terminal for the learner.
 pub trait Terminal: Laboratory {
-    type Run: Ran;
+    type Run: ExecutedCommand;
     /// Starts a command of the learner without advancing time.
-    fn begin(&self, command: &Command, node: Option<NodeNumber>);
+    fn start_command(&self, command: &Command, node: Option<NodeNumber>);
     fn interrupt(&self, id: u64);
-    /// The commands since [`Laboratory::start`] that [`Terminal::begin`] has started.
+    /// The commands since [`Laboratory::start`] that [`Terminal::start_command`] has started.
     fn runs(&self) -> Vec<Self::Run>;
 }
 
-/// How a script was judged.
+/// The result of playing a script against a step's goals.
 #[derive(Clone, Debug, Default)]
-pub struct Verdict {
+pub struct ScriptVerdict {
     pub progress: Progress,
     pub is_done: bool,
-    /// The number of lines after which the goals were reached, if more lines follow.
+    /// If the goals were reached before the script ended, the number of lines played until then.
     pub done_after: Option<usize>,
     /// The progress after each line.
-    pub lines: Vec<Progress>,
-    /// Whether the author's advice or a dead end was shown.
+    pub progress_by_line: Vec<Progress>,
+    /// Whether the author's advice, or a notice that the step is stuck, was shown.
     pub was_advised: bool,
     pub violations: Vec<String>,
 }
@@ -48,23 +50,23 @@ pub struct Verdict {
 /// Prepares a step and plays a script, with a pause before each line.
 ///
 /// # Errors
-/// Returns a sentence if the step cannot be prepared, or a line cannot be carried out.
+/// Returns an error message if the step cannot be prepared, or a line cannot be executed.
 pub async fn play<T: Terminal>(
     terminal: &T,
     task: &Task,
     script: &[Instruction],
     pause_ms: u32,
-) -> Result<Verdict, String> {
+) -> Result<ScriptVerdict, String> {
     if task.challenge.is_some() {
         return challenge::play(terminal, task, script, false).await;
     }
     let mut player = prepare(terminal, task).await?;
-    let progress = RefCell::new(Progress::new(task, player.beginning));
-    let learner = Learner { terminal, task, progress, was_advised: Cell::new(false) };
-    let mut verdict = Verdict::default();
-    learner.pass(SHORT_STRIDE_MS).await?;
+    let progress = RefCell::new(Progress::new(task, player.step_start));
+    let learner = SimulatedLearner { terminal, task, progress, was_advised: Cell::new(false) };
+    let mut verdict = ScriptVerdict::default();
+    learner.advance(SHORT_POLL_MS).await?;
     for (number, instruction) in script.iter().enumerate() {
-        // A learner who waits for the cluster is not idle before that.
+        // Do not pause before an instruction that only waits.
         if !matches!(instruction, Instruction::Run(_) | Instruction::Until(_)) {
             learner.idle(pause_ms).await?;
         }
@@ -74,112 +76,117 @@ pub async fn play<T: Terminal>(
         }
         let played = player.play(&learner, instruction).await;
         played.map_err(|reason| format!("line {}: {reason}", number + 1))?;
-        verdict.lines.push(learner.progress.borrow().clone());
+        verdict.progress_by_line.push(learner.progress.borrow().clone());
     }
-    learner.idle(COMPLETED_MS).await?;
+    learner.idle(FINAL_WAIT_MS).await?;
     verdict.violations = terminal.state().await?.violations;
     (verdict.is_done, verdict.was_advised) = (learner.is_done(), learner.was_advised.get());
-    Ok(Verdict { progress: learner.progress.into_inner(), ..verdict })
+    Ok(ScriptVerdict { progress: learner.progress.into_inner(), ..verdict })
 }
 
-/// Plays the solution and the mistake of a step. Returns a sentence for each fault of the step.
+/// Plays a step's solution and mistake scripts. Returns a message for each problem with the step.
 pub async fn check(terminal: &impl Terminal, task: &Task, pause_ms: u32) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut problems = Vec::new();
     match play(terminal, task, &task.solution, pause_ms).await {
-        Err(reason) => faults.push(format!("The solution cannot be played: {reason}.")),
-        Ok(Verdict { done_after: Some(lines), .. }) => {
-            faults
+        Err(reason) => problems.push(format!("The solution cannot be played: {reason}.")),
+        Ok(ScriptVerdict { done_after: Some(lines), .. }) => {
+            problems
                 .push(format!("The goals are reached before line {} of the solution.", lines + 1));
         }
-        Ok(verdict) if !verdict.is_done => faults.push(never_matched(task, &verdict)),
-        Ok(Verdict { violations, .. }) => {
+        Ok(verdict) if !verdict.is_done => problems.push(describe_missed_goal(task, &verdict)),
+        Ok(ScriptVerdict { violations, .. }) => {
             let is_expected = task.goals.iter().any(|goal| goal.when.violation);
             let unexpected = violations.first().filter(|_| !is_expected);
-            faults.extend(unexpected.map(|it| format!("The solution violates a guarantee: {it}.")));
+            problems
+                .extend(unexpected.map(|it| format!("The solution violates a guarantee: {it}.")));
         }
     }
     if task.challenge.as_ref().is_some_and(|it| !it.rule_off.is_empty())
         && challenge::play(terminal, task, &task.solution, true).await.is_ok_and(|it| it.is_done)
     {
-        faults.push("The solution also reaches the goals with the rule on.".to_owned());
+        problems.push("The solution also reaches the goals with the rule on.".to_owned());
     }
     match play(terminal, task, &task.mistake, 0).await {
-        Err(reason) => faults.push(format!("The mistake cannot be played: {reason}.")),
-        Ok(verdict) if verdict.is_done => faults.push("The mistake reaches the goals.".to_owned()),
+        Err(reason) => problems.push(format!("The mistake cannot be played: {reason}.")),
+        Ok(verdict) if verdict.is_done => {
+            problems.push("The mistake reaches the goals.".to_owned())
+        }
         Ok(verdict) if !verdict.was_advised && !task.advice.is_empty() => {
-            faults.push("No advice applies to the mistake.".to_owned());
+            problems.push("No advice applies to the mistake.".to_owned());
         }
         Ok(_) => {}
     }
-    faults
+    problems
 }
 
-/// Names the goal at which a solution stops.
-fn never_matched(task: &Task, verdict: &Verdict) -> String {
+/// Describes the first goal that a solution failed to reach.
+fn describe_missed_goal(task: &Task, verdict: &ScriptVerdict) -> String {
     let progress = &verdict.progress;
-    let number = progress.open(task).first().copied().unwrap_or(1);
+    let number = progress.open_goals(task).first().copied().unwrap_or(1);
     let words = crate::lesson::plain(&task.goals[number - 1].say);
     let stuck = progress.stuck.map(|_| "A condition of `stuck` holds.");
-    let parts = [progress.did.as_deref(), progress.missing.as_deref(), stuck];
+    let parts = [progress.last_attempt.as_deref(), progress.shortfall.as_deref(), stuck];
     let reason: Vec<&str> = parts.into_iter().flatten().collect();
     format!("Goal {number} never matches in the solution: \"{words}\" {}", reason.join(" "))
 }
 
 /// A laboratory that checks the goals while time passes.
-struct Learner<'a, T> {
+struct SimulatedLearner<'a, T> {
     terminal: &'a T,
     task: &'a Task,
     progress: RefCell<Progress>,
     was_advised: Cell<bool>,
 }
 
-impl<T: Terminal> Learner<'_, T> {
+impl<T: Terminal> SimulatedLearner<'_, T> {
     fn is_done(&self) -> bool {
         self.progress.borrow().is_done(self.task)
     }
 
-    async fn pass(&self, millis: u32) -> Result<(), String> {
+    async fn advance(&self, millis: u32) -> Result<(), String> {
         self.terminal.run(millis).await?;
         let lab = self.terminal.state().await?;
-        // A goal that was just reached opens others, which have their own questions.
+        // Reaching a goal opens later goals, which need their own queries.
         loop {
-            let (questions, open) = {
+            let (queries, open) = {
                 let progress = self.progress.borrow();
-                (progress.questions(self.task), progress.open(self.task))
+                (progress.queries(self.task), progress.open_goals(self.task))
             };
-            let facts = Facts::ask(self.terminal, lab.time, questions).await?;
+            let facts = NodeFacts::query(self.terminal, lab.time, queries).await?;
             let mut progress = self.progress.borrow_mut();
-            progress.look(self.task, &lab, &self.terminal.runs(), &facts);
+            progress.update(self.task, &lab, &self.terminal.runs(), &facts);
             if progress.advice.is_some() || progress.stuck.is_some() {
                 self.was_advised.set(true);
             }
-            if progress.open(self.task) == open {
+            if progress.open_goals(self.task) == open {
                 return Ok(());
             }
         }
     }
 
-    /// Lets the time pass in which the learner reads or types, unless it waits for the learner.
+    /// Simulates the time that the learner spends reading or typing. Stops early if a `wait`
+    /// condition pauses time.
     async fn idle(&self, millis: u32) -> Result<(), String> {
-        for _ in 0..millis / STRIDE_MS {
-            if self.is_done() || self.progress.borrow().waits {
+        for _ in 0..millis / POLL_INTERVAL_MS {
+            if self.is_done() || self.progress.borrow().pauses_time {
                 break;
             }
-            self.pass(STRIDE_MS).await?;
+            self.advance(POLL_INTERVAL_MS).await?;
         }
         Ok(())
     }
 
-    /// Lets the time pass that follows each action even if time waits.
+    /// Advances time by the short period that follows every action, even if a `wait` condition
+    /// pauses time.
     async fn settle(&self) -> Result<(), String> {
-        for _ in 0..SETTLE_MS / SHORT_STRIDE_MS {
-            self.pass(SHORT_STRIDE_MS).await?;
+        for _ in 0..SETTLE_MS / SHORT_POLL_MS {
+            self.advance(SHORT_POLL_MS).await?;
         }
         Ok(())
     }
 }
 
-impl<T: Terminal> Laboratory for Learner<'_, T> {
+impl<T: Terminal> Laboratory for SimulatedLearner<'_, T> {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.terminal.start(settings).await
     }
@@ -188,43 +195,44 @@ impl<T: Terminal> Laboratory for Learner<'_, T> {
         self.terminal.state().await
     }
 
-    async fn look(&self, look: Look) -> Result<Seen, String> {
-        self.terminal.look(look).await
+    async fn query(&self, look: Query) -> Result<QueryResult, String> {
+        self.terminal.query(look).await
     }
 
     async fn act(&self, action: Action) -> Result<(), String> {
         self.terminal.act(action).await
     }
 
-    async fn acted(&self) -> Result<(), String> {
+    async fn after_actions(&self) -> Result<(), String> {
         self.settle().await
     }
 
     async fn run(&self, millis: u32) -> Result<(), String> {
-        for begun in (0..millis).step_by(STRIDE_MS as usize) {
-            self.pass(STRIDE_MS.min(millis - begun)).await?;
+        for begun in (0..millis).step_by(POLL_INTERVAL_MS as usize) {
+            self.advance(POLL_INTERVAL_MS.min(millis - begun)).await?;
         }
         Ok(())
     }
 
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
-        self.terminal.begin(command, node);
+        self.terminal.start_command(command, node);
         let newest = || self.terminal.runs().pop().ok_or("the command did not start");
-        for _ in 0..COMMAND_MS / SHORT_STRIDE_MS {
-            self.pass(SHORT_STRIDE_MS).await?;
+        for _ in 0..COMMAND_TIMEOUT_MS / SHORT_POLL_MS {
+            self.advance(SHORT_POLL_MS).await?;
             let run = newest()?;
             let is_stream = run.transcript().calls.iter().any(|call| call.is_stream());
-            if run.code().is_some() || is_stream && !run.transcript().is_pending() {
+            if run.exit_code().is_some() || is_stream && !run.transcript().is_pending() {
                 break;
             }
         }
         self.settle().await?;
-        Ok(newest()?.printed(false))
+        Ok(newest()?.output(false))
     }
 
     async fn stop(&self, line: &str) -> Result<(), String> {
         let runs = self.terminal.runs();
-        let run = super::to_stop(&runs, line).ok_or_else(|| format!("no {line} is running"))?;
+        let run =
+            super::command_to_stop(&runs, line).ok_or_else(|| format!("no {line} is running"))?;
         self.terminal.interrupt(run);
         self.settle().await
     }

@@ -1,48 +1,49 @@
-//! Checks conditions about keys, leases and watches, which only the nodes know.
+//! Evaluates conditions on keys, leases and watches, which requires querying the nodes.
 
-use coracle_lab::looks::Condition;
-use coracle_lab::looks::condition::fits;
 use coracle_lab::protocol::Nanos;
+use coracle_lab::queries::Condition;
+use coracle_lab::queries::condition::matches_pattern;
 
 use super::Laboratory;
 
-/// The answers to conditions of `window.coracle.holds`.
+/// The results of evaluating `window.coracle.holds` conditions on the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
-    /// The answers are from this time or a later one.
+pub struct NodeFacts {
+    /// The results are at least as recent as this time.
     pub time: Nanos,
-    pub answers: Vec<(String, bool)>,
+    pub results: Vec<(String, bool)>,
 }
 
-impl Facts {
-    /// Asks the nodes. A question has no answer if the node that must be asked does not run.
+impl NodeFacts {
+    /// Evaluates the conditions on the nodes. A condition gets no result if the node that it needs
+    /// is down.
     ///
     /// # Errors
-    /// Returns a sentence if a question is invalid.
-    pub async fn ask(
+    /// Returns an error message if a condition is invalid.
+    pub async fn query(
         laboratory: &impl Laboratory,
         time: Nanos,
-        questions: Vec<String>,
-    ) -> Result<Facts, String> {
-        let mut answers = Vec::new();
-        for question in questions {
-            if let Some(answer) = holds(laboratory, &question).await? {
-                answers.push((question, answer));
+        queries: Vec<String>,
+    ) -> Result<NodeFacts, String> {
+        let mut results = Vec::new();
+        for condition in queries {
+            if let Some(result) = holds(laboratory, &condition).await? {
+                results.push((condition, result));
             }
         }
-        Ok(Facts { time, answers })
+        Ok(NodeFacts { time, results })
     }
 
-    /// Whether a condition held, if the nodes have answered it.
-    pub fn get(&self, question: &str) -> Option<bool> {
-        self.answers.iter().find(|(asked, _)| asked == question).map(|(_, answer)| *answer)
+    /// Whether a condition held, or `None` if it has no result.
+    pub fn get(&self, condition: &str) -> Option<bool> {
+        self.results.iter().find(|(key, _)| key == condition).map(|(_, result)| *result)
     }
 }
 
 async fn holds(laboratory: &impl Laboratory, condition: &str) -> Result<Option<bool>, String> {
-    for (look, pattern) in Condition::parse(condition)?.0 {
-        match laboratory.look(look).await {
-            Ok(seen) if fits(&pattern, &seen.to_json()) => {}
+    for (query, pattern) in Condition::parse(condition)?.0 {
+        match laboratory.query(query).await {
+            Ok(result) if matches_pattern(&pattern, &result.to_json()) => {}
             Ok(_) => return Ok(Some(false)),
             Err(_) => return Ok(None),
         }

@@ -1,4 +1,5 @@
-//! Says what an attempt of the learner did: a command, or a change of the nodes and the network.
+//! Describes the learner's latest attempt in words: either a command, or a change to the nodes or
+//! the network.
 
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response as Outcome;
@@ -6,83 +7,89 @@ use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_lab::conductor::is_tool;
 use coracle_lab::protocol::{Condition, Lab, Method, NodeView};
 
-use super::goals::Ran;
-use super::miss::{counted, shown};
+use super::goals::ExecutedCommand;
+use super::mismatch::{abbreviate, pluralize};
 use super::nodes::leader;
-use super::output::{INTERRUPTED, is_queued};
+use super::output::{INTERRUPTED, is_lock_or_elect};
 use super::transcript::{Call, Watcher};
 
-/// So many keys of an answer are named.
-const NAMED_KEYS: usize = 2;
+/// The maximum number of keys that feedback lists by name. More keys are only counted.
+const LISTED_KEYS_MAX: usize = 2;
 
-pub(super) fn of_command(run: &dyn Ran) -> String {
+pub(super) fn describe_command(run: &dyn ExecutedCommand) -> String {
     let transcript = run.transcript();
-    let command = shown(run.line().as_bytes());
-    if run.code() == Some(INTERRUPTED) {
+    let command = abbreviate(run.line().as_bytes());
+    if run.exit_code() == Some(INTERRUPTED) {
         return format!("You stopped {command}.");
     }
-    match (is_queued(run), transcript.watchers.last(), transcript.calls.last()) {
-        _ if is_tool(run.line()) && run.code() == Some(0) => format!("You ran {command}."),
+    match (is_lock_or_elect(run), transcript.watchers.last(), transcript.calls.last()) {
+        _ if is_tool(run.line()) && run.exit_code() == Some(0) => format!("You ran {command}."),
         _ if is_tool(run.line()) => "The command failed; the terminal says why.".to_owned(),
-        (true, ..) if run.code().is_none() => format!("{command} is running."),
-        (true, ..) if run.code() == Some(0) => format!("{command} has finished."),
+        (true, ..) if run.exit_code().is_none() => format!("{command} is running."),
+        (true, ..) if run.exit_code() == Some(0) => format!("{command} has finished."),
         (true, ..) => format!("{command} has failed; the terminal says why."),
-        (_, Some(watcher), _) if watcher.start > 0 || watcher.is_compacted => of_watcher(watcher),
-        (.., Some(call)) => {
-            // A timeout can cut the last of several refused connections short.
-            let refused = transcript.calls.iter().rev().take(2).find(|it| it.is_refused());
-            of_call(refused.filter(|_| !call.is_ok()).unwrap_or(call), &command)
+        (_, Some(watcher), _) if watcher.start_revision > 0 || watcher.is_compacted => {
+            describe_watcher(watcher)
         }
-        _ if run.code() == Some(0) => format!("{command} sent no request."),
+        (.., Some(call)) => {
+            // After several refused connections, the last attempt may report a timeout instead.
+            let refused =
+                transcript.calls.iter().rev().take(2).find(|it| it.is_connection_refused());
+            describe_call(refused.filter(|_| !call.is_ok()).unwrap_or(call), &command)
+        }
+        _ if run.exit_code() == Some(0) => format!("{command} sent no request."),
         _ => "etcdctl did not accept the command; the terminal says why.".to_owned(),
     }
 }
 
-fn of_watcher(watcher: &Watcher) -> String {
+fn describe_watcher(watcher: &Watcher) -> String {
     let more = if watcher.range.end.is_empty() { "" } else { "…" };
-    let keys = format!("{}{more}", shown(&watcher.range.key));
+    let keys = format!("{}{more}", abbreviate(&watcher.range.key));
     match watcher.is_compacted {
         true => {
-            format!("The watch on {keys} was cancelled: revision {} is compacted.", watcher.asked)
+            format!(
+                "The watch on {keys} was cancelled: revision {} is compacted.",
+                watcher.requested_revision
+            )
         }
         false => format!(
             "The watch on {keys} from revision {} has reported {}.",
-            watcher.start,
-            counted(watcher.count, "change")
+            watcher.start_revision,
+            pluralize(watcher.event_count, "change")
         ),
     }
 }
 
-fn of_call(call: &Call, command: &str) -> String {
+fn describe_call(call: &Call, command: &str) -> String {
     let node = call.node;
     match &call.error {
-        Some(_) if call.is_refused() => {
+        Some(_) if call.is_connection_refused() => {
             return format!("Node {node} is down, so the request never arrived.");
         }
-        Some(_) if call.is_undecided() => return format!("Node {node} returned no result."),
+        Some(_) if call.is_outcome_unknown() => return format!("Node {node} returned no result."),
         Some((_, error)) => {
             let error = error.trim_start_matches("etcdserver: ");
-            return format!("Node {node} rejected it: {}.", shown(error.as_bytes()));
+            return format!("Node {node} rejected it: {}.", abbreviate(error.as_bytes()));
         }
         None => {}
     }
     if call.method == Method::Txn {
-        let keys: Vec<String> = call.puts(call.succeeded).map(|put| shown(&put.key)).collect();
+        let keys: Vec<String> = call.puts(call.succeeded).map(|put| abbreviate(&put.key)).collect();
         let result = if call.succeeded { "SUCCESS" } else { "FAILURE" };
         return format!(
             "The transaction returned {result} and wrote {}.",
-            listed(&keys, keys.len())
+            list_keys(&keys, keys.len())
         );
     }
     match call.operations().next() {
         Some((Operation::RequestPut(put), _)) => {
-            format!("You wrote {} = {}.", shown(&put.key), shown(&put.value))
+            format!("You wrote {} = {}.", abbreviate(&put.key), abbreviate(&put.value))
         }
         Some((Operation::RequestRange(get), Some(Outcome::ResponseRange(found)))) => {
-            of_get(get, found, call)
+            describe_get(get, found, call)
         }
         Some((_, Some(Outcome::ResponseDeleteRange(deleted)))) => {
-            format!("You deleted {}.", counted(deleted.deleted as usize, "key"))
+            format!("You deleted {}.", pluralize(deleted.deleted as usize, "key"))
         }
         _ => match call.method {
             Method::LeaseGrant => "You were granted a lease.".to_owned(),
@@ -94,13 +101,16 @@ fn of_call(call: &Call, command: &str) -> String {
     }
 }
 
-fn of_get(get: &RangeRequest, found: &RangeResponse, call: &Call) -> String {
+fn describe_get(get: &RangeRequest, found: &RangeResponse, call: &Call) -> String {
     let what = match &found.kvs[..] {
         [] if get.count_only => format!("a count of {}", found.count),
-        [only] if !get.keys_only => format!("{} = {}", shown(&only.key), shown(&only.value)),
+        [only] if !get.keys_only => {
+            format!("{} = {}", abbreviate(&only.key), abbreviate(&only.value))
+        }
         kvs => {
-            let keys: Vec<String> = kvs.iter().take(NAMED_KEYS).map(|kv| shown(&kv.key)).collect();
-            listed(&keys, kvs.len())
+            let keys: Vec<String> =
+                kvs.iter().take(LISTED_KEYS_MAX).map(|kv| abbreviate(&kv.key)).collect();
+            list_keys(&keys, kvs.len())
         }
     };
     match get.revision {
@@ -109,22 +119,22 @@ fn of_get(get: &RangeRequest, found: &RangeResponse, call: &Call) -> String {
     }
 }
 
-fn listed(keys: &[String], count: usize) -> String {
+fn list_keys(keys: &[String], count: usize) -> String {
     match count {
-        1..=NAMED_KEYS => keys.join(" and "),
-        count => counted(count, "key"),
+        1..=LISTED_KEYS_MAX => keys.join(" and "),
+        count => pluralize(count, "key"),
     }
 }
 
-/// What the learner has changed between two moments, if anything.
-pub(super) fn of_change(before: &Lab, now: &Lab) -> Option<String> {
-    let of_node = |node: &NodeView| {
+/// Describes what the learner changed between two states of the cluster, if anything.
+pub(super) fn describe_change(before: &Lab, now: &Lab) -> Option<String> {
+    let describe_node = |node: &NodeView| {
         let name = format!("Node {}", node.id);
         let Some(was) = before.nodes.iter().find(|was| was.id == node.id) else {
             return Some(format!("{name} was added."));
         };
         let disk = |it: &NodeView| (it.disk_lost, it.disk_full, it.disk_latency_us);
-        of_condition(&name, &was.condition, &node.condition).or_else(|| match () {
+        describe_transition(&name, &was.condition, &node.condition).or_else(|| match () {
             () if disk(was) != disk(node) => Some(format!("{name}'s disk has changed.")),
             () if was.clock_permille != node.clock_permille => {
                 Some(format!("{name}'s clock speed has changed."))
@@ -132,16 +142,16 @@ pub(super) fn of_change(before: &Lab, now: &Lab) -> Option<String> {
             () => None,
         })
     };
-    let of_client = |client: &coracle_lab::protocol::ClientView| {
+    let describe_client = |client: &coracle_lab::protocol::ClientView| {
         let was = before.clients.iter().find(|was| was.id == client.id)?;
-        of_condition(&shown(client.name.as_bytes()), &was.condition, &client.condition)
+        describe_transition(&abbreviate(client.name.as_bytes()), &was.condition, &client.condition)
     };
-    let mut changes = now.nodes.iter().filter_map(of_node);
-    let change = changes.next().or_else(|| now.clients.iter().find_map(of_client));
-    change.or_else(|| of_network(before, now))
+    let mut changes = now.nodes.iter().filter_map(describe_node);
+    let change = changes.next().or_else(|| now.clients.iter().find_map(describe_client));
+    change.or_else(|| describe_network(before, now))
 }
 
-fn of_condition(name: &str, was: &Condition, is: &Condition) -> Option<String> {
+fn describe_transition(name: &str, was: &Condition, is: &Condition) -> Option<String> {
     let what = match (was, is) {
         (Condition::Starting, Condition::Up) => return None,
         (was, is) if was == is => return None,
@@ -154,7 +164,7 @@ fn of_condition(name: &str, was: &Condition, is: &Condition) -> Option<String> {
     Some(format!("{name} {what}."))
 }
 
-fn of_network(before: &Lab, now: &Lab) -> Option<String> {
+fn describe_network(before: &Lab, now: &Lab) -> Option<String> {
     let cut = |lab: &Lab| {
         let cut = lab.links.iter().filter(|link| link.cut);
         let pairs = cut.map(|link| (link.from.min(link.to), link.from.max(link.to)));
@@ -167,7 +177,7 @@ fn of_network(before: &Lab, now: &Lab) -> Option<String> {
     let voters = |lab: &Lab| lab.nodes.iter().map(|node| node.voters.len()).max();
     Some(match leader(now) {
         _ if before.links != now.links => {
-            format!("The network now has {}.", counted(cut(now), "cut link"))
+            format!("The network now has {}.", pluralize(cut(now), "cut link"))
         }
         _ if before.network != now.network => {
             format!("Messages now take {} ms.", now.network.delay_us / 1_000)
@@ -175,7 +185,7 @@ fn of_network(before: &Lab, now: &Lab) -> Option<String> {
         _ if before.nodes.len() != now.nodes.len() || voters(before) != voters(now) => {
             "The cluster's membership has changed.".to_owned()
         }
-        // An election after a fault is its consequence, and no attempt of its own.
+        // An election caused by a fault does not count as a separate attempt.
         Some(node) if former.is_some_and(|it| it.id != node && is_undisturbed(it)) => {
             format!("Node {node} has become the leader.")
         }

@@ -1,4 +1,4 @@
-//! Follows a learner through the goals of a step.
+//! Tracks a learner's progress through the goals of a step.
 //!
 //! The goals form stages: a goal with `any_order` joins the stage of the goal before it. A command
 //! counts for a stage unless it had ended before the previous stage was complete. For example,
@@ -10,155 +10,165 @@ use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
-use super::facts::Facts;
+use super::facts::NodeFacts;
 use super::judge::{self, Attempt, Judge};
-use super::miss::{Miss, first};
-use super::nodes::{Beginning, leader};
+use super::mismatch::{Mismatch, first_match};
+use super::nodes::{StepStart, leader};
 use super::transcript::Transcript;
 use super::{cluster, feedback};
 use crate::lesson::{Goal, Task};
 
-/// The nodes are asked for facts after the event, so a command that has just ended still counts.
+/// Queries to the nodes lag behind events, so a command that exited this shortly before a stage
+/// began still counts for it.
 const FACTS_LAG: Nanos = 150 * MILLISECOND;
 
 /// A command that the learner has run.
-pub trait Ran {
-    /// Later commands have higher numbers.
+pub trait ExecutedCommand {
+    /// The command's ID. Later commands have higher IDs.
     fn id(&self) -> u64;
     fn line(&self) -> &str;
     fn node(&self) -> Option<NodeNumber>;
-    /// `None` while it runs.
-    fn code(&self) -> Option<i32>;
-    /// Its standard output; with `errors`, also its standard error.
-    fn printed(&self, errors: bool) -> String;
+    /// The exit code, or `None` while the command is running.
+    fn exit_code(&self) -> Option<i32>;
+    /// The command's standard output, followed by its standard error if `errors` is set.
+    fn output(&self, errors: bool) -> String;
     fn transcript(&self) -> &Transcript;
 }
 
-/// The learner's progress. It changes only if something happens that the learner should see.
+/// The learner's progress through a step. It changes only when there is something new to show the
+/// learner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// For each goal, whether it is reached.
     pub reached: Vec<bool>,
-    /// What the latest attempt did, if it has reached no goal.
-    pub did: Option<String>,
-    /// What that attempt lacks, if there is more to say than the words of the goal.
-    pub missing: Option<String>,
+    /// A description of the latest attempt, if it did not reach a goal.
+    pub last_attempt: Option<String>,
+    /// Why the latest attempt fell short, if that adds anything to the text of the goal.
+    pub shortfall: Option<String>,
     /// The index of the author's advice that applies.
     pub advice: Option<usize>,
-    pub stuck: Option<Stuck>,
-    /// Whether time must wait for the learner.
-    pub waits: bool,
+    pub stuck: Option<StuckReason>,
+    /// Whether a `wait` condition currently pauses time.
+    pub pauses_time: bool,
     /// The number of attempts so far.
     pub attempts: usize,
-    beginning: Beginning,
-    /// When the present stage began, and the command that completed the stage before.
+    step_start: StepStart,
+    /// When the current stage began, and the ID of the command that completed the previous stage.
     stage: (Nanos, u64),
-    commands: BTreeMap<u64, Observed>,
+    commands: BTreeMap<u64, ObservedCommand>,
     /// The latest attempt that has reached no goal.
-    latest: Option<Latest>,
-    /// The cluster after the latest change.
-    cluster: Option<Moment>,
+    latest: Option<LatestAttempt>,
+    /// The state of the cluster after the latest change.
+    cluster: Option<ClusterState>,
     /// The keys of the writes that have reached goals.
-    written: Vec<String>,
+    written_keys: Vec<String>,
 }
 
 /// Why a step can no longer be solved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stuck {
-    /// The index in [`Task::stuck`].
-    Author(usize),
+pub enum StuckReason {
+    /// One of the author's conditions holds. Contains its index in [`Task::stuck`].
+    Condition(usize),
     /// A majority of the nodes has lost its disks during the step.
     DisksLost,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Latest {
+enum LatestAttempt {
     Command(u64),
     Change(String),
 }
 
-/// The cluster when a command was first seen, and when it was first seen to have ended.
+/// The state of the cluster when a command was first observed, and when it was first observed to
+/// have exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Observed {
-    begun: Moment,
-    ended: Option<Moment>,
-    /// Whether it has a stream that a node has answered.
+struct ObservedCommand {
+    at_start: ClusterState,
+    at_exit: Option<ClusterState>,
+    /// Whether the command has opened a stream and received a response on it.
     is_streaming: bool,
 }
 
 #[derive(Clone, Debug)]
-struct Moment(Rc<Lab>);
+struct ClusterState(Rc<Lab>);
 
-impl PartialEq for Moment {
-    fn eq(&self, other: &Moment) -> bool {
+impl PartialEq for ClusterState {
+    fn eq(&self, other: &ClusterState) -> bool {
         Rc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl Eq for Moment {}
+impl Eq for ClusterState {}
 
 impl Progress {
-    pub fn new(task: &Task, beginning: Beginning) -> Progress {
-        Progress { reached: vec![false; task.goals.len()], beginning, ..Progress::default() }
+    pub fn new(task: &Task, step_start: StepStart) -> Progress {
+        Progress { reached: vec![false; task.goals.len()], step_start, ..Progress::default() }
     }
 
     pub fn is_done(&self, task: &Task) -> bool {
-        self.open(task).is_empty()
+        self.open_goals(task).is_empty()
     }
 
     /// The numbers of the goals that the learner can reach now. The first goal is 1.
-    pub fn open(&self, task: &Task) -> Vec<usize> {
+    pub fn open_goals(&self, task: &Task) -> Vec<usize> {
         let is_open = |index: &usize| self.reached.get(*index) != Some(&true);
         let Some(next) = (0..task.goals.len()).find(is_open) else { return Vec::new() };
         let joined = task.goals[next + 1..].iter().take_while(|goal| goal.any_order).count();
         (next..=next + joined).filter(is_open).map(|index| index + 1).collect()
     }
 
-    /// The conditions that the nodes must check now, with [`Facts::ask`].
-    pub fn questions(&self, task: &Task) -> Vec<String> {
-        let open = self.open(task);
+    /// The `holds` conditions that must now be evaluated on the nodes with [`NodeFacts::query`].
+    pub fn queries(&self, task: &Task) -> Vec<String> {
+        let open = self.open_goals(task);
         let goals = open.iter().map(|number| &task.goals[number - 1]);
         let all = goals.chain(&task.advice).chain(&task.stuck).map(|goal| &goal.when);
         let mut found = Vec::new();
         for condition in all.chain(&task.wait) {
             if condition.during.is_empty() || condition.during.iter().any(|it| open.contains(it)) {
-                judge::questions(condition, &mut found);
+                judge::queries(condition, &mut found);
             }
         }
         found
     }
 
-    /// Takes note of the cluster and of the learner's commands, and checks the open goals.
-    pub fn look(&mut self, task: &Task, lab: &Lab, runs: &[impl Ran], facts: &Facts) {
-        let runs: Vec<&dyn Ran> = runs.iter().map(|run| run as &dyn Ran).collect();
+    /// Records the state of the cluster and the learner's commands, and checks the open goals.
+    pub fn update(
+        &mut self,
+        task: &Task,
+        lab: &Lab,
+        runs: &[impl ExecutedCommand],
+        facts: &NodeFacts,
+    ) {
+        let runs: Vec<&dyn ExecutedCommand> =
+            runs.iter().map(|run| run as &dyn ExecutedCommand).collect();
         self.observe(lab, &runs);
         while self.advance(task, lab, &runs, facts) {}
     }
 
-    fn observe(&mut self, lab: &Lab, runs: &[&dyn Ran]) {
-        let now = || Moment(Rc::new(lab.clone()));
+    fn observe(&mut self, lab: &Lab, runs: &[&dyn ExecutedCommand]) {
+        let now = || ClusterState(Rc::new(lab.clone()));
         if self.cluster.is_none() {
-            self.beginning.leader_at_goal = leader(lab);
-            self.beginning.has_lost_disks = has_lost_disks(lab);
+            self.step_start.leader_at_goal = leader(lab);
+            self.step_start.has_lost_disks = has_lost_disks(lab);
         }
         let before = self.cluster.get_or_insert_with(now);
-        let mut latest = feedback::of_change(&before.0, lab).map(Latest::Change);
+        let mut latest = feedback::describe_change(&before.0, lab).map(LatestAttempt::Change);
         let is_elected = leader(lab).is_some() && leader(lab) != leader(&before.0);
         if latest.is_some() || is_elected {
             *before = now();
         }
-        self.beginning.latest_leader = leader(lab).or(self.beginning.latest_leader);
+        self.step_start.latest_leader = leader(lab).or(self.step_start.latest_leader);
         self.commands.retain(|id, _| runs.iter().any(|run| run.id() == *id));
         for run in runs {
-            let new = || Observed { begun: now(), ended: None, is_streaming: false };
+            let new = || ObservedCommand { at_start: now(), at_exit: None, is_streaming: false };
             let observed = self.commands.entry(run.id()).or_insert_with(new);
             let mut streams = run.transcript().calls.iter().filter(|call| call.is_stream());
-            let is_streaming = streams.any(|call| call.answered.is_some());
-            let has_ended = run.code().is_some() && observed.ended.is_none();
+            let is_streaming = streams.any(|call| call.responded_at.is_some());
+            let has_ended = run.exit_code().is_some() && observed.at_exit.is_none();
             if has_ended || is_streaming && !observed.is_streaming {
-                observed.ended = run.code().map(|_| now());
+                observed.at_exit = run.exit_code().map(|_| now());
                 observed.is_streaming |= is_streaming;
-                latest = Some(Latest::Command(run.id()));
+                latest = Some(LatestAttempt::Command(run.id()));
             }
         }
         if latest.is_some() {
@@ -167,113 +177,143 @@ impl Progress {
         }
     }
 
-    /// Checks the present stage. Returns whether a goal was reached.
-    fn advance(&mut self, task: &Task, lab: &Lab, runs: &[&dyn Ran], facts: &Facts) -> bool {
-        let open = self.open(task);
+    /// Checks the current stage. Returns whether a goal was reached.
+    fn advance(
+        &mut self,
+        task: &Task,
+        lab: &Lab,
+        runs: &[&dyn ExecutedCommand],
+        facts: &NodeFacts,
+    ) -> bool {
+        let open = self.open_goals(task);
         if open.is_empty() {
-            (self.did, self.missing, self.advice) = (None, None, None);
-            (self.stuck, self.waits) = (None, false);
+            (self.last_attempt, self.shortfall, self.advice) = (None, None, None);
+            (self.stuck, self.pauses_time) = (None, false);
             return false;
         }
         let commands = self.commands.clone();
         let transcripts: Vec<&Transcript> = runs.iter().map(|run| run.transcript()).collect();
         let attempts = self.attempts_of_stage(lab, runs, &commands);
-        let written = self.written.clone();
-        // Facts from before the end of a command may or may not contain its effect.
-        let ends = commands.values().filter_map(|it| Some(it.ended.as_ref()?.0.time));
-        let is_pending = runs.iter().any(|it| it.code().is_none() && it.transcript().is_pending());
+        let written = self.written_keys.clone();
+        // Facts queried before a command exited may not reflect its effect.
+        let ends = commands.values().filter_map(|it| Some(it.at_exit.as_ref()?.0.time));
+        let is_pending =
+            runs.iter().any(|it| it.exit_code().is_none() && it.transcript().is_pending());
         let is_fresh = facts.time >= ends.fold(self.stage.0, Nanos::max) && !is_pending;
         let judge = Judge {
             lab,
-            beginning: self.beginning,
+            step_start: self.step_start,
             attempts: &attempts,
-            used: self.stage.1,
+            consumed_id: self.stage.1,
             transcripts: &transcripts,
             facts: Some(facts).filter(|_| is_fresh),
-            open: &open,
-            written: &written,
+            open_goals: &open,
+            written_keys: &written,
         };
-        let was_stuck = matches!(self.stuck, Some(Stuck::Author(_)));
-        self.find_dead_end(task, &judge);
-        let is_stuck = matches!(self.stuck, Some(Stuck::Author(_)));
+        let was_stuck = matches!(self.stuck, Some(StuckReason::Condition(_)));
+        self.update_stuck(task, &judge);
+        let is_stuck = matches!(self.stuck, Some(StuckReason::Condition(_)));
         let checks =
             open.iter().map(|number| (number - 1, judge.check(&task.goals[number - 1].when)));
         let mut misses = Vec::new();
         for (index, check) in checks {
             match check {
-                // The request that reaches a goal may leave a state that would else be a dead end.
+                // A request that reaches a goal counts even if it leaves a state that matches
+                // `stuck`.
                 Ok(command) if !is_stuck || !was_stuck && command.is_some() => {
-                    self.reach(task, index, lab, runs.iter().find(|it| Some(it.id()) == command));
+                    self.mark_reached(
+                        task,
+                        index,
+                        lab,
+                        runs.iter().find(|it| Some(it.id()) == command),
+                    );
                     return true;
                 }
                 Ok(_) => {}
                 Err(miss) => misses.push(Err::<(), _>(miss)),
             }
         }
-        self.explain(task, &judge, runs, first(misses).err().unwrap_or(Miss::Goal));
+        self.update_feedback(
+            task,
+            &judge,
+            runs,
+            first_match(misses).err().unwrap_or(Mismatch::Goal),
+        );
         false
     }
 
     fn attempts_of_stage<'a>(
         &self,
         lab: &'a Lab,
-        runs: &[&'a dyn Ran],
-        commands: &'a BTreeMap<u64, Observed>,
+        runs: &[&'a dyn ExecutedCommand],
+        commands: &'a BTreeMap<u64, ObservedCommand>,
     ) -> Vec<Attempt<'a>> {
         let (since, used) = self.stage;
-        let attempt = |run: &&'a dyn Ran| {
-            let Observed { begun, ended, .. } = commands.get(&run.id())?;
-            let ended = ended.as_ref().map(|moment| &*moment.0);
+        let attempt = |run: &&'a dyn ExecutedCommand| {
+            let ObservedCommand { at_start, at_exit, .. } = commands.get(&run.id())?;
+            let at_exit = at_exit.as_ref().map(|state| &*state.0);
             let is_late =
                 |end: &Lab| end.time > since || end.time + FACTS_LAG >= since && run.id() >= used;
-            let moments = [&*begun.0, ended.unwrap_or(lab)];
-            ended.is_none_or(is_late).then_some(Attempt { run: *run, moments })
+            let states = [&*at_start.0, at_exit.unwrap_or(lab)];
+            at_exit.is_none_or(is_late).then_some(Attempt { run: *run, states })
         };
         runs.iter().filter_map(attempt).collect()
     }
 
-    fn find_dead_end(&mut self, task: &Task, judge: &Judge<'_>) {
+    fn update_stuck(&mut self, task: &Task, judge: &Judge<'_>) {
         let applies = |(index, stuck): (usize, &Goal)| match judge.check(&stuck.when) {
-            Err(Miss::Unknown) => self.stuck == Some(Stuck::Author(index)),
+            Err(Mismatch::Unknown) => self.stuck == Some(StuckReason::Condition(index)),
             check => check.is_ok(),
         };
-        let found = task.stuck.iter().enumerate().position(applies).map(Stuck::Author);
-        let is_lost = has_lost_disks(judge.lab) && !self.beginning.has_lost_disks;
-        self.stuck = found.or(is_lost.then_some(Stuck::DisksLost));
+        let found = task.stuck.iter().enumerate().position(applies).map(StuckReason::Condition);
+        let is_lost = has_lost_disks(judge.lab) && !self.step_start.has_lost_disks;
+        self.stuck = found.or(is_lost.then_some(StuckReason::DisksLost));
     }
 
-    fn reach(&mut self, task: &Task, index: usize, lab: &Lab, run: Option<&&dyn Ran>) {
-        let is_last_of_stage = self.open(task).len() == 1;
+    fn mark_reached(
+        &mut self,
+        task: &Task,
+        index: usize,
+        lab: &Lab,
+        run: Option<&&dyn ExecutedCommand>,
+    ) {
+        let is_last_of_stage = self.open_goals(task).len() == 1;
         self.reached.resize(task.goals.len(), false);
         self.reached[index] = true;
         (self.latest, self.stuck) = (None, None);
         let calls = run.iter().flat_map(|run| &run.transcript().calls);
         let puts = calls.flat_map(|call| call.puts(call.succeeded));
-        self.written.extend(puts.map(|put| String::from_utf8_lossy(&put.key).into_owned()));
+        self.written_keys.extend(puts.map(|put| String::from_utf8_lossy(&put.key).into_owned()));
         if !is_last_of_stage {
             return;
         }
         let ended =
-            run.and_then(|run| Some((self.commands.get(&run.id())?.ended.as_ref()?, run.id())));
+            run.and_then(|run| Some((self.commands.get(&run.id())?.at_exit.as_ref()?, run.id())));
         self.stage = match ended {
-            Some((moment, id)) => (moment.0.time.max(self.stage.0), id),
+            Some((state, id)) => (state.0.time.max(self.stage.0), id),
             None => (lab.time, self.stage.1),
         };
-        self.beginning.leader_at_goal = self.beginning.latest_leader;
+        self.step_start.leader_at_goal = self.step_start.latest_leader;
     }
 
-    /// Updates what the page says while no goal is reached.
-    fn explain(&mut self, task: &Task, judge: &Judge<'_>, runs: &[&dyn Ran], miss: Miss) {
-        let waits = first(task.wait.iter().map(|condition| judge.check(condition)));
-        if waits != Err(Miss::Unknown) {
-            self.waits = waits.is_ok() && self.stuck.is_none();
+    /// Updates the feedback shown while no goal is reached.
+    fn update_feedback(
+        &mut self,
+        task: &Task,
+        judge: &Judge<'_>,
+        runs: &[&dyn ExecutedCommand],
+        miss: Mismatch,
+    ) {
+        let waits = first_match(task.wait.iter().map(|condition| judge.check(condition)));
+        if waits != Err(Mismatch::Unknown) {
+            self.pauses_time = waits.is_ok() && self.stuck.is_none();
         }
-        let (did, command) = match &self.latest {
-            Some(Latest::Command(id)) => {
+        let (description, command) = match &self.latest {
+            Some(LatestAttempt::Command(id)) => {
                 let run = runs.iter().find(|run| run.id() == *id);
-                (run.map(|run| feedback::of_command(*run)), Some(*id))
+                (run.map(|run| feedback::describe_command(*run)), Some(*id))
             }
-            Some(Latest::Change(sentence)) => (Some(sentence.clone()), None),
+            Some(LatestAttempt::Change(message)) => (Some(message.clone()), None),
             None => (None, None),
         };
         // Advice about a command is shown until the next attempt.
@@ -281,16 +321,16 @@ impl Progress {
         let attempts = place.map_or(&[][..], |place| &judge.attempts[place..=place]);
         let latest = Judge { attempts, ..*judge };
         let applies = |(index, advice): (usize, &Goal)| match latest.check(&advice.when) {
-            Err(Miss::Unknown) => self.advice == Some(index),
+            Err(Mismatch::Unknown) => self.advice == Some(index),
             check => check.is_ok(),
         };
         self.advice = task.advice.iter().enumerate().position(applies);
-        self.missing = match miss {
-            Miss::State(sentence) if did.is_some() => Some(sentence),
-            Miss::Request(sentence) if command.is_some() => Some(sentence),
+        self.shortfall = match miss {
+            Mismatch::State(message) if description.is_some() => Some(message),
+            Mismatch::Request(message) if command.is_some() => Some(message),
             _ => None,
         };
-        self.did = did;
+        self.last_attempt = description;
     }
 }
 

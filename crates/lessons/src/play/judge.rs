@@ -2,173 +2,200 @@
 
 use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
-use super::facts::Facts;
-use super::goals::Ran;
-use super::miss::{Check, Miss, first, need};
-use super::nodes::{Beginning, is_called, node};
+use super::facts::NodeFacts;
+use super::goals::ExecutedCommand;
+use super::mismatch::{CheckResult, Mismatch, first_match, require};
+use super::nodes::{StepStart, matches_name, node};
 use super::transcript::{Call, Transcript};
 use super::{cluster, output, reads, writes};
 use crate::condition::{Condition, WRITTEN};
 
-/// A command, with the cluster as it was at its beginning and at its end.
+/// A command, with the state of the cluster when it started and when it ended.
 pub(super) struct Attempt<'a> {
-    pub(super) run: &'a dyn Ran,
-    pub(super) moments: [&'a Lab; 2],
+    pub(super) run: &'a dyn ExecutedCommand,
+    pub(super) states: [&'a Lab; 2],
 }
 
-/// What conditions are checked against.
+/// The context in which conditions are evaluated.
 #[derive(Clone, Copy)]
 pub(super) struct Judge<'a> {
     pub(super) lab: &'a Lab,
-    pub(super) beginning: Beginning,
+    pub(super) step_start: StepStart,
     /// The commands that may count, oldest first.
     pub(super) attempts: &'a [Attempt<'a>],
-    /// This command has already counted for a goal, and cannot match `exec` again.
-    pub(super) used: u64,
-    /// Those of all commands of the step.
+    /// The ID of a command that has already satisfied a goal, and cannot match `exec` again.
+    pub(super) consumed_id: u64,
+    /// The transcripts of all commands of the step.
     pub(super) transcripts: &'a [&'a Transcript],
-    pub(super) facts: Option<&'a Facts>,
+    pub(super) facts: Option<&'a NodeFacts>,
     /// The numbers of the goals that are being worked on.
-    pub(super) open: &'a [usize],
-    /// What [`WRITTEN`] stands for.
-    pub(super) written: &'a [String],
+    pub(super) open_goals: &'a [usize],
+    /// The keys that [`WRITTEN`] expands to.
+    pub(super) written_keys: &'a [String],
 }
 
-/// Adds the conditions that the nodes must check.
-pub(super) fn questions(wanted: &Condition, found: &mut Vec<String>) {
-    found.extend(wanted.holds.clone().filter(|question| !found.contains(question)));
-    wanted.parts().for_each(|part| questions(part, found));
+/// Collects the `holds` conditions in `expected`, which must be evaluated on the nodes.
+pub(super) fn queries(expected: &Condition, found: &mut Vec<String>) {
+    found.extend(expected.holds.clone().filter(|query| !found.contains(query)));
+    expected.subconditions().for_each(|part| queries(part, found));
 }
 
 impl<'a> Judge<'a> {
-    /// A judge for conditions about the state alone.
-    pub(super) fn of_state(lab: &'a Lab, beginning: Beginning, facts: &'a Facts) -> Judge<'a> {
+    /// Creates a judge without commands, for conditions on the cluster's state only.
+    pub(super) fn for_state(
+        lab: &'a Lab,
+        step_start: StepStart,
+        facts: &'a NodeFacts,
+    ) -> Judge<'a> {
         let facts = Some(facts);
         Judge {
             lab,
-            beginning,
+            step_start,
             attempts: &[],
-            used: 0,
+            consumed_id: 0,
             transcripts: &[],
             facts,
-            open: &[],
-            written: &[],
+            open_goals: &[],
+            written_keys: &[],
         }
     }
 
-    /// Returns the latest command that the condition needed, if it is about commands.
-    pub(super) fn check(&self, wanted: &Condition) -> Check<Option<u64>> {
-        if !wanted.during.is_empty() && !wanted.during.iter().any(|it| self.open.contains(it)) {
-            return Err(Miss::Goal);
+    /// Checks a condition. If it concerns commands, returns the ID of the latest command that it
+    /// matched.
+    pub(super) fn check(&self, expected: &Condition) -> CheckResult<Option<u64>> {
+        if !expected.during.is_empty()
+            && !expected.during.iter().any(|it| self.open_goals.contains(it))
+        {
+            return Err(Mismatch::Goal);
         }
-        let mut command = match wanted.has_request() || wanted.exec.is_some() {
-            true => Some(self.commands(wanted)?),
-            false => cluster::holds(wanted, self.lab, self.beginning).map(|()| None)?,
+        let mut command = match expected.has_request() || expected.exec.is_some() {
+            true => Some(self.find_commands(expected)?),
+            false => cluster::holds(expected, self.lab, self.step_start).map(|()| None)?,
         };
-        for part in &wanted.all {
+        for part in &expected.all {
             command = command.max(self.check(part)?);
         }
-        if !wanted.any.is_empty() {
-            command = command.max(first(wanted.any.iter().map(|part| self.check(part)))?);
+        if !expected.any.is_empty() {
+            command = command.max(first_match(expected.any.iter().map(|part| self.check(part)))?);
         }
-        match wanted.not.as_ref().map(|part| self.check(part)) {
-            Some(Ok(_)) => return Err(Miss::Goal),
-            Some(Err(Miss::Unknown)) => return Err(Miss::Unknown),
+        match expected.not.as_ref().map(|part| self.check(part)) {
+            Some(Ok(_)) => return Err(Mismatch::Goal),
+            Some(Err(Mismatch::Unknown)) => return Err(Mismatch::Unknown),
             _ => {}
         }
-        if wanted.kept_alive && !self.is_kept_alive() {
-            return Err(Miss::Goal);
+        if expected.kept_alive && !self.is_kept_alive() {
+            return Err(Mismatch::Goal);
         }
-        match wanted.holds.as_ref().map(|question| self.facts?.get(question)) {
-            Some(None) => Err(Miss::Unknown),
-            Some(Some(false)) => Err(Miss::Goal),
+        match expected.holds.as_ref().map(|query| self.facts?.get(query)) {
+            Some(None) => Err(Mismatch::Unknown),
+            Some(Some(false)) => Err(Mismatch::Goal),
             _ => Ok(command),
         }
     }
 
-    /// Finds the commands for a condition: one, or one for each key that is to be read.
-    fn commands(&self, wanted: &Condition) -> Check<u64> {
+    /// Finds the commands that satisfy a condition: a single command, or one for each key to be
+    /// read. Returns the latest ID.
+    fn find_commands(&self, expected: &Condition) -> CheckResult<u64> {
         let expand = |key: &'_ String| match key == WRITTEN {
-            true => self.written.to_vec(),
+            true => self.written_keys.to_vec(),
             false => vec![key.clone()],
         };
         let keys: Vec<String> =
-            wanted.read.iter().flat_map(|it| &it.key).flat_map(expand).collect();
-        if keys.is_empty() || wanted.read.as_ref().is_some_and(|read| read.only) {
-            return self.command(wanted, &keys);
+            expected.read.iter().flat_map(|it| &it.key).flat_map(expand).collect();
+        if keys.is_empty() || expected.read.as_ref().is_some_and(|read| read.only) {
+            return self.find_command(expected, &keys);
         }
-        keys.chunks(1).try_fold(0, |latest, key| Ok(self.command(wanted, key)?.max(latest)))
+        keys.chunks(1).try_fold(0, |latest, key| Ok(self.find_command(expected, key)?.max(latest)))
     }
 
-    /// Finds the oldest command that fits. Otherwise, returns what the newest one lacks.
-    fn command(&self, wanted: &Condition, keys: &[String]) -> Check<u64> {
-        let mut newest = Miss::Goal;
+    /// Finds the oldest matching command. If none matches, returns why the newest one does not.
+    fn find_command(&self, expected: &Condition, keys: &[String]) -> CheckResult<u64> {
+        let mut newest = Mismatch::Goal;
         for attempt in self.attempts {
-            match self.fits(wanted, keys, attempt) {
+            match self.check_attempt(expected, keys, attempt) {
                 Ok(()) => return Ok(attempt.run.id()),
-                // A watch that still runs remains the subject while other commands feed it.
-                Err(Miss::Goal) if wanted.watch.is_some() => {}
+                // Keep the feedback about a running watch while other commands generate its events.
+                Err(Mismatch::Goal) if expected.watch.is_some() => {}
                 Err(miss) => newest = miss,
             }
         }
         match newest {
-            Miss::Goal => cluster::holds(wanted, self.lab, self.beginning).and(Err(Miss::Goal)),
+            Mismatch::Goal => {
+                cluster::holds(expected, self.lab, self.step_start).and(Err(Mismatch::Goal))
+            }
             miss => Err(miss),
         }
     }
 
-    fn fits(&self, wanted: &Condition, keys: &[String], attempt: &Attempt<'_>) -> Check {
-        let Attempt { run, moments } = *attempt;
-        let is_meant = match &wanted.exec {
-            Some(words) => output::fits(words, run.line()),
-            None => wanted.read.is_none() && wanted.watch.is_none() || !output::is_queued(run),
+    fn check_attempt(
+        &self,
+        expected: &Condition,
+        keys: &[String],
+        attempt: &Attempt<'_>,
+    ) -> CheckResult {
+        let Attempt { run, states } = *attempt;
+        let is_meant = match &expected.exec {
+            Some(words) => output::matches_command(words, run.line()),
+            None => {
+                expected.read.is_none() && expected.watch.is_none()
+                    || !output::is_lock_or_elect(run)
+            }
         };
         if !is_meant {
-            return Err(Miss::Goal);
+            return Err(Mismatch::Goal);
         }
-        if !wanted.has_request() {
-            if run.id() == self.used && run.code().is_some() {
-                return Err(Miss::Goal);
+        if !expected.has_request() {
+            if run.id() == self.consumed_id && run.exit_code().is_some() {
+                return Err(Mismatch::Goal);
             }
-            self.is_at(wanted, output::asked(run), &[self.lab])?;
-            need(output::ended_as(wanted, run), || "This goal needs a different result.".into())?;
-            return cluster::holds(wanted, self.lab, self.beginning);
+            self.check_target_node(expected, output::target_node(run), &[self.lab])?;
+            require(output::has_expected_result(expected, run), || {
+                "This goal needs a different result.".into()
+            })?;
+            return cluster::holds(expected, self.lab, self.step_start);
         }
         let mut node = None;
-        if let Some(watch) = &wanted.watch {
+        if let Some(watch) = &expected.watch {
             let watchers = run.transcript().watchers.iter().rev();
-            let check = |it| reads::watch(watch, it, self.transcripts).map(|()| it.node);
+            let check = |it| reads::check_watch(watch, it, self.transcripts).map(|()| it.node);
             // The learner does not see the watch of a command such as `lock`.
-            let visible = |miss| if wanted.exec.is_some() { Miss::Goal } else { miss };
-            node = Some(first(watchers.map(check)).map_err(visible)?);
+            let visible = |miss| if expected.exec.is_some() { Mismatch::Goal } else { miss };
+            node = Some(first_match(watchers.map(check)).map_err(visible)?);
         }
-        if (Condition { watch: None, ..wanted.clone() }).has_request() {
+        if (Condition { watch: None, ..expected.clone() }).has_request() {
             let calls = run.transcript().calls.iter().rev();
-            node = Some(first(calls.map(|it| call(wanted, keys, run, it).map(|()| it.node)))?);
+            node =
+                Some(first_match(calls.map(|it| call(expected, keys, run, it).map(|()| it.node)))?);
         }
-        self.is_at(wanted, node, &moments)?;
-        need(!wanted.runs || run.code().is_none(), || "It has to keep running.".into())?;
-        need(!wanted.ended || run.code().is_some(), || "It has to be stopped.".into())?;
-        let [begun, ended] = moments.map(|lab| cluster::holds(wanted, lab, self.beginning));
-        begun.or(ended).map_err(|miss| match cluster::holds(wanted, self.lab, self.beginning) {
-            Ok(()) => Miss::Request(
+        self.check_target_node(expected, node, &states)?;
+        require(!expected.runs || run.exit_code().is_none(), || "It has to keep running.".into())?;
+        require(!expected.ended || run.exit_code().is_some(), || "It has to be stopped.".into())?;
+        let [begun, ended] = states.map(|lab| cluster::holds(expected, lab, self.step_start));
+        begun.or(ended).map_err(|miss| match cluster::holds(expected, self.lab, self.step_start) {
+            Ok(()) => Mismatch::Request(
                 "The cluster was not yet in the state that this goal needs. Try again.".into(),
             ),
             Err(_) => miss,
         })
     }
 
-    /// Checks which node was asked.
-    fn is_at(&self, wanted: &Condition, asked: Option<NodeNumber>, labs: &[&Lab]) -> Check {
-        let Some(name) = &wanted.node else { return Ok(()) };
-        let is_it = |lab: &&Lab| asked.is_some_and(|it| is_called(it, name, lab, self.beginning));
-        need(labs.iter().any(is_it), || {
-            let wanted = match (name.as_str(), node(name, self.lab, self.beginning)) {
+    /// Checks that the request was sent to the node that the condition names.
+    fn check_target_node(
+        &self,
+        expected: &Condition,
+        target: Option<NodeNumber>,
+        labs: &[&Lab],
+    ) -> CheckResult {
+        let Some(name) = &expected.node else { return Ok(()) };
+        let is_it =
+            |lab: &&Lab| target.is_some_and(|it| matches_name(it, name, lab, self.step_start));
+        require(labs.iter().any(is_it), || {
+            let expected = match (name.as_str(), node(name, self.lab, self.step_start)) {
                 ("follower" | "other-follower", _) => "a node that follows the leader".to_owned(),
                 (_, Some(number)) => format!("node {number}"),
                 (name, None) => format!("the {name}"),
             };
-            format!("Send the request to {wanted}: choose it next to the command line.")
+            format!("Send the request to {expected}: choose it next to the command line.")
         })
     }
 
@@ -179,7 +206,7 @@ impl<'a> Judge<'a> {
             let ttl = (granted.ttl as Nanos).saturating_mul(1_000 * MILLISECOND);
             let is_over = |since: Nanos| self.lab.time > since.saturating_add(ttl);
             let has_key = calls().flat_map(|it| it.puts(true)).any(|put| put.lease == granted.id);
-            // Clients renew a lease after each third of its time.
+            // Clients send a keep-alive every third of the TTL.
             let is_renewed =
                 |at: Nanos| at.saturating_sub(granted.at) >= ttl / 3 * 2 && !is_over(at);
             let is_alive = leases().any(|lease| lease.id == granted.id && is_renewed(lease.at));
@@ -188,40 +215,47 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// Checks one call of a command.
-fn call(wanted: &Condition, keys: &[String], run: &dyn Ran, call: &Call) -> Check {
-    if wanted.request.as_ref().is_some_and(|name| name != call.method.name()) {
-        return Err(Miss::Goal);
+/// Checks one RPC of a command.
+fn call(
+    expected: &Condition,
+    keys: &[String],
+    run: &dyn ExecutedCommand,
+    call: &Call,
+) -> CheckResult {
+    if expected.request.as_ref().is_some_and(|name| name != call.method.name()) {
+        return Err(Mismatch::Goal);
     }
-    if let Some(read) = &wanted.read {
-        // All formats that show revisions quote their names.
-        let shows_fields = read.fields && run.printed(false).contains("evision\"");
-        reads::read(read, keys, call, shows_fields)?;
+    if let Some(read) = &expected.read {
+        // Every output format that shows revisions puts the field names in quotes.
+        let shows_fields = read.fields && run.output(false).contains("evision\"");
+        reads::check_read(read, keys, call, shows_fields)?;
     }
-    wanted.write.iter().try_for_each(|write| writes::write(write, call))?;
-    wanted.txn.iter().try_for_each(|txn| writes::txn(txn, call))?;
-    if !wanted.delete.is_empty() {
-        writes::delete(&wanted.delete, call)?;
+    expected.write.iter().try_for_each(|write| writes::check_write(write, call))?;
+    expected.txn.iter().try_for_each(|txn| writes::check_txn(txn, call))?;
+    if !expected.delete.is_empty() {
+        writes::check_delete(&expected.delete, call)?;
     }
-    result(wanted, run, call)
+    check_result(expected, run, call)
 }
 
-fn result(wanted: &Condition, run: &dyn Ran, call: &Call) -> Check {
-    need(!call.is_refused() || wanted.error.is_some(), || "Choose a running node.".into())?;
-    let has_failed = run.code().is_some_and(|code| code != 0 && code != output::INTERRUPTED);
-    let is_right = match (&wanted.error, &call.error) {
-        (Some(wanted), Some((_, error))) => error.contains(wanted),
+fn check_result(expected: &Condition, run: &dyn ExecutedCommand, call: &Call) -> CheckResult {
+    require(!call.is_connection_refused() || expected.error.is_some(), || {
+        "Choose a running node.".into()
+    })?;
+    let has_failed = run.exit_code().is_some_and(|code| code != 0 && code != output::INTERRUPTED);
+    let is_right = match (&expected.error, &call.error) {
+        (Some(expected), Some((_, error))) => error.contains(expected),
         (Some(_), None) => false,
-        (None, _) if wanted.fails => call.is_undecided() && has_failed,
-        (None, _) => call.answered.is_some(),
+        (None, _) if expected.fails => call.is_outcome_unknown() && has_failed,
+        (None, _) => call.responded_at.is_some(),
     };
-    need(is_right, || match (wanted.fails || wanted.error.is_some(), call.is_ok()) {
+    require(is_right, || match (expected.fails || expected.error.is_some(), call.is_ok()) {
         (true, true) => "This goal needs a request that fails.".into(),
         (true, false) => "This goal is about a different error.".into(),
         (false, _) => "This goal needs a request that succeeds.".into(),
     })?;
-    let took = (call.answered.unwrap_or(call.begun) - call.begun) / MILLISECOND;
-    let place = wanted.took_ms.map_or(std::cmp::Ordering::Equal, |it| it.place(took as i64));
-    let side = if place.is_lt() { "slower" } else { "faster" };
-    need(place.is_eq(), || format!("It took {took} ms; this goal needs a {side} one."))
+    let took = (call.responded_at.unwrap_or(call.started_at) - call.started_at) / MILLISECOND;
+    let ordering = expected.took_ms.map_or(std::cmp::Ordering::Equal, |it| it.compare(took as i64));
+    let side = if ordering.is_lt() { "slower" } else { "faster" };
+    require(ordering.is_eq(), || format!("It took {took} ms; this goal needs a {side} one."))
 }

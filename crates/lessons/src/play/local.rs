@@ -1,4 +1,4 @@
-//! A laboratory whose nodes all run in the caller's thread, for runs that no picture shows.
+//! A headless laboratory whose nodes all run on the calling thread.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -6,44 +6,44 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coracle_core::platform::{Disk, MemoryDisk};
-use coracle_lab::conductor::{Boot, Conductor, DiskImage, Task};
-use coracle_lab::looks::{Look, Seen};
+use coracle_lab::conductor::{BootConfig, Conductor, DiskImage, Task};
 use coracle_lab::node::NodeProcess;
 use coracle_lab::protocol::{
-    Action, Answer, Frame, Lab, LessonMode, MILLISECOND, Nanos, NodeNumber, Report, Request,
-    Settings, Speed, Stream,
+    Action, Frame, Lab, LabResponse, LessonMode, MILLISECOND, Nanos, NodeNumber, OutputStream,
+    Report, Request, Settings, Speed,
 };
+use coracle_lab::queries::{Query, QueryResult};
 
 use super::check::Terminal;
-use super::goals::Ran;
+use super::goals::ExecutedCommand;
 use super::{Laboratory, Transcript};
 use crate::script::Command;
 
-/// The page's terminal keeps no more commands either.
+/// The maximum number of commands kept, the same as in the web UI's terminal.
 const RUNS_MAX: usize = 100;
-/// Further output of a command is dropped.
+/// The maximum output kept per command. Anything beyond it is dropped.
 const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
-const NO_ANSWER: &str = "the laboratory is not responding";
+const NO_RESPONSE: &str = "the laboratory is not responding";
 
 /// A command with its output so far.
 #[derive(Clone, Default)]
-pub struct Run {
+pub struct LocalRun {
     id: u64,
     line: String,
     node: Option<NodeNumber>,
     stdout: String,
     stderr: String,
-    code: Option<i32>,
+    exit_code: Option<i32>,
     transcript: Transcript,
 }
 
-impl Run {
-    pub fn new(id: u64, line: &str, node: Option<NodeNumber>) -> Rc<Run> {
-        Rc::new(Run { id, line: line.to_owned(), node, ..Run::default() })
+impl LocalRun {
+    pub fn new(id: u64, line: &str, node: Option<NodeNumber>) -> Rc<LocalRun> {
+        Rc::new(LocalRun { id, line: line.to_owned(), node, ..LocalRun::default() })
     }
 
-    /// Adds a report to the command that it is about, if that is one of `runs`.
-    pub fn update(runs: &mut [Rc<Run>], report: &Report) {
+    /// Applies a report to the command that it concerns, if that command is in `runs`.
+    pub fn update(runs: &mut [Rc<LocalRun>], report: &Report) {
         let (Report::Output { id, .. } | Report::Exit { id, .. } | Report::Packet { id, .. }) =
             report
         else {
@@ -53,14 +53,14 @@ impl Run {
         match report {
             Report::Output { stream, data, .. } => {
                 let text =
-                    if *stream == Stream::Stdout { &mut run.stdout } else { &mut run.stderr };
+                    if *stream == OutputStream::Stdout { &mut run.stdout } else { &mut run.stderr };
                 if text.len() < OUTPUT_BYTES_MAX {
                     text.push_str(&String::from_utf8_lossy(data));
                 }
             }
             Report::Exit { code, .. } => {
-                run.code = Some(*code);
-                run.transcript.end(*code);
+                run.exit_code = Some(*code);
+                run.transcript.record_exit(*code);
             }
             Report::Packet { node, at, body, .. } => run.transcript.push(*node, *at, body),
             _ => {}
@@ -68,7 +68,7 @@ impl Run {
     }
 }
 
-impl Ran for Rc<Run> {
+impl ExecutedCommand for Rc<LocalRun> {
     fn id(&self) -> u64 {
         self.id
     }
@@ -81,11 +81,11 @@ impl Ran for Rc<Run> {
         self.node
     }
 
-    fn code(&self) -> Option<i32> {
-        self.code
+    fn exit_code(&self) -> Option<i32> {
+        self.exit_code
     }
 
-    fn printed(&self, errors: bool) -> String {
+    fn output(&self, errors: bool) -> String {
         format!("{}{}", self.stdout, if errors { self.stderr.as_str() } else { "" })
     }
 
@@ -103,45 +103,47 @@ struct Host {
 
 impl Host {
     fn new(settings: Settings) -> Host {
-        let mut conductor = Conductor::new(Boot { settings, ..Boot::default() }).with_pictures();
+        let mut conductor =
+            Conductor::new(BootConfig { settings, ..BootConfig::default() }).with_pictures();
         conductor.request(Request::Speed(Speed::Paused));
         conductor.request(Request::Lesson(LessonMode::Running));
         Host { conductor, disks: BTreeMap::new(), processes: BTreeMap::new() }
     }
 
-    fn work(&mut self) -> Vec<Report> {
+    fn run_until_idle(&mut self) -> Vec<Report> {
         loop {
             let tasks = self.conductor.next_tasks();
             if tasks.is_empty() {
                 return self.conductor.reports(false);
             }
-            tasks.into_iter().for_each(|task| self.carry_out(task));
+            tasks.into_iter().for_each(|task| self.execute(task));
         }
     }
 
-    fn carry_out(&mut self, task: Task) {
+    fn execute(&mut self, task: Task) {
         match task {
             Task::Spawn { node, image } => {
-                self.disks.extend(image.map(|image| (node, disk_of(&image))));
+                self.disks.extend(image.map(|image| (node, disk_from_image(&image))));
                 let disk = self.disks.entry(node).or_default().clone();
                 self.processes.insert(node, NodeProcess::new(Arc::new(disk)));
             }
             Task::Kill { node } => drop(self.processes.remove(&node)),
-            Task::Discard { node } => drop(self.disks.remove(&node)),
-            Task::Remember(_) => {}
-            Task::Look { node, look } => {
-                let process = self.processes.get(&node).ok_or_else(|| NO_ANSWER.to_owned());
-                self.conductor.saw(node, process.and_then(|process| process.look(&look)));
+            Task::DeleteDisk { node } => drop(self.disks.remove(&node)),
+            Task::SaveMetadata(_) => {}
+            Task::Query { node, query } => {
+                let process = self.processes.get(&node).ok_or_else(|| NO_RESPONSE.to_owned());
+                self.conductor
+                    .on_query_result(node, process.and_then(|process| process.query(&query)));
             }
             Task::Step { node, input } => {
                 let process = self.processes.get_mut(&node).expect("only processes are stepped");
-                self.conductor.stepped(node, process.step(input));
+                self.conductor.on_step_output(node, process.step(input));
             }
         }
     }
 }
 
-fn disk_of(image: &DiskImage) -> MemoryDisk {
+fn disk_from_image(image: &DiskImage) -> MemoryDisk {
     let disk = MemoryDisk::default();
     for (name, bytes) in image {
         let written = disk.open(name, true).and_then(|file| file.write_at(0, bytes));
@@ -150,17 +152,21 @@ fn disk_of(image: &DiskImage) -> MemoryDisk {
     disk
 }
 
-/// Its futures never wait.
-pub struct Local {
+/// A laboratory that runs synchronously on the calling thread: its futures never yield.
+pub struct LocalLab {
     host: RefCell<Host>,
-    runs: RefCell<Vec<Rc<Run>>>,
+    runs: RefCell<Vec<Rc<LocalRun>>>,
     last_id: Cell<u64>,
 }
 
-impl Local {
+impl LocalLab {
     /// The nodes start with the first request.
-    pub fn new(settings: Settings) -> Local {
-        Local { host: Host::new(settings).into(), runs: RefCell::default(), last_id: Cell::new(0) }
+    pub fn new(settings: Settings) -> LocalLab {
+        LocalLab {
+            host: Host::new(settings).into(),
+            runs: RefCell::default(),
+            last_id: Cell::new(0),
+        }
     }
 
     fn next_id(&self) -> u64 {
@@ -168,13 +174,13 @@ impl Local {
         self.last_id.get()
     }
 
-    /// The next call that uses the nodes carries the request out.
+    /// Queues a request, which is executed by the next call that runs the nodes.
     pub(crate) fn queue(&self, request: Request) {
         self.host.borrow_mut().conductor.request(request);
     }
 
-    /// Queues a command of the learner, and returns its number.
-    pub(crate) fn enter(
+    /// Queues a command from the learner, and returns its ID.
+    pub(crate) fn queue_command(
         &self,
         line: &str,
         node: Option<NodeNumber>,
@@ -183,29 +189,29 @@ impl Local {
         let id = self.next_id();
         let mut runs = self.runs.borrow_mut();
         if runs.len() == RUNS_MAX {
-            let oldest_ended = runs.iter().position(|run| run.code.is_some());
+            let oldest_ended = runs.iter().position(|run| run.exit_code.is_some());
             runs.remove(oldest_ended.unwrap_or(0));
         }
-        runs.push(Run::new(id, line, node));
+        runs.push(LocalRun::new(id, line, node));
         self.queue(Request::Exec { id, line: line.to_owned(), node, input, advance: false });
         id
     }
 
-    /// Carries out the queued requests.
-    pub(crate) fn work(&self) -> Vec<Report> {
-        let reports = self.host.borrow_mut().work();
-        reports.iter().for_each(|report| Run::update(&mut self.runs.borrow_mut(), report));
+    /// Executes the queued requests.
+    pub(crate) fn run_until_idle(&self) -> Vec<Report> {
+        let reports = self.host.borrow_mut().run_until_idle();
+        reports.iter().for_each(|report| LocalRun::update(&mut self.runs.borrow_mut(), report));
         reports
     }
 
-    pub(crate) fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
-        let asked = self.next_id();
-        self.queue(make(asked));
-        let answer = self.work().into_iter().find_map(|report| match report {
-            Report::Done { id, result } if id == asked => Some(result),
+    pub(crate) fn request(&self, make: impl FnOnce(u64) -> Request) -> Result<LabResponse, String> {
+        let request_id = self.next_id();
+        self.queue(make(request_id));
+        let response = self.run_until_idle().into_iter().find_map(|report| match report {
+            Report::Done { id, result } if id == request_id => Some(result),
             _ => None,
         });
-        answer.unwrap_or_else(|| Err(NO_ANSWER.to_owned()))
+        response.unwrap_or_else(|| Err(NO_RESPONSE.to_owned()))
     }
 
     pub(crate) fn now(&self) -> Nanos {
@@ -214,10 +220,10 @@ impl Local {
 
     pub(crate) fn run_to(&self, time: Nanos) -> Result<(), String> {
         let millis = time.saturating_sub(self.now()) as f64 / MILLISECOND as f64;
-        self.ask(|id| Request::Run { id, millis }).map(drop)
+        self.request(|id| Request::Run { id, millis }).map(drop)
     }
 
-    /// The present state, and the messages since the last call.
+    /// The current state, and the messages sent since the last call.
     pub(crate) fn frame(&self) -> Frame {
         let reports = self.host.borrow_mut().conductor.reports(true);
         let frame = reports.into_iter().find_map(|report| match report {
@@ -227,23 +233,23 @@ impl Local {
         frame.unwrap_or_default()
     }
 
-    /// The run up to now or to an earlier time, as the part of an address that begins with `#`.
+    /// Encodes the run up to now, or up to `until`, as a URL fragment.
     ///
     /// # Errors
-    /// Returns the laboratory's sentence.
+    /// Returns the laboratory's error message.
     pub fn link(&self, until: Option<Nanos>) -> Result<String, String> {
-        match self.ask(|id| Request::Link { id, until })? {
-            Answer::Text(run) => Ok(super::moment::to_fragment(&run)),
-            _ => Err(NO_ANSWER.to_owned()),
+        match self.request(|id| Request::Link { id, until })? {
+            LabResponse::Text(run) => Ok(super::run_link::to_fragment(&run)),
+            _ => Err(NO_RESPONSE.to_owned()),
         }
     }
 }
 
-impl Laboratory for Local {
+impl Laboratory for LocalLab {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.host.replace(Host::new(settings));
         self.runs.take();
-        self.work();
+        self.run_until_idle();
         Ok(())
     }
 
@@ -251,15 +257,15 @@ impl Laboratory for Local {
         Ok(self.host.borrow().conductor.lab())
     }
 
-    async fn look(&self, look: Look) -> Result<Seen, String> {
-        match self.ask(|id| Request::Look { id, look })? {
-            Answer::Seen(seen) => Ok(*seen),
-            _ => Err(NO_ANSWER.to_owned()),
+    async fn query(&self, look: Query) -> Result<QueryResult, String> {
+        match self.request(|id| Request::Look { id, look })? {
+            LabResponse::Seen(result) => Ok(*result),
+            _ => Err(NO_RESPONSE.to_owned()),
         }
     }
 
     async fn act(&self, action: Action) -> Result<(), String> {
-        self.ask(|id| Request::Act { id, action }).map(drop)
+        self.request(|id| Request::Act { id, action }).map(drop)
     }
 
     async fn run(&self, millis: u32) -> Result<(), String> {
@@ -269,31 +275,31 @@ impl Laboratory for Local {
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
         let id = self.next_id();
         let Command { line, input, .. } = command.clone();
-        let mut runs = [Run::new(id, &line, node)];
+        let mut runs = [LocalRun::new(id, &line, node)];
         self.queue(Request::Exec { id, line, node, input: Some(input), advance: true });
-        self.work().iter().for_each(|report| Run::update(&mut runs, report));
-        Ok(runs[0].printed(false))
+        self.run_until_idle().iter().for_each(|report| LocalRun::update(&mut runs, report));
+        Ok(runs[0].output(false))
     }
 }
 
-impl Terminal for Local {
-    type Run = Rc<Run>;
+impl Terminal for LocalLab {
+    type Run = Rc<LocalRun>;
 
-    fn begin(&self, command: &Command, node: Option<NodeNumber>) {
-        // The input stays open, as in the page's terminal.
-        let id = self.enter(&command.line, node, None);
+    fn start_command(&self, command: &Command, node: Option<NodeNumber>) {
+        // Standard input stays open, as in the web UI's terminal.
+        let id = self.queue_command(&command.line, node, None);
         for line in &command.input {
             self.queue(Request::Input { id, line: Some(line.clone()) });
         }
-        self.work();
+        self.run_until_idle();
     }
 
     fn interrupt(&self, id: u64) {
         self.queue(Request::Interrupt { id });
-        self.work();
+        self.run_until_idle();
     }
 
-    fn runs(&self) -> Vec<Rc<Run>> {
+    fn runs(&self) -> Vec<Rc<LocalRun>> {
         self.runs.borrow().clone()
     }
 }

@@ -1,26 +1,26 @@
 //! Prepares a step's cluster, plays scripts on it, and checks the step's goals.
 //!
-//! The page and the tests of the lessons use the same code, so a step that a test can solve can be
-//! solved in the page.
+//! The web UI and the lesson tests share this code, so a step that a test can solve can also be
+//! solved in the browser.
 //!
 //! | module | holds |
 //! |---|---|
 //! | this file | scripts, on any host of the laboratory |
-//! | [`nodes`] | the nodes behind names such as `leader` |
+//! | [`nodes`] | resolves node names such as `leader` |
 //! | [`goals`] | the learner's progress through the goals |
-//! | [`judge`], [`miss`] | whether one condition holds, and why not |
+//! | [`judge`], [`mismatch`] | whether one condition holds, and why not |
 //! | [`transcript`] | the requests and responses of a command |
 //! | [`reads`], [`writes`] | conditions about requests |
 //! | [`output`] | conditions about a command's words and output |
 //! | [`cluster`] | conditions about nodes and links |
 //! | [`service`] | conditions about applications and the health of the cluster |
-//! | [`variant`] | the details of an incident |
+//! | [`variant`] | the placeholders of an incident |
 //! | [`facts`] | conditions that only the nodes can check: keys, leases, watches |
 //! | [`feedback`] | what an attempt did, in words |
 //! | [`story`], [`challenge`] | the stops of a story; the moves of a challenge |
 //! | [`recording`] | the recorded frames of a story |
-//! | [`moment`] | a moment of a run as a part of an address |
-//! | [`local`] | a laboratory in one thread |
+//! | [`run_link`] | encodes a run as a URL fragment |
+//! | [`local`] | a single-threaded laboratory |
 //! | [`check`] | plays a script as a learner, to check a lesson |
 
 pub mod challenge;
@@ -31,85 +31,89 @@ mod feedback;
 pub mod goals;
 mod judge;
 pub mod local;
-mod miss;
-pub mod moment;
+mod mismatch;
 mod nodes;
 mod output;
 mod reads;
 pub mod recording;
+pub mod run_link;
 mod service;
 pub mod story;
 mod transcript;
 mod variant;
 mod writes;
 
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Lab, Nanos, NodeNumber, Settings};
+use coracle_lab::queries::{Query, QueryResult};
 
-pub use self::facts::Facts;
-use self::goals::Ran;
+pub use self::facts::NodeFacts;
+use self::goals::ExecutedCommand;
 use self::judge::Judge;
-pub use self::nodes::{Beginning, leader, node};
+pub use self::nodes::{StepStart, leader, node};
 pub use self::transcript::Transcript;
-pub use self::variant::{Details, VARIANTS, with_seed};
+pub use self::variant::{Placeholders, VARIANTS, with_seed};
 use crate::condition::Condition;
 use crate::lesson::Task;
-use crate::script::{Command, Instruction, NODES};
+use crate::script::{Command, Instruction, NODE_NAMES};
 
-/// How long a script waits for a condition, and the interval of the checks, in virtual
+/// The timeout and the polling interval of a script that waits for a condition, in virtual
 /// milliseconds.
-const PATIENCE_MS: u32 = 120_000;
-const STRIDE_MS: u32 = 100;
-/// How long after the first election all members have published their names and addresses.
-const PUBLISHED_MS: u32 = 1_000;
+const WAIT_TIMEOUT_MS: u32 = 120_000;
+const POLL_INTERVAL_MS: u32 = 100;
+/// The time after the first election by which all members have published their names and URLs.
+const PUBLISH_DELAY_MS: u32 = 1_000;
 
 /// A host of the laboratory. Time is paused unless a method advances it.
 #[allow(async_fn_in_trait)] // Nothing here is sent to another thread.
 pub trait Laboratory {
-    /// Begins a new experiment.
+    /// Starts a new cluster with these settings.
     async fn start(&self, settings: Settings) -> Result<(), String>;
     async fn state(&self) -> Result<Lab, String>;
-    /// Answers a query, which changes nothing.
-    async fn look(&self, look: Look) -> Result<Seen, String>;
+    /// Runs a read-only query.
+    async fn query(&self, look: Query) -> Result<QueryResult, String>;
     async fn act(&self, action: Action) -> Result<(), String>;
-    /// Is called after the actions of one instruction.
-    async fn acted(&self) -> Result<(), String> {
+    /// Hook that is called after all actions of one instruction.
+    async fn after_actions(&self) -> Result<(), String> {
         Ok(())
     }
     /// Advances time by this number of virtual milliseconds.
     async fn run(&self, millis: u32) -> Result<(), String>;
-    /// The same between two checks of a condition.
-    async fn stride(&self, millis: u32) -> Result<(), String> {
+    /// Advances time between two polls of a condition.
+    async fn run_between_polls(&self, millis: u32) -> Result<(), String> {
         self.run(millis).await
     }
-    /// Runs a command, and waits for its end unless it runs until it is interrupted. Returns its
-    /// output.
+    /// Runs a command and returns its output. Waits for it to exit, unless it runs until
+    /// interrupted.
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String>;
-    /// Sends Ctrl-C to the command that [`to_stop`] selects. Only a learner has such commands.
+    /// Sends Ctrl-C to the command that [`command_to_stop`] selects. Only a learner's terminal has
+    /// running commands.
     async fn stop(&self, line: &str) -> Result<(), String> {
         Err(format!("no {line} is running"))
     }
 }
 
-/// The oldest running command that begins with `line`.
-pub fn to_stop(runs: &[impl Ran], line: &str) -> Option<u64> {
-    runs.iter().find(|run| run.code().is_none() && run.line().starts_with(line)).map(Ran::id)
+/// The ID of the oldest running command that starts with `line`.
+pub fn command_to_stop(runs: &[impl ExecutedCommand], line: &str) -> Option<u64> {
+    runs.iter()
+        .find(|run| run.exit_code().is_none() && run.line().starts_with(line))
+        .map(ExecutedCommand::id)
 }
 
-/// Starts the cluster of a step, waits for its leader, and runs the step's preparing script.
+/// Starts a step's cluster, waits for a leader, and runs the step's setup script.
 ///
 /// # Errors
-/// Returns a sentence if the laboratory reports an error.
-pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<Player, String> {
+/// Returns an error message if the laboratory fails.
+pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<ScriptPlayer, String> {
     let settings = serde_json::from_str(&task.setup).map_err(|error| error.to_string())?;
     laboratory.start(settings).await?;
     let any = Condition { leader: Some("any".to_owned()), agree: true, ..Condition::default() };
-    let mut player = Player::default();
-    player.wait(laboratory, &any).await?;
-    laboratory.run(PUBLISHED_MS).await?;
+    let mut player = ScriptPlayer::default();
+    player.wait_until(laboratory, &any).await?;
+    laboratory.run(PUBLISH_DELAY_MS).await?;
     let lab = laboratory.state().await?;
-    (player.beginning, player.details) = (Beginning::of(&lab), Details::of(task, &lab));
-    player.formed_at = lab.time;
+    (player.step_start, player.placeholders) =
+        (StepStart::capture(&lab), Placeholders::choose(task, &lab));
+    player.setup_started_at = lab.time;
     for instruction in &task.scene {
         player.play(laboratory, instruction).await?;
     }
@@ -119,30 +123,30 @@ pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<Player
 
 /// Plays scripts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Player {
-    pub beginning: Beginning,
-    /// The time at which the preparing script began.
-    pub formed_at: Nanos,
+pub struct ScriptPlayer {
+    pub step_start: StepStart,
+    /// The time at which the setup script started.
+    pub setup_started_at: Nanos,
     /// The time at which the cluster was ready.
     pub ready_at: Nanos,
-    pub details: Details,
-    /// The interval in which `until` checks its condition, in place of the usual one.
-    stride_ms: Option<u32>,
-    /// The member that was added last.
+    pub placeholders: Placeholders,
+    /// Overrides the default interval at which `until` polls its condition.
+    poll_interval_ms: Option<u32>,
+    /// The ID of the last member added, for `{member}`.
     member: String,
-    /// The lease in the first key of the list of a lock that was printed last.
+    /// The lease of the first key in the last lock queue that was listed, for `{holder}`.
     holder: String,
-    /// The lease that was granted last.
+    /// The ID of the last lease granted, for `{lease}`.
     lease: String,
-    /// The revision that was printed last.
+    /// The last revision printed, for `{revision}`.
     revision: String,
 }
 
-impl Player {
-    /// Carries out one instruction.
+impl ScriptPlayer {
+    /// Executes one instruction.
     ///
     /// # Errors
-    /// Returns a sentence if it fails, or if a condition does not hold in time.
+    /// Returns an error message if the instruction fails, or times out waiting for a condition.
     pub async fn play(
         &mut self,
         laboratory: &impl Laboratory,
@@ -152,41 +156,42 @@ impl Player {
             Instruction::Exec(command) => {
                 let lab = laboratory.state().await?;
                 let node = match &command.node {
-                    Some(name) => Some(self.find(&lab, name)?),
+                    Some(name) => Some(self.resolve_node(&lab, name)?),
                     None => None,
                 };
-                let command = Command { line: self.line(&command.line), ..command.clone() };
+                let command = Command { line: self.expand_line(&command.line), ..command.clone() };
                 let printed = laboratory.exec(&command, node).await?;
-                self.hear(&printed);
+                self.capture_output(&printed);
                 Ok(())
             }
             Instruction::Stop(line) => laboratory.stop(line).await,
             Instruction::Act(text) => {
-                let action = self.action(&laboratory.state().await?, text)?;
+                let action = self.parse_action(&laboratory.state().await?, text)?;
                 laboratory.act(action).await?;
-                laboratory.acted().await
+                laboratory.after_actions().await
             }
             Instruction::Acts(texts) => {
                 let lab = laboratory.state().await?;
                 for text in texts {
-                    laboratory.act(self.action(&lab, text)?).await?;
+                    laboratory.act(self.parse_action(&lab, text)?).await?;
                 }
-                laboratory.acted().await
+                laboratory.after_actions().await
             }
             Instruction::Run(millis) => laboratory.run(*millis).await,
-            Instruction::Until(condition) => self.wait(laboratory, condition).await,
+            Instruction::Until(condition) => self.wait_until(laboratory, condition).await,
         }
     }
 
-    /// Replaces the names in braces in a command line.
-    pub fn line(&self, line: &str) -> String {
-        let line = self.details.fill(line);
+    /// Expands the placeholders in a command line.
+    pub fn expand_line(&self, line: &str) -> String {
+        let line = self.placeholders.expand(line);
         let line = line.replace("{member}", &self.member).replace("{holder}", &self.holder);
         line.replace("{lease}", &self.lease).replace("{revision}", &self.revision)
     }
 
-    /// Stores the IDs and the revision in a command's output, if there are any.
-    pub fn hear(&mut self, printed: &str) {
+    /// Extracts any lease ID, member ID or revision from a command's output, for later
+    /// placeholders.
+    pub fn capture_output(&mut self, printed: &str) {
         let between = |start: &str, end: &str| {
             let (_, rest) = printed.split_once(start)?;
             rest.split_once(end).map(|(found, _)| found.to_owned())
@@ -209,39 +214,39 @@ impl Player {
         }
     }
 
-    /// The node with this name now.
+    /// Resolves a node name to the node that it currently refers to.
     ///
     /// # Errors
-    /// Returns a sentence if there is none.
-    pub fn find(&self, lab: &Lab, name: &str) -> Result<NodeNumber, String> {
-        node(&self.details.fill(name), lab, self.beginning)
+    /// Returns an error message if there is no such node.
+    pub fn resolve_node(&self, lab: &Lab, name: &str) -> Result<NodeNumber, String> {
+        node(&self.placeholders.expand(name), lab, self.step_start)
             .ok_or_else(|| format!("there is no {name} now"))
     }
 
-    /// Replaces the names of nodes in an action by their current numbers.
+    /// Parses an action, resolving its node names to the current node numbers.
     ///
     /// # Errors
-    /// Returns a sentence if a node does not exist.
-    pub fn action(&self, lab: &Lab, text: &str) -> Result<Action, String> {
-        let mut text = self.details.fill(text);
-        // It contains texts of its own, and no names of nodes.
+    /// Returns an error message if a node does not exist.
+    pub fn parse_action(&self, lab: &Lab, text: &str) -> Result<Action, String> {
+        let mut text = self.placeholders.expand(text);
+        // `add_client` has no node names, and its strings must not be rewritten.
         if text.starts_with("{\"add_client\"") {
             return serde_json::from_str(&text).map_err(|error| error.to_string());
         }
         for number in (1..=9).chain(11..=15) {
             text = text.replace(&format!("\"{number}\""), &number.to_string());
         }
-        for name in NODES {
+        for name in NODE_NAMES {
             let quoted = format!("\"{name}\"");
             if text.contains(&quoted) {
-                text = text.replace(&quoted, &self.find(lab, name)?.to_string());
+                text = text.replace(&quoted, &self.resolve_node(lab, name)?.to_string());
             }
         }
         serde_json::from_str(&text).map_err(|error| error.to_string())
     }
 
-    /// Carries out a script without waiting for the ends of its commands.
-    async fn perform(
+    /// Executes a script without waiting for its commands to exit.
+    async fn play_without_waiting(
         &mut self,
         terminal: &impl check::Terminal,
         script: &[Instruction],
@@ -252,8 +257,12 @@ impl Player {
                 continue;
             };
             let lab = terminal.state().await?;
-            let node = command.node.as_ref().map(|name| self.find(&lab, name)).transpose()?;
-            terminal.begin(&Command { line: self.line(&command.line), ..command.clone() }, node);
+            let node =
+                command.node.as_ref().map(|name| self.resolve_node(&lab, name)).transpose()?;
+            terminal.start_command(
+                &Command { line: self.expand_line(&command.line), ..command.clone() },
+                node,
+            );
         }
         Ok(())
     }
@@ -262,27 +271,32 @@ impl Player {
     async fn holds(
         &self,
         laboratory: &impl Laboratory,
-        wanted: &Condition,
-        runs: &[&dyn Ran],
+        expected: &Condition,
+        runs: &[&dyn ExecutedCommand],
     ) -> Result<bool, String> {
         let lab = laboratory.state().await?;
-        let mut questions = Vec::new();
-        judge::questions(wanted, &mut questions);
-        let facts = Facts::ask(laboratory, lab.time, questions).await?;
+        let mut queries = Vec::new();
+        judge::queries(expected, &mut queries);
+        let facts = NodeFacts::query(laboratory, lab.time, queries).await?;
         let attempts: Vec<_> =
-            runs.iter().map(|run| judge::Attempt { run: *run, moments: [&lab; 2] }).collect();
-        let judge = Judge { attempts: &attempts, ..Judge::of_state(&lab, self.beginning, &facts) };
-        Ok(judge.check(wanted).is_ok())
+            runs.iter().map(|run| judge::Attempt { run: *run, states: [&lab; 2] }).collect();
+        let judge =
+            Judge { attempts: &attempts, ..Judge::for_state(&lab, self.step_start, &facts) };
+        Ok(judge.check(expected).is_ok())
     }
 
-    async fn wait(&self, laboratory: &impl Laboratory, wanted: &Condition) -> Result<(), String> {
-        let stride_ms = self.stride_ms.unwrap_or(STRIDE_MS);
-        for _ in 0..PATIENCE_MS / stride_ms {
-            if self.holds(laboratory, wanted, &[]).await? {
+    async fn wait_until(
+        &self,
+        laboratory: &impl Laboratory,
+        expected: &Condition,
+    ) -> Result<(), String> {
+        let poll_interval_ms = self.poll_interval_ms.unwrap_or(POLL_INTERVAL_MS);
+        for _ in 0..WAIT_TIMEOUT_MS / poll_interval_ms {
+            if self.holds(laboratory, expected, &[]).await? {
                 return Ok(());
             }
-            laboratory.stride(stride_ms).await?;
+            laboratory.run_between_polls(poll_interval_ms).await?;
         }
-        Err(format!("the cluster did not reach the expected state within {PATIENCE_MS} ms"))
+        Err(format!("the cluster did not reach the expected state within {WAIT_TIMEOUT_MS} ms"))
     }
 }

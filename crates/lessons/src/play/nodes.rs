@@ -1,29 +1,29 @@
-//! Finds the nodes behind names such as `leader`.
+//! Resolves node names such as `leader` to node numbers.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 
-/// The state at the beginning of a step, for goals about changes.
+/// The state of the cluster when a step began, as the baseline for goals about changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Beginning {
+pub struct StepStart {
     pub leader: Option<NodeNumber>,
-    pub term: u64,
+    pub highest_term: u64,
     /// The latest leader when the previous goal was reached.
     pub(super) leader_at_goal: Option<NodeNumber>,
-    /// The latest leader, which `leader` names in a goal while no node leads.
+    /// The most recent leader. In goals, `leader` refers to it while the cluster has no leader.
     pub(super) latest_leader: Option<NodeNumber>,
-    /// Whether the learner found a majority of the disks lost.
+    /// Whether a majority of the disks was already lost when the learner started.
     pub(super) has_lost_disks: bool,
 }
 
-impl Beginning {
-    pub fn of(lab: &Lab) -> Beginning {
-        Beginning { leader: leader(lab), term: term(lab), ..Beginning::default() }
+impl StepStart {
+    pub fn capture(lab: &Lab) -> StepStart {
+        StepStart { leader: leader(lab), highest_term: highest_term(lab), ..StepStart::default() }
     }
 }
 
 /// The newest term that any node knows.
-pub(super) fn term(lab: &Lab) -> u64 {
+pub(super) fn highest_term(lab: &Lab) -> u64 {
     lab.nodes.iter().map(|node| node.term).max().unwrap_or(0)
 }
 
@@ -31,17 +31,17 @@ fn is_voter(node: &&NodeView) -> bool {
     node.condition != Condition::Removed && node.role != Role::Learner
 }
 
-pub(super) fn up(lab: &Lab) -> impl Iterator<Item = &NodeView> {
+pub(super) fn running_nodes(lab: &Lab) -> impl Iterator<Item = &NodeView> {
     lab.nodes.iter().filter(|node| node.condition == Condition::Up)
 }
 
-/// The nodes that follow this one. A node without a connection to its leader does not count, even
-/// if it has not noticed the loss yet.
+/// The nodes that follow `leader`. A node whose link from the leader is cut does not count, even if
+/// it has not noticed yet.
 fn followers(lab: &Lab, leader: NodeNumber) -> impl Iterator<Item = &NodeView> {
     let is_cut = move |other| {
         lab.links.iter().any(|link| link.cut && (link.from, link.to) == (leader, other))
     };
-    up(lab).filter(move |node| node.leader == Some(leader) && !is_cut(node.id))
+    running_nodes(lab).filter(move |node| node.leader == Some(leader) && !is_cut(node.id))
 }
 
 /// The node that a majority follows.
@@ -51,11 +51,11 @@ pub fn leader(lab: &Lab) -> Option<NodeNumber> {
         let followers = followers(lab, node.id).filter(is_voter).count();
         node.role == Role::Leader && followers * 2 > voters
     };
-    up(lab).filter(leads).max_by_key(|node| node.term).map(|node| node.id)
+    running_nodes(lab).filter(leads).max_by_key(|node| node.term).map(|node| node.id)
 }
 
 /// The node to which a name in a script refers.
-pub fn node(name: &str, lab: &Lab, beginning: Beginning) -> Option<NodeNumber> {
+pub fn node(name: &str, lab: &Lab, step_start: StepStart) -> Option<NodeNumber> {
     let leader = leader(lab);
     let follower = |which: usize| {
         let followers = followers(lab, leader?).map(|node| node.id);
@@ -63,21 +63,25 @@ pub fn node(name: &str, lab: &Lab, beginning: Beginning) -> Option<NodeNumber> {
     };
     match name {
         "leader" => leader,
-        "old-leader" => beginning.leader,
+        "old-leader" => step_start.leader,
         "follower" => follower(0),
         "other-follower" => follower(1),
         number => number.parse().ok(),
     }
 }
 
-/// Whether a name can refer to this node. `follower` can refer to every node that follows the
-/// leader.
-pub(super) fn is_called(number: NodeNumber, name: &str, lab: &Lab, beginning: Beginning) -> bool {
+/// Whether `name` can refer to this node. `follower` matches any node that follows the leader.
+pub(super) fn matches_name(
+    number: NodeNumber,
+    name: &str,
+    lab: &Lab,
+    step_start: StepStart,
+) -> bool {
     match (name, leader(lab)) {
         ("follower" | "other-follower", Some(leader)) => {
             number != leader && followers(lab, leader).any(|node| node.id == number)
         }
-        ("leader", None) => beginning.latest_leader == Some(number),
-        (name, _) => node(name, lab, beginning) == Some(number),
+        ("leader", None) => step_start.latest_leader == Some(number),
+        (name, _) => node(name, lab, step_start) == Some(number),
     }
 }

@@ -1,54 +1,55 @@
-//! The recording of a story, from which the page shows any moment without running the nodes.
+//! The recording of a story, from which the web UI can show any point in time without running the
+//! nodes.
 //!
-//! A test records it from the real nodes, and fails if the committed file differs. Only the page of
-//! the same commit reads the file, so its format has no number: postcard, deflate and base64.
+//! A test records it from real nodes, and fails if the checked-in file differs. Only the web UI of
+//! the same commit reads the file, so the format (postcard, deflate and base64) is unversioned.
 
 use std::io::{Read, Write};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use coracle_lab::looks::activity::Call;
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Flight, Lab, Nanos};
+use coracle_lab::queries::activity::Call;
+use coracle_lab::queries::{Query, QueryResult};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use serde::{Deserialize, Serialize};
 
 use super::check::Terminal;
-use super::goals::Ran;
+use super::goals::ExecutedCommand;
 use crate::lesson::{Lesson, Picture, Task};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Recording {
     /// The result of [`scripts`] in JSON.
     pub scripts: String,
-    /// One for each stop.
+    /// One clip for each stop of the story.
     pub clips: Vec<Clip>,
 }
 
-/// The movement of one stop.
+/// The recorded animation of one stop.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Clip {
     pub start: Nanos,
     pub end: Nanos,
     /// The state at the start, and after each millisecond in which it has changed.
-    pub stills: Vec<Still>,
+    pub stills: Vec<Keyframe>,
     pub flights: Vec<Flight>,
 }
 
-/// What the picture shows at one moment, without the messages.
+/// What the picture shows at one point in time, excluding messages in flight.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Still {
+pub struct Keyframe {
     pub lab: Lab,
     pub call: Option<LatestCall>,
 }
 
-/// The latest call of the terminal.
+/// The latest RPC sent from the terminal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LatestCall {
     pub call: Call,
-    /// Whether its command still runs.
+    /// Whether the command that sent the RPC is still running.
     pub is_running: bool,
 }
 
@@ -70,8 +71,9 @@ pub fn can_be_recorded(lesson: &Lesson) -> bool {
 }
 
 impl Recording {
-    /// Returns `None` if the file is damaged, or if the scripts of `lesson` have been edited.
-    pub fn read(file: &str, lesson: &Lesson) -> Option<Recording> {
+    /// Decodes a recording. Returns `None` if the file is corrupt, or if the scripts of `lesson`
+    /// have changed since it was recorded.
+    pub fn decode(file: &str, lesson: &Lesson) -> Option<Recording> {
         let compressed = STANDARD.decode(file.trim()).ok()?;
         let mut bytes = Vec::new();
         DeflateDecoder::new(compressed.as_slice()).read_to_end(&mut bytes).ok()?;
@@ -80,11 +82,11 @@ impl Recording {
         (recorded == scripts(lesson)).then_some(recording)
     }
 
-    /// The content of the file.
+    /// Encodes the recording as the contents of its file.
     ///
     /// # Errors
     /// If the recording cannot be encoded.
-    pub fn write(&self) -> std::io::Result<String> {
+    pub fn encode(&self) -> std::io::Result<String> {
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
         encoder.write_all(&coracle_lab::encode(self).map_err(std::io::Error::other)?)?;
         Ok(STANDARD.encode(encoder.finish()?) + "\n")
@@ -93,19 +95,21 @@ impl Recording {
 
 impl Clip {
     /// The state at this time, or the first one if the time is before the start.
-    pub fn still(&self, time: Nanos) -> &Still {
-        let count = self.stills.partition_point(|still| still.lab.time <= time);
+    pub fn keyframe_at(&self, time: Nanos) -> &Keyframe {
+        let count = self.stills.partition_point(|keyframe| keyframe.lab.time <= time);
         &self.stills[count.saturating_sub(1)]
     }
 }
 
 impl LatestCall {
-    pub async fn of(terminal: &impl Terminal) -> Option<LatestCall> {
-        let Ok(Seen::Activity(activity)) = terminal.look(Look::Activity).await else { return None };
+    pub async fn query(terminal: &impl Terminal) -> Option<LatestCall> {
+        let Ok(QueryResult::Activity(activity)) = terminal.query(Query::Activity).await else {
+            return None;
+        };
         let runs = terminal.runs();
         activity.calls.into_iter().rev().find_map(|call| {
             let run = runs.iter().find(|run| Some(run.id()) == call.origin.command)?;
-            Some(LatestCall { call, is_running: run.code().is_none() })
+            Some(LatestCall { call, is_running: run.exit_code().is_none() })
         })
     }
 }

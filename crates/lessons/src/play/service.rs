@@ -1,70 +1,74 @@
-//! Conditions about the result of a repair: the applications, and the health of the cluster. Their
-//! sentences name symptoms, and no causes.
+//! Conditions on the outcome of an incident: the status of the applications and the health of the
+//! cluster. Their messages describe symptoms without revealing causes.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{ClientStatus, ClientView, Condition as State, Lab, NodeView};
 
-use super::miss::{Check, Miss, counted, shown};
-use super::nodes::up;
-use crate::condition::{Applications, Condition};
+use super::mismatch::{CheckResult, Mismatch, abbreviate, pluralize};
+use super::nodes::running_nodes;
+use crate::condition::{ApplicationStatus, Condition};
 
-/// A member that has applied this many entries fewer than the leader is still catching up.
+/// A member whose applied index lags the leader's by more than this is still catching up.
 const LAG_MAX: u64 = 5;
 
-pub(super) fn holds(wanted: &Condition, lab: &Lab) -> Check {
-    wanted.applications.map_or(Ok(()), |wanted| applications(wanted, lab))?;
-    wanted.healthy.map_or(Ok(()), |least| health(least.into(), lab).map_err(Miss::State))
+pub(super) fn holds(expected: &Condition, lab: &Lab) -> CheckResult {
+    expected.applications.map_or(Ok(()), |expected| check_applications(expected, lab))?;
+    expected
+        .healthy
+        .map_or(Ok(()), |voters_min| check_health(voters_min.into(), lab).map_err(Mismatch::State))
 }
 
-fn applications(wanted: Applications, lab: &Lab) -> Check {
+fn check_applications(expected: ApplicationStatus, lab: &Lab) -> CheckResult {
     let mut all = lab.clients.iter().filter(|client| client.does.is_application());
-    let status = match wanted {
-        Applications::Served => {
-            let suffers =
+    let status = match expected {
+        ApplicationStatus::Served => {
+            let is_failing =
                 |it: &&ClientView| it.condition != State::Up || it.status != ClientStatus::Served;
-            return match (all.clone().next(), all.find(suffers)) {
-                (None, _) => Err(Miss::Goal),
+            return match (all.clone().next(), all.find(is_failing)) {
+                (None, _) => Err(Mismatch::Goal),
                 (_, None) => Ok(()),
                 (_, Some(client)) => {
-                    let name = shown(client.name.as_bytes());
+                    let name = abbreviate(client.name.as_bytes());
                     let verb =
                         if client.condition == State::Up { "working yet" } else { "running" };
-                    Err(Miss::State(format!("The application {name} is not {verb}.")))
+                    Err(Mismatch::State(format!("The application {name} is not {verb}.")))
                 }
             };
         }
-        Applications::Failing => ClientStatus::Failing,
-        Applications::Lost => ClientStatus::Lost,
-        Applications::Stale => ClientStatus::Stale,
+        ApplicationStatus::Failing => ClientStatus::Failing,
+        ApplicationStatus::Lost => ClientStatus::Lost,
+        ApplicationStatus::Stale => ClientStatus::Stale,
     };
-    if all.any(|client| client.status == status) { Ok(()) } else { Err(Miss::Goal) }
+    if all.any(|client| client.status == status) { Ok(()) } else { Err(Mismatch::Goal) }
 }
 
-/// Checks the members that the leader counts, so that machines outside of the cluster do not
-/// matter.
-fn health(least: usize, lab: &Lab) -> Result<(), String> {
-    let leaders = up(lab).filter(|node| node.role == Role::Leader);
+/// Checks the health of the voters in the leader's membership, ignoring machines outside the
+/// cluster.
+fn check_health(voters_min: usize, lab: &Lab) -> Result<(), String> {
+    let leaders = running_nodes(lab).filter(|node| node.role == Role::Leader);
     let leader = leaders.max_by_key(|node| node.term).ok_or("The cluster has no leader.")?;
     let works = |member: &u64| {
         let follows = |node: &NodeView| {
             let is_current = node.term == leader.term && node.applied + LAG_MAX >= leader.applied;
             node.member == *member && node.leader == Some(leader.id) && is_current
         };
-        up(lab).any(follows)
+        running_nodes(lab).any(follows)
     };
-    let is_heard = |member: &u64| {
-        let node = up(lab).find(|node| node.member == *member).map(|node| node.id);
-        let ways = [(Some(leader.id), node), (node, Some(leader.id))];
-        !lab.links.iter().any(|it| it.cut && ways.contains(&(Some(it.from), Some(it.to))))
+    let is_connected = |member: &u64| {
+        let node = running_nodes(lab).find(|node| node.member == *member).map(|node| node.id);
+        let directions = [(Some(leader.id), node), (node, Some(leader.id))];
+        !lab.links.iter().any(|it| it.cut && directions.contains(&(Some(it.from), Some(it.to))))
     };
-    if !leader.voters.iter().all(|member| works(member) && is_heard(member)) {
+    if !leader.voters.iter().all(|member| works(member) && is_connected(member)) {
         return Err("Not every member is running and following the leader.".to_owned());
     }
-    if leader.voters.len() < least {
-        let voters = counted(leader.voters.len(), "voter");
+    if leader.voters.len() < voters_min {
+        let voters = pluralize(leader.voters.len(), "voter");
         return Err(format!("The cluster has only {voters}."));
     }
-    match up(lab).any(|node| leader.voters.contains(&node.member) && node.refusal.is_some()) {
+    match running_nodes(lab)
+        .any(|node| leader.voters.contains(&node.member) && node.refusal.is_some())
+    {
         true => Err("A member is rejecting writes.".to_owned()),
         false => Ok(()),
     }

@@ -9,26 +9,27 @@ use coracle_core::api::etcdserverpb::{
     RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
 };
 use coracle_core::api::mvccpb::event::EventType;
-use coracle_lab::REFUSED;
-use coracle_lab::looks::activity::KeyRange;
+use coracle_lab::CONNECTION_REFUSED;
 use coracle_lab::protocol::{Body, Method, Nanos, NodeNumber};
+use coracle_lab::queries::activity::KeyRange;
 
 /// The maximum number of calls and of watchers. Earlier ones are dropped.
 const CALLS_MAX: usize = 100;
-/// The maximum number of a watcher's events. Later ones are only counted.
+/// The maximum number of events stored per watcher. Later events are only counted.
 const EVENTS_MAX: usize = 200;
-/// Longer values of events are cut.
+/// Event values are truncated to this length.
 const VALUE_BYTES_MAX: usize = 256;
-/// gRPC's status codes for a request whose fate is unknown: `DeadlineExceeded`, `Unavailable`.
-const UNDECIDED: [u32; 2] = [4, 14];
+/// The gRPC status codes that leave a request's outcome unknown: `DeadlineExceeded` and
+/// `Unavailable`.
+const UNKNOWN_OUTCOME_CODES: [u32; 2] = [4, 14];
 const NOT_FOUND: u32 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Transcript {
     pub(super) calls: Vec<Call>,
     pub(super) watchers: Vec<Watcher>,
-    /// The lease that it has granted or renewed last.
-    pub(super) lease: Option<LeaseUse>,
+    /// The lease that the command last granted or renewed.
+    pub(super) lease: Option<LeaseResponse>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -36,9 +37,9 @@ pub(super) struct Call {
     number: u64,
     pub(super) node: NodeNumber,
     pub(super) method: Method,
-    pub(super) begun: Nanos,
+    pub(super) started_at: Nanos,
     /// The time of the first response.
-    pub(super) answered: Option<Nanos>,
+    pub(super) responded_at: Option<Nanos>,
     pub(super) error: Option<(u32, String)>,
     /// A `get`, `put` or `del` is stored as a transaction with one operation.
     pub(super) request: TxnRequest,
@@ -49,27 +50,28 @@ pub(super) struct Call {
     pub(super) revision: i64,
 }
 
-/// A watch. It remains the same one when its command connects again.
+/// A watch. It keeps its identity when its command reconnects.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Watcher {
-    /// Its call, and its ID there after the node has created it.
-    place: (u64, Option<i64>),
+    /// The number of the watch's call, and its watch ID on that stream once the node has created
+    /// it.
+    ids: (u64, Option<i64>),
     pub(super) node: NodeNumber,
     pub(super) range: KeyRange,
-    /// The revision that it has asked for, or 0.
-    pub(super) asked: i64,
-    /// Its first revision, or 0 until the node has told it.
-    pub(super) start: i64,
-    /// Each as `put KEY VALUE` or `del KEY`.
+    /// The requested start revision, or 0 if none was given.
+    pub(super) requested_revision: i64,
+    /// The effective start revision, or 0 until the node has confirmed the watch.
+    pub(super) start_revision: i64,
+    /// The events received, each as `put KEY VALUE` or `del KEY`.
     pub(super) events: Vec<String>,
-    pub(super) count: usize,
+    pub(super) event_count: usize,
     pub(super) is_compacted: bool,
-    /// The revision of the latest progress notice.
+    /// The revision of the latest progress notification.
     pub(super) progress: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LeaseUse {
+pub(super) struct LeaseResponse {
     pub(super) id: i64,
     pub(super) ttl: i64,
     pub(super) at: Nanos,
@@ -88,8 +90,8 @@ pub(super) fn range(key: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { key: key.to_vec(), end: end.to_vec() }
 }
 
-fn no_answer() -> (u32, String) {
-    (UNDECIDED[0], "no answer".to_owned())
+fn no_response_error() -> (u32, String) {
+    (UNKNOWN_OUTCOME_CODES[0], "no answer".to_owned())
 }
 
 fn push<T>(list: &mut Vec<T>, element: T) {
@@ -105,27 +107,29 @@ impl Transcript {
         match body {
             Body::Rpc { call, method, data } | Body::RpcBy { call, method, data, .. } => {
                 push(&mut self.calls, Call::new(*call, node, *method, at, data));
-                self.requested(*call, data);
+                self.on_request(*call, data);
             }
-            Body::RpcRequest { call, data } => self.requested(*call, data),
-            Body::RpcReply { call, data } => self.replied(*call, at, data),
+            Body::RpcRequest { call, data } => self.on_request(*call, data),
+            Body::RpcReply { call, data } => self.on_response(*call, at, data),
             Body::RpcEnd { call, error: Some(error) } => self.fail(*call, error.clone()),
-            Body::RpcCancel { call } => self.fail(*call, no_answer()),
+            Body::RpcCancel { call } => self.fail(*call, no_response_error()),
             _ => {}
         }
     }
 
-    /// Notes the end of the command. If it has failed, so have its calls without a response: when a
-    /// node crashes, its calls end without a packet.
-    pub fn end(&mut self, code: i32) {
-        for call in self.calls.iter_mut().filter(|call| code != 0 && call.answered.is_none()) {
-            call.error.get_or_insert_with(no_answer);
+    /// Records the command's exit. If it failed, its calls without a response are marked as failed
+    /// too, because the calls to a crashed node end without a packet.
+    pub fn record_exit(&mut self, code: i32) {
+        for call in self.calls.iter_mut().filter(|call| code != 0 && call.responded_at.is_none()) {
+            call.error.get_or_insert_with(no_response_error);
         }
     }
 
-    /// Whether a request other than a stream waits for its response.
+    /// Whether a unary request is still waiting for its response.
     pub(super) fn is_pending(&self) -> bool {
-        self.calls.iter().any(|call| !call.is_stream() && call.answered.is_none() && call.is_ok())
+        self.calls
+            .iter()
+            .any(|call| !call.is_stream() && call.responded_at.is_none() && call.is_ok())
     }
 
     fn call(&mut self, number: u64) -> Option<&mut Call> {
@@ -133,32 +137,32 @@ impl Transcript {
     }
 
     fn fail(&mut self, number: u64, error: (u32, String)) {
-        if let Some(call) = self.call(number).filter(|call| call.answered.is_none()) {
+        if let Some(call) = self.call(number).filter(|call| call.responded_at.is_none()) {
             call.error.get_or_insert(error);
         }
     }
 
-    fn requested(&mut self, number: u64, data: &[u8]) {
+    fn on_request(&mut self, number: u64, data: &[u8]) {
         let Some(call) = self.call(number).filter(|call| call.method == Method::Watch) else {
             return;
         };
         let (node, request) = (call.node, decode::<WatchRequest>(data).request_union);
         let Some(RequestUnion::CreateRequest(create)) = request else { return };
-        let (range, place) = (range(&create.key, &create.range_end), (number, None));
-        let is_former = |it: &&mut Watcher| it.range == range && it.place.0 != number;
+        let (range, ids) = (range(&create.key, &create.range_end), (number, None));
+        let is_former = |it: &&mut Watcher| it.range == range && it.ids.0 != number;
         match self.watchers.iter_mut().filter(|it| !it.is_compacted).find(is_former) {
-            Some(former) => former.place = place,
+            Some(former) => former.ids = ids,
             None => {
-                let asked = create.start_revision;
+                let requested_revision = create.start_revision;
                 push(
                     &mut self.watchers,
-                    Watcher { place, node, range, asked, ..Watcher::default() },
+                    Watcher { ids, node, range, requested_revision, ..Watcher::default() },
                 );
             }
         }
     }
 
-    fn replied(&mut self, number: u64, at: Nanos, data: &[u8]) {
+    fn on_response(&mut self, number: u64, at: Nanos, data: &[u8]) {
         let Some(call) = self.call(number) else { return };
         let (id, ttl) = match call.method {
             Method::LeaseGrant => {
@@ -172,41 +176,46 @@ impl Transcript {
             Method::LeaseTimeToLive => (0, decode::<LeaseTimeToLiveResponse>(data).ttl),
             _ => (0, 0),
         };
-        // etcd answers questions about a lease that does not exist without an error.
+        // etcd reports a missing lease with a normal response rather than an error.
         if ttl < 0 {
             return self.fail(number, (NOT_FOUND, "there is no such lease".to_owned()));
         }
-        call.answer(at, data);
+        call.record_response(at, data);
         let method = call.method;
         if id != 0 {
-            self.lease = Some(LeaseUse { id, ttl, at, is_grant: method == Method::LeaseGrant });
+            self.lease =
+                Some(LeaseResponse { id, ttl, at, is_grant: method == Method::LeaseGrant });
         }
         if method == Method::Watch {
-            self.notified(number, &decode(data));
+            self.on_watch_response(number, &decode(data));
         }
     }
 
-    fn notified(&mut self, call: u64, response: &WatchResponse) {
+    fn on_watch_response(&mut self, call: u64, response: &WatchResponse) {
         let revision = revision(response.header.as_ref());
-        let mut of_call = self.watchers.iter_mut().filter(|watcher| watcher.place.0 == call);
+        let mut of_call = self.watchers.iter_mut().filter(|watcher| watcher.ids.0 == call);
         if response.created {
-            if let Some(watcher) = of_call.find(|watcher| watcher.place.1.is_none()) {
-                watcher.place.1 = Some(response.watch_id);
+            if let Some(watcher) = of_call.find(|watcher| watcher.ids.1.is_none()) {
+                watcher.ids.1 = Some(response.watch_id);
                 watcher.is_compacted |= response.compact_revision > 0;
-                if watcher.start == 0 {
-                    watcher.start = if watcher.asked > 0 { watcher.asked } else { revision + 1 };
+                if watcher.start_revision == 0 {
+                    watcher.start_revision = if watcher.requested_revision > 0 {
+                        watcher.requested_revision
+                    } else {
+                        revision + 1
+                    };
                 }
             }
             return;
         }
-        // The ID -1 addresses all watchers of the stream.
+        // Watch ID -1 addresses all watchers on the stream.
         let id = response.watch_id;
-        for watcher in of_call.filter(|watcher| id == -1 || watcher.place.1 == Some(id)) {
+        for watcher in of_call.filter(|watcher| id == -1 || watcher.ids.1 == Some(id)) {
             watcher.is_compacted |= response.compact_revision > 0;
             if response.events.is_empty() && !response.canceled {
                 watcher.progress = Some(revision);
             }
-            watcher.count += response.events.len();
+            watcher.event_count += response.events.len();
             for event in response.events.iter().take(EVENTS_MAX - watcher.events.len()) {
                 let Some(kv) = &event.kv else { continue };
                 let value = &kv.value[..kv.value.len().min(VALUE_BYTES_MAX)];
@@ -221,7 +230,7 @@ impl Transcript {
 }
 
 impl Call {
-    fn new(number: u64, node: NodeNumber, method: Method, begun: Nanos, data: &[u8]) -> Call {
+    fn new(number: u64, node: NodeNumber, method: Method, started_at: Nanos, data: &[u8]) -> Call {
         let one = |operation| TxnRequest {
             success: vec![RequestOp { request: Some(operation) }],
             ..TxnRequest::default()
@@ -233,13 +242,13 @@ impl Call {
             Method::Txn => decode(data),
             _ => TxnRequest::default(),
         };
-        let (answered, error, succeeded, outcomes) = (None, None, true, Vec::new());
+        let (responded_at, error, succeeded, outcomes) = (None, None, true, Vec::new());
         Call {
             number,
             node,
             method,
-            begun,
-            answered,
+            started_at,
+            responded_at,
             error,
             request,
             succeeded,
@@ -248,8 +257,8 @@ impl Call {
         }
     }
 
-    fn answer(&mut self, at: Nanos, data: &[u8]) {
-        self.answered.get_or_insert(at);
+    fn record_response(&mut self, at: Nanos, data: &[u8]) {
+        self.responded_at.get_or_insert(at);
         // Each of these responses begins with a header.
         let header = |data| revision(decode::<HeaderOnly>(data).header.as_ref());
         self.outcomes = match self.method {
@@ -274,14 +283,15 @@ impl Call {
         self.error.is_none()
     }
 
-    /// Whether it reached no process.
-    pub(super) fn is_refused(&self) -> bool {
-        self.error.as_ref().is_some_and(|(_, text)| text == REFUSED)
+    /// Whether the connection was refused, so that the request never reached a node.
+    pub(super) fn is_connection_refused(&self) -> bool {
+        self.error.as_ref().is_some_and(|(_, text)| text == CONNECTION_REFUSED)
     }
 
-    /// Whether it ended without a decision of the cluster.
-    pub(super) fn is_undecided(&self) -> bool {
-        !self.is_refused() && self.error.as_ref().is_some_and(|(code, _)| UNDECIDED.contains(code))
+    /// Whether the call failed with an unknown outcome, such as a timeout.
+    pub(super) fn is_outcome_unknown(&self) -> bool {
+        !self.is_connection_refused()
+            && self.error.as_ref().is_some_and(|(code, _)| UNKNOWN_OUTCOME_CODES.contains(code))
     }
 
     /// The operations of a branch.
@@ -297,10 +307,10 @@ impl Call {
         })
     }
 
-    /// The operations that were carried out, or would have been, each with its result.
+    /// The operations that were executed, or would have been, each with its result.
     pub(super) fn operations(&self) -> impl Iterator<Item = (&Operation, Option<&Outcome>)> {
         let branch = self.branch(self.succeeded).enumerate();
-        branch.map(|(place, operation)| (operation, self.outcomes.get(place)))
+        branch.map(|(ids, operation)| (operation, self.outcomes.get(ids)))
     }
 
     pub(super) fn gets(&self) -> impl Iterator<Item = (&RangeRequest, Option<&RangeResponse>)> {

@@ -14,21 +14,21 @@ pub struct Question {
     pub topic: Topic,
     /// Other words for the same question, which the index's filter also searches.
     pub keywords: String,
-    /// The names of its lesson and of other questions.
+    /// The ID of the lesson that covers the question. `related` has the IDs of related questions.
     pub lesson: String,
     pub related: Vec<String>,
     /// The first paragraph, which answers the question.
     pub lead: Vec<Text>,
     /// A lesson whose steps are all stops.
     pub story: Lesson,
-    /// The index of the step that the still shows.
-    pub decisive: usize,
-    /// What the still shows, in one line.
-    pub moment: Vec<Text>,
+    /// The index of the step that the still image shows.
+    pub decisive_index: usize,
+    /// The one-line caption of the still image.
+    pub caption: Vec<Text>,
     pub sections: Vec<Section>,
 }
 
-/// A part of the explanation. A quotation in it cites the source of the paragraph before it.
+/// A section of the explanation. A block quote in it cites the source for the preceding paragraph.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Section {
     pub title: String,
@@ -37,11 +37,11 @@ pub struct Section {
 
 impl Question {
     pub fn decisive_step(&self) -> &Step {
-        &self.story.steps[self.decisive]
+        &self.story.steps[self.decisive_index]
     }
 }
 
-/// A group in the index.
+/// A group of questions on the index page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Topic {
@@ -56,7 +56,7 @@ impl Topic {
     pub const ALL: [Topic; 5] =
         [Topic::Basics, Topic::Elections, Topic::Log, Topic::Failures, Topic::Etcd];
 
-    /// Its anchor in the index.
+    /// The topic's anchor on the index page.
     pub fn id(self) -> &'static str {
         match self {
             Topic::Basics => "basics",
@@ -77,7 +77,7 @@ impl Topic {
         }
     }
 
-    pub fn about(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Topic::Basics => "What Raft is, and where it fits in.",
             Topic::Elections => "How one node becomes the leader.",

@@ -1,7 +1,8 @@
-//! The cluster at a question's decisive step, from which the build draws the page's first picture.
+//! The state of the cluster at a question's decisive step, from which the build draws the page's
+//! still image.
 //!
-//! A test captures it from the real nodes into `www/questions/stills`, so that the build needs no
-//! engine. Only the same commit reads these files, so their format has no number.
+//! A test captures the state from real nodes into `www/questions/stills`, so that the build need
+//! not run a cluster. Only the same commit reads these files, so their format is unversioned.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,13 +12,13 @@ pub struct Still {
     /// The pairs of nodes whose link is cut in at least one direction, lower number first.
     pub cuts: Vec<[u8; 2]>,
     pub messages: Vec<Message>,
-    /// The index of the first element of each [`Node::entries`].
+    /// The log index of the first element of each [`Node::entries`].
     pub first: u64,
     /// The entries before this index only bootstrap the cluster.
     pub set_up: u64,
     /// The highest index that any node has committed.
     pub committed: u64,
-    /// It replaces the logs if the step shows a picture of the store.
+    /// The key-value store, shown instead of the logs if the step has a picture of the store.
     pub store: Option<Store>,
     pub calls: Vec<Call>,
 }
@@ -27,14 +28,14 @@ pub struct Node {
     pub id: u8,
     pub status: Status,
     pub term: u64,
-    /// The key and the value of the last write that it has applied.
+    /// The key and value of the last write that the node has applied.
     pub write: Option<[String; 2]>,
     pub commit: u64,
-    /// The leader's `nextIndex` for it.
+    /// The leader's `nextIndex` for this node.
     pub next: Option<u64>,
-    /// The index after its last entry.
+    /// The index after the node's last log entry.
     pub end: u64,
-    /// A snapshot has replaced its entries before this index.
+    /// The node's first log index. Earlier entries have been replaced by a snapshot.
     pub start: u64,
     pub entries: Vec<Option<Entry>>,
 }
@@ -68,7 +69,7 @@ impl Status {
 pub struct Message {
     pub from: u8,
     pub to: u8,
-    /// Routine messages have none.
+    /// The message's label, or `None` for a routine message.
     pub label: Option<String>,
 }
 
@@ -92,7 +93,7 @@ pub struct Key {
     pub create_revision: i64,
     pub mod_revision: i64,
     pub version: i64,
-    /// The remaining time of its lease.
+    /// The remaining TTL of the key's lease.
     pub lease_seconds: Option<u64>,
 }
 

@@ -1,9 +1,9 @@
-//! Parses the option `challenge`.
+//! Parses the `challenge` option.
 
 use yaml_serde::Value;
 
 use super::options::{list, text};
-use super::task::{formatted, step_name};
+use super::task::{inline_text, step_name};
 use super::{json, script};
 use crate::lesson::{Challenge, Move};
 use crate::script::Instruction;
@@ -11,7 +11,7 @@ use crate::script::Instruction;
 const EXAMPLE: &str = "{turn_ms: 3000, moves: {crash: {say: Crash node, for: [1, 2], do: {crash: \
                        $1}}, wait: {say: Wait}}}, and optionally `rule_off` with `rule_on`";
 const MOVES_MAX: usize = 60;
-/// Limits for the script of a group of moves, and for each word that is filled into it.
+/// Size limits for a move's `do` script, and for each `for` value substituted into it.
 const SCRIPT_BYTES_MAX: usize = 4_096;
 const WORD_BYTES_MAX: usize = 100;
 const TURN_MS_MAX: u64 = 60_000;
@@ -25,14 +25,15 @@ pub(super) fn read(value: Value) -> Result<Challenge, String> {
     let mut moves = Vec::new();
     for (name, group) in groups {
         let name = step_name(name)?;
-        moves
-            .extend(expand(&name, group).map_err(|right| format!("for the move {name}: {right}"))?);
+        moves.extend(
+            expand(&name, group).map_err(|expected| format!("for the move {name}: {expected}"))?,
+        );
         if moves.len() > MOVES_MAX {
             break;
         }
     }
     let rule_off = parts.remove("rule_off").map(script).transpose()?.unwrap_or_default();
-    let rule_on = parts.remove("rule_on").map(formatted).transpose()?.unwrap_or_default();
+    let rule_on = parts.remove("rule_on").map(inline_text).transpose()?.unwrap_or_default();
     match () {
         () if !(1..=MOVES_MAX).contains(&moves.len()) => Err(format!("1 to {MOVES_MAX} moves")),
         () if !parts.is_empty() || rule_off.is_empty() != rule_on.is_empty() => Err(EXAMPLE.into()),
@@ -40,7 +41,8 @@ pub(super) fn read(value: Value) -> Result<Challenge, String> {
     }
 }
 
-/// One move for each choice of `for`, whose values replace `$1` and `$2` in the script.
+/// Creates one move for each choice in `for`, substituting its values for `$1` and `$2` in the
+/// script.
 fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
     let Value::Mapping(mut parts) = group else { return Err(EXAMPLE.into()) };
     let say = text(parts.remove("say").ok_or(EXAMPLE)?)?;
@@ -56,13 +58,14 @@ fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
     let one = |choice: Value| {
         let (mut filled, mut words) = (template.clone(), vec![name.to_owned()]);
         for value in list(choice).into_iter().take(2) {
-            let (mark, word) = (format!("${}", words.len()), step_name(value.clone())?);
+            let (placeholder, word) = (format!("${}", words.len()), step_name(value.clone())?);
             if word.len() > WORD_BYTES_MAX {
                 return Err(format!(
                     "a shorter word in `for`, of at most {WORD_BYTES_MAX} characters"
                 ));
             }
-            filled = filled.replace(&json(&mark), &json(&value)).replace(&mark, &word);
+            filled =
+                filled.replace(&json(&placeholder), &json(&value)).replace(&placeholder, &word);
             words.push(word);
         }
         let script = script(yaml_serde::from_str(&filled).map_err(|it| it.to_string())?)?;
@@ -72,7 +75,7 @@ fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
 }
 
 /// Parses a script whose lines are names of moves.
-pub(super) fn names(challenge: &Challenge, value: Value) -> Result<Vec<Instruction>, String> {
+pub(super) fn move_script(challenge: &Challenge, value: Value) -> Result<Vec<Instruction>, String> {
     let known: Vec<&str> = challenge.moves.iter().map(|it| it.name.as_str()).collect();
     match list(value.clone()).iter().all(|it| it.as_str().is_some_and(|it| known.contains(&it))) {
         true => script(value),

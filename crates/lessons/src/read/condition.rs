@@ -1,24 +1,24 @@
-//! Parses conditions. It first expands their short forms, such as one key in place of a list.
+//! Parses conditions, after expanding shorthands such as a single key instead of a list.
 
 use yaml_serde::value::{Tag, TaggedValue};
 use yaml_serde::{Mapping, Value};
 
-use super::options::{as_json, list, text, typed};
-use super::text::{is_node, nodes};
+use super::options::{as_json, deserialize, list, text};
+use super::text::{is_node, valid_node_names};
 use crate::condition::Condition;
 
 const EXAMPLE: &str = "a condition, for example {leader: new} or {read: {key: /a, value: 1}}";
-const NODE_PARTS: [&str; 7] =
+const NODE_FIELDS: [&str; 7] =
     ["node", "leader", "down", "stopped", "cut", "follows", "uncommitted"];
-const LEADERS: [&str; 4] = ["any", "none", "new", "changed"];
+const LEADER_KEYWORDS: [&str; 4] = ["any", "none", "new", "changed"];
 
 pub(super) fn condition(value: Value) -> Result<Condition, String> {
-    let condition = typed(expand(value)?)?;
+    let condition = deserialize(expand(value)?)?;
     check(&condition)?;
     Ok(condition)
 }
 
-/// Rejects parts about a command in a condition that selects no command.
+/// Rejects modifiers such as `fails` or `stdout` in a condition that does not select a command.
 fn check(condition: &Condition) -> Result<(), String> {
     let Condition { node, stdout, lines, prints, error, took_ms, .. } = condition;
     let is_about_text = stdout.is_some() || lines.is_some() || !prints.is_empty();
@@ -33,7 +33,7 @@ fn check(condition: &Condition) -> Result<(), String> {
             "`read`, `write` or another request together with node, fails, error and runs".into()
         );
     }
-    condition.parts().try_for_each(check)
+    condition.subconditions().try_for_each(check)
 }
 
 fn expand(value: Value) -> Result<Value, String> {
@@ -47,19 +47,20 @@ fn expand(value: Value) -> Result<Value, String> {
             "any" | "all" => list(value).into_iter().map(expand).collect::<Result<_, _>>()?,
             "not" => expand(value)?,
             "during" => Value::Sequence(list(value)),
-            "prints" | "delete" => texts(value)?,
-            "took_ms" | "delay_ms" | "revision" => bounds(value),
-            "holds" => Value::String(looks(&value)?),
-            "read" | "write" | "txn" | "watch" => request(value)?,
-            name if NODE_PARTS.contains(&name) => node(name, value)?,
+            "prints" | "delete" => string_list(value)?,
+            "took_ms" | "delay_ms" | "revision" => expand_bounds(value),
+            "holds" => Value::String(holds_to_json(&value)?),
+            "read" | "write" | "txn" | "watch" => expand_request(value)?,
+            name if NODE_FIELDS.contains(&name) => node(name, value)?,
             _ => value,
         };
     }
     Ok(Value::Mapping(parts))
 }
 
-/// Expands a request. `true` stands for any request of the kind, and a text for its key.
-fn request(value: Value) -> Result<Value, String> {
+/// Expands a request condition. `true` matches any request of that kind, and a string is short for
+/// its key.
+fn expand_request(value: Value) -> Result<Value, String> {
     let mut parts = match value {
         Value::Bool(true) => Mapping::new(),
         Value::Mapping(parts) => parts,
@@ -68,18 +69,21 @@ fn request(value: Value) -> Result<Value, String> {
     for (name, part) in &mut parts {
         let value = std::mem::take(part);
         *part = match name.as_str().unwrap_or_default() {
-            "key" | "value" | "not_value" | "events" => texts(value)?,
-            "count" | "from" | "progress" => bounds(value),
-            "create_revision" | "mod_revision" | "version" => bounds(value),
-            "writes" => by_key(value, texts)?,
-            "guards" => by_key(value, |guard| Ok(token(guard)))?,
+            "key" | "value" | "not_value" | "events" => string_list(value)?,
+            "count" | "from" | "progress" => expand_bounds(value),
+            "create_revision" | "mod_revision" | "version" => expand_bounds(value),
+            "writes" => expand_per_key(value, string_list)?,
+            "guards" => expand_per_key(value, |guard| Ok(expand_token(guard)))?,
             _ => value,
         };
     }
     Ok(Value::Mapping(parts))
 }
 
-fn by_key(value: Value, expand: fn(Value) -> Result<Value, String>) -> Result<Value, String> {
+fn expand_per_key(
+    value: Value,
+    expand: fn(Value) -> Result<Value, String>,
+) -> Result<Value, String> {
     let Value::Mapping(keys) = value else {
         return Err("{writes: {/a: 1}, guards: {/a: unchanged}} for a transaction".to_owned());
     };
@@ -88,43 +92,45 @@ fn by_key(value: Value, expand: fn(Value) -> Result<Value, String>) -> Result<Va
 }
 
 /// A number in place of a guard is a fencing token.
-fn token(value: Value) -> Value {
+fn expand_token(value: Value) -> Value {
     match value {
         Value::Number(_) => Value::Tagged(TaggedValue { tag: Tag::new("token"), value }.into()),
         name => name,
     }
 }
 
-fn texts(value: Value) -> Result<Value, String> {
+fn string_list(value: Value) -> Result<Value, String> {
     list(value).into_iter().map(text).collect()
 }
 
-fn bounds(value: Value) -> Value {
+fn expand_bounds(value: Value) -> Value {
     match value {
         Value::Number(_) => {
             Mapping::from_iter([("min".into(), value.clone()), ("max".into(), value)]).into()
         }
-        bounds => bounds,
+        expand_bounds => expand_bounds,
     }
 }
 
 fn node(part: &str, value: Value) -> Result<Value, String> {
     let name = text(value)?;
-    match is_node(&name) || part == "leader" && LEADERS.contains(&name.as_str()) {
+    match is_node(&name) || part == "leader" && LEADER_KEYWORDS.contains(&name.as_str()) {
         true => Ok(Value::String(name)),
-        false => Err(format!("for {part} one of {}", nodes())),
+        false => Err(format!("for {part} one of {}", valid_node_names())),
     }
 }
 
 /// Converts a condition of `window.coracle.holds` to JSON.
-fn looks(value: &Value) -> Result<String, String> {
-    let is_known = |(name, look): (&Value, &Value)| match name.as_str() {
-        Some("clients" | "messages") => look.is_sequence(),
-        Some("keys" | "leases" | "watches" | "log" | "state" | "events") => look.is_mapping(),
+fn holds_to_json(value: &Value) -> Result<String, String> {
+    let is_known = |(name, query): (&Value, &Value)| match name.as_str() {
+        Some("clients" | "messages") => query.is_sequence(),
+        Some("keys" | "leases" | "watches" | "log" | "state" | "events") => query.is_mapping(),
         _ => false,
     };
     match value.as_mapping() {
-        Some(looks) if !looks.is_empty() && looks.iter().all(is_known) => as_json(value),
+        Some(holds_to_json) if !holds_to_json.is_empty() && holds_to_json.iter().all(is_known) => {
+            as_json(value)
+        }
         _ => Err("for holds {keys: {prefix: /a, count: 2}}, or the same with leases, watches, \
                   log, state or events, or {clients: [{id: 11, status: holding}]}"
             .to_owned()),

@@ -1,4 +1,5 @@
-//! Converts Markdown to a [`Lesson`], or to a list of mistakes with their lines and corrections.
+//! Parses Markdown into a [`Lesson`], or into a list of errors with line numbers and suggested
+//! fixes.
 //!
 //! | module | holds |
 //! |---|---|
@@ -6,7 +7,7 @@
 //! | [`text`] | CommonMark as a tree with few kinds of nodes |
 //! | [`options`] | the YAML of front matter and blocks |
 //! | [`yaml_cost`] | limits for the nesting and the aliases of YAML |
-//! | [`task`] | the block `coracle` |
+//! | [`task`] | the `coracle` block |
 //! | [`challenge`] | the moves of a challenge |
 //! | [`exercise`] | programming exercises |
 //! | [`script`] | instructions |
@@ -30,21 +31,22 @@ use yaml_serde::Value;
 use self::options::Options;
 pub use self::question::question;
 pub use self::script::script;
-use self::text::{Block, Place};
+use self::text::{Block, LocatedBlock};
 use crate::lesson::{Entry, Lesson, Step, Text};
 use crate::sketch::Sketch;
 
 /// The maximum size of a lesson. Lessons have only a few pages.
 const LESSON_BYTES_MAX: usize = 256 * 1024;
 const MINUTES_MAX: u64 = 240;
-const FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: one \
+const MISSING_FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: one \
                             sentence`, `---`, each on its own line";
-const NAME: &str = "this heading gives no name for links: add a ```coracle block with `#| step: …`";
+const MISSING_STEP_ID: &str =
+    "this heading gives no name for links: add a ```coracle block with `#| step: …`";
 
-/// A mistake in a lesson, and its line.
+/// An error in a lesson, with its line number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The first line is 1.
+    /// The line number, counted from 1.
     pub line: usize,
     pub text: String,
 }
@@ -61,53 +63,53 @@ impl Problem {
     }
 }
 
-/// Converts a lesson.
+/// Parses a lesson.
 ///
 /// # Errors
-/// Returns all mistakes in the order of their lines.
+/// Returns all errors, sorted by line.
 pub fn read(markdown: &str) -> Result<Lesson, Vec<Problem>> {
     if markdown.len() > LESSON_BYTES_MAX {
         let text = format!("a lesson may have at most {LESSON_BYTES_MAX} bytes; split it in two");
         return Err(vec![Problem::new(1, text)]);
     }
-    let mut reader = Reader::default();
-    for Place { line, block } in text::blocks(markdown, &mut reader.problems) {
-        reader.take(line, block);
+    let mut parser = LessonParser::default();
+    for LocatedBlock { line, block } in text::blocks(markdown, &mut parser.problems) {
+        parser.push_block(line, block);
     }
-    reader.finish()
+    parser.finish()
 }
 
 #[derive(Default)]
-struct Reader {
+struct LessonParser {
     lesson: Lesson,
     has_front_matter: bool,
-    /// The line of the last step's heading, and whether its block `coracle` has followed.
+    /// The line of the current step's heading, and whether its `coracle` block has been read.
     step: Option<(usize, bool)>,
-    /// The blocks `js start` of the last step.
-    codes: Vec<String>,
+    /// The `js start` blocks of the current step.
+    starter_code: Vec<String>,
     problems: Vec<Problem>,
 }
 
-impl Reader {
-    fn take(&mut self, line: usize, block: Block) {
+impl LessonParser {
+    fn push_block(&mut self, line: usize, block: Block) {
         match block {
             Block::FrontMatter(yaml) => {
                 self.has_front_matter = true;
-                self.front_matter(line, &yaml);
+                self.parse_front_matter(line, &yaml);
             }
-            Block::Title(title) => {
+            Block::StepHeading(title) => {
                 self.end_step();
                 self.step = Some((line, false));
                 self.lesson.steps.push(Step { title, ..Step::default() });
             }
-            Block::Coracle(code) => self.task(line, &code),
-            Block::StartingCode(code) => self.codes.push(code),
-            Block::Text(text) => self.place().push(text),
+            Block::Coracle(code) => self.parse_task(line, &code),
+            Block::StarterCode(code) => self.starter_code.push(code),
+            Block::Text(text) => self.current_text().push(text),
         }
     }
 
     /// The part of the lesson to which the next text belongs.
-    fn place(&mut self) -> &mut Vec<Text> {
+    fn current_text(&mut self) -> &mut Vec<Text> {
         match (self.lesson.steps.last_mut(), self.step) {
             (Some(step), Some((_, false))) => &mut step.text,
             (Some(step), _) => &mut step.after,
@@ -115,7 +117,7 @@ impl Reader {
         }
     }
 
-    fn front_matter(&mut self, line: usize, yaml: &str) {
+    fn parse_front_matter(&mut self, line: usize, yaml: &str) {
         let mut options = match Options::read(line + 1, yaml) {
             Ok(options) => options,
             Err(problem) => return self.problems.push(problem),
@@ -129,16 +131,17 @@ impl Reader {
         };
         let minutes = options.take("minutes", minutes, &mut self.problems);
         self.lesson.minutes = minutes.unwrap_or_default();
-        let part = options.take_if_there("part", options::text, &mut self.problems);
+        let part = options.take_optional("part", options::text, &mut self.problems);
         self.lesson.part = part.unwrap_or_default();
-        let takeaways = options.take_if_there("takeaways", task::texts, &mut self.problems);
+        let takeaways = options.take_optional("takeaways", task::inline_texts, &mut self.problems);
         self.lesson.takeaways = takeaways.unwrap_or_default();
-        let sketches = options.take_if_there("sketches", sketches, &mut self.problems);
+        let sketches = options.take_optional("sketches", sketches, &mut self.problems);
         self.lesson.sketches = sketches.unwrap_or_default();
-        options.end("title, minutes, about, part, takeaways, sketches", &mut self.problems);
+        options
+            .reject_unknown("title, minutes, about, part, takeaways, sketches", &mut self.problems);
     }
 
-    fn task(&mut self, line: usize, code: &str) {
+    fn parse_task(&mut self, line: usize, code: &str) {
         let (Some(step), Some((_, has_task))) = (self.lesson.steps.last_mut(), &mut self.step)
         else {
             let text = "a `coracle` block belongs to a step: put a heading `## …` before it";
@@ -154,7 +157,8 @@ impl Reader {
         }
     }
 
-    /// Names the last step if it has no block, and reports what is missing in it.
+    /// Finishes the current step: derives its ID from the heading if it has no block, and reports
+    /// any missing parts.
     fn end_step(&mut self) {
         let (Some((line, has_task)), Some((step, earlier))) =
             (self.step, self.lesson.steps.split_last_mut())
@@ -162,25 +166,25 @@ impl Reader {
             return;
         };
         if !has_task {
-            (step.id, step.task) = (name_of(&step.title), task::without_options());
+            (step.id, step.task) = (slugify(&step.title), task::default_task());
         }
         if let Some(stop) = &mut step.task.stop {
             stop.is_first |= earlier.last().is_none_or(|before| before.task.stop.is_none());
         }
-        let codes = std::mem::take(&mut self.codes);
+        let codes = std::mem::take(&mut self.starter_code);
         if let Err(text) = exercise::add_code(step.task.exercise.as_mut(), &codes) {
             self.problems.push(Problem::new(line, text));
         }
-        let is_read = !step.task.counts();
+        let is_reading_step = !step.task.is_solvable();
         let problem = match () {
-            () if !has_task && step.id.is_empty() => NAME.to_owned(),
+            () if !has_task && step.id.is_empty() => MISSING_STEP_ID.to_owned(),
             () if !step.id.is_empty() && earlier.iter().any(|other| other.id == step.id) => {
                 format!("there is another step {}: step names must be unique", step.id)
             }
-            () if is_read && step.text.is_empty() && step.after.is_empty() => {
+            () if is_reading_step && step.text.is_empty() && step.after.is_empty() => {
                 "write the text of the step below its heading".to_owned()
             }
-            () if is_read => return,
+            () if is_reading_step => return,
             () if step.text.is_empty() => "ask something between the heading and the block".into(),
             () if step.after.is_empty() => {
                 "after the block, explain what the learner has seen".into()
@@ -193,7 +197,7 @@ impl Reader {
     fn finish(mut self) -> Result<Lesson, Vec<Problem>> {
         self.end_step();
         if !self.has_front_matter {
-            self.problems.push(Problem::new(1, FRONT_MATTER));
+            self.problems.push(Problem::new(1, MISSING_FRONT_MATTER));
         } else if self.lesson.steps.is_empty() {
             self.problems
                 .push(Problem::new(1, "a lesson needs at least one step: a heading `## …`"));
@@ -204,19 +208,19 @@ impl Reader {
 }
 
 fn sketches(value: Value) -> Result<Vec<Sketch>, String> {
-    options::typed(Value::Sequence(options::list(value)))
+    options::deserialize(Value::Sequence(options::list(value)))
         .map_err(|error| format!("a list such as [timer, majority, terms]; {error}"))
 }
 
-/// The name in links of a step with this heading: `Why etcd?` becomes `why-etcd`.
-fn name_of(title: &str) -> String {
+/// Derives a step's ID from its heading: `Why etcd?` becomes `why-etcd`.
+fn slugify(title: &str) -> String {
     let words = title.split(|letter: char| !letter.is_ascii_alphanumeric());
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").to_ascii_lowercase()
 }
 
-/// The list of lessons in JSON, in the given order. Each lesson has its name.
+/// Serializes the lesson index as JSON, in the given order. Each lesson is given with its ID.
 pub fn index(lessons: &[(String, Lesson)]) -> String {
-    let entries: Vec<Entry> = lessons.iter().map(|(id, it)| Entry::of(id, it)).collect();
+    let entries: Vec<Entry> = lessons.iter().map(|(id, it)| Entry::new(id, it)).collect();
     json(&entries)
 }
 
@@ -225,17 +229,17 @@ pub fn json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("a lesson holds nothing that JSON does not")
 }
 
-/// Converts a lesson, and returns it or its mistakes in JSON, for the page.
-pub fn answer(markdown: &str) -> String {
+/// Parses a lesson, and returns either the lesson or its errors as JSON for the web UI.
+pub fn read_to_json(markdown: &str) -> String {
     #[derive(serde::Serialize)]
     #[serde(rename_all = "snake_case")]
-    enum Answer {
+    enum ParseResult {
         Lesson(Lesson),
         Problems(Vec<String>),
     }
     json(&match read(markdown) {
-        Ok(lesson) => Answer::Lesson(lesson),
-        Err(problems) => Answer::Problems(problems.iter().map(ToString::to_string).collect()),
+        Ok(lesson) => ParseResult::Lesson(lesson),
+        Err(problems) => ParseResult::Problems(problems.iter().map(ToString::to_string).collect()),
     })
 }
 

@@ -1,12 +1,12 @@
-//! The YAML of front matter and blocks: names and values, with their lines.
+//! Parses the YAML of front matter and `coracle` blocks into options with line numbers.
 
 use serde::de::DeserializeOwned;
 use yaml_serde::{Mapping, Value};
 
 use super::Problem;
 
-/// The advice after a frequent error of YAML's parser.
-const QUOTES: &str = "quote a string if it contains `: ` or ` #`, or starts with one of `` ` `` \
+/// The hint appended to YAML syntax errors, which are often caused by missing quotes.
+const QUOTING_HINT: &str = "quote a string if it contains `: ` or ` #`, or starts with one of `` ` `` \
                       `{` `[` `*` `&` `%` `@` `-`";
 
 /// The options that were not read yet.
@@ -20,13 +20,14 @@ pub(super) struct Options {
 impl Options {
     /// Reads YAML that begins at the line `first_line` of the lesson.
     pub(super) fn read(first_line: usize, yaml: &str) -> Result<Options, Problem> {
-        let too_costly = |right| Problem::new(first_line, format!("this block takes {right}"));
+        let too_costly =
+            |expected| Problem::new(first_line, format!("this block takes {expected}"));
         super::yaml_cost::check(yaml).map_err(too_costly)?;
 
         let parsed: Result<Option<Mapping>, _> = yaml_serde::from_str(yaml);
         let values = parsed.map_err(|error| {
             let line = error.location().map_or(first_line, |it| first_line + it.line() - 1);
-            Problem::new(line, format!("this is not valid YAML: {error}; {QUOTES}"))
+            Problem::new(line, format!("this is not valid YAML: {error}; {QUOTING_HINT}"))
         })?;
         let name = |(number, line): (usize, &str)| {
             let is_option = !line.starts_with([' ', '-', '#']);
@@ -46,8 +47,8 @@ impl Options {
         self.values.contains_key(name)
     }
 
-    /// Removes and returns a required option. `read` parses its value; its error says what is
-    /// right.
+    /// Removes and returns a required option. `read` parses the value, and on failure returns a
+    /// description of what it expected.
     pub(super) fn take<T>(
         &mut self,
         name: &str,
@@ -58,23 +59,23 @@ impl Options {
             problems.push(Problem::new(self.first_line, format!("`{name}` is missing")));
             return None;
         }
-        self.take_if_there(name, read, problems)
+        self.take_optional(name, read, problems)
     }
 
     /// Removes and returns an optional option.
-    pub(super) fn take_if_there<T>(
+    pub(super) fn take_optional<T>(
         &mut self,
         name: &str,
         read: impl FnOnce(Value) -> Result<T, String>,
         problems: &mut Vec<Problem>,
     ) -> Option<T> {
         let value = self.values.remove(name)?;
-        let wrong = |right| Problem::new(self.line(name), format!("`{name}` takes {right}"));
-        read(value).map_err(|right| problems.push(wrong(right))).ok()
+        let wrong = |expected| Problem::new(self.line(name), format!("`{name}` takes {expected}"));
+        read(value).map_err(|expected| problems.push(wrong(expected))).ok()
     }
 
-    /// Reports the remaining options as mistakes.
-    pub(super) fn end(self, known: &str, problems: &mut Vec<Problem>) {
+    /// Reports the remaining options as unknown.
+    pub(super) fn reject_unknown(self, known: &str, problems: &mut Vec<Problem>) {
         for name in self.values.keys() {
             let name = name.as_str().unwrap_or("this");
             let text = format!("there is no option `{name}`; the options are {known}");
@@ -83,7 +84,7 @@ impl Options {
     }
 }
 
-/// Converts a text or a number to text.
+/// Converts a YAML string or number to a string.
 pub(super) fn text(value: Value) -> Result<String, String> {
     match value {
         Value::String(text) if !text.trim().is_empty() => Ok(text),
@@ -92,7 +93,8 @@ pub(super) fn text(value: Value) -> Result<String, String> {
     }
 }
 
-/// Encodes a value as JSON, which has no lists, mappings or `null` as names.
+/// Encodes a value as JSON. Fails if a key is a list, a mapping or `null`, which JSON does not
+/// allow.
 pub(super) fn as_json(value: &Value) -> Result<String, String> {
     serde_json::to_string(value).map_err(|_| "a word before each `:`".to_owned())
 }
@@ -105,7 +107,7 @@ pub(super) fn list(value: Value) -> Vec<Value> {
     }
 }
 
-/// Parses a value of our own types. The error describes the mistake.
-pub(super) fn typed<T: DeserializeOwned>(value: Value) -> Result<T, String> {
+/// Deserializes a value into one of this crate's types. The error describes what is wrong.
+pub(super) fn deserialize<T: DeserializeOwned>(value: Value) -> Result<T, String> {
     yaml_serde::from_value(value).map_err(|error| error.to_string())
 }

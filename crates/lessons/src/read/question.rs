@@ -4,24 +4,24 @@
 use yaml_serde::Value;
 
 use super::options::{self, Options};
-use super::text::{self, Block, Place};
-use super::{Problem, Reader};
+use super::text::{self, Block, LocatedBlock};
+use super::{LessonParser, Problem};
 use crate::lesson::{Lesson, Step};
 use crate::question::{Question, Section};
 
-const KNOWN: &str = "title, answer, topic, keywords, lesson, related, still, moment";
+const KNOWN_OPTIONS: &str = "title, answer, topic, keywords, lesson, related, still, moment";
 
-/// Converts a question.
+/// Parses a question.
 ///
 /// # Errors
-/// Returns the mistakes in its body, or else those in its front matter.
+/// Returns the errors in the body, or else those in the front matter.
 pub fn question(markdown: &str) -> Result<Question, Vec<Problem>> {
-    let mut reader = Reader { has_front_matter: true, ..Reader::default() };
+    let mut reader = LessonParser { has_front_matter: true, ..LessonParser::default() };
     let mut front_matter = String::new();
-    for Place { line, block } in text::blocks(markdown, &mut reader.problems) {
+    for LocatedBlock { line, block } in text::blocks(markdown, &mut reader.problems) {
         match block {
             Block::FrontMatter(yaml) => front_matter = yaml,
-            block => reader.take(line, block),
+            block => reader.push_block(line, block),
         }
     }
     let body = reader.finish()?;
@@ -44,13 +44,13 @@ fn assemble(mut options: Options, body: Lesson, problems: &mut Vec<Problem>) -> 
     };
     let title = options.take("title", options::text, problems);
     let answer = options.take("answer", line, problems);
-    let topic = options.take("topic", options::typed, problems);
+    let topic = options.take("topic", options::deserialize, problems);
     let keywords = options.take("keywords", options::text, problems);
     let lesson = options.take("lesson", options::text, problems);
-    let related = options.take("related", options::typed, problems);
+    let related = options.take("related", options::deserialize, problems);
     let decisive = options.take("still", position, problems);
     let moment = options.take("moment", line, problems);
-    options.end(KNOWN, problems);
+    options.reject_unknown(KNOWN_OPTIONS, problems);
     let section = |step: Step| Section { title: step.title, text: step.text };
     Some(Question {
         story: Lesson { title: title.clone()?, steps, ..Lesson::default() },
@@ -61,8 +61,8 @@ fn assemble(mut options: Options, body: Lesson, problems: &mut Vec<Problem>) -> 
         lesson: lesson?,
         related: related?,
         lead: body.intro,
-        decisive: decisive?,
-        moment: moment?,
+        decisive_index: decisive?,
+        caption: moment?,
         sections: sections.into_iter().map(section).collect(),
     })
 }

@@ -4,8 +4,8 @@ use yaml_serde::{Mapping, Value};
 
 use super::condition::condition;
 use super::options::{as_json, list, text};
-use super::text::{end_parts, is_client, is_node, nodes};
-use crate::script::{Command, Instruction, VARIED_NODES};
+use super::text::{is_client, is_node, terminate_txn_input, valid_node_names};
+use crate::script::{Command, Instruction, NODE_PLACEHOLDERS};
 
 /// The maximum time that one instruction can advance.
 const RUN_MS_MAX: u64 = 600_000;
@@ -15,9 +15,9 @@ const EXAMPLE: &str = "a list of commands, such as `put /a 1`, and of actions, s
                        {crash: leader}, {exec: get /a, node: follower}, {stop: watch}, {run: 1000} \
                        or {until: {leader: new}}";
 
-/// The actions of `window.coracle.act`, with a letter for each part of their values: N a node, F a
-/// number, B true or false, T true, O changes of a network, G groups of nodes, X a fault, C a
-/// client, R a rule.
+/// The actions of `window.coracle.act`, each with its signature and an example. The signature has
+/// one letter per argument: N a node, F a number, B a boolean, T `true`, O network changes, G
+/// groups of nodes, X a fault, C a client, R a rule.
 const ACTIONS: [(&str, &str, &str); 30] = [
     ("crash", "N", "leader"),
     ("restart", "N", "old-leader"),
@@ -51,14 +51,14 @@ const ACTIONS: [(&str, &str, &str); 30] = [
     ("rule_off", "R", "log_check"),
 ];
 
-/// The programs of clients.
-const PROGRAMS: [&str; 9] =
+/// The programs that a simulated client can run.
+const CLIENT_PROGRAMS: [&str; 9] =
     ["watch", "watch_only", "register", "lock", "elect", "copies", "mirrors", "orders", "cache"];
 
 /// Parses a script.
 ///
 /// # Errors
-/// Returns what a correct script has at the place of the mistake.
+/// Returns a description of what was expected at the point of the error.
 pub fn script(value: Value) -> Result<Vec<Instruction>, String> {
     let mut script = Vec::new();
     for mut line in list(value) {
@@ -78,7 +78,7 @@ fn instruction(value: Value) -> Result<Instruction, String> {
             return Ok(Instruction::Exec(Command { line, ..Command::default() }));
         }
         Value::Mapping(parts) if !parts.is_empty() => parts,
-        Value::Sequence(parts) => return at_once(parts),
+        Value::Sequence(parts) => return simultaneous_actions(parts),
         _ => return Err(EXAMPLE.to_owned()),
     };
     if let Some(line) = parts.remove("exec") {
@@ -99,8 +99,8 @@ fn instruction(value: Value) -> Result<Instruction, String> {
     }
 }
 
-/// Parses a list of actions.
-fn at_once(parts: Vec<Value>) -> Result<Instruction, String> {
+/// Parses a list of simultaneous actions.
+fn simultaneous_actions(parts: Vec<Value>) -> Result<Instruction, String> {
     let action = |part: Value| match instruction(part)? {
         Instruction::Act(action) => Ok(action),
         _ => Err("a list in a script has actions only: [{crash: 1}, {crash: 2}]".to_owned()),
@@ -115,7 +115,7 @@ fn command(line: &str, mut parts: Mapping) -> Result<Command, String> {
     let mut input: Vec<String> =
         input.iter().flat_map(|it| it.lines()).map(str::to_owned).collect();
     if line.starts_with("txn") {
-        end_parts(&mut input);
+        terminate_txn_input(&mut input);
     }
     match parts.is_empty() {
         true => Ok(Command { line: line.to_owned(), node, input }),
@@ -124,40 +124,47 @@ fn command(line: &str, mut parts: Mapping) -> Result<Command, String> {
 }
 
 fn node(value: Value) -> Result<String, String> {
-    text(value).ok().filter(|name| is_in_script(name)).ok_or_else(|| format!("a node: {}", nodes()))
+    text(value)
+        .ok()
+        .filter(|name| is_script_node(name))
+        .ok_or_else(|| format!("a node: {}", valid_node_names()))
 }
 
 /// Whether a name can refer to a node in a script.
-fn is_in_script(name: &str) -> bool {
-    is_node(name) || VARIED_NODES.contains(&name)
+fn is_script_node(name: &str) -> bool {
+    is_node(name) || NODE_PLACEHOLDERS.contains(&name)
 }
 
 /// Converts an action to JSON that contains the names of nodes.
 fn action(name: &str, value: Value) -> Result<String, String> {
-    let Some((_, shape, example)) = ACTIONS.iter().find(|(known, ..)| *known == name) else {
+    let Some((_, signature, example)) = ACTIONS.iter().find(|(known, ..)| *known == name) else {
         let names: Vec<&str> = ACTIONS.iter().map(|(name, ..)| *name).collect();
         return Err(format!("{EXAMPLE}; there is no action {name}, only {}", names.join(", ")));
     };
-    let wrong = || format!("for this action {{{name}: {example}}}; nodes are {}", nodes());
-    let parts = if shape.len() > 1 { list(value) } else { vec![value] };
-    if parts.len() != shape.len() {
+    let wrong =
+        || format!("for this action {{{name}: {example}}}; nodes are {}", valid_node_names());
+    let parts = if signature.len() > 1 { list(value) } else { vec![value] };
+    if parts.len() != signature.len() {
         return Err(wrong());
     }
-    let parts =
-        parts.into_iter().zip(shape.chars()).map(|(part, shape)| part_of_action(part, shape));
+    let parts = parts
+        .into_iter()
+        .zip(signature.chars())
+        .map(|(part, signature)| action_argument(part, signature));
     let mut parts = parts.collect::<Option<Vec<Value>>>().ok_or_else(wrong)?;
-    let value = if shape.len() > 1 { Value::Sequence(parts) } else { parts.remove(0) };
+    let value = if signature.len() > 1 { Value::Sequence(parts) } else { parts.remove(0) };
     as_json(&Value::Mapping([(Value::String(name.to_owned()), value)].into_iter().collect()))
 }
 
-/// Returns a part of an action's value if it has this type. Nodes are texts.
-fn part_of_action(value: Value, shape: char) -> Option<Value> {
+/// Validates one argument of an action against its signature letter. Node names are returned as
+/// strings.
+fn action_argument(value: Value, signature: char) -> Option<Value> {
     let all_nodes = |group: Value| {
         let Value::Sequence(names) = group else { return None };
-        names.into_iter().map(|name| part_of_action(name, 'N')).collect::<Option<Vec<_>>>()
+        names.into_iter().map(|name| action_argument(name, 'N')).collect::<Option<Vec<_>>>()
     };
-    match shape {
-        'N' => text(value).ok().filter(|it| is_in_script(it) || is_client(it)).map(Value::String),
+    match signature {
+        'N' => text(value).ok().filter(|it| is_script_node(it) || is_client(it)).map(Value::String),
         'R' => matches!(value.as_str(), Some("log_check" | "sync")).then_some(value),
         'F' => value.as_f64().is_some().then_some(value),
         'B' => value.is_bool().then_some(value),
@@ -178,7 +185,7 @@ fn part_of_action(value: Value, shape: char) -> Option<Value> {
         'C' => {
             let does = value.get("does")?.as_mapping()?;
             let (program, _) = does.iter().next()?;
-            let is_known = program.as_str().is_some_and(|name| PROGRAMS.contains(&name));
+            let is_known = program.as_str().is_some_and(|name| CLIENT_PROGRAMS.contains(&name));
             (is_known && does.len() == 1).then_some(value)
         }
         _ => {

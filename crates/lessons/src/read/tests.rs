@@ -1,4 +1,4 @@
-//! Tests valid lessons, and the messages about mistakes.
+//! Tests the parsing of valid lessons, and the error messages for invalid ones.
 
 use super::*;
 use crate::condition::Condition;
@@ -41,7 +41,7 @@ fn problems(change: impl FnOnce(String) -> String) -> Vec<String> {
 }
 
 #[test]
-fn pictures_are_known_different_and_few() {
+fn show_takes_one_to_three_distinct_known_pictures() {
     let with = |show: &str| {
         let block = format!("#| step: s\n#| show: {show}\n#| goal: {{say: A., up: 3}}\n");
         let block = format!("```coracle\n{block}#| solution: get a\n#| mistake: get b\n```");
@@ -50,8 +50,8 @@ fn pictures_are_known_different_and_few() {
     assert_eq!(with("[leases, cluster]").unwrap().steps[0].task.show.len(), 2);
     assert_eq!(with("keys").unwrap().steps[0].task.show, [crate::lesson::Picture::Keys]);
     assert!(with("lease").unwrap_err()[0].text.contains("`leases`, `watchers`"));
-    for wrong in ["[]", "[keys, keys]", "[keys, leases, queue, storage]"] {
-        assert!(with(wrong).unwrap_err()[0].text.contains("1 to 3 different"), "{wrong}");
+    for errors in ["[]", "[keys, keys]", "[keys, leases, queue, storage]"] {
+        assert!(with(errors).unwrap_err()[0].text.contains("1 to 3 different"), "{errors}");
     }
 }
 
@@ -69,13 +69,13 @@ fn a_lesson_becomes_steps_with_tasks() {
     let exec =
         |line: &str| Instruction::Exec(Command { line: line.to_owned(), ..Command::default() });
     assert_eq!(step.task.solution[2], exec("del /a"));
-    let wanted = Condition {
+    let expected = Condition {
         exec: Some("get / --prefix".to_owned()),
         node: Some("1".to_owned()),
         stdout: Some("/a/b\n2\n".to_owned()),
         ..Condition::default()
     };
-    assert_eq!(step.task.goals[0].when, wanted);
+    assert_eq!(step.task.goals[0].when, expected);
     let prediction = step.task.predict.as_ref().unwrap();
     assert_eq!(prediction.right, 1);
     assert_eq!(prediction.why, [Text::Plain("Keys are flat.".into())]);
@@ -97,26 +97,26 @@ fn html_is_shown_as_text() {
 }
 
 #[test]
-fn every_mistake_has_its_line_and_a_correction() {
-    let wrong = problems(|it| it.replace("#| goal:", "#| gaol:"));
-    assert_eq!(wrong.len(), 2, "{wrong:?}");
-    assert_eq!(wrong[0], "17: `goal` is missing");
-    assert!(wrong[1].starts_with("21: there is no option `gaol`; the options are step,"));
+fn every_error_has_a_line_number_and_a_suggested_fix() {
+    let errors = problems(|it| it.replace("#| goal:", "#| gaol:"));
+    assert_eq!(errors.len(), 2, "{errors:?}");
+    assert_eq!(errors[0], "17: `goal` is missing");
+    assert!(errors[1].starts_with("21: there is no option `gaol`; the options are step,"));
 
-    let wrong = problems(|it| it.replace("{crash: follower}", "{crash: mayor}"));
-    assert!(wrong[0].starts_with("19: `do` takes for this action {crash: leader}"), "{wrong:?}");
+    let errors = problems(|it| it.replace("{crash: follower}", "{crash: mayor}"));
+    assert!(errors[0].starts_with("19: `do` takes for this action {crash: leader}"), "{errors:?}");
 
-    let wrong = problems(|it| it.replace("stdout:", "prints_out:"));
-    assert!(wrong[0].contains("unknown field `prints_out`"), "{wrong:?}");
-    assert!(wrong[0].starts_with("21: `goal` takes"), "{wrong:?}");
+    let errors = problems(|it| it.replace("stdout:", "prints_out:"));
+    assert!(errors[0].contains("unknown field `prints_out`"), "{errors:?}");
+    assert!(errors[0].starts_with("21: `goal` takes"), "{errors:?}");
 
-    let wrong = problems(|it| it.replace("hint: Look", "hint: `get`: look"));
-    assert!(wrong[0].starts_with("23: this is not valid YAML"), "{wrong:?}");
-    assert!(wrong[0].contains("quote a string"), "{wrong:?}");
+    let errors = problems(|it| it.replace("hint: Look", "hint: `get`: look"));
+    assert!(errors[0].starts_with("23: this is not valid YAML"), "{errors:?}");
+    assert!(errors[0].contains("quote a string"), "{errors:?}");
 
-    let wrong = problems(|it| it.replace("https://etcd.io", "javascript:alert(1)"));
+    let errors = problems(|it| it.replace("https://etcd.io", "javascript:alert(1)"));
     assert_eq!(
-        wrong,
+        errors,
         [format!(
             "6: {}",
             "a link leads to https://…, or within the page: \
@@ -127,31 +127,31 @@ fn every_mistake_has_its_line_and_a_correction() {
 
 #[test]
 fn missing_parts_of_a_lesson_are_reported() {
-    let wrong = read("Hello.").unwrap_err();
-    assert!(wrong[0].text.starts_with("a lesson begins with `---`"), "{wrong:?}");
-    let wrong = problems(|it| it.replace("There are no folders.", ""));
-    assert_eq!(wrong, ["8: after the block, explain what the learner has seen"]);
-    let wrong = problems(|it| it.replace("minutes: 5", "minutes: five"));
-    assert_eq!(wrong, ["3: `minutes` takes a number from 1 to 240, for example 10"]);
-    let wrong = problems(|it| it + "\n## Flat keys\nText.\n## ?\nText.\n## Empty\n");
-    assert!(wrong[0].starts_with("30: there is another step flat-keys"), "{wrong:?}");
-    assert!(wrong[1].starts_with("32: this heading gives no name"), "{wrong:?}");
-    assert!(wrong[2].starts_with("34: write the text"), "{wrong:?}");
+    let errors = read("Hello.").unwrap_err();
+    assert!(errors[0].text.starts_with("a lesson begins with `---`"), "{errors:?}");
+    let errors = problems(|it| it.replace("There are no folders.", ""));
+    assert_eq!(errors, ["8: after the block, explain what the learner has seen"]);
+    let errors = problems(|it| it.replace("minutes: 5", "minutes: five"));
+    assert_eq!(errors, ["3: `minutes` takes a number from 1 to 240, for example 10"]);
+    let errors = problems(|it| it + "\n## Flat keys\nText.\n## ?\nText.\n## Empty\n");
+    assert!(errors[0].starts_with("30: there is another step flat-keys"), "{errors:?}");
+    assert!(errors[1].starts_with("32: this heading gives no name"), "{errors:?}");
+    assert!(errors[2].starts_with("34: write the text"), "{errors:?}");
     let nested = problems(|it| it.replace("An intro", &(">".repeat(5_000) + " An intro")));
     assert!(nested[0].contains("nested too deeply"), "{nested:?}");
 }
 
 #[test]
-fn a_step_without_a_goal_has_a_name_and_does_not_count() {
+fn a_reading_step_has_an_id_and_does_not_count_towards_progress() {
     let block = "```coracle\n#| step: look\n#| do: put a 1\n```";
     let lesson = read(&format!("{LESSON}## Why etcd?\nText.\n## Look\nText.\n{block}")).unwrap();
     assert_eq!([&lesson.steps[1].id, &lesson.steps[2].id], ["why-etcd", "look"]);
     assert_eq!(lesson.steps[2].task.scene.len(), 1);
-    assert_eq!(Entry::of("keys", &lesson).steps.len(), 1);
+    assert_eq!(Entry::new("keys", &lesson).steps.len(), 1);
 }
 
 #[test]
-fn an_image_has_a_description_and_a_safe_address() {
+fn an_image_needs_alt_text_and_a_safe_url() {
     let with = |image: &str| read(&LESSON.replace("An introduction", &format!("{image}\n\nAn")));
     for address in ["https://a.example/b.png", "../b.svg", "data:image/png;base64,AA=="] {
         let image = Text::Image(address.into(), "A log".into());
@@ -159,8 +159,8 @@ fn an_image_has_a_description_and_a_safe_address() {
         assert_eq!(intro[0], Text::Element("p".into(), vec![image]));
     }
     for address in ["", "http://a.example/b", "javascript:f", "data:text/html,a", "//a", "/\\a"] {
-        let wrong = with(&format!("![A log]({address})")).unwrap_err();
-        assert!(wrong[0].text.starts_with("the address of an image"), "{address}");
+        let errors = with(&format!("![A log]({address})")).unwrap_err();
+        assert!(errors[0].text.starts_with("the address of an image"), "{address}");
     }
     assert!(with("![](a.png)").unwrap_err()[0].text.contains("cannot see"));
 }
@@ -171,7 +171,7 @@ fn an_exercise_needs_its_code_and_faults_that_fit_its_checker() {
                 #| exercise: {checker: lock, faults: [client_crashes]}\n```\nDone.\n";
     let lesson = read(&format!("{LESSON}{step}")).unwrap();
     assert_eq!(lesson.steps[1].task.exercise.as_ref().unwrap().code, "let a;\n");
-    assert_eq!(Entry::of("own", &lesson).steps.len(), 2);
+    assert_eq!(Entry::new("own", &lesson).steps.len(), 2);
     let with = |old, new| problems(|lesson| lesson + &step.replace(old, new)).join("\n");
     assert!(with("js start", "js").contains("an exercise has one block"));
     assert!(with("client_crashes", "pauses").contains("use `fencing`"));
@@ -201,7 +201,10 @@ fn a_discovery_step_has_no_goals_of_its_own() {
         read(&format!("---\ntitle: T\nminutes: 1\nabout: A.\n---\n## Q?\nDo.\n{block}\nDone.\n"))
     };
     let task = with("#| discover: timeouts").unwrap().steps.remove(0).task;
-    assert_eq!((task.discovery, task.counts()), (Some(crate::lesson::Discovery::Timeouts), false));
+    assert_eq!(
+        (task.discovery, task.is_solvable()),
+        (Some(crate::lesson::Discovery::Timeouts), false)
+    );
     assert!(with("#| discover: luck").unwrap_err()[0].text.contains("`timeouts` or `majorities`"));
     let with_goal = with("#| discover: timeouts\n#| goal: {say: A., up: 3}").unwrap_err();
     assert!(with_goal[0].text.contains("there is no option `goal`"));

@@ -1,71 +1,71 @@
-//! Converts CommonMark to a tree with few kinds of nodes.
+//! Converts CommonMark to a tree with a small, safe set of node types.
 //!
-//! HTML in a lesson becomes text, and the address of a link can only open a page.
+//! HTML in a lesson is treated as plain text, and link URLs can only navigate to a page.
 
 use pulldown_cmark::{CodeBlockKind, CowStr, Event, HeadingLevel, Options, Parser, Tag};
 
 use super::Problem;
 use super::script::script;
 use crate::lesson::{Text, plain};
-use crate::script::{Command, Instruction, NODES};
+use crate::script::{Command, Instruction, NODE_NAMES};
 
 /// The maximum depth of nested lists and quotes.
 const DEPTH_MAX: usize = 24;
-const ACTION: &str = "a label and an action, for example `Crash the leader: {crash: leader}`";
-const LINKS: &str = "a link leads to https://…, or within the page: #lesson=NAME&step=NAME";
-const IMAGES: &str = "the address of an image is https://…, a path relative to the lesson such as \
+const ACTION_USAGE: &str = "a label and an action, for example `Crash the leader: {crash: leader}`";
+const INVALID_LINK: &str = "a link leads to https://…, or within the page: #lesson=NAME&step=NAME";
+const INVALID_IMAGE_URL: &str = "the address of an image is https://…, a path relative to the lesson such as \
                       images/log.png, or data:image/png;base64,…";
-const DESCRIPTION: &str =
+const MISSING_ALT_TEXT: &str =
     "an image needs alt text for readers who cannot see it: ![what it shows](…)";
 
-/// A part of a lesson at the top level.
+/// A top-level block of a lesson.
 pub(super) enum Block {
     FrontMatter(String),
     /// The heading of a step.
-    Title(String),
-    /// The content of a block `coracle`.
+    StepHeading(String),
+    /// The content of a `coracle` block.
     Coracle(String),
-    /// The content of a block `js start`.
-    StartingCode(String),
+    /// The content of a `js start` block.
+    StarterCode(String),
     Text(Text),
 }
 
-pub(super) struct Place {
+pub(super) struct LocatedBlock {
     pub(super) line: usize,
     pub(super) block: Block,
 }
 
-/// An element that is not complete yet.
-struct Open {
-    kind: Kind,
+/// An element whose end tag has not been reached yet.
+struct OpenElement {
+    kind: ElementKind,
     line: usize,
     children: Vec<Text>,
 }
 
 #[derive(Clone, PartialEq)]
-enum Kind {
+enum ElementKind {
     Element(&'static str),
     Link(String),
     Image(String),
     /// A code block with its language.
     Code(String),
-    Title,
+    StepHeading,
     FrontMatter,
 }
 
 /// Splits a lesson into its blocks, in order.
-pub(super) fn blocks(markdown: &str, problems: &mut Vec<Problem>) -> Vec<Place> {
+pub(super) fn blocks(markdown: &str, problems: &mut Vec<Problem>) -> Vec<LocatedBlock> {
     let options = Options::ENABLE_TABLES | Options::ENABLE_YAML_STYLE_METADATA_BLOCKS;
-    let mut builder = Builder { places: Vec::new(), open: Vec::new(), problems };
-    let (mut line, mut seen) = (1, 0);
+    let mut builder = TreeBuilder { blocks: Vec::new(), open: Vec::new(), problems };
+    let (mut line, mut offset) = (1, 0);
     for (event, range) in Parser::new_ext(markdown, options).into_offset_iter() {
-        if range.start > seen {
-            line += markdown[seen..range.start].matches('\n').count();
-            seen = range.start;
+        if range.start > offset {
+            line += markdown[offset..range.start].matches('\n').count();
+            offset = range.start;
         }
-        builder.take(event, line);
+        builder.push_event(event, line);
     }
-    builder.places
+    builder.blocks
 }
 
 /// Parses one line of formatted text, such as a hint.
@@ -75,7 +75,7 @@ pub(super) fn inline(markdown: &str) -> Result<Vec<Text>, String> {
     if let Some(problem) = problems.pop() {
         return Err(problem.text);
     }
-    let texts = blocks.into_iter().map(|place| match place.block {
+    let texts = blocks.into_iter().map(|located| match located.block {
         Block::Text(Text::Element(tag, children)) if tag == "p" => Ok(children),
         Block::Text(text) => Ok(vec![text]),
         _ => Err("a text without headings".to_owned()),
@@ -83,23 +83,27 @@ pub(super) fn inline(markdown: &str) -> Result<Vec<Text>, String> {
     Ok(texts.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-struct Builder<'a> {
-    places: Vec<Place>,
-    open: Vec<Open>,
+struct TreeBuilder<'a> {
+    blocks: Vec<LocatedBlock>,
+    open: Vec<OpenElement>,
     problems: &'a mut Vec<Problem>,
 }
 
-impl Builder<'_> {
-    fn take(&mut self, event: Event<'_>, line: usize) {
+impl TreeBuilder<'_> {
+    fn push_event(&mut self, event: Event<'_>, line: usize) {
         match event {
             Event::Start(tag) => self.start(tag, line),
             Event::End(_) => self.end(),
-            Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => self.plain(&text),
-            Event::SoftBreak => self.plain(" "),
-            Event::Code(code) => self.element("code", vec![Text::Plain(code.into_string())], line),
-            Event::HardBreak => self.element("br", Vec::new(), line),
-            Event::Rule => self.element("hr", Vec::new(), line),
-            // Belongs to extensions that are not enabled.
+            Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
+                self.push_plain(&text)
+            }
+            Event::SoftBreak => self.push_plain(" "),
+            Event::Code(code) => {
+                self.push_element("code", vec![Text::Plain(code.into_string())], line)
+            }
+            Event::HardBreak => self.push_element("br", Vec::new(), line),
+            Event::Rule => self.push_element("hr", Vec::new(), line),
+            // These events come from extensions that are not enabled.
             Event::InlineMath(_)
             | Event::DisplayMath(_)
             | Event::FootnoteReference(_)
@@ -109,67 +113,69 @@ impl Builder<'_> {
 
     fn start(&mut self, tag: Tag<'_>, line: usize) {
         if self.open.len() == DEPTH_MAX {
-            self.problem(line, "lists and quotes are nested too deeply");
+            self.report(line, "lists and quotes are nested too deeply");
         }
         let kind = match tag {
-            Tag::MetadataBlock(_) => Kind::FrontMatter,
+            Tag::MetadataBlock(_) => ElementKind::FrontMatter,
             Tag::Heading { level, .. } => self.heading(level, line),
-            Tag::CodeBlock(CodeBlockKind::Fenced(language)) => Kind::Code(language.into_string()),
-            Tag::CodeBlock(CodeBlockKind::Indented) => Kind::Code(String::new()),
-            Tag::Link { dest_url, .. } => Kind::Link(self.address(dest_url, line)),
-            Tag::Image { dest_url, .. } => {
-                if !is_image(&dest_url) {
-                    self.problem(line, IMAGES);
-                }
-                Kind::Image(dest_url.into_string())
+            Tag::CodeBlock(CodeBlockKind::Fenced(language)) => {
+                ElementKind::Code(language.into_string())
             }
-            Tag::BlockQuote(_) => Kind::Element("blockquote"),
-            Tag::List(None) => Kind::Element("ul"),
-            Tag::List(Some(_)) => Kind::Element("ol"),
-            Tag::Item => Kind::Element("li"),
-            Tag::Table(_) => Kind::Element("table"),
-            Tag::TableHead => Kind::Element("thead"),
-            Tag::TableRow => Kind::Element("tr"),
-            Tag::TableCell if self.is_in("thead") => Kind::Element("th"),
-            Tag::TableCell => Kind::Element("td"),
-            Tag::Emphasis => Kind::Element("em"),
-            Tag::Strong => Kind::Element("strong"),
-            _ => Kind::Element("p"),
+            Tag::CodeBlock(CodeBlockKind::Indented) => ElementKind::Code(String::new()),
+            Tag::Link { dest_url, .. } => ElementKind::Link(self.validate_link(dest_url, line)),
+            Tag::Image { dest_url, .. } => {
+                if !is_allowed_image_url(&dest_url) {
+                    self.report(line, INVALID_IMAGE_URL);
+                }
+                ElementKind::Image(dest_url.into_string())
+            }
+            Tag::BlockQuote(_) => ElementKind::Element("blockquote"),
+            Tag::List(None) => ElementKind::Element("ul"),
+            Tag::List(Some(_)) => ElementKind::Element("ol"),
+            Tag::Item => ElementKind::Element("li"),
+            Tag::Table(_) => ElementKind::Element("table"),
+            Tag::TableHead => ElementKind::Element("thead"),
+            Tag::TableRow => ElementKind::Element("tr"),
+            Tag::TableCell if self.is_in("thead") => ElementKind::Element("th"),
+            Tag::TableCell => ElementKind::Element("td"),
+            Tag::Emphasis => ElementKind::Element("em"),
+            Tag::Strong => ElementKind::Element("strong"),
+            _ => ElementKind::Element("p"),
         };
-        self.open.push(Open { kind, line, children: Vec::new() });
+        self.open.push(OpenElement { kind, line, children: Vec::new() });
     }
 
-    fn heading(&mut self, level: HeadingLevel, line: usize) -> Kind {
+    fn heading(&mut self, level: HeadingLevel, line: usize) -> ElementKind {
         match level {
-            HeadingLevel::H2 if self.open.is_empty() => Kind::Title,
-            HeadingLevel::H3 => Kind::Element("h4"),
-            HeadingLevel::H4 => Kind::Element("h5"),
+            HeadingLevel::H2 if self.open.is_empty() => ElementKind::StepHeading,
+            HeadingLevel::H3 => ElementKind::Element("h4"),
+            HeadingLevel::H4 => ElementKind::Element("h5"),
             _ => {
                 let text = "headings are `## …` for a step, `### …` and `#### …` in its text; the \
                             lesson's own title goes in the front matter";
-                self.problem(line, text);
-                Kind::Element("h5")
+                self.report(line, text);
+                ElementKind::Element("h5")
             }
         }
     }
 
     fn is_in(&self, element: &'static str) -> bool {
-        self.open.last().is_some_and(|open| open.kind == Kind::Element(element))
+        self.open.last().is_some_and(|open| open.kind == ElementKind::Element(element))
     }
 
-    /// Checks the address of a link, which must only open a page.
-    fn address(&mut self, address: CowStr<'_>, line: usize) -> String {
-        if !["https://", "http://", "#"].iter().any(|start| address.starts_with(start)) {
-            self.problem(line, LINKS);
+    /// Validates a link's URL, which must do nothing but navigate to a page.
+    fn validate_link(&mut self, url: CowStr<'_>, line: usize) -> String {
+        if !["https://", "http://", "#"].iter().any(|start| url.starts_with(start)) {
+            self.report(line, INVALID_LINK);
         }
-        address.into_string()
+        url.into_string()
     }
 
-    fn problem(&mut self, line: usize, text: &str) {
+    fn report(&mut self, line: usize, text: &str) {
         self.problems.push(Problem::new(line, text));
     }
 
-    fn plain(&mut self, text: &str) {
+    fn push_plain(&mut self, text: &str) {
         let Some(open) = self.open.last_mut() else { return };
         match open.children.last_mut() {
             Some(Text::Plain(before)) => before.push_str(text),
@@ -177,63 +183,66 @@ impl Builder<'_> {
         }
     }
 
-    fn element(&mut self, name: &str, children: Vec<Text>, line: usize) {
-        self.put(Text::Element(name.to_owned(), children), line);
+    fn push_element(&mut self, name: &str, children: Vec<Text>, line: usize) {
+        self.push_node(Text::Element(name.to_owned(), children), line);
     }
 
-    fn put(&mut self, text: Text, line: usize) {
+    fn push_node(&mut self, text: Text, line: usize) {
         match self.open.last_mut() {
             Some(open) => open.children.push(text),
-            None => self.places.push(Place { line, block: Block::Text(text) }),
+            None => self.blocks.push(LocatedBlock { line, block: Block::Text(text) }),
         }
     }
 
     fn end(&mut self) {
-        let Some(Open { kind, line, children }) = self.open.pop() else { return };
-        // A tree that is too deep is reported as a mistake later. Until then, it must not become
-        // deeper.
+        let Some(OpenElement { kind, line, children }) = self.open.pop() else { return };
+        // `start` reports excessive nesting as an error. Drop the element so that the tree cannot
+        // grow deeper.
         if self.open.len() >= DEPTH_MAX {
             return;
         }
         let block = match kind {
-            Kind::Link(address) => return self.put(Text::Link(address, children), line),
-            Kind::Image(address) => {
+            ElementKind::Link(url) => return self.push_node(Text::Link(url, children), line),
+            ElementKind::Image(url) => {
                 let description = plain(&children);
                 if description.trim().is_empty() {
-                    self.problem(line, DESCRIPTION);
+                    self.report(line, MISSING_ALT_TEXT);
                 }
-                return self.put(Text::Image(address, description), line);
+                return self.push_node(Text::Image(url, description), line);
             }
-            Kind::Element("thead") => {
+            ElementKind::Element("thead") => {
                 let row = Text::Element("tr".to_owned(), children);
-                return self.element("thead", vec![row], line);
+                return self.push_element("thead", vec![row], line);
             }
-            Kind::Element(name) => return self.element(name, children, line),
-            Kind::Title => Block::Title(plain(&children)),
-            Kind::FrontMatter => Block::FrontMatter(plain(&children)),
-            Kind::Code(language) => {
+            ElementKind::Element(name) => return self.push_element(name, children, line),
+            ElementKind::StepHeading => Block::StepHeading(plain(&children)),
+            ElementKind::FrontMatter => Block::FrontMatter(plain(&children)),
+            ElementKind::Code(language) => {
                 let code = plain(&children);
                 let mut words = language.split_whitespace();
                 match (words.next(), words.next(), words.next()) {
                     (Some("coracle"), None, None) if self.open.is_empty() => Block::Coracle(code),
                     (Some("js"), Some("start"), None) if self.open.is_empty() => {
-                        Block::StartingCode(code)
+                        Block::StarterCode(code)
                     }
-                    (Some("etcdctl"), node, None) => return self.commands(&code, node, line),
-                    (Some("act"), None, None) => return self.actions(&code, line),
-                    _ => return self.element("pre", vec![Text::Plain(code)], line),
+                    (Some("etcdctl"), node, None) => {
+                        return self.push_command_buttons(&code, node, line);
+                    }
+                    (Some("act"), None, None) => return self.push_action_buttons(&code, line),
+                    _ => return self.push_element("pre", vec![Text::Plain(code)], line),
                 }
             }
         };
-        self.places.push(Place { line, block });
+        self.blocks.push(LocatedBlock { line, block });
     }
 
-    /// Parses a block of actions, which have labels.
-    fn actions(&mut self, code: &str, line: usize) {
+    /// Parses an `act` block, which has one label and action per line.
+    fn push_action_buttons(&mut self, code: &str, line: usize) {
         let mut buttons = Vec::new();
         for (number, text) in code.lines().enumerate() {
             let read = || {
-                let (label, action) = text.split_once(": ").ok_or_else(|| ACTION.to_owned())?;
+                let (label, action) =
+                    text.split_once(": ").ok_or_else(|| ACTION_USAGE.to_owned())?;
                 super::yaml_cost::check(action)?;
 
                 let action = yaml_serde::from_str(action).map_err(|error| error.to_string())?;
@@ -241,16 +250,20 @@ impl Builder<'_> {
             };
             match read() {
                 Ok(button) => buttons.push(button),
-                Err(right) => self.problem(line + 1 + number, &format!("this line takes {right}")),
+                Err(expected) => {
+                    self.report(line + 1 + number, &format!("this line takes {expected}"))
+                }
             }
         }
-        self.put(Text::Buttons(buttons), line);
+        self.push_node(Text::Buttons(buttons), line);
     }
 
-    /// Parses a block of command lines, one per line. The lines after `txn` are its input.
-    fn commands(&mut self, code: &str, node: Option<&str>, line: usize) {
+    /// Parses an `etcdctl` block, which has one command per line. The lines after `txn` are its
+    /// input.
+    fn push_command_buttons(&mut self, code: &str, node: Option<&str>, line: usize) {
         if let Some(name) = node.filter(|name| !is_node(name)) {
-            return self.problem(line, &format!("{name} is not a node; nodes are {}", nodes()));
+            return self
+                .report(line, &format!("{name} is not a node; nodes are {}", valid_node_names()));
         }
         let mut commands: Vec<Command> = Vec::new();
         for text in code.lines() {
@@ -265,42 +278,42 @@ impl Builder<'_> {
             }
         }
         for txn in commands.iter_mut().filter(|command| !command.input.is_empty()) {
-            end_parts(&mut txn.input);
+            terminate_txn_input(&mut txn.input);
         }
         let button = |command: Command| (command.line.clone(), vec![Instruction::Exec(command)]);
-        self.put(Text::Buttons(commands.into_iter().map(button).collect()), line);
+        self.push_node(Text::Buttons(commands.into_iter().map(button).collect()), line);
     }
 }
 
-/// Adds the empty lines that end the three parts of a transaction, if the block's end omits them.
-pub(super) fn end_parts(input: &mut Vec<String>) {
+/// Appends any missing empty lines, which terminate the three sections of a `txn` command's input.
+pub(super) fn terminate_txn_input(input: &mut Vec<String>) {
     while input.iter().filter(|line| line.is_empty()).count() < 3 {
         input.push(String::new());
     }
 }
 
-/// Whether an address is one of an image with HTTPS, on the lesson's own site, or in the lesson.
-fn is_image(address: &str) -> bool {
-    // Browsers read `\` as `/`, and skip blanks, so these could hide the name of another site.
+/// Whether an image URL is allowed: HTTPS, a path on the lesson's own site, or a `data:` URL.
+fn is_allowed_image_url(url: &str) -> bool {
+    // Browsers read `\` as `/` and skip control characters, so either could disguise another host.
     let is_hidden = |letter: char| letter == '\\' || letter.is_control();
-    let is_path = !address.is_empty()
-        && !address.contains(':')
-        && !address.trim_start().starts_with("//")
-        && !address.contains(is_hidden);
-    is_path || address.starts_with("https://") || address.starts_with("data:image/")
+    let is_path = !url.is_empty()
+        && !url.contains(':')
+        && !url.trim_start().starts_with("//")
+        && !url.contains(is_hidden);
+    is_path || url.starts_with("https://") || url.starts_with("data:image/")
 }
 
 /// Whether a name can refer to a node.
 pub(super) fn is_node(name: &str) -> bool {
-    NODES.contains(&name) || matches!(name.as_bytes(), [b'1'..=b'9'])
+    NODE_NAMES.contains(&name) || matches!(name.as_bytes(), [b'1'..=b'9'])
 }
 
-/// Whether this is the number of a client.
+/// Whether `name` is the number of a simulated client, from 11 to 15.
 pub(super) fn is_client(name: &str) -> bool {
     matches!(name.as_bytes(), [b'1', b'1'..=b'5'])
 }
 
-/// The possible names of nodes.
-pub(super) fn nodes() -> String {
-    format!("{}, or a number from 1 to 9", NODES.join(", "))
+/// Lists the valid node names, for error messages.
+pub(super) fn valid_node_names() -> String {
+    format!("{}, or a number from 1 to 9", NODE_NAMES.join(", "))
 }

@@ -1,4 +1,4 @@
-//! Refuses YAML that would take far more time or memory to read than its length suggests.
+//! Rejects YAML that would take far more time or memory to parse than its length suggests.
 
 use std::fmt;
 
@@ -6,15 +6,16 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-/// The most `[` and `{` in one text. The parser's time for each token grows with their depth.
+/// The maximum number of `[` and `{` in a document. The parser's cost per token grows with the
+/// nesting depth.
 const BRACKETS_MAX: usize = 2_000;
-/// With its aliases written out, a text may be so many times as long.
+/// The maximum factor by which expanding aliases may grow a document.
 const EXPANSION_MAX: usize = 16;
-/// What a value counts besides its text.
-const VALUE_BYTES: usize = 4;
+/// The fixed cost that is charged for each value, in addition to the length of its string.
+const VALUE_OVERHEAD_BYTES: usize = 4;
 
 /// # Errors
-/// Returns what the YAML should be instead. Its other mistakes are left to the parser.
+/// Returns a description of the limit that the YAML exceeds. Other errors are left to the parser.
 pub(super) fn check(yaml: &str) -> Result<(), String> {
     if yaml.matches(['[', '{']).count() > BRACKETS_MAX {
         return Err(format!("YAML with at most {BRACKETS_MAX} opening brackets"));
@@ -22,20 +23,21 @@ pub(super) fn check(yaml: &str) -> Result<(), String> {
     if !yaml.contains('&') {
         return Ok(());
     }
-    let mut budget = Budget { left: Some(yaml.len().max(1_000) * EXPANSION_MAX) };
+    let mut budget = Budget { remaining: Some(yaml.len().max(1_000) * EXPANSION_MAX) };
     let _ = budget.deserialize(yaml_serde::Deserializer::from_str(yaml));
-    budget.left.map(drop).ok_or_else(|| "YAML with fewer aliases (`*name`)".to_owned())
+    budget.remaining.map(drop).ok_or_else(|| "YAML with fewer aliases (`*name`)".to_owned())
 }
 
-/// Visits all values without storing them, and fails when their sizes have used it up.
+/// A visitor that walks all values without storing them, and fails once their total size exceeds
+/// the budget.
 struct Budget {
-    left: Option<usize>,
+    remaining: Option<usize>,
 }
 
 impl Budget {
     fn spend<E: Error>(&mut self, bytes: usize) -> Result<(), E> {
-        self.left = self.left.and_then(|left| left.checked_sub(bytes));
-        self.left.map(drop).ok_or_else(|| E::custom("too large"))
+        self.remaining = self.remaining.and_then(|left| left.checked_sub(bytes));
+        self.remaining.map(drop).ok_or_else(|| E::custom("too large"))
     }
 }
 
@@ -43,12 +45,12 @@ impl<'de> DeserializeSeed<'de> for &mut Budget {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<(), D::Error> {
-        self.spend(VALUE_BYTES)?;
+        self.spend(VALUE_OVERHEAD_BYTES)?;
         value.deserialize_any(self)
     }
 }
 
-/// Methods of a visitor for values that have no further size.
+/// Defines the visitor methods for scalars, which cost nothing beyond the fixed cost per value.
 macro_rules! accept {
     ($($method:ident($($type:ty)?))*) => {
         $(fn $method<E: Error>(self $(, _: $type)?) -> Result<(), E> {

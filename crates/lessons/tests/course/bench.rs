@@ -1,85 +1,87 @@
-//! A laboratory with a terminal, without a page.
+//! A headless test laboratory with a terminal.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
-    Action, Answer, Lab, LessonMode, NodeNumber, Report, Request, Settings,
+    Action, Lab, LabResponse, LessonMode, NodeNumber, Report, Request, Settings,
 };
+use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::play::check::Terminal;
-use coracle_lessons::play::local::Run;
+use coracle_lessons::play::local::LocalRun;
 use coracle_lessons::play::recording::LatestCall;
-use coracle_lessons::play::{Laboratory, moment};
-use coracle_lessons::script::{Command, runs_on};
+use coracle_lessons::play::{Laboratory, run_link};
+use coracle_lessons::script::{Command, runs_until_interrupted};
 use coracle_sim::laboratory;
 
 use crate::is_verbose;
 use crate::recordings::Recorder;
 
-/// The first number of the test's commands. The laboratory's own ones are lower.
-const FIRST_COMMAND: u64 = 1_000_000_000;
+/// The ID of the test's first command. The laboratory's own commands have lower IDs.
+const FIRST_COMMAND_ID: u64 = 1_000_000_000;
 
-pub(crate) struct Bench {
+pub(crate) struct TestBench {
     laboratory: RefCell<Option<laboratory::Laboratory>>,
-    typed: RefCell<Vec<Rc<Run>>>,
-    next: Cell<u64>,
+    commands: RefCell<Vec<Rc<LocalRun>>>,
+    next_id: Cell<u64>,
     boot: fn(Settings) -> laboratory::Laboratory,
-    /// While it is set, it gets a frame for each millisecond.
+    /// If set, receives a frame for each virtual millisecond.
     pub(crate) recorder: RefCell<Option<Recorder>>,
 }
 
-impl Bench {
-    pub(crate) fn new() -> Bench {
-        Bench {
+impl TestBench {
+    pub(crate) fn new() -> TestBench {
+        TestBench {
             laboratory: None.into(),
-            typed: RefCell::default(),
-            next: FIRST_COMMAND.into(),
+            commands: RefCell::default(),
+            next_id: FIRST_COMMAND_ID.into(),
             boot: laboratory::Laboratory::new,
             recorder: None.into(),
         }
     }
 
-    /// Its entries and messages have the labels that the page shows.
-    pub(crate) fn with_pictures() -> Bench {
-        Bench { boot: laboratory::Laboratory::with_pictures, ..Bench::new() }
+    /// Creates a bench whose log entries and messages have the labels that the web UI shows.
+    pub(crate) fn with_pictures() -> TestBench {
+        TestBench { boot: laboratory::Laboratory::with_pictures, ..TestBench::new() }
     }
 
-    /// The run so far, as the page saves it in a link.
+    /// The run so far, as the URL fragment that the web UI would save.
     pub(crate) fn link(&self) -> String {
-        moment::to_fragment(&self.with(|it| it.text(|id| Request::Link { id, until: None })))
+        run_link::to_fragment(&self.with_lab(|it| it.text(|id| Request::Link { id, until: None })))
     }
 
     pub(crate) async fn record(&self) {
-        let call = LatestCall::of(self).await;
-        for report in self.with(|it| it.conductor.reports(true)) {
+        let call = LatestCall::query(self).await;
+        for report in self.with_lab(|it| it.conductor.reports(true)) {
             match (report, &mut *self.recorder.borrow_mut()) {
                 (Report::Frame(frame), Some(recorder)) => recorder.add(*frame, call.clone()),
-                (report, _) => self.take(report),
+                (report, _) => self.handle_report(report),
             }
         }
     }
 
-    /// Uses the laboratory, and then passes its reports to the learner's commands.
-    fn with<T>(&self, work: impl FnOnce(&mut laboratory::Laboratory) -> T) -> T {
+    /// Runs `work` on the laboratory, then dispatches the resulting reports to the learner's
+    /// commands.
+    fn with_lab<T>(&self, work: impl FnOnce(&mut laboratory::Laboratory) -> T) -> T {
         let mut laboratory = self.laboratory.borrow_mut();
         let laboratory = laboratory.as_mut().expect("the step is prepared");
         let result = work(laboratory);
-        laboratory.take_reports().into_iter().for_each(|report| self.take(report));
+        laboratory.take_reports().into_iter().for_each(|report| self.handle_report(report));
         result
     }
 
-    fn take(&self, report: Report) {
+    fn handle_report(&self, report: Report) {
         if let (Report::Output { data, .. }, true) = (&report, is_verbose()) {
             String::from_utf8_lossy(data).lines().for_each(|line| println!("{:16}{line}", ""));
         }
-        Run::update(&mut self.typed.borrow_mut(), &report);
+        LocalRun::update(&mut self.commands.borrow_mut(), &report);
     }
 
-    /// Prints what happens, with the time and each node's role, term, commit index and last index.
-    pub(crate) fn say(&self, what: &str) {
+    /// In verbose mode, prints a message with the time and each node's role, term, commit index and
+    /// last index.
+    pub(crate) fn log(&self, what: &str) {
         if is_verbose() {
-            let lab = self.with(|it| it.conductor.lab());
+            let lab = self.with_lab(|it| it.conductor.lab());
             let nodes = lab.nodes.iter().map(|it| {
                 let (condition, role, log) = (it.condition.name(), it.role.name(), it.last_index);
                 format!("{} {condition} {role} t{} {}/{log}", it.id, it.term, it.commit)
@@ -91,52 +93,53 @@ impl Bench {
 
     fn request(&self, command: &Command, node: Option<NodeNumber>, advance: bool) -> Request {
         let at = node.map_or("any".into(), |it| it.to_string());
-        self.say(&format!("{at} $ {} {}", command.line, command.input.join("⏎")));
-        let (id, input) = (self.next.replace(self.next.get() + 1), Some(command.input.clone()));
+        self.log(&format!("{at} $ {} {}", command.line, command.input.join("⏎")));
+        let (id, input) =
+            (self.next_id.replace(self.next_id.get() + 1), Some(command.input.clone()));
         Request::Exec { id, line: command.line.clone(), node, input, advance }
     }
 }
 
-impl Laboratory for Bench {
+impl Laboratory for TestBench {
     async fn start(&self, settings: Settings) -> Result<(), String> {
-        self.typed.take();
+        self.commands.take();
         self.laboratory.replace(Some((self.boot)(settings)));
-        self.with(|it| it.conductor.request(Request::Lesson(LessonMode::Running)));
-        self.say("start");
+        self.with_lab(|it| it.conductor.request(Request::Lesson(LessonMode::Running)));
+        self.log("start");
         Ok(())
     }
 
     async fn state(&self) -> Result<Lab, String> {
-        Ok(self.with(|it| it.conductor.lab()))
+        Ok(self.with_lab(|it| it.conductor.lab()))
     }
 
-    async fn look(&self, look: Look) -> Result<Seen, String> {
-        match self.with(|it| it.ask(|id| Request::Look { id, look }))? {
-            Answer::Seen(seen) => Ok(*seen),
+    async fn query(&self, look: Query) -> Result<QueryResult, String> {
+        match self.with_lab(|it| it.ask(|id| Request::Look { id, look }))? {
+            LabResponse::Seen(result) => Ok(*result),
             _ => Err("no look was answered".to_owned()),
         }
     }
 
     async fn act(&self, action: Action) -> Result<(), String> {
-        self.say(&format!("{action:?}"));
-        self.with(|it| it.try_act(action))
+        self.log(&format!("{action:?}"));
+        self.with_lab(|it| it.try_act(action))
     }
 
     async fn run(&self, millis: u32) -> Result<(), String> {
         if self.recorder.borrow().is_none() {
-            self.with(|it| it.run(millis.into()));
+            self.with_lab(|it| it.run(millis.into()));
             return Ok(());
         }
         for _ in 0..millis {
             self.record().await;
-            self.with(|it| it.run(1));
+            self.with_lab(|it| it.run(1));
         }
         Ok(())
     }
 
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
-        let (id, request) = (self.next.get(), self.request(command, node, true));
-        self.with(|it| {
+        let (id, request) = (self.next_id.get(), self.request(command, node, true));
+        self.with_lab(|it| {
             it.conductor.request(request);
             it.work();
             it.finished(id).map(|output| output.stdout).ok_or("the command does not end".into())
@@ -144,29 +147,31 @@ impl Laboratory for Bench {
     }
 }
 
-impl Terminal for Bench {
-    type Run = Rc<Run>;
+impl Terminal for TestBench {
+    type Run = Rc<LocalRun>;
 
-    fn begin(&self, command: &Command, node: Option<NodeNumber>) {
-        let (id, mut request) = (self.next.get(), self.request(command, node, false));
-        // The input of an interactive watch stays open, as it does for a learner who types.
+    fn start_command(&self, command: &Command, node: Option<NodeNumber>) {
+        let (id, mut request) = (self.next_id.get(), self.request(command, node, false));
+        // Keep the standard input of an interactive watch open, as it is when a learner types.
         let mut lines = Vec::new();
-        if let (Request::Exec { input, .. }, true) = (&mut request, runs_on(&command.line)) {
+        if let (Request::Exec { input, .. }, true) =
+            (&mut request, runs_until_interrupted(&command.line))
+        {
             lines = input.take().unwrap_or_default();
         }
-        self.typed.borrow_mut().push(Run::new(id, &command.line, node));
+        self.commands.borrow_mut().push(LocalRun::new(id, &command.line, node));
         let typed = lines.into_iter().map(|line| Request::Input { id, line: Some(line) });
-        self.with(|it| {
+        self.with_lab(|it| {
             [request].into_iter().chain(typed).for_each(|next| it.conductor.request(next))
         });
     }
 
     fn interrupt(&self, id: u64) {
-        self.say("Ctrl-C");
-        self.with(|it| it.interrupt(id));
+        self.log("Ctrl-C");
+        self.with_lab(|it| it.interrupt(id));
     }
 
-    fn runs(&self) -> Vec<Rc<Run>> {
-        self.typed.borrow().clone()
+    fn runs(&self) -> Vec<Rc<LocalRun>> {
+        self.commands.borrow().clone()
     }
 }

@@ -1,14 +1,14 @@
-//! Checks that the elections of the discovery step show what its text says.
+//! Checks that the discovery step's election trials support the claims in its text.
 
 use std::collections::BTreeSet;
 
 use coracle_lab::protocol::Request;
 use coracle_lessons::discover::election::{
-    CRASHED, Election, MAJORITY, SHORTEST_TIMEOUT_MS, SPLIT_VOTES_GOAL, SPREAD_MAX_MS, TRIALS,
+    Election, FIRST_LEADER, MAJORITY, SHORTEST_TIMEOUT_MS, SPLIT_VOTES_GOAL, SPREAD_MAX_MS, TRIALS,
     Trial, Vote,
 };
 use coracle_lessons::lesson::Entry;
-use coracle_lessons::play::moment;
+use coracle_lessons::play::run_link;
 use coracle_sim::laboratory::{Laboratory, settings};
 use futures_util::FutureExt;
 
@@ -17,7 +17,7 @@ fn elect(spread_ms: u32, seed: u64) -> Election {
 }
 
 #[test]
-fn without_randomness_the_vote_splits_until_the_trial_gives_up() {
+fn without_randomness_the_vote_splits_until_the_trial_times_out() {
     let election = elect(0, 1);
     assert_eq!((election.winner, election.split_votes()), (None, 4));
 }
@@ -28,9 +28,9 @@ fn a_trial_is_repeatable_and_its_link_starts_before_the_election() {
     assert_eq!(election, elect(30, 1));
     let (winner, round) = (election.winner.unwrap(), election.rounds.last().unwrap());
     assert!(election.split_votes() > 0 && round.votes_for(winner.node) >= MAJORITY);
-    assert!(winner.node != CRASHED && winner.at_ms > f64::from(2 * SHORTEST_TIMEOUT_MS));
+    assert!(winner.node != FIRST_LEADER && winner.at_ms > f64::from(2 * SHORTEST_TIMEOUT_MS));
 
-    let experiment = moment::from_fragment(&election.link).expect("a link");
+    let experiment = run_link::from_fragment(&election.link).expect("a link");
     let mut lab = Laboratory::new(settings(1, 1));
     lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
     assert!(lab.state().nodes.iter().all(|node| node.term == election.first_term));
@@ -60,7 +60,7 @@ fn a_voter_waits_a_whole_timeout_except_in_runs_that_earlier_releases_saved() {
             lab.run(300);
             lab.text(|id| Request::TraceHash { id })
         };
-        let link = moment::from_fragment(&election.link).expect("a link");
+        let link = run_link::from_fragment(&election.link).expect("a link");
         let released = link.replace(r#""awaits_vote_sync":true,"#, "");
         races += usize::from(hash_after(link) != hash_after(released));
     }
@@ -72,7 +72,8 @@ fn discovery_steps_count_for_neither_progress_nor_homework() {
     let lessons = crate::lessons();
     let (_, lesson) = lessons.iter().find(|(file, _)| file.ends_with("elections")).unwrap();
     assert_eq!(lesson.steps.iter().filter(|step| step.task.discovery.is_some()).count(), 2);
-    let counted: Vec<_> = Entry::of("elections", lesson).steps.into_iter().map(|it| it.0).collect();
+    let counted: Vec<_> =
+        Entry::new("elections", lesson).steps.into_iter().map(|it| it.0).collect();
     assert_eq!(counted, ["failover", "majority", "split-vote", "halves", "old-leader", "timeouts"]);
 }
 
@@ -84,7 +85,7 @@ mod long {
         let with_split_votes = |spread_ms| {
             let all: Vec<_> = (1..=TRIALS as u64).map(|seed| elect(spread_ms, seed)).collect();
             for it in &all {
-                // The plot has no colour for another kind of failure.
+                // The plot has no colour for a failure that is not a split vote.
                 assert!(it.winner.is_some() || it.split_votes() > 0, "{spread_ms} ms: {it:?}");
                 assert!(spread_ms > 0 || it.winner.is_none(), "{it:?}");
             }

@@ -1,17 +1,18 @@
-//! Plays incidents with other seeds than the default one.
+//! Plays incidents with non-default seeds.
 
 use std::env;
 
 use coracle_lessons::play::check::play;
-use coracle_lessons::play::goals::Stuck;
+use coracle_lessons::play::goals::StuckReason;
 use coracle_lessons::play::{VARIANTS, with_seed};
 use futures_util::FutureExt;
 
-use crate::answers::{QUICK_MS, right_scripts};
-use crate::bench::Bench;
+use crate::answers::{QUICK_PAUSE_MS, right_scripts};
+use crate::bench::TestBench;
 use crate::{for_each_step, sample};
 
-/// The sample has one of these for each incident. `CORACLE_LONG` selects all variants.
+/// By default, each incident is played with one of these seeds. `CORACLE_LONG` selects all
+/// variants.
 const SEEDS: [u64; 2] = [2, 3];
 
 #[test]
@@ -19,32 +20,37 @@ fn each_variant_is_solved_in_several_ways_and_the_mistake_is_explained() {
     let is_long = env::var_os("CORACLE_LONG").is_some();
     let seeds: Vec<u64> = if is_long { (1..=VARIANTS).collect() } else { SEEDS.into() };
     for_each_step(|file, step| {
-        let mut faults = Vec::new();
+        let mut failures = Vec::new();
         let case = format!("variants of {file}/{}", step.id);
         for (index, seed) in seeds.iter().enumerate() {
-            if step.task.incident.is_none() || !sample::has_variant(&case, index, seeds.len()) {
+            if step.task.incident.is_none() || !sample::includes_variant(&case, index, seeds.len())
+            {
                 continue;
             }
             let task = with_seed(&step.task, *seed);
             let verdict = |script| {
-                play(&Bench::new(), &task, script, QUICK_MS).now_or_never().expect("nothing waits")
+                play(&TestBench::new(), &task, script, QUICK_PAUSE_MS)
+                    .now_or_never()
+                    .expect("nothing waits")
             };
             let answers = right_scripts(file, step);
             for (number, script) in [&task.solution].into_iter().chain(&answers).enumerate() {
-                let fault = match verdict(script) {
+                let failure = match verdict(script) {
                     Ok(verdict) if verdict.is_done => verdict.violations.first().cloned(),
-                    Ok(verdict) => Some(format!("is refused: {:?}", verdict.progress.missing)),
+                    Ok(verdict) => Some(format!("is refused: {:?}", verdict.progress.shortfall)),
                     Err(reason) => Some(reason),
                 };
-                faults.extend(fault.map(|it| format!("seed {seed}, right answer {number}: {it}")));
+                failures
+                    .extend(failure.map(|it| format!("seed {seed}, right answer {number}: {it}")));
             }
             let is_explained = verdict(&task.mistake).is_ok_and(|it| {
-                matches!(it.progress.stuck, Some(Stuck::Author(_))) || it.progress.advice.is_some()
+                matches!(it.progress.stuck, Some(StuckReason::Condition(_)))
+                    || it.progress.advice.is_some()
             });
             if !is_explained {
-                faults.push(format!("seed {seed}: the mistake gets no explanation"));
+                failures.push(format!("seed {seed}: the mistake gets no explanation"));
             }
         }
-        faults
+        failures
     });
 }

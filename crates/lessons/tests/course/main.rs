@@ -1,9 +1,9 @@
 //! Plays every step of every lesson on a real cluster in virtual time.
 //!
 //! `LESSON=leases cargo test -p coracle-lessons --test course -- --nocapture` plays the steps whose
-//! `FILE/STEP` contains this text, and prints the terminal and the page's sentences. Without
-//! `LESSON` or `CORACLE_LONG`, each step's solution and mistake are played, and a [`sample`] of the
-//! other cases.
+//! `FILE/STEP` contains that string, and prints the terminal output and the feedback that the
+//! learner would see. Without `LESSON` or `CORACLE_LONG`, the tests play each step's solution and
+//! mistake, and a [`sample`] of the other cases.
 
 mod answers;
 mod bench;
@@ -28,12 +28,12 @@ use coracle_lessons::play::story;
 use coracle_lessons::{Lesson, read};
 use futures_util::FutureExt;
 
-use self::answers::QUICK_MS;
-use self::bench::Bench;
+use self::answers::QUICK_PAUSE_MS;
+use self::bench::TestBench;
 
 const LESSONS: &str = "../../www/lessons/en";
 /// The pause of a slow learner before each action.
-const MINUTE_MS: u32 = 60_000;
+const SLOW_PAUSE_MS: u32 = 60_000;
 
 /// All lessons in the order of the course, each with the name of its file.
 fn lessons() -> Vec<(String, Lesson)> {
@@ -49,9 +49,9 @@ fn lessons_in(directory: &str) -> Vec<(String, Lesson)> {
         let name = path.file_stem().expect("a file has a name").to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).expect("UTF-8");
         let lesson = read::read(&text).unwrap_or_else(|problems| {
-            let told: Vec<String> =
+            let messages: Vec<String> =
                 problems.iter().map(|it| format!("{}:{it}", path.display())).collect();
-            panic!("{}", told.join("\n"))
+            panic!("{}", messages.join("\n"))
         });
         (name, lesson)
     };
@@ -62,8 +62,8 @@ fn is_verbose() -> bool {
     env::var_os("LESSON").is_some()
 }
 
-/// Checks each selected step that has goals, on all cores. `check` gets the name of the lesson's
-/// file, and returns the step's faults.
+/// Runs `check` on each selected step that has goals, in parallel on all cores. `check` receives
+/// the lesson's file name, and returns the step's failures.
 fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
     let (lessons, only) = (lessons(), env::var("LESSON").unwrap_or_default());
     let steps = lessons.iter().flat_map(|(file, it)| it.steps.iter().map(move |step| (file, step)));
@@ -72,7 +72,7 @@ fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
     };
     let steps: Vec<_> = steps.filter(is_selected).collect();
     assert!(!steps.is_empty(), "no step of this name");
-    let (steps, faults) = (Mutex::new(steps.into_iter()), Mutex::new(Vec::new()));
+    let (steps, failures) = (Mutex::new(steps.into_iter()), Mutex::new(Vec::new()));
     let threads =
         if is_verbose() { 1 } else { thread::available_parallelism().map_or(1, usize::from) };
     thread::scope(|scope| {
@@ -84,36 +84,36 @@ fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
                         println!("{file}/{}", step.id);
                     }
                     let found = check(file, step).into_iter();
-                    faults.lock().extend(found.map(|it| format!("{file}/{}: {it}", step.id)));
+                    failures.lock().extend(found.map(|it| format!("{file}/{}: {it}", step.id)));
                 }
             });
         }
     });
-    let faults = faults.into_inner();
-    assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
+    let failures = failures.into_inner();
+    assert!(failures.is_empty(), "{} faults:\n{}", failures.len(), failures.join("\n"));
 }
 
-/// Plays every step. The learner is slow in the steps of the sample, and quick in the others.
+/// Plays every step, with a slow learner for the sampled steps and a quick one for the rest.
 #[test]
-fn solutions_reach_the_goals_also_with_pauses_of_a_minute_and_mistakes_do_not() {
+fn solutions_reach_the_goals_despite_long_pauses_and_mistakes_do_not() {
     for_each_step(|file, step| {
-        let is_slow = sample::has(&format!("pauses in {file}/{}", step.id), 8);
-        let pause_ms = if is_slow { MINUTE_MS } else { QUICK_MS };
-        check(&Bench::new(), &step.task, pause_ms).now_or_never().expect("nothing here waits")
+        let is_slow = sample::includes(&format!("pauses in {file}/{}", step.id), 8);
+        let pause_ms = if is_slow { SLOW_PAUSE_MS } else { QUICK_PAUSE_MS };
+        check(&TestBench::new(), &step.task, pause_ms).now_or_never().expect("nothing here waits")
     });
 }
 
 #[test]
-fn each_stop_of_a_story_shows_what_its_text_says() {
-    let mut faults = Vec::new();
+fn each_story_stop_meets_its_expect_condition() {
+    let mut failures = Vec::new();
     for (file, lesson) in lessons().into_iter().chain(scenarios::scenarios()) {
         for (index, step) in lesson.steps.iter().enumerate().filter(|it| it.1.task.stop.is_some()) {
-            let bench = Bench::new();
+            let bench = TestBench::new();
             let result =
                 story::check(&bench, &lesson.steps[..=index]).now_or_never().expect("no wait");
-            bench.say(&format!("end of {}", step.id));
-            faults.extend(result.err().map(|it| format!("{file}/{}: {it}", step.id)));
+            bench.log(&format!("end of {}", step.id));
+            failures.extend(result.err().map(|it| format!("{file}/{}: {it}", step.id)));
         }
     }
-    assert!(faults.is_empty(), "{faults:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }

@@ -3,32 +3,32 @@
 
 use std::{env, fs, slice};
 
-use coracle_lab::looks::{KeysOf, Look, NodeOf, Seen};
 use coracle_lab::protocol::{
     AppendResult, ClientView, Condition, Flight, Lab, NodeView, RaftMessage,
 };
-use coracle_lessons::lesson::{OUTPUTS_OF_QUESTION, Picture, Task, id, plain};
+use coracle_lab::queries::{KeysQuery, NodeQuery, Query, QueryResult};
+use coracle_lessons::lesson::{DEFAULT_QUESTION_OUTPUTS, Picture, Task, id, plain};
 use coracle_lessons::play::check::Terminal;
-use coracle_lessons::play::goals::Ran;
+use coracle_lessons::play::goals::ExecutedCommand;
 use coracle_lessons::play::{Laboratory, story};
 use coracle_lessons::question::Question;
 use coracle_lessons::question::still::{Call, Entry, Key, Message, Node, Status, Still, Store};
 use coracle_lessons::{condition, read};
 use futures_util::FutureExt;
 
-use crate::bench::Bench;
+use crate::bench::TestBench;
 use crate::recordings::Recorder;
 
-const QUESTIONS: &str = "../../www/questions";
-/// The number of log entries that fit into a still.
-const COLUMNS: u64 = 4;
+const QUESTIONS_DIR: &str = "../../www/questions";
+/// The number of log entries that fit in a still image.
+const VISIBLE_ENTRIES: u64 = 4;
 const EXPLANATION_WORDS_MAX: usize = 499;
-/// A longer answer takes two lines in the index.
-const ANSWER_LETTERS_MAX: usize = 102;
+/// The length of the longest short answer that fits on one line of the index.
+const ANSWER_CHARS_MAX: usize = 102;
 
 fn questions() -> Vec<(String, Question)> {
     let only = env::var("LESSON").unwrap_or_default();
-    let files = fs::read_dir(format!("{QUESTIONS}/en")).expect("the questions exist");
+    let files = fs::read_dir(format!("{QUESTIONS_DIR}/en")).expect("the questions exist");
     let files = files.map(|file| file.expect("the directory is readable").path());
     let mut files: Vec<_> = files.filter(|it| it.to_string_lossy().contains(&only)).collect();
     files.sort();
@@ -41,7 +41,7 @@ fn questions() -> Vec<(String, Question)> {
 }
 
 fn node(lab: &Lab, view: &NodeView, indexes: std::ops::Range<u64>) -> Node {
-    let end = view.log.next();
+    let end = view.log.next_index();
     let entry = |index: u64| {
         let term = view.log.term(index)?;
         let label = view.tail.iter().rev().nth((end - 1 - index) as usize);
@@ -68,7 +68,7 @@ fn node(lab: &Lab, view: &NodeView, indexes: std::ops::Range<u64>) -> Node {
     }
 }
 
-/// The labels are those of the live picture.
+/// Converts a message in flight, with the same label as in the live picture.
 fn message(flight: &Flight) -> Option<Message> {
     let label = match flight.raft? {
         RaftMessage::VoteResponse { is_granted: false } => Some("no"),
@@ -78,11 +78,13 @@ fn message(flight: &Flight) -> Option<Message> {
     Some(Message { from: flight.from, to: flight.to, label: label.map(str::to_owned) })
 }
 
-async fn store(bench: &Bench) -> Result<Store, String> {
-    let keys = bench.look(Look::Keys(KeysOf::default())).await?;
-    let leases = bench.look(Look::Leases(NodeOf::default())).await?;
-    let (Seen::Keys(keys), Seen::Leases(leases)) = (keys, leases) else { panic!("wrong looks") };
-    let key = |key: &coracle_lab::looks::Key| {
+async fn store(bench: &TestBench) -> Result<Store, String> {
+    let keys = bench.query(Query::Keys(KeysQuery::default())).await?;
+    let leases = bench.query(Query::Leases(NodeQuery::default())).await?;
+    let (QueryResult::Keys(keys), QueryResult::Leases(leases)) = (keys, leases) else {
+        panic!("wrong looks")
+    };
+    let key = |key: &coracle_lab::queries::Key| {
         let left_ms = leases.leases.iter().find(|it| it.id == key.lease).and_then(|it| it.left_ms);
         Key {
             key: String::from_utf8_lossy(&key.key).into_owned(),
@@ -97,8 +99,9 @@ async fn store(bench: &Bench) -> Result<Store, String> {
     Ok(Store { revision, compacted, keys: keys.keys.iter().map(key).collect() })
 }
 
-fn calls(bench: &Bench, lab: &Lab, task: &Task) -> Vec<Call> {
-    let count = task.stop.as_ref().and_then(|stop| stop.outputs).unwrap_or(OUTPUTS_OF_QUESTION);
+fn calls(bench: &TestBench, lab: &Lab, task: &Task) -> Vec<Call> {
+    let count =
+        task.stop.as_ref().and_then(|stop| stop.outputs).unwrap_or(DEFAULT_QUESTION_OUTPUTS);
     let client = |client: &ClientView| Call {
         name: client.name.clone(),
         note: match client.condition {
@@ -112,23 +115,24 @@ fn calls(bench: &Bench, lab: &Lab, task: &Task) -> Vec<Call> {
     let commands = runs[runs.len().saturating_sub(count)..].iter().map(|run| Call {
         name: run.line().to_owned(),
         note: run.node().map(|node| format!("sent to node {node}")).unwrap_or_default(),
-        output: run.printed(true).trim().replace('\n', " "),
-        has_failed: run.code().is_some_and(|code| code != 0),
+        output: run.output(true).trim().replace('\n', " "),
+        has_failed: run.exit_code().is_some_and(|code| code != 0),
     });
     lab.clients.iter().map(client).chain(commands).collect()
 }
 
-async fn capture(bench: &Bench, task: &Task) -> Result<Still, String> {
-    // Only frames have the labels of entries.
+async fn capture(bench: &TestBench, task: &Task) -> Result<Still, String> {
+    // Record a frame, because only frames carry the entries' labels.
     bench.recorder.replace(Some(Recorder::default()));
     bench.record().await;
     let mut clip = bench.recorder.take().expect("it was set").clip;
     let lab = clip.stills.pop().expect("a frame was requested").lab;
     let flights = clip.flights.iter().filter(|it| it.arrives > lab.time && !it.lost);
     let nodes = || lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
-    let end = nodes().map(|node| node.log.next()).max().unwrap_or_default();
-    // Raft's variables take the room of two entries.
-    let columns = if task.show.contains(&Picture::Logs) { COLUMNS - 2 } else { COLUMNS };
+    let end = nodes().map(|node| node.log.next_index()).max().unwrap_or_default();
+    // The columns for Raft's variables take the space of two entries.
+    let columns =
+        if task.show.contains(&Picture::Logs) { VISIBLE_ENTRIES - 2 } else { VISIBLE_ENTRIES };
     let first = end.saturating_sub(columns).max(lab.set_up);
     let cuts = lab.links.iter().filter(|link| link.cut);
     let mut cuts: Vec<_> = cuts.map(|it| [it.from.min(it.to), it.from.max(it.to)]).collect();
@@ -148,17 +152,17 @@ async fn capture(bench: &Bench, task: &Task) -> Result<Still, String> {
 }
 
 async fn play(name: &str, question: &Question) -> Result<(), String> {
-    let (bench, steps) = (Bench::with_pictures(), &question.story.steps);
+    let (bench, steps) = (TestBench::with_pictures(), &question.story.steps);
     let mut player = story::prepare(&bench, &steps[..1]).await?;
     for (index, step) in steps.iter().enumerate() {
         if index > 0 && step.task.stop.as_ref().is_some_and(|stop| stop.is_first) {
             player = story::prepare(&bench, &steps[..=index]).await?;
         }
         let result = story::play_and_check(&bench, &mut player, &step.task).await;
-        bench.say(&format!("end of {name}/{}", step.id));
+        bench.log(&format!("end of {name}/{}", step.id));
         result.map_err(|error| format!("{}: {error}", step.id))?;
-        if index == question.decisive {
-            let path = format!("{QUESTIONS}/stills/{name}.json");
+        if index == question.decisive_index {
+            let path = format!("{QUESTIONS_DIR}/stills/{name}.json");
             let still = read::json(&capture(&bench, &step.task).await?) + "\n";
             if env::var_os("CORACLE_BLESS").is_some() {
                 fs::write(&path, &still).map_err(|error| format!("{path}: {error}"))?;
@@ -172,13 +176,13 @@ async fn play(name: &str, question: &Question) -> Result<(), String> {
 }
 
 #[test]
-fn each_step_shows_what_its_caption_says_and_the_stills_are_current() {
-    let fault = |(name, question): (String, Question)| {
+fn each_step_matches_its_caption_and_the_stills_are_up_to_date() {
+    let failure = |(name, question): (String, Question)| {
         let result = play(&name, &question).now_or_never().expect("nothing here waits");
         result.err().map(|error| format!("{name}: {error}"))
     };
-    let faults: Vec<String> = questions().into_iter().filter_map(fault).collect();
-    assert!(faults.is_empty(), "{faults:#?}");
+    let failures: Vec<String> = questions().into_iter().filter_map(failure).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[test]
@@ -189,7 +193,7 @@ fn each_page_is_short_cites_a_source_and_checks_all_its_steps() {
         let words = texts.iter().map(|it| plain(slice::from_ref(*it)).split_whitespace().count());
         assert!(words.sum::<usize>() <= EXPLANATION_WORDS_MAX, "{name} is too long");
         let letters = plain(&question.answer).chars().count();
-        assert!(letters <= ANSWER_LETTERS_MAX, "{name}: the answer has {letters} characters");
+        assert!(letters <= ANSWER_CHARS_MAX, "{name}: the answer has {letters} characters");
         assert!(read::json(&texts).contains("blockquote"), "{name} cites no source");
         for step in &question.story.steps {
             let stop = step.task.stop.as_ref().expect("a story has only stops");
@@ -199,8 +203,8 @@ fn each_page_is_short_cites_a_source_and_checks_all_its_steps() {
 }
 
 #[test]
-fn mistakes_in_a_question_are_reported() {
-    let markdown = fs::read_to_string(format!("{QUESTIONS}/en/13-split-brain.md")).unwrap();
+fn errors_in_a_question_are_reported() {
+    let markdown = fs::read_to_string(format!("{QUESTIONS_DIR}/en/13-split-brain.md")).unwrap();
     let problems = |text: &str| read::question(text).unwrap_err();
     let unknown = problems(&markdown.replace("still: two-leaders", "still: other"));
     assert_eq!(unknown[0].text, "`still` takes the name of a step with `play`");

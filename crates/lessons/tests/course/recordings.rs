@@ -7,11 +7,11 @@ use std::{env, fs};
 use coracle_lab::protocol::{Condition, Flight, Frame, Lab, MessageKind, NodeNumber};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::id;
-use coracle_lessons::play::recording::{self, Clip, LatestCall, Recording, Still};
+use coracle_lessons::play::recording::{self, Clip, Keyframe, LatestCall, Recording};
 use coracle_lessons::play::{Laboratory, story};
 use futures_util::FutureExt;
 
-use crate::bench::Bench;
+use crate::bench::TestBench;
 
 /// Collects the frames of one stop.
 #[derive(Default)]
@@ -34,35 +34,36 @@ impl Recorder {
         if clip.stills.is_empty() {
             clip.start = clip.end;
         }
-        // A call that has ended in an earlier stop is no longer shown.
+        // Hide a call that ended during an earlier stop.
         let was_running = clip.stills.iter().any(|still| still.call.is_some());
         let call = call.filter(|call| call.is_running || was_running);
-        let is_same = |last: &Still| {
+        let is_same = |last: &Keyframe| {
             last.call == call && Lab { time: frame.lab.time, ..last.lab.clone() } == frame.lab
         };
         if !clip.stills.last().is_some_and(is_same) {
-            clip.stills.push(Still { lab: frame.lab, call });
+            clip.stills.push(Keyframe { lab: frame.lab, call });
         }
     }
 }
 
-/// Nodes repeat a lost message again and again. A story shows the first loss of each entry or
-/// request on the way to a node, and no other losses.
-fn is_told(flight: &Flight, losses: &mut BTreeSet<(NodeNumber, String)>) -> bool {
+/// Whether the story shows this message. Nodes keep resending lost messages, so a story shows only
+/// the first loss of each entry or request per receiver, and no other losses.
+fn is_shown(flight: &Flight, losses: &mut BTreeSet<(NodeNumber, String)>) -> bool {
     let is_write = flight.label.contains('=') || flight.message.kind == MessageKind::Client;
     !flight.lost || is_write && losses.insert((flight.to, flight.label.clone()))
 }
 
-/// Plays each stop from the beginning of its cluster, as the page does when the reader interferes.
+/// Records each stop by replaying from the start of its cluster, as the web UI does after the
+/// reader injects a fault.
 async fn record(lesson: &Lesson) -> Result<Recording, String> {
     let mut clips: Vec<Clip> = Vec::new();
     let mut losses = BTreeSet::new();
     for (index, step) in lesson.steps.iter().enumerate() {
-        let bench = Bench::with_pictures();
+        let bench = TestBench::with_pictures();
         let mut player = story::prepare(&bench, &lesson.steps[..=index]).await?;
         if step.task.stop.as_ref().is_some_and(|stop| !stop.is_first) {
             let before = &clips[index - 1];
-            let recorded = &before.still(before.end).lab.nodes;
+            let recorded = &before.keyframe_at(before.end).lab.nodes;
             let live = bench.state().await?;
             assert_eq!(live.time, before.end, "before {}", step.id);
             for (live, recorded) in live.nodes.iter().zip(recorded) {
@@ -75,7 +76,7 @@ async fn record(lesson: &Lesson) -> Result<Recording, String> {
         bench.record().await;
         let mut clip = bench.recorder.take().expect("it was set").clip;
         clip.flights.retain(|it| it.arrives > clip.start && !it.message.is_probe());
-        clip.flights.retain(|flight| is_told(flight, &mut losses));
+        clip.flights.retain(|flight| is_shown(flight, &mut losses));
         clips.push(clip);
     }
     let scripts = serde_json::to_string(&recording::scripts(lesson)).expect("they were JSON");
@@ -83,7 +84,7 @@ async fn record(lesson: &Lesson) -> Result<Recording, String> {
 }
 
 #[test]
-fn recordings_are_what_the_nodes_do() {
+fn recordings_match_the_real_nodes() {
     let mut stories = crate::lessons();
     stories.retain(|(_, lesson)| recording::can_be_recorded(lesson));
     assert!(!stories.is_empty());
@@ -91,14 +92,14 @@ fn recordings_are_what_the_nodes_do() {
         let path = format!("../../www/recordings/{}.txt", id(&file));
         let recorded = record(&lesson).now_or_never().expect("nothing here waits").unwrap();
         if env::var_os("CORACLE_BLESS").is_some() {
-            fs::write(&path, recorded.write().unwrap()).unwrap();
+            fs::write(&path, recorded.encode().unwrap()).unwrap();
         }
         let stored = fs::read_to_string(&path).unwrap_or_default();
         assert!(
-            Recording::read(&stored, &lesson) == Some(recorded),
+            Recording::decode(&stored, &lesson) == Some(recorded),
             "{path} is outdated: run `CORACLE_BLESS=1 cargo xtask test unit --only recordings`"
         );
         lesson.steps[0].task.scene.pop();
-        assert!(Recording::read(&stored, &lesson).is_none(), "it fits an edited story");
+        assert!(Recording::decode(&stored, &lesson).is_none(), "it fits an edited story");
     }
 }

@@ -1,8 +1,8 @@
-//! Lesson files, homework, links and seeds of released versions keep their results. They name nodes
-//! by number, so each seed must keep its leaders.
+//! Checks that lesson files, homework, links and seeds from released versions still give the same
+//! results. They refer to nodes by number, so each seed must keep electing the same leaders.
 //!
-//! `tests/data/released/README.md` describes the stored files. With `CORACLE_KEEP_DATA`, the test
-//! in the module `long` stores those of this version in that folder.
+//! `tests/data/released/README.md` describes the stored files. With `CORACLE_KEEP_DATA` set, the
+//! test in the `long` module writes this version's files to that directory.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -11,14 +11,14 @@ use std::{env, fs};
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, NodeNumber, Request};
-use coracle_lessons::homework::file::{Evidence, HandIn, Work};
-use coracle_lessons::homework::lesson_and_step;
+use coracle_lessons::homework::file::{StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::replay::replay;
-use coracle_lessons::homework::table::{Column, File, Mark, Outcomes, Table};
+use coracle_lessons::homework::split_step_key;
+use coracle_lessons::homework::table::{Column, Mark, Outcomes, SubmittedFile, Table};
 use coracle_lessons::lesson::{Step, Task, id};
 use coracle_lessons::play::check::{check, play};
-use coracle_lessons::play::{challenge, moment, story, with_seed};
+use coracle_lessons::play::{challenge, run_link, story, with_seed};
 use coracle_lessons::{Lesson, read};
 use coracle_sim::laboratory::{Laboratory, settings};
 use flate2::Compression;
@@ -28,11 +28,11 @@ use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::answers::QUICK_MS;
-use crate::bench::Bench;
-use crate::{LESSONS, MINUTE_MS, lessons, sample};
+use crate::answers::QUICK_PAUSE_MS;
+use crate::bench::TestBench;
+use crate::{LESSONS, SLOW_PAUSE_MS, lessons, sample};
 
-/// The newest one comes last.
+/// The stored data of each release, oldest first.
 const RELEASES: [&str; 3] = [
     "../../tests/data/released/57013dc0",
     "../../tests/data/released/eca9a973",
@@ -46,37 +46,38 @@ struct Student {
     pause_ms: u32,
 }
 
-const QUICK: Student = Student { name: "quick", pause_ms: QUICK_MS };
-const SLOW: Student = Student { name: "slow", pause_ms: 7_000 };
+const QUICK_STUDENT: Student = Student { name: "quick", pause_ms: QUICK_PAUSE_MS };
+const SLOW_STUDENT: Student = Student { name: "slow", pause_ms: 7_000 };
 
-/// The leaders of a new cluster.
+/// The first leader that a new cluster elects, for a given seed and size.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Leaders {
+struct FirstLeader {
     seed: u64,
     nodes: NodeNumber,
     first: NodeNumber,
 }
 
-/// A link, and the cluster at its end.
+/// A link to a saved run, and the state of the cluster at the end of that run.
 #[derive(Serialize, Deserialize)]
-struct Link {
+struct SavedLink {
     name: String,
     fragment: String,
-    end: End,
+    end: FinalState,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct End {
+struct FinalState {
     /// The leader of the newest term.
     leader: NodeNumber,
     running: Vec<NodeNumber>,
-    /// What `get` prints there.
+    /// The output of a `get` of all keys on the leader.
     keys: String,
 }
 
-/// All links and homework of the newest release are played, and a sample of the others'.
-fn plays(release: &str, case: &str) -> bool {
-    RELEASES.last() == Some(&release) || sample::has(case, 4)
+/// Whether a case is played: all links and homework of the newest release are, but only a sample
+/// from older releases.
+fn is_sampled(release: &str, case: &str) -> bool {
+    RELEASES.last() == Some(&release) || sample::includes(case, 4)
 }
 
 fn read_stored(release: &str, name: &str) -> String {
@@ -91,8 +92,8 @@ fn read_json<T: DeserializeOwned>(release: &str, name: &str) -> T {
     serde_json::from_str(&read_stored(release, name)).expect("JSON")
 }
 
-fn leaders(seed: u64, nodes: NodeNumber) -> Leaders {
-    Leaders { seed, nodes, first: Laboratory::new(settings(nodes, seed)).leader() }
+fn first_leader(seed: u64, nodes: NodeNumber) -> FirstLeader {
+    FirstLeader { seed, nodes, first: Laboratory::new(settings(nodes, seed)).leader() }
 }
 
 fn newest_leader(lab: &mut Laboratory) -> NodeNumber {
@@ -101,27 +102,28 @@ fn newest_leader(lab: &mut Laboratory) -> NodeNumber {
     leaders.max_by_key(|it| it.term).map_or(0, |it| it.id)
 }
 
-fn end_of(lab: &mut Laboratory) -> End {
+fn final_state(lab: &mut Laboratory) -> FinalState {
     let leader = newest_leader(lab);
     let nodes = lab.state().nodes.into_iter();
     let running = nodes.filter(|it| it.condition == Condition::Up).map(|it| it.id).collect();
-    End { leader, running, keys: lab.exec("get '' --prefix", Some(leader)).stdout }
+    FinalState { leader, running, keys: lab.exec("get '' --prefix", Some(leader)).stdout }
 }
 
-/// The tasks of `file` that today's course does not mark as checked.
-fn unchecked(course: &[(String, Lesson)], file: &str) -> Vec<String> {
-    let saved = HandIn::read(file).expect("homework");
-    let homework = Homework::read(saved.homework.as_deref().expect("its link")).expect("a link");
-    let task = |place: &str| {
-        let (lesson, step) = lesson_and_step(place);
+/// The tasks in the submission `file` that the current course does not grade as solved.
+fn unsolved_tasks(course: &[(String, Lesson)], file: &str) -> Vec<String> {
+    let saved = Submission::from_json(file).expect("homework");
+    let homework =
+        Homework::from_link(saved.homework.as_deref().expect("its link")).expect("a link");
+    let task = |step_key: &str| {
+        let (lesson, step) = split_step_key(step_key);
         let (_, lesson) = course.iter().find(|(file, _)| id(file) == lesson)?;
         lesson.steps.iter().find(|it| it.id == step).map(|it| it.task.clone())
     };
-    let column = |it: &String| Column { place: it.clone(), title: it.clone(), task: task(it) };
+    let column = |it: &String| Column { step_key: it.clone(), title: it.clone(), task: task(it) };
     let columns: Vec<Column> = homework.tasks.iter().map(column).collect();
-    let files = [File { name: "homework.json".into(), content: Ok(saved) }];
+    let files = [SubmittedFile { name: "homework.json".into(), content: Ok(saved) }];
     let table = Table::new(Some(&homework), columns, &files, "a later release");
-    let mut faults = Vec::new();
+    let mut failures = Vec::new();
     for (column, cell) in table.columns.iter().zip(&table.rows[0].cells) {
         let mut outcomes = Outcomes::new();
         if let (Some(task), Some(check)) = (&column.task, &cell.check) {
@@ -130,20 +132,20 @@ fn unchecked(course: &[(String, Lesson)], file: &str) -> Vec<String> {
         }
         if cell.mark(&outcomes) != Mark::Checked {
             let finding = cell.outcome(&outcomes).map(|outcome| &outcome.finding);
-            faults.push(format!("{}: {finding:?}", column.place));
+            failures.push(format!("{}: {finding:?}", column.step_key));
         }
     }
-    faults
+    failures
 }
 
-fn expect_checked(releases: &[&str], student: &Student) {
+fn expect_homework_solved(releases: &[&str], student: &Student) {
     let course = lessons();
     for &release in releases {
         let files: Vec<String> = read_json(release, &format!("homework-{}.json", student.name));
         assert!(files.len() > 10, "a file for each lesson with goals");
-        let played = files.iter().filter(|file| plays(release, file));
-        let faults: Vec<String> = played.flat_map(|file| unchecked(&course, file)).collect();
-        assert!(faults.is_empty(), "{release}: {faults:#?}");
+        let played = files.iter().filter(|file| is_sampled(release, file));
+        let failures: Vec<String> = played.flat_map(|file| unsolved_tasks(&course, file)).collect();
+        assert!(failures.is_empty(), "{release}: {failures:#?}");
     }
 }
 
@@ -154,45 +156,47 @@ fn seeds_keep_their_first_leaders() {
 
 fn expect_first_leaders(releases: &[&str]) {
     for &release in releases {
-        let stored: Vec<Leaders> = read_json(release, "leaders.json");
+        let stored: Vec<FirstLeader> = read_json(release, "leaders.json");
         assert_eq!(stored.len(), 100);
-        let found: Vec<Leaders> = stored.iter().map(|it| leaders(it.seed, it.nodes)).collect();
+        let found: Vec<FirstLeader> =
+            stored.iter().map(|it| first_leader(it.seed, it.nodes)).collect();
         let changed: Vec<_> = stored.iter().zip(&found).filter(|(old, new)| old != new).collect();
         assert!(changed.is_empty(), "{release}: {changed:?}");
     }
 }
 
 #[test]
-fn links_that_crash_or_cut_off_the_leader_keep_their_leaders_and_keys() {
-    expect_ends_of_links(OLDEST_AND_NEWEST);
+fn links_that_crash_or_isolate_the_leader_keep_their_leaders_and_keys() {
+    expect_link_final_states(OLDEST_AND_NEWEST);
 }
 
-fn expect_ends_of_links(releases: &[&str]) {
+fn expect_link_final_states(releases: &[&str]) {
     for &release in releases {
-        let links: Vec<Link> = read_json(release, "links.json");
+        let links: Vec<SavedLink> = read_json(release, "links.json");
         assert!(!links.is_empty());
-        let mut faults = Vec::new();
-        for Link { name, fragment, end } in links.into_iter().filter(|it| plays(release, &it.name))
+        let mut failures = Vec::new();
+        for SavedLink { name, fragment, end } in
+            links.into_iter().filter(|it| is_sampled(release, &it.name))
         {
-            let experiment = moment::from_fragment(&fragment).expect("a link");
+            let experiment = run_link::from_fragment(&fragment).expect("a link");
             let mut lab = Laboratory::new(settings(1, 1));
             lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
-            let found = end_of(&mut lab);
+            let found = final_state(&mut lab);
             if found != end {
-                faults.push(format!("{name}: {found:?} instead of {end:?}"));
+                failures.push(format!("{name}: {found:?} instead of {end:?}"));
             }
         }
-        assert!(faults.is_empty(), "{release}: {faults:#?}");
+        assert!(failures.is_empty(), "{release}: {failures:#?}");
     }
 }
 
 #[test]
 fn solved_homework_is_still_checked() {
-    expect_checked(OLDEST_AND_NEWEST, &QUICK);
+    expect_homework_solved(OLDEST_AND_NEWEST, &QUICK_STUDENT);
 }
 
-/// A task without the texts that only a reader sees.
-fn played(task: &Task) -> Task {
+/// Returns the task without its display-only text.
+fn without_display_text(task: &Task) -> Task {
     let mut task = Task { hints: Vec::new(), predict: None, ..task.clone() };
     let sentences = task.goals.iter_mut().chain(&mut task.advice).chain(&mut task.stuck);
     sentences.for_each(|goal| goal.say.clear());
@@ -208,10 +212,11 @@ fn lesson_files_are_read_and_solved_without_edits() {
     expect_lessons_solved(OLDEST_AND_NEWEST);
 }
 
-/// Other tests play today's course, so this plays the tasks that have changed since.
+/// Plays only the tasks that have changed since their release, because other tests cover the
+/// current course.
 fn expect_lessons_solved(releases: &[&str]) {
     let course = lessons();
-    let mut faults = Vec::new();
+    let mut failures = Vec::new();
     for &release in releases {
         let files: BTreeMap<String, String> = read_json(release, "lessons.json");
         assert!(files.len() > 20, "the whole course");
@@ -221,30 +226,32 @@ fn expect_lessons_solved(releases: &[&str]) {
             let today = today.map_or(&[][..], |(_, lesson)| &lesson.steps);
             let mut has_story_changed = false;
             for (index, step) in lesson.steps.iter().enumerate() {
-                // A story's stops build on each other, so they must also keep their places.
-                let same = today.iter().enumerate().find(|(place, it)| {
-                    it.id == step.id && (step.task.stop.is_none() || *place == index)
+                // A story's stops build on each other, so their positions must match too.
+                let same = today.iter().enumerate().find(|(step_key, it)| {
+                    it.id == step.id && (step.task.stop.is_none() || *step_key == index)
                 });
-                let has_changed = same.is_none_or(|(_, it)| played(&it.task) != played(&step.task));
+                let has_changed = same.is_none_or(|(_, it)| {
+                    without_display_text(&it.task) != without_display_text(&step.task)
+                });
                 has_story_changed |= has_changed;
-                let bench = Bench::new();
+                let bench = TestBench::new();
                 let mut found = Vec::new();
                 if has_story_changed && step.task.stop.is_some() {
                     let played = story::check(&bench, &lesson.steps[..=index]).now_or_never();
                     found.extend(played.expect("nothing waits").err());
                 }
                 if has_changed && !step.task.goals.is_empty() {
-                    let played = check(&bench, &step.task, MINUTE_MS).now_or_never();
+                    let played = check(&bench, &step.task, SLOW_PAUSE_MS).now_or_never();
                     found.extend(played.expect("nothing waits"));
                 }
-                faults.extend(found.into_iter().map(|it| format!("{file}/{}: {it}", step.id)));
+                failures.extend(found.into_iter().map(|it| format!("{file}/{}: {it}", step.id)));
             }
         }
     }
-    assert!(faults.is_empty(), "{faults:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
-/// `cargo xtask test` leaves this to `--rest`.
+/// `cargo xtask test` runs this module only with `--rest`.
 mod intermediate_releases {
     use super::*;
 
@@ -252,8 +259,8 @@ mod intermediate_releases {
     fn their_seeds_links_homework_and_lessons_keep_their_results() {
         let releases = &RELEASES[1..RELEASES.len() - 1];
         expect_first_leaders(releases);
-        expect_ends_of_links(releases);
-        expect_checked(releases, &QUICK);
+        expect_link_final_states(releases);
+        expect_homework_solved(releases, &QUICK_STUDENT);
         expect_lessons_solved(releases);
     }
 }
@@ -263,17 +270,17 @@ mod long {
 
     #[test]
     fn homework_that_was_solved_slowly_is_still_checked() {
-        expect_checked(&RELEASES, &SLOW);
+        expect_homework_solved(&RELEASES, &SLOW_STUDENT);
     }
 
-    /// Tests the code that makes the stored data of the next release.
+    /// Tests the code that generates the stored data for the next release.
     #[test]
     fn the_course_of_this_version_is_stored() {
-        let folder = env::var_os("CORACLE_KEEP_DATA").map(PathBuf::from);
+        let directory = env::var_os("CORACLE_KEEP_DATA").map(PathBuf::from);
         let store = |name: &str, json: serde_json::Value| {
-            let Some(folder) = folder.as_ref().map(|it| it.join("course")) else { return };
-            fs::create_dir_all(&folder).unwrap();
-            let file = fs::File::create_new(folder.join(format!("{name}.gz"))).unwrap();
+            let Some(directory) = directory.as_ref().map(|it| it.join("course")) else { return };
+            fs::create_dir_all(&directory).unwrap();
+            let file = fs::File::create_new(directory.join(format!("{name}.gz"))).unwrap();
             let mut encoder = GzEncoder::new(file, Compression::best());
             write!(encoder, "{json:#}").and_then(|()| encoder.finish()).unwrap();
         };
@@ -281,16 +288,18 @@ mod long {
         let text = |file: &String| fs::read_to_string(format!("{LESSONS}/{file}.md")).unwrap();
         let texts: BTreeMap<_, _> = course.iter().map(|(file, _)| (file, text(file))).collect();
         store("lessons.json", serde_json::json!(texts));
-        let all: Vec<_> = (1..=50).flat_map(|seed| [3, 5].map(|it| leaders(seed, it))).collect();
+        let all: Vec<_> =
+            (1..=50).flat_map(|seed| [3, 5].map(|it| first_leader(seed, it))).collect();
         store("leaders.json", serde_json::json!(all));
-        let faults = [Fault::Crash, Fault::CrashAndRestart, Fault::CutOff, Fault::CutOffAndHeal];
-        let links: Vec<_> = (1..=10).flat_map(|seed| faults.map(|it| link(seed, it))).collect();
+        let failures = [Fault::Crash, Fault::CrashAndRestart, Fault::CutOff, Fault::CutOffAndHeal];
+        let links: Vec<_> = (1..=10).flat_map(|seed| failures.map(|it| link(seed, it))).collect();
         store("links.json", serde_json::json!(links));
-        for student in [QUICK, SLOW] {
+        for student in [QUICK_STUDENT, SLOW_STUDENT] {
             let files = course.iter().filter_map(|(file, lesson)| solve(&student, file, lesson));
             let files: Vec<String> = files.collect();
-            let faults: Vec<_> = files.iter().flat_map(|it| unchecked(&course, it)).collect();
-            assert!(faults.is_empty(), "{faults:#?}");
+            let failures: Vec<_> =
+                files.iter().flat_map(|it| unsolved_tasks(&course, it)).collect();
+            assert!(failures.is_empty(), "{failures:#?}");
             store(&format!("homework-{}.json", student.name), serde_json::json!(files));
         }
     }
@@ -303,8 +312,8 @@ mod long {
         CutOffAndHeal,
     }
 
-    /// A run with a put before, during and after a fault of the leader.
-    fn link(seed: u64, fault: Fault) -> Link {
+    /// Creates a link to a run that writes a key before, during and after a leader fault.
+    fn link(seed: u64, fault: Fault) -> SavedLink {
         let nodes = if seed.is_multiple_of(3) { 5 } else { 3 };
         let mut lab = Laboratory::new(settings(nodes, seed));
         let put = |lab: &mut Laboratory, key: &str| {
@@ -327,35 +336,36 @@ mod long {
             Fault::Crash | Fault::CutOff => {}
         }
         put(&mut lab, "after");
-        let fragment = moment::to_fragment(&lab.text(|id| Request::Link { id, until: None }));
-        Link { name: format!("seed {seed}, {fault:?}"), fragment, end: end_of(&mut lab) }
+        let fragment = run_link::to_fragment(&lab.text(|id| Request::Link { id, until: None }));
+        SavedLink { name: format!("seed {seed}, {fault:?}"), fragment, end: final_state(&mut lab) }
     }
 
-    /// The file with the student's solutions of all steps of a lesson, if any of them has goals.
+    /// A submission with the student's solutions to all steps of a lesson, or `None` if no step has
+    /// goals.
     fn solve(student: &Student, file: &str, lesson: &Lesson) -> Option<String> {
         let steps: Vec<&Step> =
             lesson.steps.iter().filter(|it| !it.task.goals.is_empty()).collect();
         let tasks: Vec<String> = steps.iter().map(|it| format!("{}/{}", id(file), it.id)).collect();
         let homework = Homework { title: lesson.title.clone(), seed: 7, tasks };
-        let mut saved = HandIn { name: student.name.to_owned(), ..HandIn::default() };
-        saved.homework = Some(homework.write());
-        for (step, place) in steps.iter().zip(&homework.tasks) {
+        let mut saved = Submission { name: student.name.to_owned(), ..Submission::default() };
+        saved.homework = Some(homework.to_fragment());
+        for (step, step_key) in steps.iter().zip(&homework.tasks) {
             let task = match step.task.incident {
-                Some(_) => with_seed(&step.task, homework.student(student.name).variant(place)),
+                Some(_) => with_seed(&step.task, homework.student(student.name).variant(step_key)),
                 None => step.task.clone(),
             };
             let answer = if task.challenge.is_some() {
-                Evidence::Moves(challenge::names(&task.solution))
+                StudentAnswer::Moves(challenge::move_names(&task.solution))
             } else {
-                let bench = Bench::new();
+                let bench = TestBench::new();
                 let played = play(&bench, &task, &task.solution, student.pause_ms).now_or_never();
                 played.expect("nothing waits").expect("it is played");
-                Evidence::Run(bench.link())
+                StudentAnswer::Run(bench.link())
             };
-            let mut work = Work::default();
-            work.solve(answer, "this release".to_owned());
-            saved.tasks.insert(place.clone(), work);
+            let mut work = TaskWork::default();
+            work.record_solution(answer, "this release".to_owned());
+            saved.tasks.insert(step_key.clone(), work);
         }
-        (!steps.is_empty()).then(|| saved.write())
+        (!steps.is_empty()).then(|| saved.to_json())
     }
 }

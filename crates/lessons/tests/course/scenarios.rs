@@ -1,18 +1,18 @@
-//! Plays the guided scenarios, and measures in real time how long the page shows each event.
+//! Plays the guided scenarios, and measures how long the web UI shows each event in real time.
 
 use std::cell::RefCell;
 
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Lab, NodeNumber, Settings};
+use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::id;
 use coracle_lessons::play::check::Terminal;
-use coracle_lessons::play::{Facts, Laboratory, story};
+use coracle_lessons::play::{Laboratory, NodeFacts, story};
 use coracle_lessons::script::Command;
 use futures_util::FutureExt;
 use serde_json::{Value, json};
 
-use crate::bench::Bench;
+use crate::bench::TestBench;
 
 const SCENARIOS: &str = "../../www/scenarios/en";
 const VISIBLE_MS_MIN: f64 = 1_000.0;
@@ -79,25 +79,27 @@ fn decisive_states(scenario: &str) -> Vec<Value> {
     }
 }
 
-/// Advances a cluster by single milliseconds, at the speeds of the page.
+/// Advances a cluster one millisecond at a time at the web UI's playback speeds, and tracks how
+/// long each state is visible.
 struct Viewer {
-    bench: Bench,
-    states: RefCell<Vec<Watched>>,
+    bench: TestBench,
+    states: RefCell<Vec<TrackedState>>,
 }
 
-struct Watched {
+struct TrackedState {
     condition: String,
-    /// The real milliseconds for which it has held without interruption: now, and at most.
+    /// How long the condition has held without interruption, in real milliseconds: currently, and
+    /// at its longest.
     shown_ms: f64,
     longest_ms: f64,
 }
 
 impl Viewer {
-    /// Shows the present state for this real time.
-    async fn watch(&self, real_ms: f64) -> Result<(), String> {
+    /// Accounts for the current state being shown for `real_ms`.
+    async fn observe(&self, real_ms: f64) -> Result<(), String> {
         let mut states = self.states.take();
         let conditions = states.iter().map(|it| it.condition.clone()).collect();
-        let facts = Facts::ask(&self.bench, 0, conditions).await?;
+        let facts = NodeFacts::query(&self.bench, 0, conditions).await?;
         for state in &mut states {
             let holds = facts.get(&state.condition) == Some(true);
             state.shown_ms = if holds { state.shown_ms + real_ms } else { 0.0 };
@@ -109,7 +111,7 @@ impl Viewer {
 
     async fn show(&self, millis: u32, rate: f64) -> Result<(), String> {
         for _ in 0..millis {
-            self.watch(1.0 / rate).await?;
+            self.observe(1.0 / rate).await?;
             self.bench.run(1).await?;
         }
         Ok(())
@@ -125,8 +127,8 @@ impl Laboratory for Viewer {
         self.bench.state().await
     }
 
-    async fn look(&self, look: Look) -> Result<Seen, String> {
-        self.bench.look(look).await
+    async fn query(&self, look: Query) -> Result<QueryResult, String> {
+        self.bench.query(look).await
     }
 
     async fn act(&self, action: Action) -> Result<(), String> {
@@ -134,11 +136,11 @@ impl Laboratory for Viewer {
     }
 
     async fn run(&self, millis: u32) -> Result<(), String> {
-        self.bench.say(&format!("run {millis}"));
+        self.bench.log(&format!("run {millis}"));
         self.show(millis, story::scenario_rate(millis)).await
     }
 
-    async fn stride(&self, millis: u32) -> Result<(), String> {
+    async fn run_between_polls(&self, millis: u32) -> Result<(), String> {
         self.show(millis, 1.0).await
     }
 
@@ -148,10 +150,10 @@ impl Laboratory for Viewer {
 }
 
 impl Terminal for Viewer {
-    type Run = <Bench as Terminal>::Run;
+    type Run = <TestBench as Terminal>::Run;
 
-    fn begin(&self, command: &Command, node: Option<NodeNumber>) {
-        self.bench.begin(command, node);
+    fn start_command(&self, command: &Command, node: Option<NodeNumber>) {
+        self.bench.start_command(command, node);
     }
 
     fn interrupt(&self, id: u64) {
@@ -164,16 +166,17 @@ impl Terminal for Viewer {
 }
 
 /// Returns the decisive states that pass too quickly, with their durations.
-async fn too_brief(name: &str, scenario: &Lesson) -> Result<Vec<String>, String> {
-    let bench = Bench::with_pictures();
+async fn too_brief_states(name: &str, scenario: &Lesson) -> Result<Vec<String>, String> {
+    let bench = TestBench::with_pictures();
     let mut player = story::prepare(&bench, &scenario.steps[..1]).await?;
-    let watched = |it: Value| Watched { condition: it.to_string(), shown_ms: 0.0, longest_ms: 0.0 };
-    let states = RefCell::new(decisive_states(name).into_iter().map(watched).collect());
+    let tracked =
+        |it: Value| TrackedState { condition: it.to_string(), shown_ms: 0.0, longest_ms: 0.0 };
+    let states = RefCell::new(decisive_states(name).into_iter().map(tracked).collect());
     let viewer = Viewer { bench, states };
     for step in &scenario.steps {
         story::play(&viewer, &mut player, &step.task).await?;
-        // The picture stands still while the reader reads the stop's text.
-        viewer.watch(VISIBLE_MS_MIN).await?;
+        // The picture is paused while the reader reads the stop's text.
+        viewer.observe(VISIBLE_MS_MIN).await?;
     }
     let brief = viewer.states.take().into_iter().filter(|it| it.longest_ms < VISIBLE_MS_MIN);
     Ok(brief.map(|it| format!("{name}: {:.0} ms: {}", it.longest_ms, it.condition)).collect())
@@ -185,10 +188,11 @@ pub(crate) fn scenarios() -> Vec<(String, Lesson)> {
 
 #[test]
 fn each_decisive_event_of_a_scenario_is_visible_for_a_second() {
-    let mut faults = Vec::new();
+    let mut failures = Vec::new();
     for (file, scenario) in scenarios() {
-        let brief = too_brief(id(&file), &scenario).now_or_never().expect("nothing here waits");
-        faults.extend(brief.unwrap_or_else(|error| vec![format!("{file}: {error}")]));
+        let brief =
+            too_brief_states(id(&file), &scenario).now_or_never().expect("nothing here waits");
+        failures.extend(brief.unwrap_or_else(|error| vec![format!("{file}: {error}")]));
     }
-    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }

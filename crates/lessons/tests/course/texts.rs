@@ -5,12 +5,12 @@ use coracle_lessons::symbol::Symbol;
 
 use crate::lessons;
 
-/// All addresses to which a text links.
+/// The URLs of all links in the text.
 fn links(texts: &[Text]) -> Vec<&str> {
     let mut found = Vec::new();
     for text in texts {
         match text {
-            Text::Link(address, _) => found.push(address.as_str()),
+            Text::Link(url, _) => found.push(url.as_str()),
             Text::Element(_, children) => found.extend(links(children)),
             Text::Plain(_) | Text::Image(..) | Text::Buttons(_) => {}
         }
@@ -31,7 +31,7 @@ fn links_lead_to_lessons_and_every_step_names_a_source() {
         for link in links(&lesson.intro).iter().filter(|link| link.starts_with('#')) {
             assert!(targets.iter().any(|it| it == link), "{name} links to {link}");
         }
-        // Each incident or challenge is a task of its own, of up to 10 minutes; an exercise of 15.
+        // A lesson may take up to 10 minutes per incident or challenge, and 15 per exercise.
         let incidents = lesson
             .steps
             .iter()
@@ -41,12 +41,12 @@ fn links_lead_to_lessons_and_every_step_names_a_source() {
         let most = 15.max(10 * incidents + 15 * exercises) as u32;
         assert!((8..=most).contains(&lesson.minutes), "{name} takes {} minutes", lesson.minutes);
         for step in &lesson.steps {
-            let place = format!("{name}/{}", step.id);
+            let position = format!("{name}/{}", step.id);
             let has_source = links(&step.after).iter().any(|link| link.starts_with("https://"));
-            assert!(has_source || !step.task.counts(), "{place}");
+            assert!(has_source || !step.task.is_solvable(), "{position}");
             let all = links(&step.text).into_iter().chain(links(&step.after));
             for link in all.filter(|link| link.starts_with('#')) {
-                assert!(targets.iter().any(|it| it == link), "{place} links to {link}");
+                assert!(targets.iter().any(|it| it == link), "{position} links to {link}");
             }
         }
     }
@@ -64,23 +64,23 @@ fn every_prediction_has_a_short_reason_for_the_ending() {
 }
 
 #[test]
-fn no_place_among_the_choices_is_right_in_most_predictions() {
+fn right_choices_are_spread_across_positions() {
     let lessons = lessons();
     let steps = lessons.iter().flat_map(|(_, lesson)| &lesson.steps);
     let rights: Vec<usize> = steps.filter_map(|it| Some(it.task.predict.as_ref()?.right)).collect();
-    for place in 0..4 {
-        let count = rights.iter().filter(|right| **right == place).count();
+    for position in 0..4 {
+        let count = rights.iter().filter(|right| **right == position).count();
         assert!(
             count * 100 <= rights.len() * 45,
             "choice {}: {count} of {}",
-            place + 1,
+            position + 1,
             rights.len()
         );
     }
 }
 
 #[test]
-fn the_files_in_the_map_of_figure_2_exist() {
+fn the_source_files_that_the_figure_2_lesson_cites_exist() {
     let text = std::fs::read_to_string(format!("{}/24-figure-two.md", crate::LESSONS)).unwrap();
     let files: Vec<&str> = text.split('`').filter(|code| code.ends_with(".rs")).collect();
     assert!(files.len() > 10);
@@ -90,7 +90,7 @@ fn the_files_in_the_map_of_figure_2_exist() {
 }
 
 #[test]
-fn the_page_for_teachers_lists_every_lesson() {
+fn the_teachers_guide_lists_every_lesson() {
     let page = std::fs::read_to_string("../../docs/teaching.md").unwrap();
     let lessons = lessons();
     for (name, lesson) in &lessons {
@@ -103,11 +103,12 @@ fn the_page_for_teachers_lists_every_lesson() {
 }
 
 #[test]
-fn results_do_not_report_what_the_picture_hides() {
+fn explanations_do_not_mention_hidden_symbols() {
     let hidden = [(Symbol::Terms, "the new term"), (Symbol::Terms, " in term ")];
     let hidden = hidden.into_iter().chain([(Symbol::Heartbeats, "heartbeat")]);
     for (name, lesson) in lessons() {
-        for (index, step) in lesson.steps.iter().enumerate().filter(|(_, it)| it.task.counts()) {
+        for (index, step) in lesson.steps.iter().enumerate().filter(|(_, it)| it.task.is_solvable())
+        {
             let Some(symbols) = lesson.symbols(index) else { continue };
             let result = plain(step.after.get(..1).unwrap_or_default());
             for (_, words) in hidden.clone().filter(|(symbol, _)| !symbols.contains(symbol)) {

@@ -1,5 +1,4 @@
-//! Converts a moment of a run to the part of an address that begins with `#`, and back. It is
-//! compressed and encoded in base64.
+//! Encodes a run as a URL fragment (`#run=…`), compressed and in base64, and decodes it again.
 
 use std::io::{Read, Write};
 
@@ -10,10 +9,10 @@ use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 
 const PREFIX: &str = "#run=";
-/// The maximum size of a run. A short compressed text could otherwise expand to gigabytes.
+/// The maximum decompressed size of a run, which guards against decompression bombs.
 const TEXT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Converts a run, which is the answer to [`Request::Link`](coracle_lab::protocol::Request).
+/// Encodes a run, as returned by [`Request::Link`](coracle_lab::protocol::Request).
 pub fn to_fragment(run: &str) -> String {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     // Writing to a vector cannot fail.
@@ -21,8 +20,8 @@ pub fn to_fragment(run: &str) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(encoder.finish().unwrap_or_default()))
 }
 
-/// The run in an address, or `None` if there is none or it is damaged. Further parts of the
-/// address, from the first `&` on, are ignored.
+/// Decodes the run in a URL fragment. Returns `None` if it is missing or corrupt. Everything from
+/// the first `&` on is ignored.
 pub fn from_fragment(fragment: &str) -> Option<String> {
     let encoded = fragment.strip_prefix(PREFIX)?.split('&').next()?;
     let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
@@ -32,7 +31,7 @@ pub fn from_fragment(fragment: &str) -> Option<String> {
     Some(run).filter(|run| !run.is_empty() && (run.len() as u64) < TEXT_BYTES_MAX)
 }
 
-/// Whether an address contains a run, which may be damaged.
+/// Whether a URL fragment contains a run, without checking that the run is valid.
 pub fn is_run(fragment: &str) -> bool {
     fragment.starts_with(PREFIX)
 }
@@ -42,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_fits_into_an_address_and_damaged_ones_are_rejected() {
+    fn a_run_round_trips_through_a_url_fragment_and_corrupt_ones_are_rejected() {
         let run = r#"{"version":1,"actions":[[5,{"crash":2}]]}"#;
         let fragment = to_fragment(run);
         assert_eq!(from_fragment(&fragment).as_deref(), Some(run));
