@@ -1,4 +1,4 @@
-//! An open directory.
+//! File operations relative to an open directory.
 //!
 //! Every operation is relative to its descriptor. If an operator moves the directory and puts
 //! another one at its path, as in a manual restore, the process never touches the new one.
@@ -12,7 +12,7 @@ pub use rustix::fs::OFlags;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, openat, renameat, statat, unlinkat};
 
 pub struct Directory {
-    /// Where it was when it was opened.
+    /// The directory's path at the time it was opened.
     path: PathBuf,
     handle: File,
 }
@@ -25,10 +25,10 @@ impl Directory {
 
     /// Opens the directory again. Unlike a duplicated descriptor, the result shares no lock.
     pub fn reopen(&self) -> io::Result<Directory> {
-        Ok(Directory { path: self.path.clone(), handle: self.file(".", OFlags::RDONLY)? })
+        Ok(Directory { path: self.path.clone(), handle: self.open_file(".", OFlags::RDONLY)? })
     }
 
-    /// For messages only.
+    /// The path at which the directory was opened. Use it only in messages.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -37,7 +37,7 @@ impl Directory {
         &self.handle
     }
 
-    /// Whether `path` leads to this directory now.
+    /// Whether `path` currently resolves to this directory.
     pub fn is_at(&self, path: &Path) -> bool {
         let inode = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
         let own = self.handle.metadata().map(inode);
@@ -45,13 +45,13 @@ impl Directory {
     }
 
     /// Opens the file `name`. A new file gets mode 0600.
-    pub fn file(&self, name: &str, flags: OFlags) -> io::Result<File> {
+    pub fn open_file(&self, name: &str, flags: OFlags) -> io::Result<File> {
         Ok(openat(&self.handle, name, flags | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR)?.into())
     }
 
     /// Creates the file `name`, or truncates it.
     pub fn create(&self, name: &str) -> io::Result<File> {
-        self.file(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)
+        self.open_file(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)
     }
 
     /// Creates a file that is deleted when it is closed.
@@ -64,7 +64,7 @@ impl Directory {
 
     pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        self.file(name, OFlags::RDONLY)?.read_to_end(&mut bytes).map(|_| bytes)
+        self.open_file(name, OFlags::RDONLY)?.read_to_end(&mut bytes).map(|_| bytes)
     }
 
     /// Creates or replaces the file `name` atomically and durably.
@@ -76,17 +76,17 @@ impl Directory {
             file.sync_all()?;
             self.rename(&partial, self, name)
         };
-        // A full disk gets its space back.
+        // On failure, remove the partial file, so that a full disk gets its space back.
         write().inspect_err(|_| _ = self.remove(&partial))?;
         self.sync()
     }
 
-    /// Durable only after [`Directory::sync`].
+    /// Renames a file into `target`. Durable only after [`Directory::sync`].
     pub fn rename(&self, name: &str, target: &Directory, new_name: &str) -> io::Result<()> {
         Ok(renameat(&self.handle, name, &target.handle, new_name)?)
     }
 
-    /// Durable only after [`Directory::sync`].
+    /// Removes a file. Durable only after [`Directory::sync`].
     pub fn remove(&self, name: &str) -> io::Result<()> {
         Ok(unlinkat(&self.handle, name, AtFlags::empty())?)
     }
@@ -95,7 +95,7 @@ impl Directory {
         self.handle.sync_all()
     }
 
-    /// The names of its regular files, except those that are not UTF-8.
+    /// The names of the directory's regular files, except names that are not UTF-8.
     pub fn files(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in Dir::read_from(&self.handle)? {

@@ -1,11 +1,12 @@
-//! A member's folders in the file system: `<data-dir>/member/snap` for its state, and
+//! A member's directories in the file system: `<data-dir>/member/snap` for its state, and
 //! `<data-dir>/member/wal` or `--wal-dir` for its log.
 //!
-//! Folders have mode 0700 and files 0600, as in etcd (CVE-2020-15113). What [`Disk`] promises to
-//! survive a crash is made durable here: creating or removing a file by syncing the folder, a
-//! file's content by [`File::sync`], which is `fdatasync`. On macOS, the standard library makes
-//! both with `F_FULLFSYNC`, which also empties the drive's cache. Each folder is locked while open,
-//! whatever path leads to it, so that two processes never write the same log or state.
+//! Directories have mode 0700 and files 0600, as in etcd (CVE-2020-15113). This module provides the
+//! crash durability that [`Disk`] promises: a file's creation or removal by syncing the directory,
+//! and its content by [`File::sync`], which is `fdatasync`. On macOS, the standard library uses
+//! `F_FULLFSYNC` for both, which also flushes the drive's cache. Each directory is locked while
+//! open, through whatever path it was reached, so that two processes never write the same log or
+//! state.
 
 use std::fs::{self, DirBuilder, TryLockError};
 use std::io;
@@ -14,59 +15,59 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use coracle_core::platform::{DAMAGED_PREFIX, Disk, File};
+use coracle_core::platform::{CORRUPT_FILE_PREFIX, Disk, File};
 use coracle_core::raft::storage::log::LOG_END_FILE;
 use rustix::io::Errno;
 
 use crate::directory::{Directory, OFlags};
 use crate::syncs::LongSyncs;
 
-/// Files of the log have this prefix, and a folder of their own.
+/// The name prefix of WAL files, which have their own directory.
 const WAL_PREFIX: &str = "wal-";
-/// Network file systems pass the locks of files on to their server, but not those of folders. So
-/// the folders of the state and the log each have this file, which is locked too.
+/// Network file systems forward file locks to their server, but not directory locks. So the state
+/// and WAL directories each contain this file, which is locked too.
 pub const LOCK_FILE: &str = "lock";
-/// Clean-up jobs delete empty files.
+/// The lock file's content. It is not empty, because clean-up jobs delete empty files.
 const LOCK_TEXT: &[u8] = b"Coracle locks this file while it uses this folder.\n";
 
-/// Whether the file `name` is in the folder of the log.
+/// Whether the file `name` belongs in the WAL directory.
 pub fn belongs_to_log(name: &str) -> bool {
-    name.trim_start_matches(DAMAGED_PREFIX).starts_with(WAL_PREFIX) || name == LOG_END_FILE
+    name.trim_start_matches(CORRUPT_FILE_PREFIX).starts_with(WAL_PREFIX) || name == LOG_END_FILE
 }
 
-/// The open, locked folders of one member.
+/// The open, locked directories of one member.
 pub struct NativeDisk {
-    /// Also locked, because the first release checks only this lock.
-    member: Folder,
-    /// The same directory without the lock, for threads that may outlive the member.
-    side_files: Arc<Directory>,
-    snap: Folder,
-    wal: Folder,
+    /// The `member` directory. It is locked too, because the first release checks only this lock.
+    member: LockedDir,
+    /// An unlocked handle to the `member` directory, for threads that may outlive the member.
+    member_unlocked: Arc<Directory>,
+    snap: LockedDir,
+    wal: LockedDir,
     fsync: bool,
     long_syncs: Arc<LongSyncs>,
 }
 
-struct Folder {
-    /// Holds the lock.
+struct LockedDir {
+    /// The directory handle, which holds the directory lock.
     directory: Directory,
     lock_file: Option<fs::File>,
 }
 
-impl Folder {
-    fn open(path: PathBuf) -> io::Result<Folder> {
-        create_folders(&path)?;
-        Ok(Folder { directory: Directory::open(path)?, lock_file: None })
+impl LockedDir {
+    fn open(path: PathBuf) -> io::Result<LockedDir> {
+        create_dirs(&path)?;
+        Ok(LockedDir { directory: Directory::open(path)?, lock_file: None })
     }
 
     fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Locks the folder for this process, unless it is one of `locked` under another path. If
-    /// another process holds the lock, the error calls the folder `what`.
-    fn lock(&mut self, locked: &[&Folder], what: &str) -> io::Result<()> {
-        let inode = |folder: &Folder| {
-            folder.directory.handle().metadata().map(|metadata| (metadata.dev(), metadata.ino()))
+    /// Locks the directory for this process, unless it is one of `locked` under another path.
+    /// `description` names the directory in the error if another process holds the lock.
+    fn lock(&mut self, locked: &[&LockedDir], description: &str) -> io::Result<()> {
+        let inode = |dir: &LockedDir| {
+            dir.directory.handle().metadata().map(|metadata| (metadata.dev(), metadata.ino()))
         };
         let own = inode(self)?;
         for other in locked {
@@ -81,12 +82,12 @@ impl Folder {
         match result {
             Ok(()) => Ok(()),
             Err(TryLockError::WouldBlock) => {
-                let text = format!("{what} is in use by another process");
+                let text = format!("{description} is in use by another process");
                 Err(io::Error::new(io::ErrorKind::WouldBlock, text))
             }
             // Some file systems have no locks, and a full one has no room for the file.
             Err(TryLockError::Error(error)) if !locked.is_empty() => {
-                tracing::warn!(%error, "cannot lock {what}: no other member may use it");
+                tracing::warn!(%error, "cannot lock {description}: no other member may use it");
                 Ok(())
             }
             Err(TryLockError::Error(error)) => Err(error),
@@ -94,17 +95,18 @@ impl Folder {
     }
 
     fn lock_file(&mut self) -> Result<(), TryLockError> {
-        let file = self.directory.file(LOCK_FILE, OFlags::RDWR | OFlags::CREATE);
+        let file = self.directory.open_file(LOCK_FILE, OFlags::RDWR | OFlags::CREATE);
         let file = file.map_err(TryLockError::Error)?;
         file.try_lock()?;
         if file.metadata().is_ok_and(|it| it.nlink() == 0) {
-            // Its former holder has just removed it.
+            // The previous holder of the lock has just removed the file.
             return Err(TryLockError::WouldBlock);
         }
-        // The lock holds even if these fail. Operators run tools as root, and servers as a user.
-        let folder = self.directory.handle().metadata();
-        if let (Ok(0), Ok(folder)) = (file.metadata().map(|it| it.len()), folder) {
-            _ = fchown(&file, Some(folder.uid()), Some(folder.gid()));
+        // Give a new file the directory's owner: operators run tools as root, and servers as a
+        // user. The lock holds even if these calls fail.
+        let dir = self.directory.handle().metadata();
+        if let (Ok(0), Ok(dir)) = (file.metadata().map(|it| it.len()), dir) {
+            _ = fchown(&file, Some(dir.uid()), Some(dir.gid()));
             _ = file.write_all_at(LOCK_TEXT, 0);
         }
         self.lock_file = Some(file);
@@ -118,19 +120,20 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
-    /// Leaves an unused folder as it was: it may be etcd's, or the mount point of a missing disk.
+impl Drop for LockedDir {
+    /// Removes the lock file from an unused directory, which may be etcd's, or the mount point of a
+    /// missing disk.
     fn drop(&mut self) {
         let is_own = |name: &String| name.starts_with("db-") || belongs_to_log(name);
         if self.lock_file.is_some() && self.files().is_ok_and(|files| !files.iter().any(is_own)) {
-            // If this fails, the file does no harm.
+            // Best effort: a leftover lock file is harmless.
             _ = self.directory.remove(LOCK_FILE);
         }
     }
 }
 
 impl NativeDisk {
-    /// Opens, or creates, the folders below `data_dir` and locks them.
+    /// Opens, or creates, the directories below `data_dir` and locks them.
     ///
     /// With `fsync` false nothing is ever synced (`--unsafe-no-fsync`). Fails with
     /// [`io::ErrorKind::WouldBlock`] and an explanation if another process uses one of them.
@@ -138,32 +141,32 @@ impl NativeDisk {
         NativeDisk::open_with_wal(data_dir, &data_dir.join("member/wal"), fsync)
     }
 
-    /// The same with the log in the folder `wal_dir`.
+    /// Like `open`, but with the WAL in `wal_dir`.
     pub fn open_with_wal(data_dir: &Path, wal_dir: &Path, fsync: bool) -> io::Result<NativeDisk> {
-        let mut member = Folder::open(data_dir.join("member"))?;
+        let mut member = LockedDir::open(data_dir.join("member"))?;
         member.lock(&[], &format!("the data directory {}", data_dir.display()))?;
-        let mut snap = Folder::open(data_dir.join("member/snap"))?;
+        let mut snap = LockedDir::open(data_dir.join("member/snap"))?;
         snap.lock(&[&member], &format!("the directory {}", snap.path().display()))?;
-        let mut wal = Folder::open(wal_dir.to_path_buf())?;
+        let mut wal = LockedDir::open(wal_dir.to_path_buf())?;
         wal.lock(&[&member, &snap], &format!("the WAL directory {}", wal.path().display()))?;
-        let side_files = Arc::new(member.directory.reopen()?);
-        Ok(NativeDisk { member, side_files, snap, wal, fsync, long_syncs: Arc::default() })
+        let member_unlocked = Arc::new(member.directory.reopen()?);
+        Ok(NativeDisk { member, member_unlocked, snap, wal, fsync, long_syncs: Arc::default() })
     }
 
     /// The directory `member`, for the files that are neither the database nor the log.
     pub fn member_directory(&self) -> Arc<Directory> {
-        self.side_files.clone()
+        self.member_unlocked.clone()
     }
 
     /// Fails if a directory has been moved or replaced since it was opened. Call this before any
     /// step that uses paths.
-    pub fn check_in_place(&self) -> io::Result<()> {
-        let is_moved = |folder: &&Folder| !folder.directory.is_at(folder.path());
+    pub fn check_not_moved(&self) -> io::Result<()> {
+        let is_moved = |dir: &&LockedDir| !dir.directory.is_at(dir.path());
         match [&self.member, &self.snap, &self.wal].into_iter().find(is_moved) {
             None => Ok(()),
-            Some(folder) => Err(io::Error::other(format!(
+            Some(dir) => Err(io::Error::other(format!(
                 "{} was moved or replaced while the member was running; start the member again",
-                folder.path().display()
+                dir.path().display()
             ))),
         }
     }
@@ -172,27 +175,27 @@ impl NativeDisk {
         self.long_syncs.clone()
     }
 
-    /// Whether the folders contain a member's files.
+    /// Whether the directories contain a member's files.
     pub fn is_used(&self) -> io::Result<bool> {
         Ok(!self.list()?.is_empty())
     }
 
-    fn folder(&self, name: &str) -> &Folder {
+    fn dir_for(&self, name: &str) -> &LockedDir {
         if belongs_to_log(name) { &self.wal } else { &self.snap }
     }
 
-    fn sync_folder(&self, folder: &Folder) -> io::Result<()> {
-        if self.fsync { folder.directory.sync() } else { Ok(()) }
+    fn sync_dir(&self, dir: &LockedDir) -> io::Result<()> {
+        if self.fsync { dir.directory.sync() } else { Ok(()) }
     }
 }
 
-/// Creates the missing folders of `path`, and makes each new name durable in its parent.
-fn create_folders(path: &Path) -> io::Result<()> {
+/// Creates the missing directories of `path`, and fsyncs the parent of each new one.
+fn create_dirs(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        create_folders(parent)?;
+        create_dirs(parent)?;
     }
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -204,12 +207,12 @@ fn create_folders(path: &Path) -> io::Result<()> {
 
 impl Disk for NativeDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
-        let folder = self.folder(name);
-        let file = match folder.directory.file(name, OFlags::RDWR) {
+        let dir = self.dir_for(name);
+        let file = match dir.directory.open_file(name, OFlags::RDWR) {
             Err(error) if create && error.kind() == io::ErrorKind::NotFound => {
                 let file =
-                    folder.directory.file(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
-                self.sync_folder(folder)?;
+                    dir.directory.open_file(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
+                self.sync_dir(dir)?;
                 file
             }
             opened => opened?,
@@ -222,37 +225,37 @@ impl Disk for NativeDisk {
         let mut names = self.snap.files()?;
         names.extend(self.wal.files()?.into_iter().filter(|name| belongs_to_log(name)));
         names.sort();
-        // The log and the state may be in the same folder.
+        // The log and the state may be in the same directory.
         names.dedup();
         Ok(names)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let folder = self.folder(name);
-        folder.directory.remove(name)?;
-        self.sync_folder(folder)
+        let dir = self.dir_for(name);
+        dir.directory.remove(name)?;
+        self.sync_dir(dir)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.folder(from).directory.rename(from, &self.folder(to).directory, to)?;
-        self.sync_folder(self.folder(to))
+        self.dir_for(from).directory.rename(from, &self.dir_for(to).directory, to)?;
+        self.sync_dir(self.dir_for(to))
     }
 
     fn free_bytes(&self, name: &str) -> Option<u64> {
-        let space = rustix::fs::fstatvfs(self.folder(name).directory.handle()).ok()?;
+        let space = rustix::fs::fstatvfs(self.dir_for(name).directory.handle()).ok()?;
         // File systems without a fixed size report no blocks at all.
         (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
     }
 
-    fn folder_of(&self, name: &str) -> String {
-        self.folder(name).path().display().to_string()
+    fn directory_of(&self, name: &str) -> String {
+        self.dir_for(name).path().display().to_string()
     }
 }
 
 struct NativeFile {
     file: fs::File,
     fsync: bool,
-    /// Only for files of the log.
+    /// Where slow fsyncs are recorded. Set only for WAL files.
     long_syncs: Option<Arc<LongSyncs>>,
 }
 
@@ -290,7 +293,7 @@ impl File for NativeFile {
 
     #[cfg(target_os = "linux")]
     fn drop_cache(&self, offset: u64, length: u64) {
-        // If this fails, the cached copy is checked.
+        // Best effort: if this fails, the caller verifies the copy in the page cache instead.
         _ = rustix::fs::fadvise(
             &self.file,
             offset,
@@ -300,18 +303,18 @@ impl File for NativeFile {
     }
 
     fn allocated(&self) -> Option<u64> {
-        // Some file systems reserve blocks behind the end of a growing file, and return them later.
+        // Some file systems reserve blocks past the end of a growing file, and free them later.
         let metadata = self.file.metadata().ok()?;
         Some(metadata.len().min(metadata.blocks() * 512))
     }
 
     fn sync(&self) -> io::Result<()> {
-        let began = Instant::now();
+        let started = Instant::now();
         if self.fsync {
             self.file.sync_data()?;
         }
         if let Some(syncs) = &self.long_syncs {
-            syncs.note(began, Instant::now());
+            syncs.record(started, Instant::now());
         }
         Ok(())
     }
@@ -323,7 +326,7 @@ mod tests {
 
     use super::*;
 
-    fn scratch(name: &str) -> PathBuf {
+    fn temp_path(name: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
         _ = fs::remove_dir_all(&path);
         path
@@ -331,7 +334,7 @@ mod tests {
 
     #[test]
     fn files_fulfil_the_contract_of_the_disk() {
-        let path = scratch("disk");
+        let path = temp_path("disk");
         let disk = NativeDisk::open(&path.join("deep/er"), true).unwrap();
         let missing = disk.open("a", false).err().unwrap();
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);
@@ -352,11 +355,11 @@ mod tests {
 
     #[test]
     fn a_directory_that_replaces_the_open_one_is_never_touched() {
-        let path = scratch("swapped");
+        let path = temp_path("swapped");
         let (data, moved) = (path.join("data"), path.join("moved"));
         let disk = NativeDisk::open(&data, true).unwrap();
         disk.open("db-1", true).unwrap();
-        disk.check_in_place().unwrap();
+        disk.check_not_moved().unwrap();
         fs::rename(&data, &moved).unwrap();
         let restored = NativeDisk::open(&data, true).unwrap();
         restored.open("db-1", true).unwrap();
@@ -367,7 +370,7 @@ mod tests {
         disk.remove("db-1").unwrap();
         disk.member_directory().replace("history", b"old").unwrap();
         assert_eq!(disk.list().unwrap(), ["db-3", "wal-1"]);
-        assert!(disk.check_in_place().unwrap_err().to_string().contains("was moved"));
+        assert!(disk.check_not_moved().unwrap_err().to_string().contains("was moved"));
         drop(disk);
         assert_eq!(restored.list().unwrap(), ["db-1"]);
         assert!(restored.member_directory().files().unwrap().is_empty());
@@ -376,16 +379,16 @@ mod tests {
     }
 
     #[test]
-    fn fs_01_folders_and_files_are_private() {
-        let path = scratch("modes");
+    fn fs_01_directories_and_files_are_private() {
+        let path = temp_path("modes");
         let disk = NativeDisk::open(&path, true).unwrap();
         disk.open("wal-1", true).unwrap();
         disk.open("db", true).unwrap();
         assert_eq!(disk.list().unwrap(), ["db", "wal-1"]);
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&path), 0o700);
-        for folder in ["member", "member/snap", "member/wal"] {
-            assert_eq!(mode(&path.join(folder)), 0o700);
+        for dir in ["member", "member/snap", "member/wal"] {
+            assert_eq!(mode(&path.join(dir)), 0o700);
         }
         assert_eq!(mode(&path.join("member/wal/wal-1")), 0o600);
         assert_eq!(mode(&path.join("member/snap/db")), 0o600);
@@ -393,8 +396,8 @@ mod tests {
     }
 
     #[test]
-    fn fs_01_the_log_may_have_another_folder() {
-        let path = scratch("wal-dir");
+    fn fs_01_the_wal_may_have_a_separate_directory() {
+        let path = temp_path("wal-dir");
         let wal_dir = path.join("elsewhere");
         let disk = NativeDisk::open_with_wal(&path.join("data"), &wal_dir, true).unwrap();
         assert!(!disk.is_used().unwrap());
@@ -406,11 +409,11 @@ mod tests {
     }
 
     #[test]
-    fn fs_01_a_folder_in_use_is_rejected() {
-        let path = scratch("lock");
+    fn fs_01_a_directory_in_use_is_rejected() {
+        let path = temp_path("lock");
         let held = NativeDisk::open(&path, true).unwrap();
-        let refused = NativeDisk::open(&path, true).err().unwrap();
-        assert!(refused.to_string().ends_with("is in use by another process"), "{refused}");
+        let rejected = NativeDisk::open(&path, true).err().unwrap();
+        assert!(rejected.to_string().ends_with("is in use by another process"), "{rejected}");
         drop(held);
         NativeDisk::open(&path, true).unwrap();
         fs::remove_dir_all(&path).unwrap();
@@ -418,34 +421,36 @@ mod tests {
 
     #[test]
     fn fs_01_a_log_in_use_is_rejected_through_any_path() {
-        let path = scratch("lock-wal");
+        let path = temp_path("lock-wal");
         let (first, second) = (path.join("first"), path.join("second"));
-        let refused = |data_dir: &Path, wal_dir: &Path| {
-            let refused = NativeDisk::open_with_wal(data_dir, wal_dir, true).err().unwrap();
-            assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
-            refused.to_string()
+        let rejected = |data_dir: &Path, wal_dir: &Path| {
+            let rejected = NativeDisk::open_with_wal(data_dir, wal_dir, true).err().unwrap();
+            assert_eq!(rejected.kind(), io::ErrorKind::WouldBlock);
+            rejected.to_string()
         };
         let wal = path.join("wal");
         let held = NativeDisk::open_with_wal(&first, &wal, true).unwrap();
         let text = format!("the WAL directory {} is in use by another process", wal.display());
-        assert_eq!(refused(&second, &wal), text);
+        assert_eq!(rejected(&second, &wal), text);
         let link = path.join("link");
         std::os::unix::fs::symlink(&wal, &link).unwrap();
-        assert!(refused(&second, &link).contains("link is in use"));
-        // The other member's log may be in its data directory, and its state behind a link.
+        assert!(rejected(&second, &link).contains("link is in use"));
+        // The other member's WAL may be inside its data directory, and its state behind a symlink.
         drop(held);
         let _held = NativeDisk::open(&first, true).unwrap();
-        assert!(refused(&second, &first.join("member/wal")).contains("first/member/wal is in use"));
+        assert!(
+            rejected(&second, &first.join("member/wal")).contains("first/member/wal is in use")
+        );
         fs::remove_dir_all(&second).unwrap();
-        create_folders(&second.join("member")).unwrap();
+        create_dirs(&second.join("member")).unwrap();
         std::os::unix::fs::symlink(first.join("member/snap"), second.join("member/snap")).unwrap();
-        assert!(refused(&second, &wal).contains("second/member/snap is in use"));
+        assert!(rejected(&second, &wal).contains("second/member/snap is in use"));
         fs::remove_dir_all(&path).unwrap();
     }
 
     #[test]
-    fn fs_01_the_log_may_be_in_another_folder_of_the_member() {
-        let path = scratch("same-folder");
+    fn fs_01_the_wal_may_share_another_directory_of_the_member() {
+        let path = temp_path("same-folder");
         for wal_dir in ["member", "member/snap", "."] {
             for names in [&["db", "wal-1"][..], &["db", "wal-1", "wal-2"]] {
                 let disk = NativeDisk::open_with_wal(&path, &path.join(wal_dir), true).unwrap();
@@ -459,14 +464,14 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_on_the_file_alone_excludes_a_member_as_from_another_machine() {
+    fn a_file_lock_from_another_machine_excludes_a_member() {
         for name in ["member/snap", "member/wal"] {
-            let path = scratch("file-lock");
+            let path = temp_path("file-lock");
             fs::create_dir_all(path.join(name)).unwrap();
             let held = fs::File::create(path.join(name).join(LOCK_FILE)).unwrap();
             held.lock().unwrap();
-            let refused = NativeDisk::open(&path, false).err().unwrap();
-            assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
+            let rejected = NativeDisk::open(&path, false).err().unwrap();
+            assert_eq!(rejected.kind(), io::ErrorKind::WouldBlock);
             fs::remove_dir_all(path).unwrap();
         }
     }

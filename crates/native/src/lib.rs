@@ -1,4 +1,4 @@
-//! A member's files and logs on an operating system, for the server and for `coracle utl`.
+//! File storage and logging on a native operating system, for the server and for `coracle utl`.
 
 pub mod directory;
 pub mod disk;

@@ -1,7 +1,8 @@
-//! A log of JSON lines that never blocks its callers, and that says when it has dropped lines.
+//! A log of JSON lines that never blocks its callers, and that reports dropped lines.
 //!
 //! Lines wait in a bounded buffer for a thread that writes them in batches. If the buffer is full
-//! or a write fails, they are counted, and a line with `"event":"gap"` takes their place.
+//! or a write fails, they are dropped and counted, and a line with `"event":"gap"` takes their
+//! place.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -19,14 +20,14 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use super::LogRotation;
-use super::output::{remove_old, rename_to_backup};
+use super::output::{remove_old_backups, rename_to_backup};
 
-/// About 30,000 lines. The thread holds at most as much again.
+/// Buffer capacity: about 30,000 lines. The writer thread holds at most as much again.
 const BUFFER_BYTES: usize = 8 << 20;
 /// The pause after a batch, which saves system calls and wake-ups.
 const BATCH_PAUSE: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// A pipe does not mix writes up to this size with those of the ordinary log.
+/// Writes to a pipe up to this size are atomic, so they do not interleave with the ordinary log.
 const ATOMIC_BYTES: usize = 4096;
 /// How much of an existing file is searched for its last line.
 const TAIL_BYTES: u64 = 512;
@@ -35,12 +36,13 @@ pub const STOP_EVENT: &str = r#""event":"stop""#;
 const TOO_SLOW: &str = "its destination is too slow";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum LogTarget {
     Stdout,
     File { path: PathBuf, rotation: LogRotation },
 }
 
-/// The thread ends after this is dropped and the last lines are written.
+/// A handle to the log. Its writer thread exits after the handle is dropped and the last lines are
+/// written.
 pub struct LossyLog(Arc<Shared>);
 
 struct Shared {
@@ -53,14 +55,14 @@ struct State {
     buffer: String,
     /// The lines that were dropped after those in `buffer`.
     gap: Option<Gap>,
-    losses: Losses,
-    /// Whether the thread has taken everything, and waits.
+    losses: DroppedLines,
+    /// Whether the writer thread has drained the buffer and is waiting.
     is_idle: bool,
     is_closed: bool,
 }
 
 #[derive(Clone, Default)]
-pub struct Losses {
+pub struct DroppedLines {
     pub lines: u64,
     pub last_at: Option<Instant>,
     pub cause: String,
@@ -88,20 +90,21 @@ pub fn timestamp() -> String {
 }
 
 impl LossyLog {
-    /// Also returns the end of the existing file, which is empty for other destinations.
-    pub fn open(target: &Target) -> io::Result<(LossyLog, String)> {
+    /// Opens the log and starts its writer thread. Also returns the tail of the existing file,
+    /// which is empty for other destinations.
+    pub fn open(target: &LogTarget) -> io::Result<(LossyLog, String)> {
         let sink = Sink::open(target)?;
         let tail = sink.tail();
         let shared = Arc::new(Shared { state: Mutex::default(), changed: Condvar::new() });
-        let theirs = shared.clone();
-        thread::Builder::new().name("audit".to_owned()).spawn(move || theirs.run(sink))?;
+        let thread_shared = shared.clone();
+        thread::Builder::new().name("audit".to_owned()).spawn(move || thread_shared.run(sink))?;
         Ok((LossyLog(shared), tail))
     }
 
-    /// `line` ends with its only line break.
+    /// Queues `line`, which must end with its only newline, or drops it if the buffer is full.
     pub fn push(&self, line: &str) {
         let mut state = self.0.state.lock();
-        // After a drop, shorter lines must not overtake the gap's.
+        // After a drop, keep dropping, so that shorter lines cannot overtake the gap line.
         if state.gap.is_some() || state.buffer.len() + line.len() > BUFFER_BYTES {
             state.gap.get_or_insert_with(|| Gap { lines: 0, since: timestamp() }).lines += 1;
             return state.losses.add(1, TOO_SLOW);
@@ -113,11 +116,11 @@ impl LossyLog {
         }
     }
 
-    pub fn losses(&self) -> Losses {
+    pub fn losses(&self) -> DroppedLines {
         self.0.state.lock().losses.clone()
     }
 
-    /// Blocks until all lines are written, or for `limit`. Returns whether they are.
+    /// Blocks until all lines are written, for at most `limit`. Returns whether they were written.
     pub fn flush(&self, limit: Duration) -> bool {
         let waited =
             self.0.changed.wait_timeout_while(self.0.state.lock(), limit, |it| !it.is_idle);
@@ -132,7 +135,7 @@ impl Drop for LossyLog {
     }
 }
 
-impl Losses {
+impl DroppedLines {
     fn add(&mut self, lines: u64, cause: &str) {
         self.lines += lines;
         self.last_at = Some(Instant::now());
@@ -154,7 +157,7 @@ impl Shared {
     }
 
     fn run(&self, mut sink: Sink) {
-        // The gap that has no line yet, because the destination fails.
+        // A gap whose line has not been written yet, because writes are failing.
         let mut unreported: Option<Gap> = None;
         let mut batch = String::new();
         loop {
@@ -173,16 +176,16 @@ impl Shared {
                 Ok(())
             };
             let written = report(&mut sink, &mut unreported)
-                .map_err(|error| Unwritten { rest: &batch, error })
+                .map_err(|error| FailedWrite { rest: &batch, error })
                 .and_then(|()| sink.write(&batch));
             let mut add = |gap: Gap| match &mut unreported {
                 Some(earlier) => earlier.lines += gap.lines,
                 None => unreported = Some(gap),
             };
-            if let Err(Unwritten { rest, error }) = &written {
+            if let Err(FailedWrite { rest, error }) = &written {
                 let lines = rest.lines().count() as u64;
                 if lines > 0 {
-                    // Each line begins with its time.
+                    // Each line starts with its timestamp.
                     add(Gap { lines, since: rest.split('"').nth(3).unwrap_or_default().into() });
                     self.state.lock().losses.add(lines, &error.to_string());
                 }
@@ -200,43 +203,44 @@ impl Shared {
     }
 }
 
-/// The whole lines that a failed write has left.
-struct Unwritten<'a> {
+/// A failed write: its error, and the complete lines that remain unwritten.
+struct FailedWrite<'a> {
     rest: &'a str,
     error: io::Error,
 }
 
 struct Sink {
     file: File,
-    /// Only for a regular file.
-    place: Option<(PathBuf, LogRotation)>,
-    /// Whether the destination ends within a line.
+    /// The path and rotation settings; `None` unless the destination is a regular file.
+    rotating_file: Option<(PathBuf, LogRotation)>,
+    /// Whether the destination ends with a partial line.
     is_torn: bool,
-    /// The bytes of the previous run's stop, while that is the last line.
-    stop_at: Option<Range<u64>>,
+    /// The byte range of the previous run's stop line, while that is the file's last line.
+    stop_line: Option<Range<u64>>,
 }
 
 impl Sink {
-    fn open(target: &Target) -> io::Result<Sink> {
-        let Target::File { path, rotation } = target else {
-            // Its own descriptor, so that a blocked write does not hold the lock of `io::stdout`.
+    fn open(target: &LogTarget) -> io::Result<Sink> {
+        let LogTarget::File { path, rotation } = target else {
+            // Duplicate the descriptor, so that a blocked write does not hold the lock of
+            // `io::stdout`.
             let file = io::stdout().as_fd().try_clone_to_owned()?.into();
-            return Ok(Sink { file, place: None, is_torn: false, stop_at: None });
+            return Ok(Sink { file, rotating_file: None, is_torn: false, stop_line: None });
         };
         let file = open_file(path)?;
         // Rotation must rename the file, not a link to it, and never `/dev/stderr` or its target.
         let is_descriptor = ["/dev/std", "/dev/fd/", "/proc/"]
             .iter()
             .any(|it| path.to_string_lossy().starts_with(it));
-        let place = match file.metadata()?.is_file() && !is_descriptor {
+        let rotating_file = match file.metadata()?.is_file() && !is_descriptor {
             true => Some((fs::canonicalize(path)?, *rotation)),
             false => None,
         };
-        let mut sink = Sink { file, place, is_torn: false, stop_at: None };
+        let mut sink = Sink { file, rotating_file, is_torn: false, stop_line: None };
         let (tail, size) = (sink.tail(), sink.file.metadata()?.len());
         sink.is_torn = tail.chars().last().is_some_and(|last| last != '\n');
         let stop = tail.split_inclusive('\n').next_back().filter(|it| it.contains(STOP_EVENT));
-        sink.stop_at = stop.and_then(|line| Some(size.checked_sub(line.len() as u64)?..size));
+        sink.stop_line = stop.and_then(|line| Some(size.checked_sub(line.len() as u64)?..size));
         Ok(sink)
     }
 
@@ -248,39 +252,40 @@ impl Sink {
             file.read_exact_at(&mut bytes, length.saturating_sub(TAIL_BYTES)).ok()?;
             Some(String::from_utf8_lossy(&bytes).into_owned())
         };
-        self.place.as_ref().and_then(read).unwrap_or_default()
+        self.rotating_file.as_ref().and_then(read).unwrap_or_default()
     }
 
-    fn write<'a>(&mut self, mut lines: &'a str) -> Result<(), Unwritten<'a>> {
+    fn write<'a>(&mut self, mut lines: &'a str) -> Result<(), FailedWrite<'a>> {
         while !lines.is_empty() {
-            let room = self.make_room(lines).map_err(|error| self.fail(lines, error))?;
+            let room = self.prepare_write(lines).map_err(|error| self.fail(lines, error))?;
             let fitting =
                 lines.as_bytes()[..room.min(lines.len())].iter().rposition(|it| *it == b'\n');
             let end = fitting.or_else(|| lines.find('\n')).map_or(lines.len(), |at| at + 1);
             if let Err((written, error)) = self.append(&lines.as_bytes()[..end]) {
-                self.stop_at = self.stop_at.take().filter(|_| written == 0);
+                self.stop_line = self.stop_line.take().filter(|_| written == 0);
                 return Err(self.fail(&lines[written..], error));
             }
-            (lines, self.stop_at) = (&lines[end..], None);
+            (lines, self.stop_line) = (&lines[end..], None);
         }
         Ok(())
     }
 
-    /// If this run can write nothing, the previous run's stop would hide that it is missing.
-    /// Removing that line works on a full disk, and makes the next start report a gap.
-    fn fail<'a>(&mut self, rest: &'a str, error: io::Error) -> Unwritten<'a> {
+    /// Handles a failed write. If this run can write nothing, the previous run's stop line would
+    /// hide that lines are missing. Removing that line works on a full disk, and makes the next
+    /// start report a gap.
+    fn fail<'a>(&mut self, rest: &'a str, error: io::Error) -> FailedWrite<'a> {
         // Another process may have appended to the file, or truncated it.
-        if let Some(stop) = self.stop_at.take()
+        if let Some(stop) = self.stop_line.take()
             && self.file.metadata().is_ok_and(|it| it.len() == stop.end)
         {
             _ = self.file.set_len(stop.start);
         }
-        Unwritten { rest, error }
+        FailedWrite { rest, error }
     }
 
     /// Reopens or rotates the file if necessary. Returns how many bytes to write next.
-    fn make_room(&mut self, lines: &str) -> io::Result<usize> {
-        let Some((path, rotation)) = &self.place else { return Ok(ATOMIC_BYTES) };
+    fn prepare_write(&mut self, lines: &str) -> io::Result<usize> {
+        let Some((path, rotation)) = &self.rotating_file else { return Ok(ATOMIC_BYTES) };
         let limit = rotation.max_size_megabytes.saturating_mul(1 << 20);
         let own = self.file.metadata()?;
         let is_there =
@@ -290,17 +295,18 @@ impl Sink {
         if is_there && is_full {
             self.file.sync_data()?;
             rename_to_backup(path)?;
-            remove_old(path, *rotation)?;
+            remove_old_backups(path, *rotation)?;
         }
         if !is_there || is_full {
             self.file = open_file(path)?;
             (size, self.is_torn) = (self.file.metadata()?.len(), false);
-            self.stop_at = None;
+            self.stop_line = None;
         }
         Ok(usize::try_from(limit.saturating_sub(size)).unwrap_or(usize::MAX))
     }
 
-    /// After a failure, returns the length of the whole lines that were written.
+    /// Appends `bytes`. On failure, also returns the length of the complete lines that were
+    /// written.
     fn append(&mut self, bytes: &[u8]) -> Result<(), (usize, io::Error)> {
         if self.is_torn {
             self.file.write_all(b"\n").map_err(|error| (0, error))?;
@@ -326,7 +332,7 @@ impl Sink {
             let shorten = || {
                 self.file.set_len(self.file.metadata()?.len().saturating_sub((done - whole) as u64))
             };
-            self.is_torn = done > whole && (self.place.is_none() || shorten().is_err());
+            self.is_torn = done > whole && (self.rotating_file.is_none() || shorten().is_err());
             return Err((whole, error));
         }
         Ok(())
@@ -334,7 +340,7 @@ impl Sink {
 }
 
 fn open_file(path: &Path) -> io::Result<File> {
-    // Opening a named pipe without a reader would block the start.
+    // Opening a named pipe without a reader would block startup.
     let nonblocking = OFlags::NONBLOCK.bits() as i32;
     let file = OpenOptions::new()
         .create(true)
@@ -369,7 +375,7 @@ mod tests {
             local_time,
             compress,
         };
-        (LossyLog::open(&Target::File { path: path.clone(), rotation }).unwrap().0, path)
+        (LossyLog::open(&LogTarget::File { path: path.clone(), rotation }).unwrap().0, path)
     }
 
     fn line(number: usize) -> String {
@@ -436,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_cannot_be_written_leave_a_gap_once_that_works_again() {
+    fn unwritable_lines_are_reported_as_a_gap_after_recovery() {
         let (log, path) = open("failing", |_| {});
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();

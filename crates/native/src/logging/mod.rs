@@ -13,7 +13,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use coracle_core::hidden::visible;
+use coracle_core::hidden::escape_hidden;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -28,8 +28,8 @@ use tracing_subscriber::{Layer, fmt as subscriber_fmt};
 
 use self::output::Outputs;
 
-/// The target of events with zap's level `fatal`, which tracing does not have. They end the
-/// process.
+/// The target of events with zap's level `fatal`, which tracing does not have. The process exits
+/// after such an event.
 pub const FATAL: &str = "fatal";
 
 /// How and where to log.
@@ -50,14 +50,14 @@ pub enum LogOutput {
 }
 
 impl LogOutput {
-    /// Whether old log files should be compressed or named in local time.
-    pub fn wants_more_than_rotation(&self) -> bool {
+    /// Whether the rotation settings also request compression or local time in file names.
+    pub fn has_unsupported_rotation_options(&self) -> bool {
         let LogOutput::File { rotation: Some(rotation), .. } = self else { return false };
         rotation.compress || rotation.local_time
     }
 }
 
-/// When to begin a new file (`--log-rotation-config-json`); zero means no limit.
+/// Log rotation settings (`--log-rotation-config-json`); zero means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRotation {
     pub max_size_megabytes: u64,
@@ -69,8 +69,8 @@ pub struct LogRotation {
 
 static OUTPUTS: OnceLock<Outputs> = OnceLock::new();
 
-/// Starts logging as `config` says. Does nothing if it was called before. No destination can block
-/// a caller, so lines may still be queued at an exit: call [`flush`] first.
+/// Starts logging as `config` says. Does nothing if it was called before. Logging never blocks the
+/// caller, so lines may still be queued at exit: call [`flush`] first.
 pub fn start(config: &LogConfig) -> io::Result<()> {
     let outputs = Outputs::open(&config.outputs)?;
     let layer = subscriber_fmt::layer()
@@ -80,7 +80,7 @@ pub fn start(config: &LogConfig) -> io::Result<()> {
     // Fails only if a test or an embedding program has installed a subscriber.
     if tracing_subscriber::registry().with(layer).try_init().is_ok() {
         OUTPUTS.get_or_init(|| outputs);
-        // A panic aborts the process, and the last lines may explain it.
+        // Flush on panic: it aborts the process, and the last lines may explain it.
         let report_panic = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             flush();
@@ -90,7 +90,7 @@ pub fn start(config: &LogConfig) -> io::Result<()> {
     Ok(())
 }
 
-/// Waits until the lines so far are written, but at most two seconds.
+/// Waits until all queued lines are written, for at most two seconds.
 pub fn flush() {
     OUTPUTS.get().into_iter().for_each(Outputs::drain);
 }
@@ -127,7 +127,7 @@ where
     ) -> fmt::Result {
         let mut time = String::new();
         SystemTime.format_time(&mut Writer::new(&mut time))?;
-        let mut fields = Fields::default();
+        let mut fields = EventFields::default();
         event.record(&mut fields);
         let metadata = event.metadata();
         let level = match metadata.target() {
@@ -135,7 +135,7 @@ where
             _ => metadata.level().as_str().to_lowercase(),
         };
         let line = metadata.line().unwrap_or_default();
-        let caller = format!("{}:{line}", short(metadata.file().unwrap_or_default()));
+        let caller = format!("{}:{line}", short_path(metadata.file().unwrap_or_default()));
         if self.json {
             let mut line: Vec<(String, Value)> = vec![
                 ("level".to_owned(), level.into()),
@@ -144,12 +144,12 @@ where
                 ("msg".to_owned(), fields.message.into()),
             ];
             line.extend(fields.others);
-            writeln!(writer, "{}", object(&line, ",", ":"))
+            writeln!(writer, "{}", ordered_object(&line, ",", ":"))
         } else {
-            write!(writer, "{time}\t{level}\t{caller}\t{}", visible(&fields.message))?;
+            write!(writer, "{time}\t{level}\t{caller}\t{}", escape_hidden(&fields.message))?;
             if !fields.others.is_empty() {
                 // zap's console format has spaces in its JSON.
-                write!(writer, "\t{}", object(&fields.others, ", ", ": "))?;
+                write!(writer, "\t{}", ordered_object(&fields.others, ", ", ": "))?;
             }
             writeln!(writer)
         }
@@ -157,43 +157,43 @@ where
 }
 
 /// A JSON object that keeps the order of its fields.
-fn object(fields: &[(String, Value)], comma: &str, colon: &str) -> String {
+fn ordered_object(fields: &[(String, Value)], comma: &str, colon: &str) -> String {
     let field = |(key, value): &(String, Value)| format!("{}{colon}{value}", Value::from(&key[..]));
-    visible(&format!("{{{}}}", fields.iter().map(field).collect::<Vec<_>>().join(comma)))
+    escape_hidden(&format!("{{{}}}", fields.iter().map(field).collect::<Vec<_>>().join(comma)))
 }
 
-/// The fields of an event in their order, because scripts that search logs rely on etcd's order.
-/// Names are written with hyphens, as in etcd.
+/// The fields of an event in their original order, because scripts that search logs rely on etcd's
+/// order. Names are written with hyphens, as in etcd.
 #[derive(Default)]
-struct Fields {
+struct EventFields {
     message: String,
     others: Vec<(String, Value)>,
 }
 
 /// Parses `text`, Rust's `Debug` form of a list, as JSON; that works for a list of strings.
-fn list(text: &str) -> Option<Value> {
+fn parse_list(text: &str) -> Option<Value> {
     serde_json::from_str(text).ok().filter(Value::is_array)
 }
 
-/// The file with its folder, as zap shows a caller.
-fn short(file: &str) -> &str {
+/// Shortens a path to its last directory and file name, as zap shows a caller.
+fn short_path(file: &str) -> &str {
     let start = file.rmatch_indices('/').nth(1).map_or(0, |(index, _)| index + 1);
     &file[start..]
 }
 
-impl Fields {
+impl EventFields {
     fn put(&mut self, field: &Field, value: Value) {
         self.others.push((field.name().replace('_', "-"), value));
     }
 }
 
-impl Visit for Fields {
+impl Visit for EventFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let text = format!("{value:?}");
         if field.name() == "message" {
             self.message = text;
         } else {
-            self.put(field, list(&text).unwrap_or_else(|| text.into()));
+            self.put(field, parse_list(&text).unwrap_or_else(|| text.into()));
         }
     }
 
@@ -244,7 +244,7 @@ mod tests {
         }
     }
 
-    fn logged(json: bool) -> String {
+    fn sample_log_line(json: bool) -> String {
         let sink = Sink::default();
         let writer = sink.clone();
         let layer = subscriber_fmt::layer()
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn log_01_json_lines_have_zaps_keys() {
-        let line = logged(true);
+        let line = sample_log_line(true);
         assert!(line.starts_with("{\"level\":\"info\",\"ts\":\"20"), "{line}");
         let parsed: Value = serde_json::from_str(&line).unwrap();
         assert_eq!(parsed["msg"], "ready to serve client requests");
@@ -271,8 +271,8 @@ mod tests {
     #[test]
     fn log_01_lists_of_urls_are_lists_in_json() {
         let urls = ["http://[::1]:2379".to_owned(), "http://a\"b".to_owned()];
-        assert_eq!(list(&format!("{urls:?}")), Some(serde_json::json!(urls)));
-        assert_eq!([list("[::1]:2379"), list("7")], [None, None]);
+        assert_eq!(parse_list(&format!("{urls:?}")), Some(serde_json::json!(urls)));
+        assert_eq!([parse_list("[::1]:2379"), parse_list("7")], [None, None]);
     }
 
     #[test]
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn console_lines_are_tab_separated() {
-        let line = logged(false);
+        let line = sample_log_line(false);
         let columns: Vec<_> = line.trim_end().split('\t').collect();
         assert_eq!(columns[1], "info");
         assert_eq!(columns[3], "ready to serve client requests");

@@ -14,27 +14,28 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{self, FormatTime};
 
-use super::queue::{Line, Queue};
+use super::queue::{Line, LogQueue};
 use super::{FATAL, LogOutput, LogRotation};
 
 const JOURNAL_SOCKET: &str = "/run/systemd/journal/socket";
 /// syslog's priority for a line with the target [`FATAL`].
-const CRITICAL: u8 = 2;
-/// How long an exit waits for a stalled destination.
-const FLUSH_LIMIT: Duration = Duration::from_secs(2);
+const PRIORITY_CRITICAL: u8 = 2;
+/// How long process exit waits for a stalled destination.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const MEGABYTE: u64 = 1024 * 1024;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// All destinations; each gets every line.
+/// A writer that sends every line to all destinations.
 #[derive(Clone)]
 pub(super) struct Outputs {
-    all: Arc<[Queue]>,
-    /// syslog's priority of the lines that this writer gets.
+    all: Arc<[LogQueue]>,
+    /// The syslog priority of the lines that this writer gets.
     priority: u8,
 }
 
 enum Output {
-    /// A copy of a standard stream's descriptor, so that a blocked write does not hold its lock.
+    /// A duplicate of a standard stream's descriptor, so that a blocked write does not hold the
+    /// stream's lock.
     Stream(File),
     Journal(UnixDatagram),
     File(LogFile),
@@ -43,19 +44,20 @@ enum Output {
 impl Outputs {
     /// Opens all destinations. Fails if a file cannot be opened, because lines would be lost.
     pub(super) fn open(outputs: &[LogOutput]) -> io::Result<Outputs> {
-        let all = outputs.iter().map(|it| Output::open(it)?.queued()).collect::<io::Result<_>>()?;
+        let all =
+            outputs.iter().map(|it| Output::open(it)?.into_queue()).collect::<io::Result<_>>()?;
         Ok(Outputs { all, priority: priority(&Level::INFO) })
     }
 
-    /// Waits until all lines are written, or for [`FLUSH_LIMIT`].
+    /// Waits until all lines are written, for at most [`FLUSH_TIMEOUT`].
     pub(super) fn drain(&self) {
-        let deadline = Instant::now() + FLUSH_LIMIT;
+        let deadline = Instant::now() + FLUSH_TIMEOUT;
         self.all.iter().for_each(|queue| queue.flush(deadline));
     }
 }
 
 impl Output {
-    fn queued(mut self) -> io::Result<Queue> {
+    fn into_queue(mut self) -> io::Result<LogQueue> {
         let mut is_failing = false;
         let write = move |line: &Line| {
             let written = self.write(&line.text, line.priority);
@@ -66,7 +68,7 @@ impl Output {
             }
             is_failing = written.is_err();
         };
-        Queue::start(write, |count| {
+        LogQueue::start(write, |count| {
             tracing::warn!(count, "dropped log lines, because a destination was too slow");
         })
     }
@@ -109,7 +111,8 @@ impl<'a> MakeWriter<'a> for Outputs {
     }
 
     fn make_writer_for(&'a self, event: &Metadata<'_>) -> Outputs {
-        let priority = if event.target() == FATAL { CRITICAL } else { priority(event.level()) };
+        let priority =
+            if event.target() == FATAL { PRIORITY_CRITICAL } else { priority(event.level()) };
         Outputs { priority, ..self.clone() }
     }
 }
@@ -148,14 +151,14 @@ fn journal_message(line: &[u8], priority: u8) -> Vec<u8> {
     message
 }
 
-/// A file that is replaced when it has grown too large. The old file is renamed with the time in
-/// its name, as lumberjack does it for etcd: `etcd-2026-01-02T15-04-05.000.log`.
+/// A log file that is rotated when it grows too large. The old file gets a timestamp in its name,
+/// as lumberjack does for etcd: `etcd-2026-01-02T15-04-05.000.log`.
 struct LogFile {
     path: PathBuf,
     rotation: Option<LogRotation>,
     file: File,
     size: u64,
-    /// After a failed rotation, the size at which it is tried again.
+    /// After a failed rotation, the file size at which rotation is retried.
     retry_at: u64,
 }
 
@@ -193,7 +196,7 @@ impl LogFile {
             self.retry_at = self.size.saturating_add(MEGABYTE);
         }
         self.append(line)?;
-        rotated.and_then(|()| remove_old(&self.path, rotation))
+        rotated.and_then(|()| remove_old_backups(&self.path, rotation))
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -211,7 +214,7 @@ pub(super) fn rename_to_backup(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether `text` is the time in the name of a rotated file, with any number of decimals.
+/// Whether `text` is the timestamp in the name of a rotated file, with any number of decimals.
 fn is_rotation_timestamp(text: &str) -> bool {
     let shape =
         String::from_iter(text.chars().map(|it| if it.is_ascii_digit() { '0' } else { it }));
@@ -236,22 +239,22 @@ fn name_parts(path: &Path) -> (String, String) {
     (stem, extension.unwrap_or_default())
 }
 
-/// Removes the old files that are too many or too old.
-pub(super) fn remove_old(path: &Path, rotation: LogRotation) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+/// Removes the rotated files that exceed the count or age limit.
+pub(super) fn remove_old_backups(path: &Path, rotation: LogRotation) -> io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let (stem, extension) = name_parts(path);
     let prefix = format!("{stem}-");
     let mut backups = Vec::new();
-    for entry in fs::read_dir(folder.unwrap_or(Path::new(".")))? {
+    for entry in fs::read_dir(dir.unwrap_or(Path::new(".")))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // Another log may have the same beginning, as `coracle-audit.log` has for `coracle.log`.
+        // Another log may have the same prefix, as `coracle-audit.log` has for `coracle.log`.
         let time = name.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(&extension));
         if time.is_some_and(is_rotation_timestamp) {
             backups.push((name, entry.path()));
         }
     }
-    // Newest first: the time in the name sorts.
+    // Newest first: the timestamps in the names sort chronologically.
     backups.sort_by(|a, b| b.0.cmp(&a.0));
     let age_limit = DAY.saturating_mul(u32::try_from(rotation.max_age_days).unwrap_or(u32::MAX));
     for (index, (_, path)) in backups.iter().enumerate() {
@@ -279,7 +282,7 @@ mod tests {
         compress: false,
     };
 
-    fn scratch(name: &str) -> PathBuf {
+    fn temp_dir(name: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
         _ = fs::remove_dir_all(&path);
         fs::create_dir(&path).unwrap();
@@ -288,8 +291,8 @@ mod tests {
 
     #[test]
     fn log_01_a_line_goes_to_every_file() {
-        let folder = scratch("outputs");
-        let files = ["a.log", "b.log"].map(|name| folder.join(name));
+        let dir = temp_dir("outputs");
+        let files = ["a.log", "b.log"].map(|name| dir.join(name));
         let outputs = files.clone().map(|path| LogOutput::File { path, rotation: None });
         let mut outputs = Outputs::open(&outputs).unwrap();
         outputs.write_all(b"one\n").unwrap();
@@ -298,38 +301,38 @@ mod tests {
         for file in files {
             assert_eq!(fs::read_to_string(file).unwrap(), "one\ntwo\n");
         }
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn log_01_other_users_may_read_a_file_that_does_not_rotate() {
-        let folder = scratch("modes");
+        let dir = temp_dir("modes");
         // The permissions that the umask of this process leaves.
         let masked = |mode: u32| {
-            let path = folder.join(format!("{mode:o}"));
+            let path = dir.join(format!("{mode:o}"));
             OpenOptions::new().create(true).append(true).mode(mode).open(&path).unwrap();
             fs::metadata(&path).unwrap().permissions().mode()
         };
         for (rotation, mode) in [(None, 0o644), (Some(ROTATION), 0o600)] {
-            let path = folder.join("etcd.log");
+            let path = dir.join("etcd.log");
             LogFile::open(path.clone(), rotation).unwrap();
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode(), masked(mode));
             fs::remove_file(path).unwrap();
         }
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn log_01_a_large_file_rotates_and_old_ones_are_deleted() {
-        let folder = scratch("rotation");
-        let path = folder.join("etcd.log");
+        let dir = temp_dir("rotation");
+        let path = dir.join("etcd.log");
         let rotation = LogRotation { max_backups: 2, ..ROTATION };
         let mut file = LogFile::open(path.clone(), Some(rotation)).unwrap();
         let line = vec![b'x'; 700_000];
         for _ in 0..5 {
             file.write(&line).unwrap();
         }
-        let mut names: Vec<_> = fs::read_dir(&folder)
+        let mut names: Vec<_> = fs::read_dir(&dir)
             .unwrap()
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
@@ -338,26 +341,26 @@ mod tests {
         assert!(names[0].starts_with("etcd-20") && names[0].ends_with(".log"), "{names:?}");
         assert_eq!(names[2], "etcd.log");
         assert_eq!(fs::metadata(&path).unwrap().len(), 700_000);
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn log_01_logging_continues_when_a_rotation_fails() {
-        let folder = scratch("failing-rotation");
-        let inner = folder.join("logs");
+        let dir = temp_dir("failing-rotation");
+        let inner = dir.join("logs");
         fs::create_dir(&inner).unwrap();
         let path = inner.join("etcd.log");
         let mut file = LogFile::open(path.clone(), Some(ROTATION)).unwrap();
         let line = vec![b'x'; 700_000];
         file.write(&line).unwrap();
-        // The folder was renamed, so neither renaming nor opening the file works.
-        let elsewhere = folder.join("elsewhere");
+        // The directory was renamed, so neither renaming nor opening the file works.
+        let elsewhere = dir.join("elsewhere");
         fs::rename(&inner, &elsewhere).unwrap();
         assert!(file.write(&line).is_err());
         file.write(b"tried again only later\n").unwrap();
         let moved = elsewhere.join("etcd.log");
         assert_eq!(fs::metadata(&moved).unwrap().len(), 1_400_023);
-        // The folder is back; then the file is removed.
+        // Restore the directory; later, remove the log file.
         fs::rename(&elsewhere, &inner).unwrap();
         for _ in 0..2 {
             file.write(&line).unwrap();
@@ -366,7 +369,7 @@ mod tests {
         fs::remove_file(&path).unwrap();
         file.write(&line).unwrap();
         assert_eq!(fs::read(&path).unwrap(), line);
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]

@@ -1,8 +1,9 @@
-//! Hands the lines for one destination to a thread, so that a stalled one blocks no caller.
+//! Passes the lines for one destination to a writer thread, so that a stalled destination does not
+//! block callers.
 //!
 //! A caller normally waits until its line is written, so that a crash right afterwards does not
-//! lose it. That waiting has a budget. Beyond it, lines are only queued, and then dropped and
-//! counted.
+//! lose it. This waiting has a time budget. Once it is used up, lines are queued without waiting,
+//! and once the queue is full, they are dropped and counted.
 
 use std::collections::VecDeque;
 use std::io;
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use coracle_core::sync::Mutex;
 
-/// About 15,000 lines.
+/// Queue capacity: about 15,000 lines.
 const QUEUE_BYTES: usize = 4 << 20;
 /// How long all callers together may wait in each [`WINDOW`].
 const WAIT_BUDGET: Duration = Duration::from_millis(25);
@@ -20,12 +21,12 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 pub(super) struct Line {
     pub(super) text: Vec<u8>,
-    /// syslog's priority.
+    /// The line's syslog priority.
     pub(super) priority: u8,
 }
 
-/// Its thread runs until the process exits.
-pub(super) struct Queue(Arc<Shared>);
+/// The line queue of one destination. Its writer thread runs until the process exits.
+pub(super) struct LogQueue(Arc<Shared>);
 
 struct Shared {
     state: Mutex<State>,
@@ -36,21 +37,22 @@ struct Shared {
 struct State {
     lines: VecDeque<Line>,
     bytes: usize,
-    /// The numbers of lines so far.
+    /// Total numbers of lines queued and written so far.
     accepted: u64,
     written: u64,
-    /// The lines that were dropped and not reported yet.
+    /// Number of dropped lines that have not been reported yet.
     dropped: u64,
     window_start: Instant,
     budget: Duration,
 }
 
-impl Queue {
-    /// `report_drops` gets the number of dropped lines once the queue is empty again.
+impl LogQueue {
+    /// Starts the writer thread. `report_drops` is called with the number of dropped lines once the
+    /// queue is empty again.
     pub(super) fn start(
         write: impl FnMut(&Line) + Send + 'static,
         report_drops: impl Fn(u64) + Send + 'static,
-    ) -> io::Result<Queue> {
+    ) -> io::Result<LogQueue> {
         let state = Mutex::new(State {
             lines: VecDeque::new(),
             bytes: 0,
@@ -61,11 +63,11 @@ impl Queue {
             budget: WAIT_BUDGET,
         });
         let shared = Arc::new(Shared { state, queued: Condvar::new(), written: Condvar::new() });
-        let theirs = shared.clone();
+        let thread_shared = shared.clone();
         thread::Builder::new()
             .name("log".to_owned())
-            .spawn(move || theirs.run(write, report_drops))?;
-        Ok(Queue(shared))
+            .spawn(move || thread_shared.run(write, report_drops))?;
+        Ok(LogQueue(shared))
     }
 
     pub(super) fn push(&self, line: Line) {
@@ -74,24 +76,24 @@ impl Queue {
             state.dropped += 1;
             return;
         }
-        let began = Instant::now();
-        if began - state.window_start >= WINDOW {
-            (state.window_start, state.budget) = (began, WAIT_BUDGET);
+        let started = Instant::now();
+        if started - state.window_start >= WINDOW {
+            (state.window_start, state.budget) = (started, WAIT_BUDGET);
         }
-        // Behind other lines, the destination is stalled or busy.
-        let is_alone = state.written == state.accepted;
+        // Wait only if no other lines are pending; otherwise the destination is stalled or busy.
+        let was_idle = state.written == state.accepted;
         state.bytes += line.text.len();
         state.accepted += 1;
         state.lines.push_back(line);
         self.0.queued.notify_one();
-        if is_alone && !state.budget.is_zero() {
+        if was_idle && !state.budget.is_zero() {
             let budget = state.budget;
             let mut state = self.0.wait_until_written(state, budget);
-            state.budget = state.budget.saturating_sub(began.elapsed());
+            state.budget = state.budget.saturating_sub(started.elapsed());
         }
     }
 
-    /// Waits until the lines so far are written, or until `deadline`.
+    /// Waits until all queued lines are written, or until `deadline`.
     pub(super) fn flush(&self, deadline: Instant) {
         let limit = deadline.saturating_duration_since(Instant::now());
         drop(self.0.wait_until_written(self.0.state.lock(), limit));
@@ -136,11 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stalled_destination_blocks_nobody_and_loses_only_counted_lines() {
+    fn a_stalled_destination_never_blocks_and_dropped_lines_are_counted() {
         let (writer, written) = mpsc::sync_channel(0);
         let (reporter, reported) = mpsc::channel();
         let write = move |line: &Line| writer.send(line.priority).unwrap();
-        let queue = Queue::start(write, move |count| reporter.send(count).unwrap()).unwrap();
+        let queue = LogQueue::start(write, move |count| reporter.send(count).unwrap()).unwrap();
         for priority in 0..10 {
             queue.push(Line { text: vec![0; QUEUE_BYTES / 4], priority });
         }
