@@ -1,4 +1,4 @@
-//! Opens connections: finds the addresses of a name, and races them (RFC 8305).
+//! Dials connections: resolves a name, and races its addresses (Happy Eyeballs, RFC 8305).
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -14,41 +14,42 @@ use crate::dns::lookup_host;
 use crate::socket::PlainStream;
 use crate::urls::{Address, Url};
 
-/// How long an address may be silent before the next one is tried beside it, as in Go.
+/// Delay before the next address is tried in parallel with a pending attempt, as in Go.
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
-/// A new pod's name may not exist yet; etcd waits as long for it.
-const NAME_PATIENCE: Duration = Duration::from_secs(30);
-const NAME_PAUSE: Duration = Duration::from_secs(1);
+/// How long to retry name resolution, because a new pod's name may not exist yet. etcd waits
+/// equally long.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
+const RESOLVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An [`Address`] whose name is looked up.
-pub enum Resolved {
+/// An [`Address`] after name resolution.
+pub enum ResolvedAddress {
     Tcp(Vec<SocketAddr>),
     Unix(String),
 }
 
-impl Resolved {
-    /// Only `/etc/resolv.conf` limits the time that this takes.
-    pub async fn of(address: &Address) -> io::Result<Resolved> {
+impl ResolvedAddress {
+    /// Resolves `address`. The only timeout is the one in `/etc/resolv.conf`.
+    pub async fn resolve(address: &Address) -> io::Result<ResolvedAddress> {
         Ok(match address {
-            Address::Tcp { host, port } => {
-                Resolved::Tcp(alternate(lookup_host(host, *port).await.map_err(io::Error::other)?))
-            }
-            Address::Unix(path) => Resolved::Unix(path.clone()),
+            Address::Tcp { host, port } => ResolvedAddress::Tcp(interleave_families(
+                lookup_host(host, *port).await.map_err(io::Error::other)?,
+            )),
+            Address::Unix(path) => ResolvedAddress::Unix(path.clone()),
         })
     }
 
-    /// Connects from `local`, an address of this machine. Without it, the system chooses. The
-    /// caller needs a time limit.
+    /// Connects from the source address `local`, or from one that the OS chooses. The caller must
+    /// apply a timeout.
     pub async fn connect(&self, local: Option<IpAddr>) -> io::Result<PlainStream> {
         match self {
-            Resolved::Tcp(addresses) => race(addresses, local).await.map(PlainStream::Tcp),
-            Resolved::Unix(path) => UnixStream::connect(path).await.map(PlainStream::Unix),
+            ResolvedAddress::Tcp(addresses) => race(addresses, local).await.map(PlainStream::Tcp),
+            ResolvedAddress::Unix(path) => UnixStream::connect(path).await.map(PlainStream::Unix),
         }
     }
 }
 
-/// Lets the families take turns, because a firewall may drop all packets of one.
-fn alternate(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+/// Interleaves IPv4 and IPv6 addresses, because a firewall may drop all packets of one family.
+fn interleave_families(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     for at in 1..addresses.len() {
         let is_ipv4 = addresses[at - 1].is_ipv4();
         if let Some(other) = addresses[at..].iter().position(|it| it.is_ipv4() != is_ipv4) {
@@ -71,7 +72,8 @@ async fn race(addresses: &[SocketAddr], local: Option<IpAddr>) -> io::Result<Tcp
         match timeout(FALLBACK_DELAY, attempts.next()).await {
             Ok(Some(Ok(stream))) => return Ok(stream),
             Ok(None) => return Err(failure),
-            // A refusal outranks other errors, which often only say that this machine has no IPv6.
+            // Prefer "connection refused" to other errors, which often only mean that this machine
+            // has no IPv6.
             Ok(Some(Err(error))) if failure.kind() != io::ErrorKind::ConnectionRefused => {
                 failure = error
             }
@@ -102,33 +104,33 @@ pub async fn are_same_urls(these: &[String], those: &[String]) -> bool {
         try_join_all(Vec::from_iter(each))
     };
     let both = try_join_all([covers(these, those), covers(those, these)]);
-    these.len() == those.len() && matches!(timeout(NAME_PATIENCE, both).await, Ok(Ok(_)))
+    these.len() == those.len() && matches!(timeout(RESOLVE_TIMEOUT, both).await, Ok(Ok(_)))
 }
 
 async fn is_same_url(this: String, that: String) -> bool {
     let (Ok(this), Ok(that)) = (Url::parse(&this), Url::parse(&that)) else { return false };
     match (&this.address, &that.address) {
         _ if this == that => true,
-        // `localhost` is the default, and so more likely a forgotten flag than another name.
+        // `localhost` is the default, so it more likely means a forgotten flag than an alias.
         _ if this.secure != that.secure || [this.host(), that.host()].contains(&"localhost") => {
             false
         }
         (Address::Tcp { host, port }, Address::Tcp { host: other, port: other_port })
             if port == other_port =>
         {
-            let (these, those) = tokio::join!(wait_for_name(host), wait_for_name(other));
+            let (these, those) = tokio::join!(resolve_with_retry(host), resolve_with_retry(other));
             these.iter().any(|address| those.contains(address))
         }
         _ => false,
     }
 }
 
-async fn wait_for_name(host: &str) -> Vec<SocketAddr> {
+async fn resolve_with_retry(host: &str) -> Vec<SocketAddr> {
     loop {
         match lookup_host(host, 0).await {
             Ok(addresses) => return addresses,
             Err(error) => tracing::warn!(host, %error, "failed to resolve URL Host"),
         }
-        sleep(NAME_PAUSE).await;
+        sleep(RESOLVE_RETRY_INTERVAL).await;
     }
 }

@@ -1,7 +1,8 @@
 //! Sockets: TCP or unix, plain or with TLS, behind one type.
 //!
 //! Listening sockets are bound before any runtime starts, and an accepted connection may move to
-//! another thread's runtime. So there are two types of each: with and without a runtime.
+//! another thread's runtime. So there are two types of each: one registered with a runtime, and one
+//! not.
 
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -18,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_rustls::TlsStream;
 
-use crate::dial::Resolved;
+use crate::dial::ResolvedAddress;
 use crate::urls::{self, Address};
 
 const LISTEN_BACKLOG: i32 = 1024;
@@ -30,7 +31,7 @@ pub struct SocketOptions {
     pub reuse_port: bool,
 }
 
-/// A bound socket that belongs to no runtime yet.
+/// A bound socket that is not registered with a runtime yet.
 #[derive(Debug)]
 pub enum Listener {
     Tcp(net::TcpListener),
@@ -43,7 +44,7 @@ pub struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // If this fails, the next process that listens there replaces the file.
+        // Best effort: the next process that listens on this path replaces the file.
         _ = fs::remove_file(&self.0);
     }
 }
@@ -61,7 +62,7 @@ impl Listener {
         }
     }
 
-    /// Moves the socket to the calling runtime.
+    /// Registers the socket with the current runtime.
     pub fn into_async(self) -> io::Result<AsyncListener> {
         Ok(match self {
             Listener::Tcp(listener) => AsyncListener::Tcp(TcpListener::from_std(listener)?),
@@ -76,7 +77,7 @@ impl Listener {
 /// machine without IPv6.
 fn bind_wildcard(address: SocketAddr, options: SocketOptions) -> io::Result<net::TcpListener> {
     bind_tcp((Ipv6Addr::UNSPECIFIED, address.port()).into(), options).or_else(|error| {
-        // Beside `0.0.0.0`, the flags may list one IPv6 address with the same port.
+        // The flags may list one IPv6 address with the same port in addition to `0.0.0.0`.
         if address.is_ipv6() && error.kind() == io::ErrorKind::AddrInUse {
             return Err(error);
         }
@@ -87,8 +88,8 @@ fn bind_wildcard(address: SocketAddr, options: SocketOptions) -> io::Result<net:
 fn bind_tcp(address: SocketAddr, options: SocketOptions) -> io::Result<net::TcpListener> {
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
-    // Otherwise a restarted server could not bind until the kernel has forgotten the old
-    // connections.
+    // Otherwise a restarted server could not bind until the kernel has released the old connections
+    // (TIME_WAIT).
     socket.set_reuse_address(true)?;
     if options.reuse_port {
         socket.set_reuse_port(true)?;
@@ -102,7 +103,7 @@ fn bind_tcp(address: SocketAddr, options: SocketOptions) -> io::Result<net::TcpL
     Ok(socket.into())
 }
 
-/// Binds a unix socket. As in etcd, a file that a killed process left is replaced.
+/// Binds a unix socket. As in etcd, a stale file left by a killed process is replaced.
 fn bind_unix(path: PathBuf) -> io::Result<Listener> {
     match fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -121,34 +122,36 @@ pub enum AsyncListener {
 }
 
 impl AsyncListener {
-    /// Accepts the next connection, without a runtime yet.
-    pub async fn accept(&self) -> io::Result<Accepted> {
+    /// Accepts the next connection, without registering it with a runtime.
+    pub async fn accept(&self) -> io::Result<AcceptedSocket> {
         Ok(match self {
-            AsyncListener::Tcp(listener) => Accepted::Tcp(listener.accept().await?.0.into_std()?),
+            AsyncListener::Tcp(listener) => {
+                AcceptedSocket::Tcp(listener.accept().await?.0.into_std()?)
+            }
             AsyncListener::Unix(listener, _) => {
-                Accepted::Unix(listener.accept().await?.0.into_std()?)
+                AcceptedSocket::Unix(listener.accept().await?.0.into_std()?)
             }
         })
     }
 }
 
-/// A connection that belongs to no runtime yet.
-pub enum Accepted {
+/// An accepted connection that is not registered with a runtime yet.
+pub enum AcceptedSocket {
     Tcp(net::TcpStream),
     Unix(unix::UnixStream),
 }
 
-impl Accepted {
-    /// Moves the connection to the calling runtime.
+impl AcceptedSocket {
+    /// Registers the connection with the current runtime.
     pub fn into_async(self) -> io::Result<PlainStream> {
         Ok(match self {
-            Accepted::Tcp(stream) => PlainStream::Tcp(TcpStream::from_std(stream)?),
-            Accepted::Unix(stream) => PlainStream::Unix(UnixStream::from_std(stream)?),
+            AcceptedSocket::Tcp(stream) => PlainStream::Tcp(TcpStream::from_std(stream)?),
+            AcceptedSocket::Unix(stream) => PlainStream::Unix(UnixStream::from_std(stream)?),
         })
     }
 }
 
-/// A connection without TLS, or the one below a TLS connection.
+/// A connection without TLS, or the transport under a TLS connection.
 #[derive(Debug)]
 pub enum PlainStream {
     Tcp(TcpStream),
@@ -156,9 +159,9 @@ pub enum PlainStream {
 }
 
 impl PlainStream {
-    /// Connects to `address`. The caller needs a time limit.
+    /// Connects to `address`. The caller must apply a timeout.
     pub async fn connect(address: &Address) -> io::Result<PlainStream> {
-        Resolved::of(address).await?.connect(None).await
+        ResolvedAddress::resolve(address).await?.connect(None).await
     }
 
     /// The TCP socket; `None` for a unix socket.
@@ -175,7 +178,7 @@ impl PlainStream {
             let mut byte = [MaybeUninit::new(0)];
             match socket.peek(&mut byte)? {
                 0 => Err(io::ErrorKind::UnexpectedEof.into()),
-                // The byte was initialised before the system may have written it.
+                // The byte was initialised above, whether or not the kernel has overwritten it.
                 _ => Ok(unsafe { byte[0].assume_init() }),
             }
         }
@@ -192,20 +195,20 @@ impl PlainStream {
     /// The other side's address; `None` for a unix socket.
     pub fn remote_address(&self) -> Option<SocketAddr> {
         let mut address = self.tcp()?.peer_addr().ok()?;
-        // A listener for both families sees IPv4 as ::ffff:a.b.c.d.
+        // A dual-stack listener sees IPv4 addresses as ::ffff:a.b.c.d.
         address.set_ip(address.ip().to_canonical());
         Some(address)
     }
 }
 
-/// A connection.
+/// A connection, with or without TLS.
 #[derive(Debug)]
 pub enum Stream {
     Plain(PlainStream),
     Secure(Box<TlsStream<PlainStream>>),
 }
 
-/// Implements reading and writing by passing calls on to the inner stream.
+/// Implements `AsyncRead` and `AsyncWrite` by delegating to the inner stream.
 macro_rules! delegate {
     ($type:ident { $($variant:ident)+ }) => {
         impl AsyncRead for $type {
@@ -268,11 +271,11 @@ delegate!(Stream { Plain Secure });
 /// What is known about the client of a connection. Plain HTTP requests carry it in their
 /// extensions.
 #[derive(Clone, Debug, Default)]
-pub struct Remote {
+pub struct RemoteInfo {
     /// Whether the connection is encrypted.
     pub secure: bool,
     /// The common name in the client's verified certificate, if there is one; never empty.
     pub common_name: Option<Arc<str>>,
-    /// `None` for a unix socket.
+    /// The client's address; `None` for a unix socket.
     pub address: Option<SocketAddr>,
 }

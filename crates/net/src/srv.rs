@@ -7,8 +7,8 @@ use std::fmt;
 
 use crate::dns::{self, DnsError};
 
-/// The DNS server (`address:port`) to use instead of the system's, for tests.
-const NAMESERVER: &str = "CORACLE_NAMESERVER";
+/// The environment variable that overrides the system's DNS server (`address:port`), for tests.
+const NAMESERVER_ENV: &str = "CORACLE_NAMESERVER";
 
 /// A member from an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,9 +26,12 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The members in the records of `domain`, those with https first.
-pub async fn clients(domain: &str, suffix: &str) -> Result<Vec<Endpoint>, DnsError> {
-    let nameserver = std::env::var(NAMESERVER).ok();
+/// Looks up the client endpoints in the SRV records of `domain`, https first.
+pub async fn lookup_client_endpoints(
+    domain: &str,
+    suffix: &str,
+) -> Result<Vec<Endpoint>, DnsError> {
+    let nameserver = std::env::var(NAMESERVER_ENV).ok();
     let mut endpoints = Vec::new();
     let mut failures = Vec::new();
     for (secure, service) in [(true, "etcd-client-ssl"), (false, "etcd-client")] {

@@ -19,7 +19,7 @@ pub struct Url {
 /// The address in a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// The host of an IPv6 address has no brackets here.
+    /// A host and port. An IPv6 host is stored without brackets.
     Tcp { host: String, port: u16 },
     /// The path of a socket, relative to the working directory unless it begins with `/`.
     Unix(String),
@@ -32,7 +32,7 @@ impl Address {
     }
 }
 
-/// What is wrong with a URL, which each variant contains.
+/// An invalid URL. Each variant contains the offending URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
     #[error("URL scheme must be http, https, unix, or unixs: {0}")]
@@ -97,9 +97,10 @@ impl Url {
         Ok(Address::Tcp { host: host.to_owned(), port })
     }
 
-    /// Parses a list of at least one URL, and sorts it as text.
+    /// Parses a list of at least one URL, and sorts the URLs as strings.
     pub fn parse_list(text: &str) -> Result<Vec<Url>, UrlError> {
-        let mut urls = text::addresses(text).map(Url::parse).collect::<Result<Vec<_>, _>>()?;
+        let mut urls =
+            text::split_addresses(text).map(Url::parse).collect::<Result<Vec<_>, _>>()?;
         if urls.is_empty() {
             urls.push(Url::parse(text)?);
         }
@@ -118,8 +119,9 @@ impl Url {
         }
     }
 
-    /// Whether every caller that reaches a listener on `other` also reaches one on this URL.
-    pub fn is_reached_like(&self, other: &Url) -> bool {
+    /// Whether every client that can reach a listener on `other` can also reach a listener on this
+    /// URL.
+    pub fn is_at_least_as_exposed_as(&self, other: &Url) -> bool {
         let address = |url: &Url| match &url.address {
             Address::Tcp { host, .. } if host == "localhost" => Some([127, 0, 0, 1].into()),
             Address::Tcp { host, .. } => host.parse::<IpAddr>().ok(),
@@ -140,11 +142,11 @@ impl Url {
         }
     }
 
-    /// The host for which certificates are made and checked.
+    /// The host name for which certificates are issued and verified.
     pub fn host(&self) -> &str {
         match &self.address {
             Address::Tcp { host, .. } => host.split('%').next().unwrap_or_default(),
-            // As in etcd's clients, the file's name without what looks like a port.
+            // As in etcd's clients, use the socket's file name without any port-like suffix.
             Address::Unix(path) => {
                 let name = path.rsplit('/').next().unwrap_or_default();
                 name.split(':').next().unwrap_or_default()
@@ -155,7 +157,7 @@ impl Url {
 
 /// Parses `name=URL,name=URL,…`; one name may have several URLs.
 pub fn parse_initial_cluster(text: &str) -> Result<Vec<(String, String)>, UrlError> {
-    text::addresses(text)
+    text::split_addresses(text)
         .map(|entry| {
             let (name, url) =
                 entry.split_once('=').ok_or_else(|| UrlError::NoName(entry.to_owned()))?;
@@ -183,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_read_and_written() {
+    fn urls_round_trip() {
         for text in [
             "http://localhost:2379",
             "https://10.0.0.1:1",

@@ -1,10 +1,10 @@
-//! Looks up names by the rules of Go's resolver, which `docs/network.md` lists.
+//! Resolves names by the rules of Go's resolver, which `docs/network.md` lists.
 //!
 //! The C library is not enough: it has no SRV records, returns one name for an address, and musl
-//! skips the search list for names with a dot. It is asked only on machines with other name
-//! services than the hosts file and DNS.
+//! skips the search list for names with a dot. It is used only on machines with name services other
+//! than the hosts file and DNS.
 //!
-//! Nothing is cached, because a pod's name gets another address with each restart.
+//! Nothing is cached, because a pod's name gets a new address with each restart.
 
 mod query;
 mod settings;
@@ -17,18 +17,18 @@ use futures_util::future::join_all;
 use simple_dns::TYPE;
 
 use self::query::Record;
-use self::settings::{Settings, has_other_services, hosts};
+use self::settings::{ResolverSettings, has_other_name_services, visit_hosts_file};
 
 /// One SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Srv {
+pub struct SrvRecord {
     pub priority: u16,
     pub weight: u16,
     pub port: u16,
     pub target: String,
 }
 
-/// Why no records were found, with Go's texts.
+/// A failed DNS lookup. The messages match Go's.
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     #[error("nameserver {0:?}: {1}")]
@@ -42,7 +42,7 @@ pub enum DnsError {
     Both(Box<[DnsError; 2]>),
 }
 
-/// The addresses of `host`, which may be an address itself, the preferred one first.
+/// Resolves `host`, which may be an IP literal, to its addresses in order of preference.
 pub async fn lookup_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, DnsError> {
     if let Some(address) = parse_address(host.trim_end_matches('.'), port) {
         return Ok(vec![address]);
@@ -50,19 +50,19 @@ pub async fn lookup_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, DnsEr
     if matches!(host, "" | "localhost" | "localhost.") {
         return Ok(vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]);
     }
-    if has_other_services()
+    if has_other_name_services()
         && let Ok(found) = tokio::net::lookup_host((host, port)).await
     {
         return Ok(found.collect());
     }
     let mut found = Vec::new();
-    hosts(|address, name| {
+    visit_hosts_file(|address, name| {
         if name.eq_ignore_ascii_case(host.trim_end_matches('.')) {
             found.extend(parse_address(address, port));
         }
     });
     if found.is_empty() {
-        let settings = Settings::read();
+        let settings = ResolverSettings::read();
         let kinds: &[TYPE] =
             if settings.options.no_aaaa { &[TYPE::A] } else { &[TYPE::A, TYPE::AAAA] };
         for record in search(&settings, host, kinds).await? {
@@ -71,12 +71,12 @@ pub async fn lookup_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, DnsEr
             }
         }
     }
-    found.sort_by_key(|address| rank(address.ip()));
+    found.sort_by_key(|address| precedence(address.ip()));
     Ok(found)
 }
 
-/// The order of RFC 6724's precedences.
-fn rank(address: IpAddr) -> u8 {
+/// Sort key that follows RFC 6724's address precedence.
+fn precedence(address: IpAddr) -> u8 {
     match address {
         IpAddr::V6(address) if address.is_unique_local() => 2,
         IpAddr::V6(_) => 0,
@@ -84,23 +84,23 @@ fn rank(address: IpAddr) -> u8 {
     }
 }
 
-/// All names of `address`, without their final dots.
+/// Reverse lookup: all names of `address`, without their trailing dots.
 pub(crate) async fn lookup_names(address: IpAddr) -> Vec<String> {
     let mut names = Vec::new();
-    hosts(|listed, name| {
+    visit_hosts_file(|listed, name| {
         if parse_address(listed, 0).is_some_and(|listed| listed.ip() == address) {
             names.push(name.to_owned());
         }
     });
     if names.is_empty() {
-        let records = search(&Settings::read(), &reverse_name(address), &[TYPE::PTR]).await;
+        let records = search(&ResolverSettings::read(), &reverse_name(address), &[TYPE::PTR]).await;
         for record in records.unwrap_or_default() {
             if let Record::Name(name) = record {
                 names.push(name);
             }
         }
     }
-    if names.is_empty() && has_other_services() {
+    if names.is_empty() && has_other_name_services() {
         let name = tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&address)).await;
         names.extend(name.ok().and_then(Result::ok));
     }
@@ -120,9 +120,9 @@ fn reverse_name(address: IpAddr) -> String {
 }
 
 /// The SRV records of `name`, sorted by priority and weight. `server` is `address:port`; without it
-/// the servers in `/etc/resolv.conf` are asked.
-pub async fn lookup_srv(name: &str, server: Option<&str>) -> Result<Vec<Srv>, DnsError> {
-    let mut settings = Settings::read();
+/// the servers in `/etc/resolv.conf` are queried.
+pub async fn lookup_srv(name: &str, server: Option<&str>) -> Result<Vec<SrvRecord>, DnsError> {
+    let mut settings = ResolverSettings::read();
     if let Some(server) = server {
         settings.servers =
             vec![server.parse().map_err(|error| DnsError::Nameserver(server.to_owned(), error))?];
@@ -137,8 +137,12 @@ pub async fn lookup_srv(name: &str, server: Option<&str>) -> Result<Vec<Srv>, Dn
     Ok(found)
 }
 
-/// The records of the first completion of `name` that has any.
-async fn search(settings: &Settings, name: &str, kinds: &[TYPE]) -> Result<Vec<Record>, DnsError> {
+/// Queries `name` with each search domain in turn, and returns the first records found.
+async fn search(
+    settings: &ResolverSettings,
+    name: &str,
+    kinds: &[TYPE],
+) -> Result<Vec<Record>, DnsError> {
     let mut failure = DnsError::InvalidName(name.to_owned());
     let at_once = if settings.options.single_request || settings.options.single_request_reopen {
         1
@@ -148,10 +152,10 @@ async fn search(settings: &Settings, name: &str, kinds: &[TYPE]) -> Result<Vec<R
     for candidate in settings.candidates(name) {
         let mut records = Vec::new();
         for kinds in kinds.chunks(at_once) {
-            for answer in
-                join_all(kinds.iter().map(|kind| query::ask(settings, &candidate, *kind))).await
+            for result in
+                join_all(kinds.iter().map(|kind| query::resolve(settings, &candidate, *kind))).await
             {
-                match answer {
+                match result {
                     Ok(found) => records.extend(found),
                     Err((server, cause)) => {
                         failure = DnsError::Lookup { name: name.to_owned(), server, cause }
@@ -173,7 +177,7 @@ pub(crate) fn parse_address(text: &str, port: u16) -> Option<SocketAddr> {
     };
     let zone = zone.strip_prefix("25").filter(|rest| !rest.is_empty()).unwrap_or(zone);
     let name = CString::new(zone).ok()?;
-    // SAFETY: `name` ends with a zero and outlives the call.
+    // SAFETY: `name` is NUL-terminated and outlives the call.
     let scope = match unsafe { libc::if_nametoindex(name.as_ptr()) } {
         0 => zone.parse().ok()?,
         index => index,

@@ -1,4 +1,5 @@
-//! Asks the name servers one question, over UDP, and over TCP if the answer is too long.
+//! Sends one query to the name servers over UDP, and falls back to TCP if the response is
+//! truncated.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,31 +11,32 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use super::Srv;
-use super::settings::Settings;
+use super::SrvRecord;
+use super::settings::ResolverSettings;
 use crate::tls::go_system_error_text;
 
 const MAX_DATAGRAM: usize = 4096;
 const HEADER_BYTES: usize = 12;
-/// The record after a question that allows datagrams of 1,232 bytes (RFC 6891).
+/// The EDNS OPT record that follows the question and allows datagrams of 1,232 bytes (RFC 6891).
 const EDNS: [u8; 11] = [0, 0, 41, 0x04, 0xd0, 0, 0, 0, 0, 0, 0];
-/// A flag in the header's third byte.
+/// The TC (truncated) flag in the header's third byte.
 const TRUNCATED: u8 = 2;
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Record {
     Address(IpAddr),
     Name(String),
-    Srv(Srv),
+    Srv(SrvRecord),
 }
 
-/// At least one record, or the last server that was asked and Go's text for its failure.
-pub(super) async fn ask(
-    settings: &Settings,
+/// Queries the name servers in turn. Returns at least one record, or the last server queried and
+/// Go's error message for its failure.
+pub(super) async fn resolve(
+    settings: &ResolverSettings,
     name: &str,
     kind: TYPE,
 ) -> Result<Vec<Record>, (SocketAddr, String)> {
-    let Settings { servers, options, .. } = settings;
+    let ResolverSettings { servers, options, .. } = settings;
     let limit = Duration::from_secs(options.timeout.max(1).into());
     let mut failure = (servers[0], String::new());
     for &server in (0..options.attempts.max(1)).flat_map(|_| servers) {
@@ -58,47 +60,43 @@ async fn exchange(
 ) -> io::Result<Vec<Record>> {
     let question = question(name, kind)?;
     if !only_tcp {
-        let answer = by_datagram(&question, false, server).await?;
-        if answer[2] & TRUNCATED == 0 {
-            return records(&answer, kind);
+        let response = query_udp(&question, false, server).await?;
+        if response[2] & TRUNCATED == 0 {
+            return parse_records(&response, kind);
         }
     }
     // A firewall may allow only UDP, and an old server only short datagrams, so both are tried.
     tokio::select! {
-        Ok(answer) = by_stream(&question, server) => records(&answer, kind),
+        Ok(response) = query_tcp(&question, server) => parse_records(&response, kind),
         Some(found) = async {
-            let answer = by_datagram(&question, true, server).await.ok()?;
-            records(&answer, kind).ok().filter(|it| !it.is_empty() && answer[2] & TRUNCATED == 0)
+            let response = query_udp(&question, true, server).await.ok()?;
+            parse_records(&response, kind).ok().filter(|it| !it.is_empty() && response[2] & TRUNCATED == 0)
         }, if !only_tcp => Ok(found),
         else => Err(io::Error::other("no response over TCP")),
     }
 }
 
-async fn by_stream(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+async fn query_tcp(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     stream.write_all(&[&(question.len() as u16).to_be_bytes()[..], question].concat()).await?;
-    let mut answer = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut answer).await?;
-    Ok(answer)
+    let mut response = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut response).await?;
+    Ok(response)
 }
 
-async fn by_datagram(
-    question: &[u8],
-    may_be_long: bool,
-    server: SocketAddr,
-) -> io::Result<Vec<u8>> {
+async fn query_udp(question: &[u8], use_edns: bool, server: SocketAddr) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
     socket.connect(server).await?;
-    let mut extended = [question, if may_be_long { &EDNS } else { &[] }].concat();
-    // The number of additional records.
-    extended[HEADER_BYTES - 1] = may_be_long.into();
+    let mut extended = [question, if use_edns { &EDNS } else { &[] }].concat();
+    // Set the number of additional records.
+    extended[HEADER_BYTES - 1] = use_edns.into();
     socket.send(&extended).await?;
     loop {
-        let mut answer = Vec::with_capacity(MAX_DATAGRAM);
-        socket.recv_buf(&mut answer).await?;
-        // Another datagram may be forged.
-        if is_answer_to(question, &answer) {
-            return Ok(answer);
+        let mut response = Vec::with_capacity(MAX_DATAGRAM);
+        socket.recv_buf(&mut response).await?;
+        // Ignore datagrams that do not match the query; they may be spoofed.
+        if is_response_to(question, &response) {
+            return Ok(response);
         }
     }
 }
@@ -115,17 +113,18 @@ fn question(name: &str, kind: TYPE) -> io::Result<Vec<u8>> {
     packet.build_bytes_vec().map_err(io::Error::other)
 }
 
-/// Whether `answer` repeats the ID and the question.
-fn is_answer_to(question: &[u8], answer: &[u8]) -> bool {
-    let repeated = answer.get(HEADER_BYTES..question.len());
-    answer.starts_with(&question[..2])
+/// Whether `response` has the same ID and question as the query.
+fn is_response_to(question: &[u8], response: &[u8]) -> bool {
+    let repeated = response.get(HEADER_BYTES..question.len());
+    response.starts_with(&question[..2])
         && repeated.is_some_and(|it| it.eq_ignore_ascii_case(&question[HEADER_BYTES..]))
 }
 
-/// None if the name has none. Fails if another server may know more.
-fn records(answer: &[u8], kind: TYPE) -> io::Result<Vec<Record>> {
+/// Parses the records of a response; empty if the name has none. Fails if another server should be
+/// tried.
+fn parse_records(response: &[u8], kind: TYPE) -> io::Result<Vec<Record>> {
     let packet =
-        Packet::parse(answer).map_err(|_| io::Error::other("cannot unmarshal DNS message"))?;
+        Packet::parse(response).map_err(|_| io::Error::other("cannot unmarshal DNS message"))?;
     let is_final = packet.has_flags(PacketFlag::AUTHORITATIVE_ANSWER)
         || packet.has_flags(PacketFlag::RECURSION_AVAILABLE);
     match packet.rcode() {
@@ -140,7 +139,7 @@ fn records(answer: &[u8], kind: TYPE) -> io::Result<Vec<Record>> {
         (RData::PTR(it), TYPE::PTR) => Some(Record::Name(it.0.to_string())),
         (RData::SRV(it), TYPE::SRV) => {
             let target = format!("{}.", it.target);
-            Some(Record::Srv(Srv {
+            Some(Record::Srv(SrvRecord {
                 priority: it.priority,
                 weight: it.weight,
                 port: it.port,
@@ -156,8 +155,8 @@ fn records(answer: &[u8], kind: TYPE) -> io::Result<Vec<Record>> {
 mod tests {
     use super::*;
 
-    /// An answer with one record, whose owner is a pointer to the name in the question.
-    fn answer(question: &[u8], target: &[u8]) -> Vec<u8> {
+    /// Builds a response with one record, whose owner is a pointer to the name in the question.
+    fn response(question: &[u8], target: &[u8]) -> Vec<u8> {
         let mut message = question.to_vec();
         message[2] |= 0x80;
         message[7] = 1;
@@ -172,30 +171,38 @@ mod tests {
     fn records_are_read() {
         let question = question("_etcd-server._tcp.example.com", TYPE::SRV).unwrap();
         // "infra0" and a pointer to "example.com" in the question.
-        let found = records(&answer(&question, b"\x06infra0\xc0\x1e"), TYPE::SRV).unwrap();
-        let expected =
-            Srv { priority: 1, weight: 2, port: 2380, target: "infra0.example.com.".to_owned() };
+        let found = parse_records(&response(&question, b"\x06infra0\xc0\x1e"), TYPE::SRV).unwrap();
+        let expected = SrvRecord {
+            priority: 1,
+            weight: 2,
+            port: 2380,
+            target: "infra0.example.com.".to_owned(),
+        };
         assert_eq!(found, [Record::Srv(expected)]);
     }
 
     #[test]
     fn invalid_responses_cause_no_panic() {
         let question = question("a.b", TYPE::SRV).unwrap();
-        let mut whole = answer(&question, b"\x01c\x00");
+        let mut whole = response(&question, b"\x01c\x00");
         for at in 0..whole.len() {
-            assert!(records(&whole[..at], TYPE::SRV).is_err(), "{at}");
+            assert!(parse_records(&whole[..at], TYPE::SRV).is_err(), "{at}");
             for byte in 0..=255 {
                 let changed = [&whole[..at], &[byte], &whole[at + 1..]].concat();
-                assert!(records(&changed, TYPE::SRV).unwrap_or_default().len() <= 1);
+                assert!(parse_records(&changed, TYPE::SRV).unwrap_or_default().len() <= 1);
             }
         }
         // A name that points to itself.
         assert!(
-            records(&answer(&question, &[0xc0, (question.len() + 18) as u8]), TYPE::SRV).is_err()
+            parse_records(&response(&question, &[0xc0, (question.len() + 18) as u8]), TYPE::SRV)
+                .is_err()
         );
         whole[3] |= 3;
-        assert!(is_answer_to(&question, &whole) && records(&whole, TYPE::SRV).unwrap().is_empty());
+        assert!(
+            is_response_to(&question, &whole)
+                && parse_records(&whole, TYPE::SRV).unwrap().is_empty()
+        );
         whole[0] ^= 1;
-        assert!(!is_answer_to(&question, &whole));
+        assert!(!is_response_to(&question, &whole));
     }
 }

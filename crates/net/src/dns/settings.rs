@@ -1,5 +1,5 @@
-//! The machine's files about names. They are read for each lookup, because they change while a
-//! member runs.
+//! The system's resolver configuration files. They are read for each lookup, because they can
+//! change while a member runs.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -9,20 +9,20 @@ const PORT: u16 = 53;
 const MAX_SERVERS: usize = 3;
 const MAX_NAME_BYTES: usize = 253;
 
-/// `/etc/resolv.conf`.
-pub(super) struct Settings {
-    /// At least one.
+/// The resolver settings from `/etc/resolv.conf`.
+pub(super) struct ResolverSettings {
+    /// The name servers; never empty.
     pub(super) servers: Vec<SocketAddr>,
     pub(super) options: resolv_conf::Config,
     search: Vec<String>,
 }
 
-impl Settings {
-    pub(super) fn read() -> Settings {
-        Settings::parse(&read("/etc/resolv.conf"), &crate::host_name())
+impl ResolverSettings {
+    pub(super) fn read() -> ResolverSettings {
+        ResolverSettings::parse(&read("/etc/resolv.conf"), &crate::host_name())
     }
 
-    fn parse(text: &str, host_name: &str) -> Settings {
+    fn parse(text: &str, host_name: &str) -> ResolverSettings {
         // The parser skips the rest of a line after an unknown option.
         let lines = text.lines().flat_map(|line| match line.trim_start().strip_prefix("options") {
             Some(options) => {
@@ -48,10 +48,11 @@ impl Settings {
         if search.is_empty() {
             search.extend(host_name.split_once('.').map(|(_, domain)| domain.to_owned()));
         }
-        Settings { servers, options, search }
+        ResolverSettings { servers, options, search }
     }
 
-    /// The names to ask for, in order and without their final dots.
+    /// The names to query for `name` according to the search list, in order and without trailing
+    /// dots.
     pub(super) fn candidates(&self, name: &str) -> Vec<String> {
         let mut names: Vec<_> = self
             .search
@@ -74,7 +75,7 @@ impl Settings {
 }
 
 /// Calls `visit` with the address and the name, for each name in `/etc/hosts`.
-pub(super) fn hosts(mut visit: impl FnMut(&str, &str)) {
+pub(super) fn visit_hosts_file(mut visit: impl FnMut(&str, &str)) {
     for line in read("/etc/hosts").lines() {
         let mut words = words(line);
         let Some(address) = words.next() else { continue };
@@ -83,7 +84,7 @@ pub(super) fn hosts(mut visit: impl FnMut(&str, &str)) {
 }
 
 /// Whether the C library has sources of names besides the hosts file and DNS, such as mDNS or LDAP.
-pub(super) fn has_other_services() -> bool {
+pub(super) fn has_other_name_services() -> bool {
     let is_listed = || {
         let file = read("/etc/nsswitch.conf");
         let mut services =
@@ -97,7 +98,7 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split('#').next().unwrap_or_default().split_whitespace()
 }
 
-/// A missing file counts as empty.
+/// Reads a file, treating a missing file as empty.
 fn read(path: &str) -> String {
     String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
 }
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_completed_in_gos_order() {
+    fn search_domains_are_tried_in_gos_order() {
         for (file, name, expected) in [
             ("search x y.", "a", "a.x a.y a"),
             ("search x .", "a.b", "a.b a.b.x"),
@@ -118,7 +119,7 @@ mod tests {
             ("search x", "a..b", ""),
         ] {
             assert_eq!(
-                Settings::parse(file, "host.example").candidates(name).join(" "),
+                ResolverSettings::parse(file, "host.example").candidates(name).join(" "),
                 expected,
                 "{file}"
             );

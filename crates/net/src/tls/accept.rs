@@ -9,71 +9,76 @@ use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
 use super::files::{certificates, identity};
-use super::policy::Policy;
-use super::reload::{Contents, Reloaded};
-use super::verify::{self, Allowed, ClientVerifier, Revoked};
-use super::x509::{Authorities, Certificate};
-use crate::socket::Remote;
+use super::policy::TlsPolicy;
+use super::reload::{FileContents, Reloadable};
+use super::verify::{self, AllowedNames, ClientVerifier, CrlFile};
+use super::x509::{Certificate, TrustStore};
+use crate::socket::RemoteInfo;
 use crate::socket::{PlainStream, Stream};
 use crate::tls::SetupError;
 use crate::tls::TlsFlags;
 
-/// Which callers an acceptor serves.
+/// Whether an acceptor serves clients or peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
-    /// The protocol is negotiated: HTTP/2 or HTTP/1.1.
+pub enum ListenerKind {
+    /// Client connections. ALPN negotiates HTTP/2 or HTTP/1.1.
     Clients,
-    /// There is one protocol, and a peer's address must match its certificate.
+    /// Peer connections. There is only one protocol, and a peer's address must match its
+    /// certificate.
     Peers,
 }
 
 /// Performs the server's side of handshakes.
 #[derive(Debug)]
 pub struct Acceptor {
-    config: Reloaded<Arc<ServerConfig>>,
-    revoked: Option<Arc<Revoked>>,
+    config: Reloadable<Arc<ServerConfig>>,
+    crl: Option<Arc<CrlFile>>,
     checks_address: bool,
     /// Whether a certificate's common name identifies a user: only with `client-cert-auth`.
-    names_users: bool,
+    uses_cn_as_user: bool,
 }
 
 impl Acceptor {
-    /// An acceptor with the flags of one side; the error says what is wrong with them or their
-    /// files.
-    pub fn new(files: &TlsFlags, side: Side, policy: &Policy) -> Result<Acceptor, SetupError> {
+    /// Creates an acceptor from the client or peer TLS flags. Fails if the flags or their files are
+    /// invalid.
+    pub fn new(
+        files: &TlsFlags,
+        side: ListenerKind,
+        policy: &TlsPolicy,
+    ) -> Result<Acceptor, SetupError> {
         if files.cert_file.is_empty() || files.key_file.is_empty() {
             return Err(SetupError::Flags(format!(
                 "KeyFile and CertFile must both be present[key: {}, cert: {}]",
                 files.key_file, files.cert_file
             )));
         }
-        check_allowed(files).map_err(SetupError::Flags)?;
+        check_allowed_names(files).map_err(SetupError::Flags)?;
         let mut paths = vec![files.cert_file.clone(), files.key_file.clone()];
         if !files.trusted_ca_file.is_empty() {
             paths.push(files.trusted_ca_file.clone());
         }
-        let checks_address = side == Side::Peers && !files.skip_client_san_verification;
-        let revoked = match files.crl_file.as_str() {
+        let checks_address = side == ListenerKind::Peers && !files.skip_client_san_verification;
+        let crl = match files.crl_file.as_str() {
             "" => None,
-            path => Some(Arc::new(Revoked::new(path))),
+            path => Some(Arc::new(CrlFile::new(path))),
         };
         let make = {
-            let (files, policy, revoked) = (files.clone(), policy.clone(), revoked.clone());
-            move |contents: &Contents| {
-                server_config(contents, &files, side, &policy, revoked.clone()).map(Arc::new)
+            let (files, policy, crl) = (files.clone(), policy.clone(), crl.clone());
+            move |contents: &FileContents| {
+                server_config(contents, &files, side, &policy, crl.clone()).map(Arc::new)
             }
         };
-        let config = Reloaded::load(paths, make).map_err(SetupError::File)?;
-        Ok(Acceptor { config, revoked, checks_address, names_users: files.client_cert_auth })
+        let config = Reloadable::load(paths, make).map_err(SetupError::File)?;
+        Ok(Acceptor { config, crl, checks_address, uses_cn_as_user: files.client_cert_auth })
     }
 
-    /// Performs a handshake. It may take as long as the client wants, so the caller needs a time
-    /// limit.
-    pub async fn accept(&self, stream: PlainStream) -> io::Result<(Stream, Remote)> {
+    /// Performs a handshake. The client can stall it indefinitely, so the caller must apply a
+    /// timeout.
+    pub async fn accept(&self, stream: PlainStream) -> io::Result<(Stream, RemoteInfo)> {
         let address = stream.remote_address();
         let config = self.config.current().await?;
-        if let Some(revoked) = &self.revoked {
-            revoked.refresh().await?;
+        if let Some(crl) = &self.crl {
+            crl.refresh().await?;
         }
         let stream = TlsAcceptor::from(config).accept(stream).await?;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -83,18 +88,18 @@ impl Acceptor {
                 let checked = verify::check_address(certificate, address.ip()).await;
                 checked.map_err(io::Error::other)?;
             }
-            if self.names_users {
+            if self.uses_cn_as_user {
                 let parsed = Certificate::parse(certificate).map_err(io::Error::other)?;
                 common_name = parsed.common_name.map(Arc::from);
             }
         }
         let stream = Stream::Secure(Box::new(TlsStream::Server(stream)));
-        Ok((stream, Remote { secure: true, common_name, address: None }))
+        Ok((stream, RemoteInfo { secure: true, common_name, address: None }))
     }
 }
 
-/// As in etcd, only one of the two lists may be set.
-pub(super) fn check_allowed(files: &TlsFlags) -> Result<(), String> {
+/// Checks that at most one of the allowed-CN and allowed-hostname lists is set, as in etcd.
+pub(super) fn check_allowed_names(files: &TlsFlags) -> Result<(), String> {
     if files.allowed_cns.is_empty() || files.allowed_hostnames.is_empty() {
         return Ok(());
     }
@@ -104,55 +109,58 @@ pub(super) fn check_allowed(files: &TlsFlags) -> Result<(), String> {
     ))
 }
 
-pub(super) fn allowed(files: &TlsFlags) -> Allowed {
-    Allowed { common_names: files.allowed_cns.clone(), host_names: files.allowed_hostnames.clone() }
+pub(super) fn allowed(files: &TlsFlags) -> AllowedNames {
+    AllowedNames {
+        common_names: files.allowed_cns.clone(),
+        host_names: files.allowed_hostnames.clone(),
+    }
 }
 
-/// A server configuration from the contents of the certificate, the key and, if there is a third,
-/// the authorities.
+/// Builds a server configuration from the contents of the certificate file, the key file and,
+/// optionally, the CA file.
 fn server_config(
-    contents: &Contents,
+    contents: &FileContents,
     files: &TlsFlags,
-    side: Side,
-    policy: &Policy,
-    revoked: Option<Arc<Revoked>>,
+    side: ListenerKind,
+    policy: &TlsPolicy,
+    crl: Option<Arc<CrlFile>>,
 ) -> Result<ServerConfig, String> {
     let builder = ServerConfig::builder_with_provider(policy.provider.clone())
         .with_protocol_versions(&policy.versions)
         .map_err(|error| error.to_string())?;
-    // As in etcd, a file of authorities is enough to require client certificates.
-    let demands = files.client_cert_auth || contents.len() > 2;
-    let builder = if demands {
+    // As in etcd, a CA file alone is enough to require client certificates (mTLS).
+    let requires_client_cert = files.client_cert_auth || contents.len() > 2;
+    let builder = if requires_client_cert {
         let trusted = match contents.get(2) {
             Some(content) => certificates(content)?,
             None => native_certificates()?,
         };
         let algorithms = policy.provider.signature_verification_algorithms;
-        let authorities = Authorities::new(trusted);
-        let (names, allowed) = (authorities.names(), allowed(files));
+        let trust_store = TrustStore::new(trusted);
+        let (names, allowed) = (trust_store.names(), allowed(files));
         if names.is_empty() {
             return Err("none of the trusted certificates can be read".to_owned());
         }
-        let verifier = ClientVerifier { authorities, names, allowed, revoked, algorithms };
+        let verifier = ClientVerifier { trust_store, names, allowed, revoked: crl, algorithms };
         builder.with_client_cert_verifier(Arc::new(verifier))
     } else {
         builder.with_no_client_auth()
     };
     let [chain, key, ..] = &contents[..] else { return Err("no certificate".to_owned()) };
     let mut config = builder.with_cert_resolver(Arc::new(identity(chain, key, policy)?));
-    if side == Side::Clients {
+    if side == ListenerKind::Clients {
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     }
-    if demands {
-        // Without resumption, because a resumed session would accept a certificate that was revoked
-        // meanwhile.
+    if requires_client_cert {
+        // Disable session resumption, because a resumed session would accept a certificate that has
+        // since been revoked.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
     Ok(config)
 }
 
-/// The authorities that this machine trusts.
+/// The CA certificates in this machine's trust store.
 pub(super) fn native_certificates() -> Result<Vec<CertificateDer<'static>>, String> {
     let loaded = rustls_native_certs::load_native_certs();
     if loaded.certs.is_empty() {

@@ -7,44 +7,44 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use super::accept::{allowed, check_allowed, native_certificates};
+use super::accept::{allowed, check_allowed_names, native_certificates};
 use super::files;
 use super::go_error_text;
-use super::policy::Policy;
-use super::reload::{Contents, Reloaded};
-use super::verify::{Allowed, Chains, ServerVerifier};
-use super::x509::Authorities;
+use super::policy::TlsPolicy;
+use super::reload::{FileContents, Reloadable};
+use super::verify::{AllowedNames, ServerTrust, ServerVerifier};
+use super::x509::TrustStore;
 use crate::socket::{PlainStream, Stream};
 use crate::tls::SetupError;
 use crate::tls::TlsFlags;
 
-/// The client's certificate, and the authorities that it trusts. Paths that are not set are empty.
+/// The client's certificate, and the CAs that it trusts. Paths that are not set are empty.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     pub cert_file: String,
     pub key_file: String,
-    /// If empty, the machine's own authorities are trusted.
+    /// The CA file. If empty, the system's trust store is used.
     pub trusted_ca_file: String,
     /// Accepts any certificate of the server.
     pub skip_verify: bool,
-    /// The protocol to negotiate, if any.
+    /// The protocol to negotiate with ALPN, if any.
     pub protocol: Option<&'static str>,
 }
 
 /// Performs the client's side of handshakes.
 #[derive(Debug)]
 pub struct Connector {
-    config: Reloaded<Arc<ClientConfig>>,
+    config: Reloadable<Arc<ClientConfig>>,
 }
 
 impl Connector {
     /// A connector without restrictions on the server's names.
-    pub fn new(identity: Identity, policy: &Policy) -> Result<Connector, SetupError> {
-        Connector::with(identity, Allowed::default(), policy)
+    pub fn new(identity: Identity, policy: &TlsPolicy) -> Result<Connector, SetupError> {
+        Connector::with_allowed_names(identity, AllowedNames::default(), policy)
     }
 
-    /// A member's connector to its peers.
-    pub fn to_peers(files: &TlsFlags, policy: &Policy) -> Result<Connector, SetupError> {
+    /// Creates the connector with which a member dials its peers.
+    pub fn to_peers(files: &TlsFlags, policy: &TlsPolicy) -> Result<Connector, SetupError> {
         if files.client_cert_file.is_empty() != files.client_key_file.is_empty() {
             return Err(SetupError::Flags(format!(
                 "ClientKeyFile and ClientCertFile must both be present or both absent: key: {}, \
@@ -52,7 +52,7 @@ impl Connector {
                 files.client_key_file, files.client_cert_file
             )));
         }
-        check_allowed(files).map_err(SetupError::Flags)?;
+        check_allowed_names(files).map_err(SetupError::Flags)?;
         let (cert_file, key_file) = match files.client_cert_file.as_str() {
             "" => (files.cert_file.clone(), files.key_file.clone()),
             _ => (files.client_cert_file.clone(), files.client_key_file.clone()),
@@ -64,13 +64,13 @@ impl Connector {
             skip_verify: files.auto,
             protocol: None,
         };
-        Connector::with(identity, allowed(files), policy)
+        Connector::with_allowed_names(identity, allowed(files), policy)
     }
 
-    fn with(
+    fn with_allowed_names(
         identity: Identity,
-        allowed: Allowed,
-        policy: &Policy,
+        allowed: AllowedNames,
+        policy: &TlsPolicy,
     ) -> Result<Connector, SetupError> {
         let mut paths = Vec::new();
         if !identity.cert_file.is_empty() {
@@ -80,25 +80,25 @@ impl Connector {
             paths.push(identity.trusted_ca_file.clone());
         }
         let policy = policy.clone();
-        let make = move |contents: &Contents| {
+        let make = move |contents: &FileContents| {
             client_config(contents, &identity, &allowed, &policy).map(Arc::new)
         };
-        Ok(Connector { config: Reloaded::load(paths, make).map_err(SetupError::File)? })
+        Ok(Connector { config: Reloadable::load(paths, make).map_err(SetupError::File)? })
     }
 
-    /// Performs a handshake with the server at `host`. The caller needs a time limit.
+    /// Performs a handshake with the server at `host`. The caller must apply a timeout.
     pub async fn connect(&self, stream: PlainStream, host: &str) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.config.current().await?);
         let connected = connector.connect(name, stream).await;
-        let stream =
-            connected.map_err(|error| io::Error::new(kind_of(&error), go_error_text(&error)))?;
+        let stream = connected
+            .map_err(|error| io::Error::new(handshake_error_kind(&error), go_error_text(&error)))?;
         Ok(Stream::Secure(Box::new(TlsStream::Client(stream))))
     }
 }
 
-/// The kind of a handshake's error: `Unsupported` if the server rejects the protocol (ALPN).
-fn kind_of(error: &io::Error) -> io::ErrorKind {
+/// The `ErrorKind` of a handshake error: `Unsupported` if the server rejects the protocol (ALPN).
+fn handshake_error_kind(error: &io::Error) -> io::ErrorKind {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
             io::ErrorKind::Unsupported
@@ -107,27 +107,27 @@ fn kind_of(error: &io::Error) -> io::ErrorKind {
     }
 }
 
-/// A client configuration from the contents of the certificate and key, if there are any, and then
-/// of the authorities, if there are any.
+/// Builds a client configuration from the contents of the certificate and key files, if set,
+/// followed by those of the CA file, if set.
 fn client_config(
-    contents: &Contents,
+    contents: &FileContents,
     identity: &Identity,
-    allowed: &Allowed,
-    policy: &Policy,
+    allowed: &AllowedNames,
+    policy: &TlsPolicy,
 ) -> Result<ClientConfig, String> {
-    let own = if identity.cert_file.is_empty() { 0 } else { 2 };
-    let trusted = match contents.get(own) {
+    let identity_files = if identity.cert_file.is_empty() { 0 } else { 2 };
+    let trusted = match contents.get(identity_files) {
         _ if identity.skip_verify => Ok(Vec::new()),
         Some(content) => Ok(files::certificates(content)?),
-        // This may fail, because a member that never dials with TLS must start even on a machine
-        // without authorities.
+        // A failure is deferred, because a member that never dials with TLS must start even on a
+        // machine without CA certificates.
         None => native_certificates(),
     };
     let algorithms = policy.provider.signature_verification_algorithms;
     let chains = match trusted {
-        _ if identity.skip_verify => Chains::Any,
-        Ok(trusted) => Chains::Verified(Authorities::new(trusted)),
-        Err(reason) => Chains::None(reason),
+        _ if identity.skip_verify => ServerTrust::Any,
+        Ok(trusted) => ServerTrust::Verified(TrustStore::new(trusted)),
+        Err(reason) => ServerTrust::None(reason),
     };
     let verifier = ServerVerifier { chains, allowed: allowed.clone(), algorithms };
     let builder = ClientConfig::builder_with_provider(policy.provider.clone())
@@ -135,7 +135,7 @@ fn client_config(
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let mut config = match &contents[..own] {
+    let mut config = match &contents[..identity_files] {
         [chain, key] => {
             builder.with_client_cert_resolver(Arc::new(files::identity(chain, key, policy)?))
         }

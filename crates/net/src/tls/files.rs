@@ -6,19 +6,19 @@ use tokio_rustls::rustls::SignatureScheme;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
-use super::policy::Policy;
+use super::policy::TlsPolicy;
 use super::x509::{Certificate, public_key};
 use super::{aws_lc, pem};
 
-/// The first bytes of DER: a sequence whose length takes two bytes.
-const DER: &[u8] = &[0x30, 0x82];
+/// The first bytes of a DER file: a SEQUENCE with a two-byte length.
+const DER_PREFIX: &[u8] = &[0x30, 0x82];
 
 /// All certificates in a file, under any label; fails if there are none.
 pub(super) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     select(file, |block| block.label == "CERTIFICATE" || Certificate::parse(&block.der).is_ok())
 }
 
-/// The certificates to present. As in Go, blocks with other labels are not among them.
+/// The certificate chain to present. As in Go, PEM blocks with other labels are skipped.
 pub(super) fn chain(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     select(file, |block| block.label == "CERTIFICATE")
 }
@@ -27,7 +27,7 @@ fn select(
     file: &[u8],
     is_wanted: fn(&pem::Block) -> bool,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
-    if file.starts_with(DER) {
+    if file.starts_with(DER_PREFIX) {
         let certificate = CertificateDer::from(file.to_vec());
         // Other objects are also encoded in DER.
         return match public_key(&certificate) {
@@ -51,17 +51,17 @@ fn select(
     Ok(certificates)
 }
 
-/// The certificates to present: those in `chain`, our own first, with the `key` that must belong to
-/// it.
+/// Loads the identity to present: the certificates in `chain`, leaf first, and the `key`, which
+/// must match the leaf.
 pub(super) fn identity(
     chain: &[u8],
     key: &[u8],
-    policy: &Policy,
+    policy: &TlsPolicy,
 ) -> Result<SingleCertAndKey, String> {
     let chain = self::chain(chain)?;
     let key = private_key(key, policy)?;
     let public = chain.first().and_then(|own| public_key(own)).ok_or("malformed certificate")?;
-    if !belongs_to(&key, &public) {
+    if !key_matches(&key, &public) {
         return Err(
             "tls: private key does not match public key (of the first certificate in the file, \
              which must be this server's or client's own)"
@@ -72,7 +72,7 @@ pub(super) fn identity(
 }
 
 /// Whether `public_key` verifies signatures of `key`.
-fn belongs_to(key: &Arc<dyn SigningKey>, public_key: &[u8]) -> bool {
+fn key_matches(key: &Arc<dyn SigningKey>, public_key: &[u8]) -> bool {
     let schemes = [
         SignatureScheme::RSA_PSS_SHA256,
         SignatureScheme::ECDSA_NISTP256_SHA256,
@@ -87,8 +87,8 @@ fn belongs_to(key: &Arc<dyn SigningKey>, public_key: &[u8]) -> bool {
     signer.sign(b"whose").is_ok_and(verified)
 }
 
-fn private_key(file: &[u8], policy: &Policy) -> Result<Arc<dyn SigningKey>, String> {
-    let der = if file.starts_with(DER) {
+fn private_key(file: &[u8], policy: &TlsPolicy) -> Result<Arc<dyn SigningKey>, String> {
+    let der = if file.starts_with(DER_PREFIX) {
         file.to_vec()
     } else {
         let block =
@@ -105,7 +105,7 @@ fn private_key(file: &[u8], policy: &Policy) -> Result<Arc<dyn SigningKey>, Stri
         }
         block.der
     };
-    // The content decides about the kind of key, because labels are often wrong.
+    // Detect the key type from the content, because PEM labels are often wrong.
     let key = PrivateKeyDer::try_from(der).map_err(|error| format!("no private key: {error}"))?;
     let loaded = policy.provider.key_provider.load_private_key(key.clone_key());
     loaded.or_else(|error| aws_lc::private_key(key).ok_or_else(|| error.to_string()))
@@ -117,9 +117,9 @@ mod tests {
 
     #[test]
     fn tls_01_files_are_read_in_every_unicode_encoding() {
-        let folder = "../../tests/data/certificates";
-        let pem = std::fs::read_to_string(format!("{folder}/version-1.pem")).unwrap();
-        let policy = Policy::default();
+        let dir = "../../tests/data/certificates";
+        let pem = std::fs::read_to_string(format!("{dir}/version-1.pem")).unwrap();
+        let policy = TlsPolicy::default();
         let utf16: Vec<u8> =
             format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let der = certificates(pem.as_bytes()).unwrap().remove(0);
@@ -146,12 +146,12 @@ mod tests {
             certificates(pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE").as_bytes()).unwrap()[0],
             der
         );
-        let other = std::fs::read(format!("{folder}/may-sign.pem")).unwrap();
-        let refused = identity(pem.as_bytes(), &other, &policy).unwrap_err();
-        assert!(refused.starts_with("tls: private key does not match public key"), "{refused}");
+        let other = std::fs::read(format!("{dir}/may-sign.pem")).unwrap();
+        let rejected = identity(pem.as_bytes(), &other, &policy).unwrap_err();
+        assert!(rejected.starts_with("tls: private key does not match public key"), "{rejected}");
         let locked =
             b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----";
-        let refused = identity(pem.as_bytes(), locked, &policy).unwrap_err();
-        assert!(refused.contains("openssl pkey"), "{refused}");
+        let rejected = identity(pem.as_bytes(), locked, &policy).unwrap_err();
+        assert!(rejected.contains("openssl pkey"), "{rejected}");
     }
 }

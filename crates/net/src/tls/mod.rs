@@ -3,13 +3,14 @@
 //! [`Acceptor`] is the server's side. [`Connector`] is the client's side: for `coracle ctl`, and
 //! for a member that dials another one. They share these modules:
 //!
-//! - `policy`: versions and cipher suites, in Go's spelling.
-//! - `reload`: certificates, keys and authorities are read again for every handshake, so that
-//!   replacing a file is all that a rotation takes. Only content that has changed is parsed.
+//! - `policy`: versions and cipher suites, with Go's names.
+//! - `reload`: certificates, keys and CA files are reread for every handshake, so replacing a file
+//!   is all that a rotation takes. Only content that has changed is parsed.
 //! - `files`: certificates and keys, in the usual file formats.
 //! - `x509`: whether a certificate and its chain are valid, by Go's rules.
-//! - `aws_lc`: calls of the C library, mainly for signatures.
-//! - `verify`: etcd's further checks: allowed names, lists of revoked certificates, addresses.
+//! - `aws_lc`: calls into the C library, mainly for signatures.
+//! - `verify`: etcd's additional checks: allowed names, certificate revocation lists (CRLs),
+//!   addresses.
 //! - `self_signed`: `--auto-tls`.
 //!
 //! The library is rustls with aws-lc-rs, because of its two providers only that one supports P-521,
@@ -17,8 +18,8 @@
 //!
 //! Invariants: nothing here blocks other connections. A handshake is part of its own connection's
 //! task (handshakes with peers have a thread of their own), and files are read on threads that may
-//! block. If a changed file cannot be used, one warning is logged and the former content stays in
-//! use, except for a list of revoked certificates, without which no connection is accepted.
+//! block. If a changed file cannot be used, one warning is logged and the previous content stays in
+//! use, except for a CRL, without which no connection is accepted.
 
 mod accept;
 mod aws_lc;
@@ -38,13 +39,13 @@ use std::ops::RangeInclusive;
 
 use tokio_rustls::rustls::{self, AlertDescription};
 
-pub use self::accept::{Acceptor, Side};
+pub use self::accept::{Acceptor, ListenerKind};
 pub use self::connect::{Connector, Identity};
-pub use self::policy::Policy;
+pub use self::policy::TlsPolicy;
 pub use self::self_signed::self_signed;
 pub use self::x509::public_key;
 
-/// Why TLS cannot be set up. The texts are etcd's.
+/// An error in setting up TLS. The messages match etcd's.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// Flags that are invalid, or contradict each other.
@@ -55,11 +56,11 @@ pub enum SetupError {
     File(String),
 }
 
-/// The Unix seconds in which that certificate of a file is valid which expires first; `None` if the
-/// file cannot be read.
+/// The validity period, in Unix seconds, of the certificate in a file that expires first; `None` if
+/// the file cannot be read.
 pub fn first_to_expire(path: &str) -> Option<RangeInclusive<i64>> {
     let certificates = files::certificates(&reload::read_file(path).ok()?).ok()?;
-    certificates.iter().filter_map(|der| x509::valid_seconds(der)).min_by_key(|it| *it.end())
+    certificates.iter().filter_map(|der| x509::validity_period(der)).min_by_key(|it| *it.end())
 }
 
 /// The common name of the first certificate in a file, if it has one and can be read.
@@ -68,7 +69,7 @@ pub fn common_name(path: &str) -> Option<String> {
     x509::Certificate::parse(chain.first()?).ok()?.common_name
 }
 
-/// The text for an error on a connection; about certificates it is etcd's.
+/// Formats a connection error. Certificate errors use etcd's wording.
 pub fn go_error_text(error: &io::Error) -> String {
     match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::AlertReceived(
@@ -84,8 +85,8 @@ pub fn go_error_text(error: &io::Error) -> String {
     }
 }
 
-/// A system error in Go's form, which tools search logs for: lower case, without the error's
-/// number.
+/// Formats an OS error as Go does, because tools search logs for that form: lower case, without the
+/// error number.
 pub fn go_system_error_text(error: &io::Error) -> String {
     let text = error.to_string();
     match error.raw_os_error() {
@@ -94,7 +95,7 @@ pub fn go_system_error_text(error: &io::Error) -> String {
     }
 }
 
-/// The TLS flags for one side (clients or peers). Files that are not set are empty.
+/// The TLS flags for one side (clients or peers). Paths that are not set are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFlags {
     pub cert_file: String,
@@ -107,6 +108,7 @@ pub struct TlsFlags {
     pub allowed_cns: Vec<String>,
     pub allowed_hostnames: Vec<String>,
     pub auto: bool,
-    /// Only for peers.
+    /// Whether to skip checking a caller's address against its certificate's SANs. Applies only to
+    /// peers.
     pub skip_client_san_verification: bool,
 }

@@ -1,5 +1,5 @@
-//! Reads PEM files as Go does: text and broken blocks are skipped, and a block may have header
-//! lines. Indentation and UTF-16 are accepted too.
+//! Reads PEM files as Go does: surrounding text and malformed blocks are skipped, and a block may
+//! have header lines. Indentation and UTF-16 are accepted too.
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
@@ -12,9 +12,9 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_padding_mode(base64::engine::DecodePaddingMode::Indifferent),
 );
 
-/// One object of a file.
+/// One PEM block.
 pub struct Block {
-    /// The words after `BEGIN`.
+    /// The label that follows `BEGIN`.
     pub label: String,
     pub is_encrypted: bool,
     pub der: Vec<u8>,

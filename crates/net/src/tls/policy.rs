@@ -42,8 +42,8 @@ const SUITES: &[(&str, CipherSuite)] = &[
     ),
 ];
 
-/// Go's other cipher suites. The library does not support them, because they use CBC, RC4, 3DES, or
-/// a key exchange without forward secrecy.
+/// Go's other cipher suites. rustls does not support them, because they use CBC, RC4, 3DES, or a
+/// key exchange without forward secrecy.
 const WEAK_SUITES: &[&str] = &[
     "TLS_RSA_WITH_RC4_128_SHA",
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -63,7 +63,7 @@ const WEAK_SUITES: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-/// The algorithms of rustls, with the key exchanges in Go's order. Its own order has P-384
+/// The rustls crypto provider, with the key exchanges in Go's order. The default order has P-384
 /// before X25519, which makes a handshake without the post-quantum exchange several times slower.
 fn provider() -> CryptoProvider {
     let kx_groups =
@@ -73,27 +73,27 @@ fn provider() -> CryptoProvider {
 
 /// Versions and cipher suites for a TLS configuration.
 #[derive(Clone, Debug)]
-pub struct Policy {
+pub struct TlsPolicy {
     pub(super) provider: Arc<CryptoProvider>,
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,
     /// Suites that were requested but are not supported.
-    pub left_out: Vec<String>,
+    pub unsupported_suites: Vec<String>,
 }
 
-impl Default for Policy {
-    fn default() -> Policy {
+impl Default for TlsPolicy {
+    fn default() -> TlsPolicy {
         let provider = Arc::new(provider());
-        Policy { provider, versions: vec![&TLS13, &TLS12], left_out: Vec::new() }
+        TlsPolicy { provider, versions: vec![&TLS13, &TLS12], unsupported_suites: Vec::new() }
     }
 }
 
-impl Policy {
+impl TlsPolicy {
     /// The policy for `--cipher-suites`, `--tls-min-version` and `--tls-max-version`.
     pub fn new(
         cipher_suites: &[String],
         min_version: &str,
         max_version: &str,
-    ) -> Result<Policy, SetupError> {
+    ) -> Result<TlsPolicy, SetupError> {
         let (min, max) = (
             version(min_version).map_err(SetupError::Flags)?,
             version(max_version).map_err(SetupError::Flags)?,
@@ -110,18 +110,18 @@ impl Policy {
                 "cipher suites cannot be configured when only TLS1.3 is enabled".to_owned(),
             ));
         }
-        let mut policy = Policy::default();
+        let mut policy = TlsPolicy::default();
         policy.versions.retain(|version| {
             (u16::from(oldest)..=u16::from(newest)).contains(&u16::from(version.version))
         });
         if !cipher_suites.is_empty() {
-            policy.choose(cipher_suites).map_err(SetupError::Flags)?;
+            policy.restrict_suites(cipher_suites).map_err(SetupError::Flags)?;
         }
         Ok(policy)
     }
 
-    /// Keeps only `names` among the suites of TLS 1.2, in their order.
-    fn choose(&mut self, names: &[String]) -> Result<(), String> {
+    /// Restricts the TLS 1.2 suites to `names`, in that order.
+    fn restrict_suites(&mut self, names: &[String]) -> Result<(), String> {
         let mut provider = provider();
         let all = std::mem::take(&mut provider.cipher_suites);
         let is_tls13 = |suite: &CipherSuite| u16::from(*suite) >> 8 == 0x13;
@@ -129,7 +129,7 @@ impl Policy {
         for name in names {
             let Some((_, chosen)) = SUITES.iter().find(|(known, _)| known == name) else {
                 if WEAK_SUITES.contains(&name.as_str()) {
-                    self.left_out.push(name.clone());
+                    self.unsupported_suites.push(name.clone());
                     continue;
                 }
                 return Err(format!("unexpected TLS cipher suite {name:?}"));
@@ -140,7 +140,7 @@ impl Policy {
             provider.cipher_suites.extend(all.iter().filter(|suite| suite.suite() == *chosen));
         }
         if !provider.cipher_suites.iter().any(|suite| !is_tls13(&suite.suite())) {
-            // As in Go, only TLS 1.3 remains then.
+            // As in Go, only TLS 1.3 remains if no TLS 1.2 suite is left.
             self.versions.retain(|version| version.version == ProtocolVersion::TLSv1_3);
         }
         if self.versions.is_empty() {
@@ -168,16 +168,16 @@ fn version(name: &str) -> Result<Option<ProtocolVersion>, String> {
 mod tests {
     use super::*;
 
-    fn policy(suites: &[&str], min: &str, max: &str) -> Result<Policy, String> {
+    fn policy(suites: &[&str], min: &str, max: &str) -> Result<TlsPolicy, String> {
         let suites: Vec<_> = suites.iter().map(|name| (*name).to_owned()).collect();
-        Policy::new(&suites, min, max).map_err(|error| error.to_string())
+        TlsPolicy::new(&suites, min, max).map_err(|error| error.to_string())
     }
 
     #[test]
     fn tls_02_suites_have_their_names_in_go() {
         let names: Vec<_> = SUITES.iter().map(|(name, _)| *name).collect();
         let all = policy(&names, "", "").unwrap();
-        let default = Policy::default();
+        let default = TlsPolicy::default();
         assert_eq!(all.provider.cipher_suites.len(), default.provider.cipher_suites.len());
         let one = policy(
             &["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_RSA_WITH_AES_256_CBC_SHA"],
@@ -185,17 +185,18 @@ mod tests {
             "",
         );
         let one = one.unwrap();
-        assert_eq!(one.left_out, ["TLS_RSA_WITH_AES_256_CBC_SHA"]);
+        assert_eq!(one.unsupported_suites, ["TLS_RSA_WITH_AES_256_CBC_SHA"]);
         assert_eq!(one.provider.cipher_suites.len(), 3 + 1);
         assert_eq!(one.versions.len(), 2);
     }
 
-    /// The client's first group decides, and only a feature of rustls puts the hybrid one there.
+    /// The client's first group decides the key exchange, and only a Cargo feature of rustls puts
+    /// the hybrid group first.
     #[test]
     fn tls_02_the_post_quantum_key_exchange_is_preferred() {
         use rustls::NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1};
         let restricted = policy(&["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"], "", "").unwrap();
-        for policy in [Policy::default(), restricted] {
+        for policy in [TlsPolicy::default(), restricted] {
             let groups = Vec::from_iter(policy.provider.kx_groups.iter().map(|it| it.name()));
             assert_eq!(groups, [X25519MLKEM768, X25519, secp256r1, secp384r1]);
         }

@@ -1,7 +1,7 @@
 //! `--auto-tls`: a self-signed certificate in the data directory.
 //!
-//! It only encrypts: clients of such a server cannot verify it. Paths and names of the files are
-//! etcd's, and an existing pair is used.
+//! The certificate provides only encryption: clients cannot verify it. The file paths are the same
+//! as etcd's, and an existing pair is reused.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -16,16 +16,17 @@ use rcgen::{
 use crate::tls::SetupError;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// Valid earlier than now, because a client's clock may be slow.
-const BACKDATED: Duration = Duration::from_secs(60 * 60);
+/// How far `not_before` is backdated, because a client's clock may be slow.
+const BACKDATE: Duration = Duration::from_secs(60 * 60);
 
-/// The paths of certificate and key in `folder`; creates the files if they do not exist.
+/// Returns the paths of the certificate and key in `dir`, and creates the files if they do not
+/// exist.
 pub fn self_signed(
-    folder: &Path,
+    dir: &Path,
     hosts: &[String],
     years: u64,
 ) -> Result<(String, String), SetupError> {
-    let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));
+    let (certificate, key) = (dir.join("cert.pem"), dir.join("key.pem"));
     if !(certificate.exists() && key.exists()) {
         if years == 0 {
             let text = "selfSignedCertValidity is invalid,it should be greater than 0";
@@ -33,19 +34,19 @@ pub fn self_signed(
         }
         let (certificate_pem, key_pem) =
             generate(hosts, years).map_err(|e| SetupError::File(e.to_string()))?;
-        let written = write(folder, &certificate, &certificate_pem, 0o644)
-            .and_then(|()| write(folder, &key, &key_pem, 0o600));
-        written.map_err(|error| SetupError::File(format!("{}: {error}", folder.display())))?;
-        tracing::warn!(folder = %folder.display(), "automatically generated certificates");
+        let written = write(dir, &certificate, &certificate_pem, 0o644)
+            .and_then(|()| write(dir, &key, &key_pem, 0o600));
+        written.map_err(|error| SetupError::File(format!("{}: {error}", dir.display())))?;
+        tracing::warn!(folder = %dir.display(), "automatically generated certificates");
     }
     let not_text = || SetupError::File("a path that is not UTF-8".to_owned());
     let path = |path: &Path| path.to_str().map(str::to_owned).ok_or_else(not_text);
     Ok((path(&certificate)?, path(&key)?))
 }
 
-fn write(folder: &Path, path: &Path, pem: &str, mode: u32) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    // Never writes to an existing file: a process that had opened it could read the key.
+fn write(dir: &Path, path: &Path, pem: &str, mode: u32) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    // Never write to an existing file: a process that had opened it could read the key.
     _ = fs::remove_file(path);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     file.write_all(pem.as_bytes())?;
@@ -62,7 +63,7 @@ fn generate(hosts: &[String], years: u64) -> Result<(String, String), rcgen::Err
     params.distinguished_name.push(DnType::OrganizationName, "etcd");
     let now = SystemTime::now();
     let validity = YEAR.saturating_mul(u32::try_from(years.min(100)).unwrap_or(100));
-    params.not_before = (now - BACKDATED).into();
+    params.not_before = (now - BACKDATE).into();
     params.not_after = (now + validity).into();
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages =

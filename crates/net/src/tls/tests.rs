@@ -11,13 +11,13 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use super::*;
 use crate::socket::PlainStream;
 
-/// The two sides of a handshake with a certificate for 127.0.0.1, which is kept in `folder`.
-fn self_signed_pair(folder: &Path) -> (Acceptor, Connector) {
-    let (cert_file, key_file) = self_signed(folder, &["127.0.0.1".to_owned()], 1).unwrap();
+/// An acceptor and a connector with a certificate for 127.0.0.1, which is stored in `dir`.
+fn self_signed_pair(dir: &Path) -> (Acceptor, Connector) {
+    let (cert_file, key_file) = self_signed(dir, &["127.0.0.1".to_owned()], 1).unwrap();
     let files = TlsFlags { cert_file, key_file, ..TlsFlags::default() };
     let identity = Identity { trusted_ca_file: files.cert_file.clone(), ..Identity::default() };
-    let acceptor = Acceptor::new(&files, Side::Clients, &Policy::default()).unwrap();
-    (acceptor, Connector::new(identity, &Policy::default()).unwrap())
+    let acceptor = Acceptor::new(&files, ListenerKind::Clients, &TlsPolicy::default()).unwrap();
+    (acceptor, Connector::new(identity, &TlsPolicy::default()).unwrap())
 }
 
 async fn pair() -> (PlainStream, PlainStream) {
@@ -29,8 +29,8 @@ async fn pair() -> (PlainStream, PlainStream) {
 
 #[tokio::test]
 async fn client_and_server_connect_and_exchange_data() {
-    let folder = TempDir::new().unwrap();
-    let (acceptor, connector) = self_signed_pair(folder.path());
+    let dir = TempDir::new().unwrap();
+    let (acceptor, connector) = self_signed_pair(dir.path());
     let (client, server) = pair().await;
     let (client, server) =
         tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
@@ -38,9 +38,9 @@ async fn client_and_server_connect_and_exchange_data() {
     assert!(remote.secure && remote.common_name.is_none());
     client.write_all(b"hello").await.unwrap();
     client.flush().await.unwrap();
-    let mut heard = [0; 5];
-    server.read_exact(&mut heard).await.unwrap();
-    assert_eq!(&heard, b"hello");
+    let mut received = [0; 5];
+    server.read_exact(&mut received).await.unwrap();
+    assert_eq!(&received, b"hello");
     // The certificate does not cover this address.
     let (client, server) = pair().await;
     let (client, server) =
@@ -50,8 +50,8 @@ async fn client_and_server_connect_and_exchange_data() {
 
 #[test]
 fn tls_01_an_existing_certificate_and_key_are_used() {
-    let folder = TempDir::new().unwrap();
-    let pair = || self_signed(folder.path(), &["127.0.0.1".to_owned()], 1).unwrap();
+    let dir = TempDir::new().unwrap();
+    let pair = || self_signed(dir.path(), &["127.0.0.1".to_owned()], 1).unwrap();
     let (certificate, key) = pair();
     let before = std::fs::read(&certificate).unwrap();
     assert_eq!(
@@ -60,8 +60,8 @@ fn tls_01_an_existing_certificate_and_key_are_used() {
     );
     let mode = std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(&key).unwrap());
     assert_eq!(mode & 0o777, 0o600);
-    let refused = self_signed(&folder.path().join("other"), &[], 0).unwrap_err().to_string();
-    assert_eq!(refused, "selfSignedCertValidity is invalid,it should be greater than 0");
+    let rejected = self_signed(&dir.path().join("other"), &[], 0).unwrap_err().to_string();
+    assert_eq!(rejected, "selfSignedCertValidity is invalid,it should be greater than 0");
 }
 
 fn certificate(common_name: &str, hosts: &[&str]) -> CertificateDer<'static> {
@@ -104,9 +104,9 @@ async fn tls_01_a_peers_address_may_be_among_the_dns_names() {
 #[tokio::test]
 async fn tls_01_the_error_for_a_peer_at_another_address_lists_the_valid_ones() {
     let certificate = certificate("peer", &["198.51.100.1", "198.51.100.2"]);
-    let refused = verify::check_address(&certificate, "127.0.0.1".parse().unwrap()).await;
+    let rejected = verify::check_address(&certificate, "127.0.0.1".parse().unwrap()).await;
     let text = "x509: certificate is valid for 198.51.100.1, 198.51.100.2, not 127.0.0.1";
-    assert_eq!(refused, Err(text.to_owned()));
+    assert_eq!(rejected, Err(text.to_owned()));
 }
 
 #[test]
@@ -118,16 +118,16 @@ fn the_common_name_is_the_subjects() {
 
 #[tokio::test]
 async fn tls_01_server_certificates_are_checked_as_in_go() {
-    let folder = TempDir::new().unwrap();
-    // `openssl req -x509` marks every certificate as an authority.
+    let dir = TempDir::new().unwrap();
+    // `openssl req -x509` marks every certificate as a CA.
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().unwrap();
-    let own = folder.path().join("own.pem").display().to_string();
+    let own = dir.path().join("own.pem").display().to_string();
     let pem = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();
     std::fs::write(&own, pem).unwrap();
     let version_1 = test_certificate("version-1");
-    for (shown, trusted, refusal) in [
+    for (shown, trusted, rejection) in [
         (&own, &own, ""),
         (&version_1, &test_certificate("ca"), "subjectAltName=DNS:HOST,IP:ADDRESS"),
         (&own, &version_1, "unknown authority"),
@@ -135,26 +135,26 @@ async fn tls_01_server_certificates_are_checked_as_in_go() {
         let (cert_file, key_file) = (shown.clone(), shown.clone());
         let files = TlsFlags { cert_file, key_file, ..TlsFlags::default() };
         let identity = Identity { trusted_ca_file: trusted.clone(), ..Identity::default() };
-        let acceptor = Acceptor::new(&files, Side::Clients, &Policy::default()).unwrap();
-        let connector = Connector::new(identity, &Policy::default()).unwrap();
+        let acceptor = Acceptor::new(&files, ListenerKind::Clients, &TlsPolicy::default()).unwrap();
+        let connector = Connector::new(identity, &TlsPolicy::default()).unwrap();
         let (client, server) = pair().await;
         let (connected, _) =
             tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
-        let said = connected.err().map_or_else(String::new, |error| error.to_string());
-        assert_eq!(said.is_empty(), refusal.is_empty(), "{said}");
-        assert!(said.contains(refusal), "{said}");
+        let message = connected.err().map_or_else(String::new, |error| error.to_string());
+        assert_eq!(message.is_empty(), rejection.is_empty(), "{message}");
+        assert!(message.contains(rejection), "{message}");
     }
 }
 
-/// A file of `tests/data/certificates`.
+/// The path of a file in `tests/data/certificates`.
 fn test_certificate(name: &str) -> String {
     format!("../../tests/data/certificates/{name}.pem")
 }
 
 #[tokio::test]
-async fn tls_01_certificates_of_simple_authorities_are_accepted_as_in_go() {
-    let folder = TempDir::new().unwrap();
-    let (cert_file, key_file) = self_signed(folder.path(), &["127.0.0.1".to_owned()], 1).unwrap();
+async fn tls_01_certificates_of_simple_cas_are_accepted_as_in_go() {
+    let dir = TempDir::new().unwrap();
+    let (cert_file, key_file) = self_signed(dir.path(), &["127.0.0.1".to_owned()], 1).unwrap();
     let trusted_ca_file = test_certificate("ca");
     let files = TlsFlags {
         cert_file,
@@ -164,9 +164,9 @@ async fn tls_01_certificates_of_simple_authorities_are_accepted_as_in_go() {
         ..TlsFlags::default()
     };
     for version in ["TLS1.2", "TLS1.3"] {
-        let policy = Policy::new(&[], version, version).unwrap();
-        let acceptor = Acceptor::new(&files, Side::Clients, &policy).unwrap();
-        for (kind, refusal) in [
+        let policy = TlsPolicy::new(&[], version, version).unwrap();
+        let acceptor = Acceptor::new(&files, ListenerKind::Clients, &policy).unwrap();
+        for (kind, rejection) in [
             ("version-1", ""),
             ("may-sign", ""),
             ("any-usage", ""),
@@ -186,9 +186,9 @@ async fn tls_01_certificates_of_simple_authorities_are_accepted_as_in_go() {
             let (client, server) = pair().await;
             let (_client, accepted) =
                 tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
-            let said = accepted.as_ref().map_or_else(go_error_text, |_| String::new());
-            assert_eq!(said.is_empty(), refusal.is_empty(), "{kind}, {version}: {said}");
-            assert!(said.contains(refusal), "{kind}, {version}: {said}");
+            let message = accepted.as_ref().map_or_else(go_error_text, |_| String::new());
+            assert_eq!(message.is_empty(), rejection.is_empty(), "{kind}, {version}: {message}");
+            assert!(message.contains(rejection), "{kind}, {version}: {message}");
             let name = accepted.ok().and_then(|(_, remote)| remote.common_name);
             assert!(name.is_none_or(|name| *name == *kind));
         }

@@ -1,7 +1,7 @@
 //! Verifies certificates.
 //!
-//! First an [authority](Authorities) must have signed the certificate. Then come etcd's further
-//! checks: allowed common names and host names, a list of revoked certificates, and whether a
+//! First a [trusted CA](TrustStore) must have signed the certificate. Then etcd's additional checks
+//! apply: allowed common names and host names, the certificate revocation list (CRL), and whether a
 //! peer's address matches its certificate.
 
 use std::io;
@@ -24,19 +24,19 @@ use tokio_rustls::rustls;
 use super::aws_lc;
 use super::pem;
 use super::reload::read_file;
-use super::x509::{Authorities, Certificate, Purpose, Rejection, RevocationList, public_key};
+use super::x509::{CertRejection, Certificate, KeyPurpose, RevocationList, TrustStore, public_key};
 use crate::dns;
 
-/// Which of the certificates that an authority has signed are accepted.
+/// Allow-lists that restrict which CA-signed certificates are accepted.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Allowed {
-    /// All are allowed if this is empty.
+pub(super) struct AllowedNames {
+    /// Allowed common names. If empty, any is allowed.
     pub(super) common_names: Vec<String>,
-    /// All are allowed if this is empty.
+    /// Allowed host names. If empty, any is allowed.
     pub(super) host_names: Vec<String>,
 }
 
-impl Allowed {
+impl AllowedNames {
     fn check(&self, certificate: &Certificate<'_>) -> Result<(), Error> {
         let is_allowed = if !self.common_names.is_empty() {
             certificate.common_name.as_ref().is_some_and(|name| self.common_names.contains(name))
@@ -45,51 +45,51 @@ impl Allowed {
         } else {
             true
         };
-        if is_allowed { Ok(()) } else { refuse("client certificate authentication failed") }
+        if is_allowed { Ok(()) } else { reject("client certificate authentication failed") }
     }
 }
 
-impl From<Rejection> for Error {
+impl From<CertRejection> for Error {
     /// The variant determines the alert that the other side receives.
-    fn from(rejection: Rejection) -> Error {
+    fn from(rejection: CertRejection) -> Error {
         Error::InvalidCertificate(match rejection {
-            Rejection::UnknownAuthority => CertificateError::UnknownIssuer,
-            Rejection::Expired => CertificateError::Expired,
+            CertRejection::UnknownAuthority => CertificateError::UnknownIssuer,
+            CertRejection::Expired => CertificateError::Expired,
             other => CertificateError::Other(OtherError(Arc::new(other))),
         })
     }
 }
 
 /// As in Go, every certificate that was sent must be well-formed, even if no chain needs it.
-fn parse_all<'a>(sent: &'a [CertificateDer<'_>]) -> Result<Vec<Certificate<'a>>, Rejection> {
+fn parse_all<'a>(sent: &'a [CertificateDer<'_>]) -> Result<Vec<Certificate<'a>>, CertRejection> {
     sent.iter().map(|der| Certificate::parse(der)).collect()
 }
 
-fn refuse<T>(text: impl AsRef<str>) -> Result<T, Error> {
+fn reject<T>(text: impl AsRef<str>) -> Result<T, Error> {
     let other = OtherError(Arc::new(io::Error::other(text.as_ref())));
     Err(CertificateError::Other(other).into())
 }
 
-/// The list of revoked certificates, which is read again before every handshake.
+/// The certificate revocation list (CRL) file, which is reread before every handshake.
 #[derive(Debug)]
-pub(super) struct Revoked {
+pub(super) struct CrlFile {
     path: String,
     /// Held while the file is read.
     reading: Arc<tokio::sync::Mutex<()>>,
-    parsed: Mutex<Result<Parsed, String>>,
+    parsed: Mutex<Result<ParsedCrl, String>>,
 }
 
-/// The file's last content, and the list in it.
-type Parsed = (Vec<u8>, RevocationList);
+/// The CRL file's last content, and the list parsed from it.
+type ParsedCrl = (Vec<u8>, RevocationList);
 
-impl Revoked {
-    pub(super) fn new(path: &str) -> Revoked {
+impl CrlFile {
+    pub(super) fn new(path: &str) -> CrlFile {
         let parsed = Mutex::new(Err(format!("{path} was not read yet")));
-        Revoked { path: path.to_owned(), reading: Arc::default(), parsed }
+        CrlFile { path: path.to_owned(), reading: Arc::default(), parsed }
     }
 
-    /// Reads the file on a thread that may block. Fails only when the runtime ends: other errors
-    /// are reported by [`Revoked::check`].
+    /// Reads the file on a blocking thread. Fails only when the runtime shuts down: other errors
+    /// are reported by [`CrlFile::check`].
     pub(super) async fn refresh(self: &Arc<Self>) -> io::Result<()> {
         let reading = self.reading.clone().lock_owned().await;
         let revoked = self.clone();
@@ -111,7 +111,7 @@ impl Revoked {
         *self.parsed() = parsed;
     }
 
-    fn parsed(&self) -> MutexGuard<'_, Result<Parsed, String>> {
+    fn parsed(&self) -> MutexGuard<'_, Result<ParsedCrl, String>> {
         self.parsed.lock()
     }
 
@@ -122,18 +122,18 @@ impl Revoked {
         certificates: impl Iterator<Item = &'a Certificate<'a>>,
     ) -> Result<(), Error> {
         let parsed = self.parsed();
-        let (_, list) = parsed.as_ref().or_else(refuse)?;
+        let (_, list) = parsed.as_ref().or_else(reject)?;
         for certificate in certificates {
             if let Some(serial) = list.find(certificate) {
                 let digits: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
-                return refuse(format!("transport: certificate serial {digits} revoked"));
+                return reject(format!("transport: certificate serial {digits} revoked"));
             }
         }
         Ok(())
     }
 }
 
-/// Parses a list in PEM or DER.
+/// Parses a CRL in PEM or DER.
 fn revocation_list(content: &[u8]) -> Result<RevocationList, String> {
     let der = pem::blocks(content)
         .into_iter()
@@ -194,14 +194,14 @@ macro_rules! handshake_signatures {
     };
 }
 
-/// Verifies the certificates of clients, which are required.
+/// Verifies client certificates, which are mandatory (mTLS).
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    pub(super) authorities: Authorities,
-    /// The names of the authorities.
+    pub(super) trust_store: TrustStore,
+    /// The subject names of the trusted CAs, sent to clients as hints.
     pub(super) names: Vec<DistinguishedName>,
-    pub(super) allowed: Allowed,
-    pub(super) revoked: Option<Arc<Revoked>>,
+    pub(super) allowed: AllowedNames,
+    pub(super) revoked: Option<Arc<CrlFile>>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -217,7 +217,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
-        self.authorities.verify(&leaf, &intermediates, Purpose::Client, now)?;
+        self.trust_store.verify(&leaf, &intermediates, KeyPurpose::Client, now)?;
         self.allowed.check(&leaf)?;
         if let Some(revoked) = &self.revoked {
             revoked.check(std::iter::once(&leaf).chain(&intermediates))?;
@@ -228,12 +228,12 @@ impl ClientCertVerifier for ClientVerifier {
     handshake_signatures!();
 }
 
-/// The authorities from which a server's certificate may come.
+/// Which CAs are trusted for a server's certificate.
 #[derive(Debug)]
-pub(super) enum Chains {
+pub(super) enum ServerTrust {
     /// Every certificate is accepted.
     Any,
-    Verified(Authorities),
+    Verified(TrustStore),
     /// No certificate is accepted, for this reason.
     None(String),
 }
@@ -241,8 +241,8 @@ pub(super) enum Chains {
 /// Verifies the certificates of servers.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
-    pub(super) chains: Chains,
-    pub(super) allowed: Allowed,
+    pub(super) chains: ServerTrust,
+    pub(super) allowed: AllowedNames,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -257,12 +257,12 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
         match &self.chains {
-            Chains::Any => {}
-            Chains::Verified(authorities) => {
-                authorities.verify(&leaf, &intermediates, Purpose::Server, now)?;
+            ServerTrust::Any => {}
+            ServerTrust::Verified(trust_store) => {
+                trust_store.verify(&leaf, &intermediates, KeyPurpose::Server, now)?;
                 leaf.names().check_host(&server_name.to_str())?;
             }
-            Chains::None(reason) => return refuse(reason),
+            ServerTrust::None(reason) => return reject(reason),
         }
         self.allowed.check(&leaf)?;
         Ok(ServerCertVerified::assertion())
@@ -271,15 +271,15 @@ impl ServerCertVerifier for ServerVerifier {
     handshake_signatures!();
 }
 
-/// Why a certificate was rejected, with Go's text.
+/// Formats the reason for rejecting a certificate with Go's wording.
 pub(super) fn go_error_text(error: &CertificateError) -> String {
-    let said = match error {
-        CertificateError::UnknownIssuer => Rejection::UnknownAuthority.to_string(),
-        CertificateError::Expired => Rejection::Expired.to_string(),
+    let message = match error {
+        CertificateError::UnknownIssuer => CertRejection::UnknownAuthority.to_string(),
+        CertificateError::Expired => CertRejection::Expired.to_string(),
         CertificateError::Other(OtherError(cause)) => cause.to_string(),
         other => other.to_string(),
     };
-    format!("tls: failed to verify certificate: {said}")
+    format!("tls: failed to verify certificate: {message}")
 }
 
 /// Fails unless `certificate` covers `address`: it names the address itself, a host name to which
@@ -288,12 +288,12 @@ pub(super) async fn check_address(
     certificate: &CertificateDer<'_>,
     address: IpAddr,
 ) -> Result<(), String> {
-    // A listener for both families sees IPv4 as ::ffff:a.b.c.d, which no certificate names.
+    // A dual-stack listener sees IPv4 as ::ffff:a.b.c.d, which no certificate names.
     let address = address.to_canonical();
     let certificate = Certificate::parse(certificate).map_err(|error| error.to_string())?;
     let names = certificate.names().dns_names();
     match certificate.names().check_host(&address.to_string()) {
-        Ok(()) | Err(Rejection::NoHost) => return Ok(()),
+        Ok(()) | Err(CertRejection::NoHost) => return Ok(()),
         Err(error) if names.is_empty() => return Err(error.to_string()),
         Err(_) => {}
     }
@@ -303,7 +303,7 @@ pub(super) async fn check_address(
             None => !name.is_empty() && own == name,
         })
     };
-    // All at once, because each lookup can take seconds.
+    // Run the lookups concurrently, because each can take seconds.
     let mut lookups = FuturesUnordered::new();
     lookups.push(dns::lookup_names(address).map(|found| found.iter().any(matches)).boxed());
     for name in names.iter().filter(|name| !name.is_empty() && !name.starts_with('*')) {

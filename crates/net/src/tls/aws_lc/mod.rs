@@ -1,6 +1,6 @@
 //! Calls AWS-LC, the C library that also does the cryptography for rustls.
 //!
-//! The safe interfaces to it lack some things that Go supports, such as RSA keys of 1024 bits.
+//! Its safe Rust wrappers lack some things that Go supports, such as RSA keys of 1024 bits.
 
 mod signature;
 mod time;
@@ -10,21 +10,21 @@ use aws_lc_sys as lc;
 pub(super) use self::signature::{is_supported, private_key, verify_signature};
 pub(super) use self::time::unix_time;
 
-/// An object of the library, which is freed with this value.
-struct Owned<T> {
+/// An owning pointer to an AWS-LC object, which is freed on drop.
+struct OwnedPtr<T> {
     pointer: *mut T,
     free: unsafe extern "C" fn(*mut T),
 }
 
-impl<T> Owned<T> {
-    /// `None` if the library could not create the object. Nothing else may own `pointer`, and
-    /// `free` must be the library's function for it.
-    fn new(pointer: *mut T, free: unsafe extern "C" fn(*mut T)) -> Option<Owned<T>> {
-        (!pointer.is_null()).then_some(Owned { pointer, free })
+impl<T> OwnedPtr<T> {
+    /// Takes ownership of `pointer`; `None` if it is null because the library could not create the
+    /// object. Nothing else may own `pointer`, and `free` must be the library's destructor for it.
+    fn new(pointer: *mut T, free: unsafe extern "C" fn(*mut T)) -> Option<OwnedPtr<T>> {
+        (!pointer.is_null()).then_some(OwnedPtr { pointer, free })
     }
 }
 
-impl<T> Drop for Owned<T> {
+impl<T> Drop for OwnedPtr<T> {
     fn drop(&mut self) {
         // The object is valid, and this is its only owner.
         unsafe { (self.free)(self.pointer) }
@@ -40,7 +40,8 @@ unsafe fn is_usable(key: *const lc::EVP_PKEY) -> bool {
     if key.is_null() {
         return false;
     }
-    // SAFETY: the key is whole; what it gives belongs to it and is read at once.
+    // SAFETY: the key is valid; the pointers obtained from it belong to it and are read
+    // immediately.
     unsafe {
         match lc::EVP_PKEY_id(key) {
             lc::EVP_PKEY_RSA => (1024..=8192).contains(&lc::EVP_PKEY_bits(key)),

@@ -9,13 +9,13 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::sign::{Signer, SigningKey};
 use tokio_rustls::rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
-use super::{Owned, is_usable};
+use super::{OwnedPtr, is_usable};
 
-type Key = Owned<lc::EVP_PKEY>;
+type Key = OwnedPtr<lc::EVP_PKEY>;
 type Digest = unsafe extern "C" fn() -> *const lc::EVP_MD;
 
-/// The kind of key, the hash, and whether RSA uses PSS, for a signature scheme.
-fn method(scheme: SignatureScheme) -> Option<(i32, Option<Digest>, bool)> {
+/// The key type, the digest, and whether RSA uses PSS, for a signature scheme.
+fn scheme_parameters(scheme: SignatureScheme) -> Option<(i32, Option<Digest>, bool)> {
     let (kind, digest, is_pss): (_, Digest, _) = match scheme {
         SignatureScheme::RSA_PSS_SHA256 => (lc::EVP_PKEY_RSA, lc::EVP_sha256, true),
         SignatureScheme::RSA_PSS_SHA384 => (lc::EVP_PKEY_RSA, lc::EVP_sha384, true),
@@ -34,7 +34,7 @@ fn method(scheme: SignatureScheme) -> Option<(i32, Option<Digest>, bool)> {
 
 fn parse_public_key(der: &[u8]) -> Option<Key> {
     let mut input = lc::CBS { data: der.as_ptr(), len: der.len() };
-    // SAFETY: the input is there, and what is made of it owns a copy.
+    // SAFETY: `input` points to valid bytes, and the parsed key owns a copy of them.
     unsafe { Key::new(lc::EVP_parse_public_key(&mut input), lc::EVP_PKEY_free) }
 }
 
@@ -54,7 +54,7 @@ pub(in crate::tls) fn verify_signature(
     let Some(key) = parse_public_key(public_key) else { return false };
     let (length, message_length) = (signature.len(), message.len());
     let (signature, message) = (signature.as_ptr(), message.as_ptr());
-    // SAFETY: the context is ready for the key, and the lengths are those of the slices.
+    // SAFETY: the context is initialised for the key, and the lengths are those of the slices.
     with_context(&key, scheme, lc::EVP_DigestVerifyInit, |context| unsafe {
         lc::EVP_DigestVerify(context, signature, length, message, message_length) == 1
     })
@@ -77,14 +77,14 @@ fn with_context<T>(
     init: Init,
     work: impl FnOnce(*mut lc::EVP_MD_CTX) -> T,
 ) -> Option<T> {
-    let (kind, digest, is_pss) = method(scheme)?;
-    // SAFETY: the key is whole and outlives the context; the context of the key belongs to that of
-    // the digest.
+    let (kind, digest, is_pss) = scheme_parameters(scheme)?;
+    // SAFETY: the key is valid and outlives the context; the key's context is owned by the digest
+    // context.
     unsafe {
         if lc::EVP_PKEY_id(key.pointer) != kind || !is_usable(key.pointer) {
             return None;
         }
-        let context = Owned::new(lc::EVP_MD_CTX_new(), lc::EVP_MD_CTX_free)?;
+        let context = OwnedPtr::new(lc::EVP_MD_CTX_new(), lc::EVP_MD_CTX_free)?;
         let digest = digest.map_or(ptr::null(), |digest| digest());
         let mut options = ptr::null_mut();
         if init(context.pointer, &mut options, digest, ptr::null_mut(), key.pointer) != 1 {
@@ -102,11 +102,11 @@ fn with_context<T>(
 #[derive(Clone)]
 struct ShortKey(Arc<PrivateKeyDer<'static>>);
 
-/// The key in `der`, if it is an RSA key that Go can sign with.
+/// Loads the key in `der`, if it is an RSA key that Go can sign with.
 pub(in crate::tls) fn private_key(der: PrivateKeyDer<'static>) -> Option<Arc<dyn SigningKey>> {
     let key = ShortKey(Arc::new(der));
     let parsed = key.parse()?;
-    // SAFETY: the key is whole.
+    // SAFETY: the key is valid.
     let is_rsa =
         unsafe { lc::EVP_PKEY_id(parsed.pointer) == lc::EVP_PKEY_RSA && is_usable(parsed.pointer) };
     is_rsa.then(|| Arc::new(key) as Arc<dyn SigningKey>)
@@ -116,7 +116,7 @@ impl ShortKey {
     fn parse(&self) -> Option<Key> {
         let der = self.0.secret_der();
         let (mut at, length) = (der.as_ptr(), c_long::try_from(der.len()).ok()?);
-        // SAFETY: there are `length` bytes at `at`, and what is made of them owns a copy.
+        // SAFETY: there are `length` bytes at `at`, and the parsed key owns a copy of them.
         let key = unsafe { lc::d2i_AutoPrivateKey(ptr::null_mut(), &mut at, length) };
         Key::new(key, lc::EVP_PKEY_free)
     }
@@ -135,7 +135,7 @@ impl SigningKey for ShortKey {
         let scheme = [SignatureScheme::RSA_PSS_SHA256, SignatureScheme::RSA_PKCS1_SHA256]
             .into_iter()
             .find(|scheme| offered.contains(scheme))?;
-        Some(Box::new(ShortSigner { key: self.clone(), scheme }))
+        Some(Box::new(ShortRsaSigner { key: self.clone(), scheme }))
     }
 
     fn algorithm(&self) -> SignatureAlgorithm {
@@ -144,21 +144,21 @@ impl SigningKey for ShortKey {
 }
 
 #[derive(Debug)]
-struct ShortSigner {
+struct ShortRsaSigner {
     key: ShortKey,
     scheme: SignatureScheme,
 }
 
-impl Signer for ShortSigner {
+impl Signer for ShortRsaSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let failed = || Error::General("the RSA key cannot sign".to_owned());
         let key = self.key.parse().ok_or_else(failed)?;
-        // SAFETY: the key is whole.
+        // SAFETY: the key is valid.
         let length = unsafe { lc::EVP_PKEY_size(key.pointer) };
         let mut signature = vec![0; usize::try_from(length).map_err(|_| failed())?];
         let mut length = signature.len();
         let (at, message_length) = (signature.as_mut_ptr(), message.len());
-        // SAFETY: the context is ready for the key, and the lengths are those of the buffers.
+        // SAFETY: the context is initialised for the key, and the lengths are those of the buffers.
         let signed = with_context(&key, self.scheme, lc::EVP_DigestSignInit, |context| unsafe {
             lc::EVP_DigestSign(context, at, &mut length, message.as_ptr(), message_length)
         });

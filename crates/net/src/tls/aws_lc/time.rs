@@ -5,14 +5,14 @@ use std::ptr;
 
 use aws_lc_sys as lc;
 
-use super::Owned;
+use super::OwnedPtr;
 
-/// The seconds since 1970 of an encoded `UTCTime` or `GeneralizedTime`.
+/// Converts an encoded `UTCTime` or `GeneralizedTime` to Unix seconds.
 pub(in crate::tls) fn unix_time(der: &[u8]) -> Option<i64> {
     let (mut at, length) = (der.as_ptr(), c_long::try_from(der.len()).ok()?);
     // SAFETY: there are `length` bytes at `at`, and the result owns a copy.
     let time = unsafe { lc::d2i_ASN1_TIME(ptr::null_mut(), &mut at, length) };
-    let time = Owned::new(time, lc::ASN1_TIME_free)?;
+    let time = OwnedPtr::new(time, lc::ASN1_TIME_free)?;
     let mut seconds = 0;
     // SAFETY: both pointers are valid.
     let status = unsafe { lc::ASN1_TIME_to_posix(time.pointer, &mut seconds) };

@@ -5,14 +5,14 @@ use der::{Decode, Encode, Tag, Tagged};
 use tokio_rustls::rustls::SignatureScheme;
 
 use super::asn1::{Algorithm, PssParameters, PublicKey, RsaKey};
-use super::{Rejection, Result, require};
+use super::{CertRejection, Result, require};
 use crate::tls::aws_lc;
 
 const ED25519: &[i32] = &[1, 3, 101, 112];
 const RSA: &[i32] = &[1, 2, 840, 113549, 1, 1, 1];
 const ELLIPTIC_CURVE: &[i32] = &[1, 2, 840, 10045, 2, 1];
 const MGF1: &[i32] = &[1, 2, 840, 113549, 1, 1, 8];
-/// The first byte of a point with both coordinates.
+/// The first byte of an uncompressed elliptic curve point.
 const UNCOMPRESSED: u8 = 4;
 
 /// The scheme for a supported algorithm. As in TLS 1.2, a scheme does not determine the curve.
@@ -30,7 +30,8 @@ pub(super) fn scheme(algorithm: &Algorithm<'_>) -> Option<SignatureScheme> {
     })
 }
 
-/// The message and the mask must use the same hash, and the salt must have its length.
+/// The scheme for RSA-PSS parameters. The message and the mask must use the same hash, and the salt
+/// must be as long as that hash.
 fn pss_scheme(parameters: &PssParameters<'_>) -> Option<SignatureScheme> {
     let PssParameters { hash, mask, salt_length, trailer } = parameters;
     let scheme = match (hash.id.arcs(), salt_length) {
@@ -60,7 +61,7 @@ pub(super) fn check_key(public_key: &PublicKey<'_>) -> Result<()> {
         ED25519 => parameters.is_none(),
         _ => return Ok(()),
     };
-    require(is_well_formed && aws_lc::is_supported(&public_key.to_der()?), Rejection::Key)
+    require(is_well_formed && aws_lc::is_supported(&public_key.to_der()?), CertRejection::Key)
 }
 
 /// Whether the key is of a kind that can verify signatures.

@@ -1,16 +1,16 @@
 //! The structures of RFC 5280 and RFC 4055, from which the crate `der` derives decoders.
 //!
-//! Those of the crate `x509-cert` exclude values that etcd accepts: revocation lists of version 1,
-//! times before 1970, long object identifiers and path lengths above 255.
+//! The structures in the crate `x509-cert` exclude values that etcd accepts: revocation lists of
+//! version 1, times before 1970, long object identifiers and path lengths above 255.
 
 use std::fmt;
 
 use der::asn1::{AnyRef, BitStringRef, IntRef, OctetStringRef, UintRef};
 use der::{DecodeValue, EncodeValue, FixedTag, Header, Length, Reader, Sequence, Tag, Writer};
 
-/// A certificate or a revocation list.
+/// The signed envelope of a certificate or a revocation list.
 #[derive(Sequence)]
-pub(super) struct Signed<'a> {
+pub(super) struct SignedObject<'a> {
     pub(super) body: AnyRef<'a>,
     pub(super) algorithm: Algorithm<'a>,
     pub(super) signature: BitStringRef<'a>,
@@ -18,7 +18,7 @@ pub(super) struct Signed<'a> {
 
 #[derive(Sequence)]
 pub(super) struct CertificateBody<'a> {
-    /// One less than the version's usual number.
+    /// The X.509 version, encoded as one less than its usual number.
     #[asn1(context_specific = "0", optional = "true")]
     pub(super) version: Option<u8>,
     pub(super) serial: IntRef<'a>,
@@ -47,7 +47,7 @@ pub(super) struct Algorithm<'a> {
     pub(super) parameters: Option<AnyRef<'a>>,
 }
 
-/// The first three fields are required here, because their defaults stand for SHA-1.
+/// RSA-PSS parameters. The first three fields are required here, because their defaults mean SHA-1.
 #[derive(Sequence)]
 pub(super) struct PssParameters<'a> {
     #[asn1(context_specific = "0")]
@@ -69,11 +69,11 @@ pub(super) struct PublicKey<'a> {
 #[derive(Sequence)]
 pub(super) struct RsaKey<'a> {
     modulus: UintRef<'a>,
-    /// Go supports no larger exponents.
+    /// The public exponent. Go supports none larger than an `i32`.
     exponent: i32,
 }
 
-/// A part of a subject, or an entry of `authorityInfoAccess`.
+/// An attribute of a subject, or an entry of `authorityInfoAccess`.
 #[derive(Sequence)]
 pub(super) struct Attribute<'a> {
     pub(super) id: Oid<'a>,
@@ -89,11 +89,11 @@ pub(super) struct Extension<'a> {
 
 #[derive(Sequence)]
 pub(super) struct BasicConstraints {
-    pub(super) is_authority: Option<bool>,
+    pub(super) is_ca: Option<bool>,
     pub(super) path_length: Option<i64>,
 }
 
-/// Each subtree is a name, followed by distances that Go ignores.
+/// The subtrees of `nameConstraints`. Each is a name, followed by distances that Go ignores.
 #[derive(Sequence)]
 pub(super) struct Subtrees<'a> {
     #[asn1(context_specific = "0", tag_mode = "IMPLICIT", optional = "true")]
@@ -162,7 +162,7 @@ impl<'a> Oid<'a> {
             let add = |sum: i32, digit: &u8| Some(sum.checked_mul(128)? | i32::from(digit & 0x7f));
             digits.iter().try_fold(0, add)
         });
-        // The first number contains two arcs.
+        // The first number encodes the first two arcs.
         let both = numbers.next()??;
         let first = (both / 40).min(2);
         let arcs = [Some(first), Some(both - 40 * first)].into_iter().chain(numbers);

@@ -5,10 +5,10 @@ use std::ops::RangeInclusive;
 use der::asn1::{AnyRef, BmpString};
 use der::{Decode, Encode, Tag, Tagged};
 
-use super::Rejection::{self, Malformed};
-use super::asn1::{Attribute, CertificateBody, Signed};
+use super::CertRejection::{self, Malformed};
+use super::asn1::{Attribute, CertificateBody, SignedObject};
 use super::extensions::Extensions;
-use super::names::Names;
+use super::names::AltNames;
 use super::{Result, algorithms, require};
 use crate::tls::aws_lc;
 
@@ -18,10 +18,10 @@ const VERSION_3: u8 = 2;
 /// A well-formed certificate, which need not be trusted.
 pub(in crate::tls) struct Certificate<'a> {
     pub(super) der: &'a [u8],
-    signed: Signed<'a>,
+    signed: SignedObject<'a>,
     pub(super) body: CertificateBody<'a>,
     pub(super) extensions: Extensions<'a>,
-    /// In seconds since 1970.
+    /// The validity period, in Unix seconds.
     validity: RangeInclusive<i64>,
     /// The subject's last common name, unless that is empty.
     pub(in crate::tls) common_name: Option<String>,
@@ -29,7 +29,7 @@ pub(in crate::tls) struct Certificate<'a> {
 
 impl<'a> Certificate<'a> {
     pub(in crate::tls) fn parse(der: &'a [u8]) -> Result<Certificate<'a>> {
-        let signed = Signed::from_der(der)?;
+        let signed = SignedObject::from_der(der)?;
         let body: CertificateBody<'a> = signed.body.decode_as()?;
         let version = body.version.unwrap_or(0);
         let is_older = version < VERSION_3 && body.extensions.is_none();
@@ -48,36 +48,36 @@ impl<'a> Certificate<'a> {
     }
 
     /// The subject's alternative names.
-    pub(in crate::tls) fn names(&self) -> &Names<'a> {
+    pub(in crate::tls) fn names(&self) -> &AltNames<'a> {
         &self.extensions.names
     }
 
     /// Fails unless the certificate can be part of a chain at the time `now`.
     pub(super) fn check_usable(&self, now: i64) -> Result<()> {
-        if let Some(id) = &self.extensions.unhandled {
-            return Err(Rejection::CriticalExtension(id.clone()));
+        if let Some(id) = &self.extensions.unhandled_critical {
+            return Err(CertRejection::CriticalExtension(id.clone()));
         }
-        require(algorithms::is_known(&self.body.public_key), Rejection::Key)?;
-        require(self.validity.contains(&now), Rejection::Expired)
+        require(algorithms::is_known(&self.body.public_key), CertRejection::Key)?;
+        require(self.validity.contains(&now), CertRejection::Expired)
     }
 
     /// Fails unless the signature was made with the key of `issuer`.
     pub(super) fn check_signature(&self, issuer: &Certificate<'_>) -> Result<()> {
-        require(algorithms::is_known(&issuer.body.public_key), Rejection::Key)?;
-        let scheme = algorithms::scheme(&self.signed.algorithm).ok_or(Rejection::Algorithm)?;
+        require(algorithms::is_known(&issuer.body.public_key), CertRejection::Key)?;
+        let scheme = algorithms::scheme(&self.signed.algorithm).ok_or(CertRejection::Algorithm)?;
         let signature = self.signed.signature.as_bytes().ok_or(Malformed("signature"))?;
         let (key, message) = (issuer.body.public_key.to_der()?, self.signed.body.to_der()?);
         let is_valid = aws_lc::verify_signature(&key, scheme, &message, signature);
-        require(is_valid, Rejection::UnknownAuthority)
+        require(is_valid, CertRejection::UnknownAuthority)
     }
 
-    /// Whether the certificate's version has no extensions.
+    /// Whether the certificate is of version 1 or 2, which have no extensions.
     pub(super) fn is_before_version_3(&self) -> bool {
         self.body.version != Some(VERSION_3)
     }
 
     /// Whether both certificates have the same names and the same key.
-    pub(super) fn has_same_owner(&self, other: &Certificate<'_>) -> bool {
+    pub(super) fn has_same_identity(&self, other: &Certificate<'_>) -> bool {
         self.body.subject == other.body.subject
             && self.body.public_key.key == other.body.public_key.key
             && self.names() == other.names()
@@ -89,8 +89,8 @@ pub fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
     body(certificate)?.public_key.to_der().ok()
 }
 
-/// The seconds in which a certificate is valid. The contents of other fields are not checked.
-pub(in crate::tls) fn valid_seconds(certificate: &[u8]) -> Option<RangeInclusive<i64>> {
+/// A certificate's validity period, in Unix seconds. The contents of other fields are not checked.
+pub(in crate::tls) fn validity_period(certificate: &[u8]) -> Option<RangeInclusive<i64>> {
     let validity = body(certificate)?.validity;
     let seconds = |time: AnyRef<'_>| aws_lc::unix_time(&time.to_der().ok()?);
     Some(seconds(validity.from)?..=seconds(validity.until)?)
@@ -102,7 +102,7 @@ pub(super) fn subject(certificate: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn body(certificate: &[u8]) -> Option<CertificateBody<'_>> {
-    Signed::from_der(certificate).ok()?.body.decode_as().ok()
+    SignedObject::from_der(certificate).ok()?.body.decode_as().ok()
 }
 
 /// Decodes all attributes of a subject or issuer, and returns the last common name.
@@ -110,7 +110,7 @@ fn common_name(name: AnyRef<'_>) -> Result<Option<String>> {
     let mut found = None;
     for set in name.decode_as::<Vec<AnyRef<'_>>>()? {
         set.tag().assert_eq(Tag::Set)?;
-        // Decoded as a sequence, because Go keeps the order and does not check it.
+        // Decode the set as a sequence, because Go keeps the order and does not check it.
         let attributes: Vec<Attribute<'_>> =
             AnyRef::new(Tag::Sequence, set.value())?.decode_as()?;
         for attribute in attributes {

@@ -5,9 +5,9 @@ use tokio_rustls::rustls::DistinguishedName;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::certificate::subject;
-use super::{Certificate, Rejection, Result, policies, require};
+use super::{CertRejection, Certificate, Result, policies, require};
 
-/// Go's limit of signatures that one search verifies. It also limits the depth of the search.
+/// Go's limit on signature checks in one search. It also bounds the depth of the search.
 const SIGNATURES_MAX: usize = 100;
 
 const ANY_PURPOSE: &[i32] = &[2, 5, 29, 37, 0];
@@ -16,14 +16,14 @@ const CLIENT_AUTH: &[i32] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
 
 /// The purpose for which a certificate is presented.
 #[derive(Clone, Copy)]
-pub(in crate::tls) enum Purpose {
+pub(in crate::tls) enum KeyPurpose {
     Client,
     Server,
 }
 
-/// The trusted certificates. Each may end a chain, whether or not it is self-signed.
+/// The trusted CA certificates. Each may end a chain, whether or not it is self-signed.
 #[derive(Debug)]
-pub(in crate::tls) struct Authorities(Vec<Root>);
+pub(in crate::tls) struct TrustStore(Vec<Root>);
 
 /// A trusted certificate. It is parsed when a chain needs it, so that an error in it becomes the
 /// reason for rejecting that chain.
@@ -33,13 +33,13 @@ struct Root {
     der: CertificateDer<'static>,
 }
 
-impl Authorities {
-    pub(in crate::tls) fn new(trusted: Vec<CertificateDer<'static>>) -> Authorities {
+impl TrustStore {
+    pub(in crate::tls) fn new(trusted: Vec<CertificateDer<'static>>) -> TrustStore {
         let root = |der: CertificateDer<'static>| Some(Root { subject: subject(&der)?, der });
-        Authorities(trusted.into_iter().filter_map(root).collect())
+        TrustStore(trusted.into_iter().filter_map(root).collect())
     }
 
-    /// The authorities' names, by which clients choose a certificate.
+    /// The CAs' subject names, by which clients choose a certificate.
     pub(in crate::tls) fn names(&self) -> Vec<DistinguishedName> {
         self.0.iter().map(|root| root.subject.clone().into()).collect()
     }
@@ -50,7 +50,7 @@ impl Authorities {
         &self,
         leaf: &Certificate<'_>,
         intermediates: &[Certificate<'_>],
-        purpose: Purpose,
+        purpose: KeyPurpose,
         now: UnixTime,
     ) -> Result<()> {
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
@@ -58,22 +58,24 @@ impl Authorities {
         if self.0.iter().any(|root| *root.der == *leaf.der) {
             return check_chain(&[leaf], purpose);
         }
-        Search { roots: &self.0, intermediates, purpose, now, signatures: 0 }.complete(&[], leaf)
+        ChainSearch { roots: &self.0, intermediates, purpose, now, signatures: 0 }
+            .extend_to_root(&[], leaf)
     }
 }
 
-/// A depth-first search. Several certificates may have an issuer's name, and each is tried.
-struct Search<'a> {
+/// A depth-first search for a chain. Several certificates may match an issuer's name, and each is
+/// tried.
+struct ChainSearch<'a> {
     roots: &'a [Root],
     intermediates: &'a [Certificate<'a>],
-    purpose: Purpose,
+    purpose: KeyPurpose,
     now: i64,
     signatures: usize,
 }
 
-impl Search<'_> {
-    /// Fails unless a valid chain begins with the certificates `below` and continues with `last`.
-    fn complete(&mut self, below: &[&Certificate<'_>], last: &Certificate<'_>) -> Result<()> {
+impl ChainSearch<'_> {
+    /// Tries to extend the partial chain, `below` followed by `last`, to a trusted root.
+    fn extend_to_root(&mut self, below: &[&Certificate<'_>], last: &Certificate<'_>) -> Result<()> {
         let chain = [below, &[last]].concat();
         let issuer = last.body.issuer.to_der()?;
         let mut reasons = Vec::new();
@@ -87,13 +89,14 @@ impl Search<'_> {
         }
         for next in self.intermediates.iter().filter(|one| one.body.subject == last.body.issuer) {
             let checked = self.check_issuer(&chain, next, false);
-            let Err(reason) = checked.and_then(|()| self.complete(&chain, next)) else {
+            let Err(reason) = checked.and_then(|()| self.extend_to_root(&chain, next)) else {
                 return Ok(());
             };
             reasons.push(reason);
         }
-        let specific = reasons.into_iter().find(|one| !matches!(one, Rejection::UnknownAuthority));
-        Err(specific.unwrap_or(Rejection::UnknownAuthority))
+        let specific =
+            reasons.into_iter().find(|one| !matches!(one, CertRejection::UnknownAuthority));
+        Err(specific.unwrap_or(CertRejection::UnknownAuthority))
     }
 
     /// Fails unless `issuer` has signed the last certificate of `chain`, and was allowed to.
@@ -104,30 +107,36 @@ impl Search<'_> {
         is_root: bool,
     ) -> Result<()> {
         self.signatures += 1;
-        require(self.signatures <= SIGNATURES_MAX, Rejection::Limit("signature checks"))?;
-        require(!chain.iter().any(|one| one.has_same_owner(issuer)), Rejection::UnknownAuthority)?;
-        chain.last().ok_or(Rejection::UnknownAuthority)?.check_signature(issuer)?;
+        require(self.signatures <= SIGNATURES_MAX, CertRejection::Limit("signature checks"))?;
+        require(
+            !chain.iter().any(|one| one.has_same_identity(issuer)),
+            CertRejection::UnknownAuthority,
+        )?;
+        chain.last().ok_or(CertRejection::UnknownAuthority)?.check_signature(issuer)?;
         issuer.check_usable(self.now)?;
         let extensions = &issuer.extensions;
-        let is_authority = extensions.is_authority || is_root && issuer.is_before_version_3();
-        require(is_authority && !extensions.forbids_signing, Rejection::NotAnAuthority)?;
+        let is_ca = extensions.is_ca || is_root && issuer.is_before_version_3();
+        require(is_ca && !extensions.forbids_signing, CertRejection::NotAnAuthority)?;
         // Unlike RFC 5280, Go also counts intermediates that have their issuer's name.
         let between = chain.len() as u64 - 1;
-        require(extensions.path_length.is_none_or(|most| between <= most), Rejection::PathLength)
+        require(
+            extensions.path_length.is_none_or(|most| between <= most),
+            CertRejection::PathLength,
+        )
     }
 }
 
 /// Applies the rules for a whole chain, which begins with the leaf and ends with the root.
-fn check_chain(chain: &[&Certificate<'_>], purpose: Purpose) -> Result<()> {
+fn check_chain(chain: &[&Certificate<'_>], purpose: KeyPurpose) -> Result<()> {
     let (wanted, name) = match purpose {
-        Purpose::Client => (CLIENT_AUTH, "clientAuth"),
-        Purpose::Server => (SERVER_AUTH, "serverAuth"),
+        KeyPurpose::Client => (CLIENT_AUTH, "clientAuth"),
+        KeyPurpose::Server => (SERVER_AUTH, "serverAuth"),
     };
     let mut names_below = Vec::new();
     for Certificate { extensions, .. } in chain {
         let purposes = &extensions.purposes;
         let is_listed = purposes.iter().any(|id| [wanted, ANY_PURPOSE].contains(&id.arcs()));
-        require(purposes.is_empty() || is_listed, Rejection::Usage(name))?;
+        require(purposes.is_empty() || is_listed, CertRejection::Usage(name))?;
         if let Some(constraints) = &extensions.name_constraints {
             constraints.check(&names_below)?;
         }

@@ -1,17 +1,17 @@
-//! Reads the extensions of a certificate.
+//! Parses the extensions of a certificate.
 
 use std::collections::BTreeSet;
 
 use der::Decode;
 use der::asn1::{AnyRef, BitStringRef, OctetStringRef};
 
-use super::Rejection::Malformed;
+use super::CertRejection::Malformed;
 use super::asn1::{
     Attribute, BasicConstraints, DistributionPoint, Extension, Oid, Policy, PolicyConstraints,
     PolicyMapping,
 };
 use super::name_constraints::NameConstraints;
-use super::names::Names;
+use super::names::AltNames;
 use super::{Result, require};
 
 const SUBJECT_KEY_ID: &[i32] = &[2, 5, 29, 14];
@@ -32,24 +32,25 @@ const AUTHORITY_ACCESS: &[i32] = &[1, 3, 6, 1, 5, 5, 7, 1, 1];
 const KEY_USAGES: usize = 9;
 const KEY_CERT_SIGN: usize = 5;
 
-/// What the extensions say. The default stands for a certificate without extensions.
+/// A certificate's parsed extensions. The default value represents a certificate without
+/// extensions.
 #[derive(Default)]
 pub(super) struct Extensions<'a> {
-    pub(super) is_authority: bool,
-    /// The greatest number of intermediate certificates below this one.
+    pub(super) is_ca: bool,
+    /// The maximum number of intermediate certificates below this one.
     pub(super) path_length: Option<u64>,
     /// Whether `keyUsage` has usages, but not `keyCertSign`.
     pub(super) forbids_signing: bool,
     /// The extended key usages. All are allowed if this is empty.
     pub(super) purposes: Vec<Oid<'a>>,
-    pub(super) names: Names<'a>,
+    pub(super) names: AltNames<'a>,
     pub(super) name_constraints: Option<NameConstraints<'a>>,
     pub(super) policies: BTreeSet<Oid<'a>>,
     pub(super) policy_mappings: Vec<PolicyMapping<'a>>,
     pub(super) policy_constraints: PolicyConstraints,
     pub(super) inhibit_any_policy: Option<u32>,
-    /// The identifier of a critical extension that keeps the certificate out of every chain.
-    pub(super) unhandled: Option<String>,
+    /// The OID of an unhandled critical extension, which excludes the certificate from every chain.
+    pub(super) unhandled_critical: Option<String>,
 }
 
 impl<'a> Extensions<'a> {
@@ -60,7 +61,7 @@ impl<'a> Extensions<'a> {
             require(seen.insert(id), Malformed("duplicate extension"))?;
             extensions.read(id, value.as_bytes())?;
             if *is_critical == Some(true) && !extensions.handles_critical(id)? {
-                extensions.unhandled = Some(id.to_string());
+                extensions.unhandled_critical = Some(id.to_string());
             }
         }
         Ok(extensions)
@@ -72,7 +73,7 @@ impl<'a> Extensions<'a> {
                 let constraints = BasicConstraints::from_der(value)?;
                 let length = constraints.path_length.map(u64::try_from).transpose();
                 self.path_length = length.map_err(|_| Malformed("negative path length"))?;
-                self.is_authority = constraints.is_authority == Some(true);
+                self.is_ca = constraints.is_ca == Some(true);
             }
             KEY_USAGE => {
                 let usages = BitStringRef::from_der(value)?;
@@ -82,7 +83,7 @@ impl<'a> Extensions<'a> {
                 self.forbids_signing = (0..KEY_USAGES).any(has) && !has(KEY_CERT_SIGN);
             }
             EXTENDED_KEY_USAGE => self.purposes = Decode::from_der(value)?,
-            ALTERNATIVE_NAMES => self.names = Names::parse(value)?,
+            ALTERNATIVE_NAMES => self.names = AltNames::parse(value)?,
             NAME_CONSTRAINTS => self.name_constraints = Some(NameConstraints::parse(value)?),
             POLICIES => {
                 for policy in Vec::<Policy<'a>>::from_der(value)? {
@@ -92,7 +93,7 @@ impl<'a> Extensions<'a> {
             POLICY_MAPPINGS => self.policy_mappings = Decode::from_der(value)?,
             POLICY_CONSTRAINTS => self.policy_constraints = Decode::from_der(value)?,
             INHIBIT_ANY_POLICY => self.inhibit_any_policy = Some(u32::from_der(value)?),
-            // These four only have to be well-formed.
+            // These four extensions only have to be well-formed.
             SUBJECT_KEY_ID => _ = <&OctetStringRef>::from_der(value)?,
             AUTHORITY_KEY_ID => _ = Vec::<AnyRef<'_>>::from_der(value)?,
             AUTHORITY_ACCESS => _ = Vec::<Attribute<'_>>::from_der(value)?,

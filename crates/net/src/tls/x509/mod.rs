@@ -1,9 +1,9 @@
 //! Decides whether a certificate is valid, by the rules of Go's `crypto/x509`, which etcd uses.
 //!
-//! [`Authorities::verify`] is the only decision about a chain, for clients, peers and servers. The
-//! crate `der` decodes the structures that `asn1` declares, and AWS-LC verifies signatures. The
-//! chain verifiers of webpki and AWS-LC are not used: each accepts chains that Go rejects, and
-//! rejects chains that Go accepts.
+//! [`TrustStore::verify`] is the only place where a chain is validated, for clients, peers and
+//! servers. The crate `der` decodes the structures that `asn1` declares, and AWS-LC verifies
+//! signatures. The chain verifiers of webpki and AWS-LC are not used: each accepts chains that Go
+//! rejects, and rejects chains that Go accepts.
 //!
 //! Invariant: a chain is rejected if etcd 3.5 (Go 1.16) or etcd 3.7 (Go 1.26) rejects it.
 
@@ -19,13 +19,13 @@ mod revocation_list;
 
 pub(super) use self::certificate::Certificate;
 pub use self::certificate::public_key;
-pub(super) use self::certificate::valid_seconds;
-pub(super) use self::chain::{Authorities, Purpose};
+pub(super) use self::certificate::validity_period;
+pub(super) use self::chain::{KeyPurpose, TrustStore};
 pub(super) use self::revocation_list::RevocationList;
 
-/// Why a certificate is rejected. The texts begin like Go's, because users search for those.
+/// Why a certificate is rejected. The messages start like Go's, because users search for those.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Rejection {
+pub(super) enum CertRejection {
     #[error("x509: malformed certificate: {0}")]
     Encoding(#[from] der::Error),
     #[error("x509: malformed certificate: {0}")]
@@ -75,9 +75,9 @@ pub(super) enum Rejection {
     NoHost,
 }
 
-type Result<T> = std::result::Result<T, Rejection>;
+type Result<T> = std::result::Result<T, CertRejection>;
 
 /// Fails with `rejection` unless `condition` holds.
-fn require(condition: bool, rejection: Rejection) -> Result<()> {
+fn require(condition: bool, rejection: CertRejection) -> Result<()> {
     if condition { Ok(()) } else { Err(rejection) }
 }

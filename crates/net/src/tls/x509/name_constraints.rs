@@ -1,4 +1,4 @@
-//! The names for which an authority may sign.
+//! Name constraints: the names for which a CA may sign.
 //!
 //! As in Go, constraints apply to alternative names and not to the subject.
 
@@ -8,19 +8,20 @@ use std::net::IpAddr;
 use der::Decode;
 use der::asn1::AnyRef;
 
-use super::Rejection::{self, Malformed};
+use super::CertRejection::{self, Malformed};
 use super::asn1::Subtrees;
 use super::names::{Name, consists_of, is_domain, uri_host};
 use super::{Result, require};
 
-/// Go's limit of comparisons for one authority.
+/// Go's limit on name comparisons for one CA.
 const COMPARISONS_MAX: usize = 250_000;
 
 /// The content of `nameConstraints`.
 pub(super) struct NameConstraints<'a> {
     permitted: Vec<Name<'a>>,
     excluded: Vec<Name<'a>>,
-    /// Whether there are constraints that are not applied, such as those on directory names.
+    /// Whether there are constraints of kinds that are not enforced, such as those on directory
+    /// names.
     pub(super) has_other_kinds: bool,
 }
 
@@ -35,12 +36,12 @@ impl<'a> NameConstraints<'a> {
         Ok(NameConstraints { permitted, excluded, has_other_kinds })
     }
 
-    /// Fails unless the authority may sign for all `names`.
+    /// Fails unless the CA may sign for all `names`.
     pub(super) fn check(&self, names: &[&Name<'_>]) -> Result<()> {
         let comparisons = names.len().saturating_mul(self.permitted.len() + self.excluded.len());
-        require(comparisons <= COMPARISONS_MAX, Rejection::Limit("comparisons of names"))?;
+        require(comparisons <= COMPARISONS_MAX, CertRejection::Limit("comparisons of names"))?;
         let forbidden = names.iter().find(|name| !self.allows(name));
-        forbidden.map_or(Ok(()), |name| Err(Rejection::NameConstraint(name.to_string())))
+        forbidden.map_or(Ok(()), |name| Err(CertRejection::NameConstraint(name.to_string())))
     }
 
     fn allows(&self, name: &Name<'_>) -> bool {
@@ -48,7 +49,7 @@ impl<'a> NameConstraints<'a> {
         let is_same_kind = |constraint: &&Name<'_>| discriminant(*constraint) == discriminant(name);
         let mut permitted = self.permitted.iter().filter(is_same_kind).peekable();
         let mut excluded = self.excluded.iter().filter(is_same_kind);
-        // `::ffff:a.b.c.d` is valid for `a.b.c.d`, and would avoid the constraints on IPv4.
+        // `::ffff:a.b.c.d` is valid for `a.b.c.d`, and would bypass the constraints on IPv4.
         if name.address().is_some_and(|address| address != address.to_canonical()) {
             return permitted.chain(excluded).next().is_none();
         }
@@ -57,7 +58,7 @@ impl<'a> NameConstraints<'a> {
     }
 }
 
-/// The constraints of known kinds.
+/// Parses the constraints of known kinds, and skips the others.
 fn constraints<'a>(subtrees: &[Vec<AnyRef<'a>>]) -> Result<Vec<Name<'a>>> {
     let mut found = Vec::new();
     for subtree in subtrees {
@@ -111,12 +112,12 @@ fn contains(constraint: &Name<'_>, name: &Name<'_>, domain: &str) -> bool {
         }
         (Name::Address(_), _) => false,
         (Name::Email(only), Name::Email(mailbox)) if only.contains('@') => {
-            // Upper and lower case differ only before the `@`.
+            // Only the part before the `@` is case-sensitive.
             only.eq_ignore_ascii_case(mailbox)
                 && only.split('@').next() == mailbox.split('@').next()
         }
         (Name::Email(parent) | Name::Dns(parent) | Name::Uri(parent), _) => {
-            // An empty first label, as in `.example`, stands for any label.
+            // An empty first label, as in `.example`, matches any label.
             let mut labels = domain.rsplit('.');
             parent.rsplit('.').all(|wanted| {
                 labels

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use der::asn1::{AnyRef, Ia5StringRef};
 use der::{Decode, Tag, Tagged};
 
-use super::Rejection::{self, Malformed};
+use super::CertRejection::{self, Malformed};
 use super::{Result, require};
 
 /// A name or a constraint of one of the kinds that Go knows.
@@ -15,7 +15,7 @@ pub(super) enum Name<'a> {
     Email(&'a str),
     Dns(&'a str),
     Uri(&'a str),
-    /// In a constraint, a mask follows the address.
+    /// An IP address. In a constraint, a mask follows the address.
     Address(&'a [u8]),
 }
 
@@ -53,10 +53,10 @@ impl fmt::Display for Name<'_> {
 
 /// The content of `subjectAltName`.
 #[derive(Default, PartialEq)]
-pub(in crate::tls) struct Names<'a>(Vec<Name<'a>>);
+pub(in crate::tls) struct AltNames<'a>(Vec<Name<'a>>);
 
-impl<'a> Names<'a> {
-    pub(super) fn parse(extension: &'a [u8]) -> Result<Names<'a>> {
+impl<'a> AltNames<'a> {
+    pub(super) fn parse(extension: &'a [u8]) -> Result<AltNames<'a>> {
         let mut names = Vec::new();
         for name in Vec::from_der(extension)? {
             let Some(name) = Name::parse(name)? else { continue };
@@ -67,7 +67,7 @@ impl<'a> Names<'a> {
             }
             names.push(name);
         }
-        Ok(Names(names))
+        Ok(AltNames(names))
     }
 
     pub(super) fn all(&self) -> &[Name<'a>] {
@@ -93,12 +93,13 @@ impl<'a> Names<'a> {
         }
         let hosts = self.0.iter().filter(|name| matches!(name, Name::Dns(_) | Name::Address(_)));
         let valid: Vec<_> = hosts.map(Name::to_string).collect();
-        require(!valid.is_empty(), Rejection::NoHost)?;
-        Err(Rejection::OtherHost { valid: valid.join(", "), wanted: host.to_owned() })
+        require(!valid.is_empty(), CertRejection::NoHost)?;
+        Err(CertRejection::OtherHost { valid: valid.join(", "), wanted: host.to_owned() })
     }
 }
 
-/// Equal names always match. A wildcard and a final dot have a meaning only for regular host names.
+/// Whether `pattern` matches `host`. Equal names always match. Wildcards and a trailing dot apply
+/// only to regular host names.
 fn covers(pattern: &str, host: &str) -> bool {
     if pattern.eq_ignore_ascii_case(host) {
         return !matches!(host, "" | ".");
@@ -185,7 +186,7 @@ mod tests {
             ("127.0.0.1", "127.0.0.1", false),
             ("", "", false),
         ] {
-            let names = Names(vec![Name::Dns("not a host"), Name::Dns(name)]);
+            let names = AltNames(vec![Name::Dns("not a host"), Name::Dns(name)]);
             assert_eq!(names.check_host(host).is_ok(), expected, "{name} for {host}");
         }
     }

@@ -1,28 +1,29 @@
 //! Checks the certificate policies of a chain (RFC 5280, section 6.1).
 //!
-//! etcd asks for no particular policy, so it only matters whether any policy is valid for the whole
+//! etcd requires no particular policy, so it only matters whether any policy is valid for the whole
 //! chain. The last level of the RFC's tree is enough to decide that.
 
 use std::collections::BTreeSet;
 
 use super::asn1::{Oid, PolicyMapping};
 use super::extensions::Extensions;
-use super::{Certificate, Rejection, Result, require};
+use super::{CertRejection, Certificate, Result, require};
 
 const ANY_POLICY: &[i32] = &[2, 5, 29, 32, 0];
 
-type Policies<'a> = BTreeSet<&'a [i32]>;
+type PolicySet<'a> = BTreeSet<&'a [i32]>;
 
 /// Fails if `chain`, which begins with the leaf, requires a policy and has none. The root's own
 /// extensions do not count.
 pub(super) fn check(chain: &[&Certificate<'_>]) -> Result<()> {
     let [leaf, intermediates @ .., _root] = chain else { return Ok(()) };
-    let mut policies = Policies::from([ANY_POLICY]);
-    // For how many more certificates a policy is optional, mappings apply, and `anyPolicy` counts.
+    let mut policies = PolicySet::from([ANY_POLICY]);
+    // Remaining certificates for which a policy is optional, mappings apply, and `anyPolicy`
+    // counts.
     let (mut optional, mut mapping, mut any) = (u32::MAX, u32::MAX, u32::MAX);
     for Certificate { body, extensions, .. } in intermediates.iter().rev() {
         let is_self_issued = body.subject == body.issuer;
-        policies = narrow(policies, extensions, any > 0 || is_self_issued);
+        policies = intersect(policies, extensions, any > 0 || is_self_issued);
         policies = map(&policies, &extensions.policy_mappings, mapping > 0)?;
         let next = |left: u32, limit: Option<u32>| {
             left.saturating_sub(u32::from(!is_self_issued)).min(limit.unwrap_or(u32::MAX))
@@ -33,12 +34,16 @@ pub(super) fn check(chain: &[&Certificate<'_>]) -> Result<()> {
     }
     let leaf = &leaf.extensions;
     let is_optional = optional > 1 && leaf.policy_constraints.require_explicit != Some(0);
-    require(is_optional || !narrow(policies, leaf, any > 0).is_empty(), Rejection::Policies)
+    require(is_optional || !intersect(policies, leaf, any > 0).is_empty(), CertRejection::Policies)
 }
 
-/// The policies that the issuers allow and the certificate has.
-fn narrow<'a>(allowed: Policies<'a>, own: &'a Extensions<'_>, any_counts: bool) -> Policies<'a> {
-    let mut policies: Policies<'a> = own.policies.iter().map(Oid::arcs).collect();
+/// Intersects the policies that the issuers allow with those of the certificate.
+fn intersect<'a>(
+    allowed: PolicySet<'a>,
+    own: &'a Extensions<'_>,
+    any_counts: bool,
+) -> PolicySet<'a> {
+    let mut policies: PolicySet<'a> = own.policies.iter().map(Oid::arcs).collect();
     let has_any = policies.remove(ANY_POLICY);
     policies.retain(|policy| allowed.contains(policy) || allowed.contains(ANY_POLICY));
     if has_any && any_counts {
@@ -49,13 +54,13 @@ fn narrow<'a>(allowed: Policies<'a>, own: &'a Extensions<'_>, any_counts: bool) 
 
 /// Replaces the mapped policies, or removes them if mappings do not `apply`.
 fn map<'a>(
-    policies: &Policies<'a>,
+    policies: &PolicySet<'a>,
     mappings: &'a [PolicyMapping<'_>],
     apply: bool,
-) -> Result<Policies<'a>> {
+) -> Result<PolicySet<'a>> {
     let pairs = || mappings.iter().map(|mapping| [mapping.from.arcs(), mapping.to.arcs()]);
-    require(pairs().flatten().all(|id| id != ANY_POLICY), Rejection::Policies)?;
-    let replaced: Policies<'a> = pairs().map(|[from, _]| from).collect();
+    require(pairs().flatten().all(|id| id != ANY_POLICY), CertRejection::Policies)?;
+    let replaced: PolicySet<'a> = pairs().map(|[from, _]| from).collect();
     let applied = pairs().filter(|[from, _]| apply && policies.contains(from));
     Ok(policies.difference(&replaced).copied().chain(applied.map(|[_, to]| to)).collect())
 }

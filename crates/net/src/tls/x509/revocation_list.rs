@@ -1,6 +1,6 @@
 //! Reads the serial numbers in a certificate revocation list of version 1 or 2.
 //!
-//! As in etcd, the list's issuer, signature, times and extensions have no effect: the operator has
+//! As in etcd, the list's issuer, signature, times and extensions are not checked: the operator has
 //! chosen the file.
 
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use der::asn1::{AnyRef, IntRef};
 use der::{Decode, Reader, Tag, TagMode, TagNumber};
 
 use super::Certificate;
-use super::asn1::{Algorithm, Extension, RevokedCertificate, Signed};
+use super::asn1::{Algorithm, Extension, RevokedCertificate, SignedObject};
 
 /// The revoked serial numbers.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(in crate::tls) struct RevocationList(BTreeSet<Vec<u8>>);
 
 impl RevocationList {
     pub(in crate::tls) fn parse(der: &[u8]) -> der::Result<RevocationList> {
-        Signed::from_der(der)?.body.sequence(|body| {
+        SignedObject::from_der(der)?.body.sequence(|body| {
             let _version: Option<u8> = body.decode()?;
             let _algorithm: Algorithm<'_> = body.decode()?;
             let _issuer: Vec<AnyRef<'_>> = body.decode()?;
@@ -36,7 +36,7 @@ impl RevocationList {
     }
 }
 
-/// The absolute value without leading zeros, which is what etcd compares.
+/// The serial number's absolute value without leading zeros, which is what etcd compares.
 fn absolute(serial: IntRef<'_>) -> Vec<u8> {
     let mut bytes = serial.as_bytes().to_vec();
     if matches!(bytes[..], [0x80..=0xff, ..]) {
