@@ -1,4 +1,4 @@
-//! The commands of the binary `coracle` that run no member, and the client that they use.
+//! The subcommands of the `coracle` binary that do not run a member, and the client that they use.
 
 pub mod client;
 pub mod ctl;

@@ -4,9 +4,9 @@
 //! The members come from `--endpoints`, or from the SRV records of a domain (`--discovery-srv`);
 //! the latter must have certificates for the domain, unless `--insecure-discovery` is set.
 //!
-//! Reachable members of the best priority take turns, according to their weights. A member that
-//! cannot be reached is skipped until a check every `--retry-delay` finds it again; if none is
-//! left, all are tried.
+//! Connections go to the reachable members with the best priority, by weighted round-robin. An
+//! unreachable member is skipped until a check, made every `--retry-delay`, reaches it again. If no
+//! member is reachable, all are tried.
 
 use std::io;
 use std::iter::repeat_n;
@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use coracle_ctl::Invocation;
-use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
+use coracle_ctl::args::{Flag, FlagError, FlagKind, ParsedArgs};
 use coracle_net::socket::{Listener, PlainStream, SocketOptions};
 use coracle_net::srv::{self, Endpoint};
-use coracle_net::tls::{Connector, Identity, Policy};
+use coracle_net::tls::{Connector, Identity, TlsPolicy};
 use coracle_net::urls::Address;
 use tokio::io::copy_bidirectional;
 use tokio::net::TcpListener;
@@ -55,19 +55,19 @@ pub struct GatewayConfig {
     pub discovery_srv_name: String,
     /// Whether members from the records need no TLS and no certificate for the domain.
     pub insecure_discovery: bool,
-    /// If empty, the machine's own authorities are trusted.
+    /// The CA bundle for verifying discovered members. If empty, the system's CAs are trusted.
     pub trusted_ca_file: String,
 }
 
-/// The descriptions are for the manual; `--help` prints [`usage`].
+/// The gateway's flags. Their descriptions are for the manual; `--help` prints [`usage`].
 pub static FLAGS: [Flag; 7] = [
-    Flag::new("discovery-srv", Kind::Text, "", "DNS domain whose SRV records list the members"),
-    Flag::new("discovery-srv-name", Kind::Text, "", "suffix of the SRV service name"),
-    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "comma-separated member endpoints"),
+    Flag::new("discovery-srv", FlagKind::Text, "", "DNS domain whose SRV records list the members"),
+    Flag::new("discovery-srv-name", FlagKind::Text, "", "suffix of the SRV service name"),
+    Flag::new("endpoints", FlagKind::List, "127.0.0.1:2379", "comma-separated member endpoints"),
     Flag::switch("insecure-discovery", "accept SRV records without TLS"),
-    Flag::new("listen-addr", Kind::Text, "127.0.0.1:23790", "address to listen on for clients"),
-    Flag::new("retry-delay", Kind::Duration, "1m", "delay before retrying a failed member"),
-    Flag::new("trusted-ca-file", Kind::Text, "", "CA bundle for verifying discovered members"),
+    Flag::new("listen-addr", FlagKind::Text, "127.0.0.1:23790", "address to listen on for clients"),
+    Flag::new("retry-delay", FlagKind::Duration, "1m", "delay before retrying a failed member"),
+    Flag::new("trusted-ca-file", FlagKind::Text, "", "CA bundle for verifying discovered members"),
 ];
 
 /// An invalid command line, with cobra's text.
@@ -87,7 +87,7 @@ pub fn parse(
     arguments: &[String],
 ) -> Result<Option<GatewayConfig>, UsageError> {
     let words: Vec<_> = arguments.iter().map(|word| word.clone().into_bytes()).collect();
-    let parsed = match Parsed::parse(&[&FLAGS], &words) {
+    let parsed = match ParsedArgs::parse(&[&FLAGS], &words) {
         Ok(parsed) => parsed,
         Err(FlagError::Help) => return Ok(None),
         Err(FlagError::Bad(text)) => return Err(UsageError::Flag(text)),
@@ -104,7 +104,7 @@ pub fn parse(
         retry_delay: parsed.duration("retry-delay"),
         discovery_srv: text("discovery-srv"),
         discovery_srv_name: text("discovery-srv-name"),
-        insecure_discovery: parsed.is_on("insecure-discovery"),
+        insecure_discovery: parsed.is_enabled("insecure-discovery"),
         trusted_ca_file: text("trusted-ca-file"),
     }))
 }
@@ -121,10 +121,10 @@ fn endpoints(text: &str) -> Result<Vec<String>, UsageError> {
 }
 
 /// The members to forward to.
-async fn members(config: &GatewayConfig) -> io::Result<Vec<Remote>> {
+async fn resolve_members(config: &GatewayConfig) -> io::Result<Vec<Remote>> {
     let mut found = Vec::new();
     if !config.discovery_srv.is_empty() {
-        found = srv::clients(&config.discovery_srv, &config.discovery_srv_name)
+        found = srv::lookup_client_endpoints(&config.discovery_srv, &config.discovery_srv_name)
             .await
             .map_err(io::Error::other)?;
         if !config.insecure_discovery {
@@ -139,14 +139,14 @@ async fn members(config: &GatewayConfig) -> io::Result<Vec<Remote>> {
     Ok(found.into_iter().map(remote).collect())
 }
 
-/// Keeps the members that speak TLS and have a certificate for the domain, and logs the others.
+/// Fails unless every member speaks TLS and has a certificate for the domain.
 async fn check_security(members: &[Endpoint], config: &GatewayConfig) -> io::Result<()> {
     let identity = Identity {
         trusted_ca_file: config.trusted_ca_file.clone(),
         protocol: Some("h2"),
         ..Identity::default()
     };
-    let connector = Connector::new(identity, &Policy::default()).map_err(io::Error::other)?;
+    let connector = Connector::new(identity, &TlsPolicy::default()).map_err(io::Error::other)?;
     let mut failures = Vec::new();
     for member in members {
         if !member.secure {
@@ -168,7 +168,7 @@ async fn check_security(members: &[Endpoint], config: &GatewayConfig) -> io::Res
 
 struct Remote {
     address: String,
-    /// Lower is better.
+    /// The SRV priority; lower is preferred.
     priority: u16,
     weight: u16,
     active: AtomicBool,
@@ -176,18 +176,19 @@ struct Remote {
 
 struct Remotes {
     all: Vec<Remote>,
-    turn: AtomicUsize,
+    round_robin: AtomicUsize,
 }
 
 impl Remotes {
-    /// Connects to the member whose turn it is, or to another one if it cannot be reached.
+    /// Connects to the next member in round-robin order, falling back to the others if it is
+    /// unreachable.
     async fn dial(&self) -> Option<PlainStream> {
         for active in [true, false] {
             let is_candidate = |remote: &&Remote| remote.active.load(Ordering::Relaxed) == active;
             let mut left: Vec<&Remote> = self.all.iter().filter(is_candidate).collect();
             while !left.is_empty() {
-                let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-                let remote = left.swap_remove(pick(&left, turn));
+                let counter = self.round_robin.fetch_add(1, Ordering::Relaxed);
+                let remote = left.swap_remove(pick(&left, counter));
                 if let Ok(stream) = remote.dial().await {
                     return Some(stream);
                 }
@@ -208,14 +209,14 @@ impl Remotes {
     }
 }
 
-/// Chooses among the candidates of the best priority. One of weight 3 gets three times as many
-/// turns as one of weight 1; without weights all get the same.
-fn pick(candidates: &[&Remote], turn: usize) -> usize {
+/// Picks a candidate with the best priority by weighted round-robin. Weight 3 is picked three times
+/// as often as weight 1; without weights, all are picked equally often.
+fn pick(candidates: &[&Remote], counter: usize) -> usize {
     let best = candidates.iter().map(|remote| remote.priority).min();
     let best = candidates.iter().enumerate().filter(|(_, remote)| Some(remote.priority) == best);
     let least = u16::from(best.clone().all(|(_, remote)| remote.weight == 0));
-    let mut turns = best.flat_map(|(at, remote)| repeat_n(at, remote.weight.max(least).into()));
-    turns.nth(turn % turns.clone().count()).expect("there are candidates")
+    let mut slots = best.flat_map(|(at, remote)| repeat_n(at, remote.weight.max(least).into()));
+    slots.nth(counter % slots.clone().count()).expect("there are candidates")
 }
 
 impl Remote {
@@ -238,9 +239,9 @@ async fn connect(address: &str) -> io::Result<PlainStream> {
     PlainStream::connect(&Address::parse(address).map_err(io::Error::other)?).await
 }
 
-/// Forwards connections until the process ends.
+/// Forwards connections until the process exits.
 pub async fn serve(config: GatewayConfig) -> io::Result<()> {
-    let members = members(&config).await?;
+    let members = resolve_members(&config).await?;
     let address = Address::parse(&config.listen_address).map_err(io::Error::other)?;
     let Listener::Tcp(listener) = Listener::bind(&address, SocketOptions::default())? else {
         unreachable!("the address has a port")
@@ -256,14 +257,15 @@ pub async fn serve(config: GatewayConfig) -> io::Result<()> {
 }
 
 async fn forward(listener: TcpListener, all: Vec<Remote>, retry_delay: Duration) -> io::Result<()> {
-    let remotes = Arc::new(Remotes { all, turn: AtomicUsize::new(0) });
-    let looking = remotes.clone();
-    tokio::spawn(async move { looking.recheck_inactive(retry_delay).await });
+    let remotes = Arc::new(Remotes { all, round_robin: AtomicUsize::new(0) });
+    let rechecked = remotes.clone();
+    tokio::spawn(async move { rechecked.recheck_inactive(retry_delay).await });
     loop {
         let (mut client, _) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // For example, no file descriptors are left; other connections will end.
+                // For example, file descriptors are exhausted. Retry once other connections have
+                // closed.
                 tracing::warn!(%error, "cannot accept a connection");
                 sleep(Duration::from_millis(100)).await;
                 continue;
@@ -323,11 +325,11 @@ mod tests {
         let remote = |priority, weight| Remote::new(String::new(), priority, weight);
         let weighted = [remote(1, 3), remote(1, 1), remote(2, 9)];
         let weighted: Vec<_> = weighted.iter().collect();
-        let picked: Vec<_> = (0..8).map(|turn| pick(&weighted, turn)).collect();
+        let picked: Vec<_> = (0..8).map(|counter| pick(&weighted, counter)).collect();
         assert_eq!(picked, [0, 0, 0, 1, 0, 0, 0, 1]);
         let plain = [remote(5, 0), remote(0, 0), remote(0, 0)];
         let plain: Vec<_> = plain.iter().collect();
-        let picked: Vec<_> = (0..4).map(|turn| pick(&plain, turn)).collect();
+        let picked: Vec<_> = (0..4).map(|counter| pick(&plain, counter)).collect();
         assert_eq!(picked, [1, 2, 1, 2]);
     }
 

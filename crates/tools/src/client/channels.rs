@@ -1,4 +1,4 @@
-//! The connections to a cluster's endpoints: which one is used, and when the next one is.
+//! Connections to a cluster's endpoints, with endpoint selection and failover.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -8,24 +8,25 @@ use std::{io, iter};
 
 use coracle_api::error::{Code, Error};
 use coracle_ctl::client::{HANDSHAKE_FAILED, RpcError};
-use coracle_ctl::environment::Connection;
+use coracle_ctl::environment::ConnectionConfig;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, TryFutureExt};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{ConnectError, Status};
 
-use super::dial::{COLD_START_LIMIT, Dialer, Dialers};
+use super::dial::{COLD_START_TIMEOUT, Dialer, Dialers};
 use super::fetch;
 use super::grpc::{is_from_learner, probe, probe_leader, rpc_error};
 
-/// gRPC servers treat shorter intervals as abuse; etcd's client uses the same minimum.
+/// Minimum keepalive interval. gRPC servers treat shorter ones as abuse; etcd's client uses the
+/// same minimum.
 const MIN_KEEPALIVE: Duration = Duration::from_secs(10);
-/// Windows large enough that a client with many streams does not stall.
+/// HTTP/2 flow-control windows, large enough that a client with many streams does not stall.
 const STREAM_WINDOW: u32 = 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
-/// How long a server may take to show its protocol before it counts as one with gRPC.
-const GREETING_LIMIT: Duration = Duration::from_secs(1);
+/// How long to wait for a server's first bytes before assuming that it supports gRPC.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
 /// The error of [`Channels::connect`] for a server that speaks only HTTP/1.
 const NO_GRPC: &str = "the server does not support gRPC";
 /// The cause reported if a server closes the connection instead of sending an HTTP/2 frame.
@@ -33,7 +34,7 @@ const NO_GREETING: &str =
     "no HTTP/2 response; check whether the server requires TLS or a client certificate";
 /// How long to wait for one endpoint before the next one is tried in parallel (RFC 8305, section
 /// 5).
-const HEAD_START: Duration = Duration::from_millis(250);
+const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connections to all endpoints, opened on demand. One is used until it fails.
 #[derive(Clone)]
@@ -43,8 +44,8 @@ pub(super) struct Channels {
 }
 
 impl Channels {
-    /// Connects, starting with the first voter that answers and has a leader.
-    pub(super) async fn connect(connection: &Connection) -> Result<Channels, RpcError> {
+    /// Connects, starting with the first voter that responds and has a leader.
+    pub(super) async fn connect(connection: &ConnectionConfig) -> Result<Channels, RpcError> {
         // As in Go, zero means no limit.
         let limit = match connection.dial_timeout {
             Duration::ZERO => Duration::MAX,
@@ -56,8 +57,8 @@ impl Channels {
         for text in &connection.endpoints {
             match dialers.endpoint(text) {
                 Ok((endpoint, dialer)) => {
-                    let endpoint = configured(endpoint, connection).connect_timeout(limit);
-                    targets.push(Target { text, endpoint, dialer });
+                    let endpoint = configure_endpoint(endpoint, connection).connect_timeout(limit);
+                    targets.push(DialTarget { text, endpoint, dialer });
                 }
                 Err(error) => failure = Some(error),
             }
@@ -66,9 +67,9 @@ impl Channels {
         if let Some(failure) = failure.filter(|_| targets.is_empty()) {
             return Err(failure);
         }
-        let (place, first) = first_to_answer(&targets, limit).await?;
-        targets.rotate_left(place);
-        let others = targets.into_iter().skip(1).map(Target::dial_when_needed);
+        let (index, first) = first_to_respond(&targets, limit).await?;
+        targets.rotate_left(index);
+        let others = targets.into_iter().skip(1).map(DialTarget::dial_lazily);
         let all = iter::once(first).chain(others).collect();
         Ok(Channels { all, current: Arc::default() })
     }
@@ -77,7 +78,7 @@ impl Channels {
         self.all.len()
     }
 
-    /// Only the connection that is in use.
+    /// Returns a set with only the connection that is in use, which disables failover.
     pub(super) fn only_current(&self) -> Channels {
         Channels { all: Arc::new([self.current().1]), current: Arc::default() }
     }
@@ -94,10 +95,10 @@ impl Channels {
         let mut number = self.current.load(Ordering::Relaxed);
         for _ in 1..self.count() {
             match probe(&self.all[number]).await {
-                Err(status) if is_from_learner(&status) => self.failed(number, &status),
+                Err(status) if is_from_learner(&status) => self.record_failure(number, &status),
                 // Opening the stream would wait for the dial timeout a second time.
                 Err(status) if code_of(&status) == tonic::Code::Unavailable => {
-                    self.failed(number, &status);
+                    self.record_failure(number, &status);
                     return Err(status);
                 }
                 _ => break,
@@ -109,7 +110,7 @@ impl Channels {
 
     /// Records a failed call on connection `number`: after `Unavailable` or a learner's rejection,
     /// the next connection is used.
-    pub(super) fn failed(&self, number: usize, status: &Status) {
+    pub(super) fn record_failure(&self, number: usize, status: &Status) {
         if code_of(status) == tonic::Code::Unavailable || is_from_learner(status) {
             let next = (number + 1) % self.all.len();
             // Does nothing if another call has already switched.
@@ -119,51 +120,52 @@ impl Channels {
 }
 
 /// An endpoint with its dialer.
-struct Target<'a> {
+struct DialTarget<'a> {
     text: &'a str,
     endpoint: Endpoint,
     dialer: Dialer,
 }
 
-/// What a server's response to a probe shows, from the least useful to the most.
+/// An endpoint's health according to a probe, ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fitness {
+enum EndpointHealth {
     Learner,
-    /// It may be isolated from the other members.
+    /// The member has no leader; it may be isolated from its peers.
     Leaderless,
     Serving,
 }
 
-/// A connection on which a server has answered.
-struct Probed {
+/// A connection whose server has responded to a probe.
+struct ProbedChannel {
     channel: Channel,
-    fitness: Fitness,
+    health: EndpointHealth,
 }
 
-impl Target<'_> {
-    fn dial_when_needed(self) -> Channel {
+impl DialTarget<'_> {
+    fn dial_lazily(self) -> Channel {
         self.endpoint.connect_with_connector_lazy(self.dialer)
     }
 
     async fn dial(&self) -> Result<Channel, RpcError> {
         let dialled = self.endpoint.connect_with_connector(self.dialer.clone()).await;
         let channel = dialled.map_err(|error| {
-            if chain(error.source()).any(is_without_http2) {
+            if error_chain(error.source()).any(is_without_http2) {
                 return no_grpc();
             }
             cannot_connect(self.text, error.source().unwrap_or(&error))
         })?;
-        if !self.dialer.speaks_no_http2(GREETING_LIMIT).await {
+        if !self.dialer.speaks_no_http2(GREETING_TIMEOUT).await {
             return Ok(channel);
         }
-        // A server that is stopping or rejects our TLS settings looks the same, but sends no page.
-        match timeout(COLD_START_LIMIT, fetch::read(self.dialer.clone(), "/version")).await {
+        // A server that is stopping or rejects our TLS settings looks the same, but serves no
+        // HTTP/1 response.
+        match timeout(COLD_START_TIMEOUT, fetch::read(self.dialer.clone(), "/version")).await {
             Ok(Ok(_)) => Err(no_grpc()),
             // In TLS 1.3, a rejected client certificate is reported only after the handshake.
             Ok(Err(error)) if error.chain().any(is_tls_error) => {
                 Err(cannot_connect(self.text, error.root_cause()))
             }
-            _ => Err(unreachable(self.text, NO_GREETING)),
+            _ => Err(unreachable_error(self.text, NO_GREETING)),
         }
     }
 
@@ -174,17 +176,17 @@ impl Target<'_> {
         }
         // A proxy's error does not tell which protocol the server behind it speaks.
         if ["502", "503", "504"].iter().any(|code| has_http_status(status, code)) {
-            return Some(unreachable(self.text, status.message()));
+            return Some(unreachable_error(self.text, status.message()));
         }
         has_http_status(status, "4").then(no_grpc)
     }
 
     /// Connects to the only endpoint. Web servers with TLS speak HTTP/2 as well, so a first request
-    /// finds out whether this one answers gRPC.
-    async fn dial_alone(&self) -> Result<Channel, RpcError> {
+    /// finds out whether this one serves gRPC.
+    async fn dial_sole_endpoint(&self) -> Result<Channel, RpcError> {
         let channel = self.dial().await?;
         if self.dialer.is_secure()
-            && let Ok(Err(status)) = timeout(COLD_START_LIMIT, probe(&channel)).await
+            && let Ok(Err(status)) = timeout(COLD_START_TIMEOUT, probe(&channel)).await
             && let Some(failure) = self.failure_in(&status)
         {
             return Err(failure);
@@ -192,61 +194,67 @@ impl Target<'_> {
         Ok(channel)
     }
 
-    /// Connects and waits for an answer, because a process that hangs still accepts connections.
-    async fn dial_and_ask(&self, limit: Duration) -> Result<Probed, RpcError> {
+    /// Connects and waits for the response to a probe, because a hung process still accepts
+    /// connections.
+    async fn dial_and_probe(&self, limit: Duration) -> Result<ProbedChannel, RpcError> {
         let channel = self.dial().await?;
-        // A process that has completed a TLS handshake does not hang, but may be a CDN.
-        let limit = if self.dialer.is_secure() { limit.max(COLD_START_LIMIT) } else { limit };
-        let fitness = match timeout(limit, probe_leader(&channel)).await {
-            Ok(Err(status)) if is_from_learner(&status) => Fitness::Learner,
-            Ok(Err(status)) if status.message() == Error::NoLeader.message() => Fitness::Leaderless,
-            // Any other error is an answer, too.
-            Ok(Err(status)) => self.failure_in(&status).map_or(Ok(Fitness::Serving), Err)?,
-            Ok(Ok(())) => Fitness::Serving,
+        // A server that has completed a TLS handshake is not hung, but may be a CDN, so allow for a
+        // cold start.
+        let limit = if self.dialer.is_secure() { limit.max(COLD_START_TIMEOUT) } else { limit };
+        let health = match timeout(limit, probe_leader(&channel)).await {
+            Ok(Err(status)) if is_from_learner(&status) => EndpointHealth::Learner,
+            Ok(Err(status)) if status.message() == Error::NoLeader.message() => {
+                EndpointHealth::Leaderless
+            }
+            // Any other error also shows that the server responds.
+            Ok(Err(status)) => self.failure_in(&status).map_or(Ok(EndpointHealth::Serving), Err)?,
+            Ok(Ok(())) => EndpointHealth::Serving,
             Err(_) => {
                 return Err(rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into()));
             }
         };
-        Ok(Probed { channel, fitness })
+        Ok(ProbedChannel { channel, health })
     }
 }
 
-/// Dials the targets in order, each one when the one before has failed or was silent for a while.
-/// Returns the index and connection of the first voter with a leader. Other members fail most
-/// calls, so the fittest of them is chosen only if all other targets have failed or were silent a
-/// while.
-async fn first_to_answer(
-    targets: &[Target<'_>],
+/// Dials the targets in order, starting each when the previous one has failed or has not responded
+/// for a while. Returns the index and connection of the first voter with a leader. Other members
+/// fail most calls, so the healthiest of them is chosen only if all remaining targets have failed
+/// or not responded for a while.
+async fn first_to_respond(
+    targets: &[DialTarget<'_>],
     limit: Duration,
 ) -> Result<(usize, Channel), RpcError> {
     if let [only] = targets {
-        return Ok((0, only.dial_alone().await?));
+        return Ok((0, only.dial_sole_endpoint().await?));
     }
     let mut failure = rpc_error(Code::Unavailable, "no endpoints available".to_owned());
     let mut waiting = targets.iter().enumerate();
     let mut dialled = FuturesUnordered::new();
-    let mut fallback: Option<(usize, Probed)> = None;
-    let chosen = |(place, probed): (usize, Probed)| (place, probed.channel);
+    let mut fallback: Option<(usize, ProbedChannel)> = None;
+    let chosen = |(index, probed): (usize, ProbedChannel)| (index, probed.channel);
     loop {
-        if let Some((place, target)) = waiting.next() {
-            let answered = target.dial_and_ask(limit);
-            dialled.push(answered.map_ok(move |probed| (place, probed)));
+        if let Some((index, target)) = waiting.next() {
+            let attempt = target.dial_and_probe(limit);
+            dialled.push(attempt.map_ok(move |probed| (index, probed)));
         }
-        match timeout(HEAD_START, dialled.next()).await {
-            Ok(Some(Ok(found))) if found.1.fitness == Fitness::Serving => return Ok(chosen(found)),
-            Ok(Some(Ok((place, probed)))) => {
-                if fallback.as_ref().is_none_or(|(_, best)| best.fitness < probed.fitness) {
-                    fallback = Some((place, probed));
+        match timeout(CONNECTION_ATTEMPT_DELAY, dialled.next()).await {
+            Ok(Some(Ok(found))) if found.1.health == EndpointHealth::Serving => {
+                return Ok(chosen(found));
+            }
+            Ok(Some(Ok((index, probed)))) => {
+                if fallback.as_ref().is_none_or(|(_, best)| best.health < probed.health) {
+                    fallback = Some((index, probed));
                 }
             }
-            // A TLS failure says more than an endpoint that is down.
+            // A TLS failure is more informative than an endpoint that is down, so keep it.
             Ok(Some(Err(_))) if failure.is_tls_failure() => {}
             Ok(Some(Err(error))) => failure = error,
             Ok(None) => return fallback.map(chosen).ok_or(failure),
             Err(_) if waiting.len() == 0 && fallback.is_some() => {
                 return fallback.map(chosen).ok_or(failure);
             }
-            // Start the next one in parallel.
+            // Dial the next target in parallel.
             Err(_) => {}
         }
     }
@@ -256,15 +264,15 @@ pub(crate) fn no_grpc() -> RpcError {
     rpc_error(Code::Unimplemented, NO_GRPC.to_owned())
 }
 
-fn unreachable(endpoint: &str, cause: &str) -> RpcError {
+fn unreachable_error(endpoint: &str, cause: &str) -> RpcError {
     rpc_error(Code::Unavailable, format!("cannot connect to {endpoint}: {cause}"))
 }
 
 /// The error of a failed connection. It marks TLS failures for [`RpcError::is_tls_failure`].
 pub(super) fn cannot_connect(endpoint: &str, cause: Cause<'_>) -> RpcError {
-    match chain(Some(cause)).find(|cause| is_tls_error(*cause)) {
-        Some(cause) => unreachable(endpoint, &format!("{HANDSHAKE_FAILED}: {cause}")),
-        None => unreachable(endpoint, &cause.to_string()),
+    match error_chain(Some(cause)).find(|cause| is_tls_error(*cause)) {
+        Some(cause) => unreachable_error(endpoint, &format!("{HANDSHAKE_FAILED}: {cause}")),
+        None => unreachable_error(endpoint, &cause.to_string()),
     }
 }
 
@@ -275,7 +283,7 @@ fn has_http_status(status: &Status, digits: &str) -> bool {
     phrases.iter().any(|phrase| status.message().contains(&format!("{phrase}{digits}")))
 }
 
-pub(super) fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoint {
+pub(super) fn configure_endpoint(endpoint: Endpoint, connection: &ConnectionConfig) -> Endpoint {
     endpoint
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
@@ -286,7 +294,8 @@ pub(super) fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoin
 /// The code of a failed call. As in etcd's client, every broken connection counts as `Unavailable`;
 /// tonic reports some as `Canceled` or `Unknown`.
 pub(super) fn code_of(status: &Status) -> tonic::Code {
-    // A member that becomes unavailable inside a message resets the stream with this reason.
+    // A member that becomes unavailable in the middle of a message resets the stream with this
+    // reason.
     let is_lost =
         |error: &h2::Error| error.is_io() || error.reason() == Some(h2::Reason::INTERNAL_ERROR);
     // Before the response headers, hyper reports a plain I/O error. TLS alerts have other kinds.
@@ -297,9 +306,9 @@ pub(super) fn code_of(status: &Status) -> tonic::Code {
     let is_broken = |cause: Cause<'_>| {
         cause.downcast_ref().is_some_and(is_lost) || cause.downcast_ref().is_some_and(is_closed)
     };
-    // An etcd with TLS that stops ends its streams without a status.
-    let is_cut_off = status.message().starts_with("protocol error: missing grpc-status trailer");
-    match is_cut_off || causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
+    // When etcd with TLS stops, it ends its streams without a status.
+    let is_truncated = status.message().starts_with("protocol error: missing grpc-status trailer");
+    match is_truncated || causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
         true => tonic::Code::Unavailable,
         false => status.code(),
     }
@@ -308,10 +317,10 @@ pub(super) fn code_of(status: &Status) -> tonic::Code {
 pub(super) type Cause<'a> = &'a (dyn std::error::Error + 'static);
 
 pub(super) fn causes(status: &Status) -> impl Iterator<Item = Cause<'_>> {
-    chain(status.source())
+    error_chain(status.source())
 }
 
-fn chain(first: Option<Cause<'_>>) -> impl Iterator<Item = Cause<'_>> {
+fn error_chain(first: Option<Cause<'_>>) -> impl Iterator<Item = Cause<'_>> {
     iter::successors(first, |error: &Cause<'_>| (*error).source())
 }
 
@@ -327,7 +336,7 @@ fn is_tls_error(cause: Cause<'_>) -> bool {
     error.is_some_and(|error: &io::Error| error.kind() == io::ErrorKind::InvalidData)
 }
 
-/// Whether the call was never sent: there was no connection, or it had ended.
+/// Whether the call was never sent: there was no connection, or it was already closed.
 pub(super) fn is_unsent(cause: Cause<'_>) -> bool {
     cause.is::<ConnectError>() || cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
 }
@@ -350,7 +359,7 @@ mod tests {
             }
         });
         let (endpoint, dialer) = Dialers::new(&Tls::default()).unwrap().endpoint(text).unwrap();
-        let error = Target { text, endpoint, dialer }.dial().await.unwrap_err();
+        let error = DialTarget { text, endpoint, dialer }.dial().await.unwrap_err();
         let message = format!("cannot connect to {text}: {NO_GREETING}");
         assert_eq!(error, rpc_error(Code::Unavailable, message));
     }

@@ -1,11 +1,11 @@
-//! Encodes requests and decodes replies at the surface of the clients.
+//! Encodes requests and decodes replies at the clients' API boundary.
 //!
-//! Below it, all calls pass bytes. So the code for connections, retries and streams is compiled
-//! once, and not for each of 40 RPCs.
+//! Below that boundary, all calls pass bytes. So the code for connections, retries and streams is
+//! compiled once, not once for each of 40 RPCs.
 
 use bytes::{Buf, BufMut, Bytes};
 use coracle_api::error::Code;
-use coracle_ctl::client::{Duplex, Replies, Reply, Requests, RpcError};
+use coracle_ctl::client::{BidiStream, Reply, ReplyStream, RequestSender, RpcError};
 use futures_util::{FutureExt, StreamExt};
 use prost::Message;
 use tokio::sync::mpsc;
@@ -18,9 +18,9 @@ use super::grpc::rpc_error;
 /// A buffer's initial size in bytes, enough for most requests and for replies without a value.
 /// tonic would allocate 8 KiB for every call.
 const BUFFER_BYTES: usize = 256;
-/// Messages of a stream are sent together up to this many bytes.
+/// A stream's messages are batched up to this many bytes.
 const YIELD_BYTES: usize = 32 * 1024;
-/// Requests of a stream that wait to be sent.
+/// Capacity of a stream's queue of unsent requests.
 const QUEUED_REQUESTS: usize = 1024;
 
 pub(super) fn encode(request: &impl Message) -> Bytes {
@@ -38,22 +38,26 @@ pub(super) fn decode_reply<A: Message + Default + 'static>(
 }
 
 pub(super) fn decode_replies<A: Message + Default + 'static>(
-    replies: Replies<Bytes>,
-) -> Replies<A> {
+    replies: ReplyStream<Bytes>,
+) -> ReplyStream<A> {
     replies.map(decode).boxed_local()
 }
 
-/// A stream in both directions. `open` gets the encoded requests, and returns the encoded replies.
+/// Creates a bidirectional stream. `open` receives the encoded requests, and returns the encoded
+/// replies.
 pub(super) fn duplex<Q: Message, A: Message + Default + 'static>(
-    open: impl FnOnce(ReceiverStream<Bytes>) -> Replies<Bytes>,
-) -> Duplex<Q, A> {
+    open: impl FnOnce(ReceiverStream<Bytes>) -> ReplyStream<Bytes>,
+) -> BidiStream<Q, A> {
     let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS);
-    Duplex { requests: Box::new(Queue(sender)), replies: decode_replies(open(receiver.into())) }
+    BidiStream {
+        requests: Box::new(RequestQueue(sender)),
+        replies: decode_replies(open(receiver.into())),
+    }
 }
 
-struct Queue(mpsc::Sender<Bytes>);
+struct RequestQueue(mpsc::Sender<Bytes>);
 
-impl<Q: Message> Requests<Q> for Queue {
+impl<Q: Message> RequestSender<Q> for RequestQueue {
     fn send(&self, request: Q) -> Result<(), RpcError> {
         let ended = |_| rpc_error(Code::Unavailable, "the stream has ended".to_owned());
         self.0.try_send(encode(&request)).map_err(ended)

@@ -1,4 +1,4 @@
-//! Connections of a command: over TCP or a unix socket, plain or with TLS.
+//! Dials a command's connections: over TCP or a Unix socket, with or without TLS.
 //!
 //! Schemes mean the same as in etcd's client: `http` is plain and `https` is TLS, whatever the
 //! flags say. Without a scheme, and with `unix`, it is TLS if one of the TLS flags is set.
@@ -15,7 +15,7 @@ use coracle_api::text;
 use coracle_ctl::client::RpcError;
 use coracle_ctl::environment::Tls;
 use coracle_net::socket::{PlainStream, Stream};
-use coracle_net::tls::{Connector, Identity, Policy};
+use coracle_net::tls::{Connector, Identity, TlsPolicy};
 use coracle_net::urls::{Address, Url};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -26,11 +26,11 @@ use tower_service::Service;
 
 use super::grpc::rpc_error;
 
-/// CDNs may block requests without this header.
-pub(super) const AGENT: &str = concat!("coracle/", env!("CARGO_PKG_VERSION"));
-/// How long a server may take to respond to the first request. A store at the edge may have to wait
-/// for its turn to start. A short command ends earlier, at its own timeout.
-pub(super) const COLD_START_LIMIT: Duration = Duration::from_secs(45);
+/// The `User-Agent` header, without which CDNs may block requests.
+pub(super) const USER_AGENT_VALUE: &str = concat!("coracle/", env!("CARGO_PKG_VERSION"));
+/// How long a server may take to respond to the first request. A store at the edge may be queued
+/// for a cold start. A short command fails earlier, at its own timeout.
+pub(super) const COLD_START_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Dials one endpoint.
 #[derive(Clone, Debug)]
@@ -42,14 +42,14 @@ pub(super) struct Dialer {
     greeting: Arc<watch::Sender<Option<bool>>>,
 }
 
-/// Settings that a command's endpoints share.
+/// Creates dialers from the TLS settings that a command's endpoints share.
 pub struct Dialers {
     tls: Option<Arc<Connector>>,
-    /// For `https` if no TLS flag is set.
+    /// The default TLS connector, for `https` endpoints if no TLS flag is set.
     fallback: Option<Arc<Connector>>,
     skip_verify: bool,
     server_name: Option<String>,
-    /// The protocol to negotiate, if any.
+    /// The ALPN protocol to negotiate, if any.
     protocol: Option<&'static str>,
 }
 
@@ -60,7 +60,7 @@ impl Dialers {
     }
 
     /// Dialers for plain HTTP.
-    pub(super) fn for_pages(tls: &Tls) -> Result<Dialers, RpcError> {
+    pub(super) fn for_http1(tls: &Tls) -> Result<Dialers, RpcError> {
         Dialers::with_protocol(tls, None)
     }
 
@@ -85,9 +85,9 @@ impl Dialers {
     /// The dialer for the endpoint `text`, and tonic's endpoint for it.
     pub(super) fn endpoint(&mut self, text: &str) -> Result<(Endpoint, Dialer), RpcError> {
         let url = parse(text)?;
-        let is_open = url.scheme_left_open;
+        let follows_flags = url.tls_follows_flags;
         let url = url.url;
-        let tls = if url.secure || is_open { self.tls.clone() } else { None };
+        let tls = if url.secure || follows_flags { self.tls.clone() } else { None };
         let tls = match tls {
             None if url.secure => Some(self.fallback()?),
             tls => tls,
@@ -97,7 +97,7 @@ impl Dialers {
         // tonic always sees a plain connection; the dialer adds TLS. Requests carry the true
         // scheme.
         let mut endpoint = Endpoint::from_shared(format!("http://{authority}"))
-            .and_then(|endpoint| endpoint.user_agent(AGENT))
+            .and_then(|endpoint| endpoint.user_agent(USER_AGENT_VALUE))
             .map_err(|error| bad(error.to_string()))?;
         if tls.is_some() {
             let origin = format!("https://{authority}").parse::<Uri>();
@@ -135,7 +135,7 @@ fn connector(tls: &Tls, protocol: Option<&'static str>) -> Result<Arc<Connector>
         skip_verify: tls.skip_verify,
         protocol,
     };
-    Connector::new(identity, &Policy::default())
+    Connector::new(identity, &TlsPolicy::default())
         .map(Arc::new)
         .map_err(|error| invalid(error.to_string()))
 }
@@ -149,13 +149,13 @@ pub fn is_hosted(text: &str) -> bool {
     scheme.eq_ignore_ascii_case("https") && !address.is_empty() && !behind_host.contains(':')
 }
 
-struct Parsed {
+struct ParsedEndpoint {
     url: Url,
-    /// Whether the flags decide about TLS.
-    scheme_left_open: bool,
+    /// Whether the scheme leaves it to the flags to enable TLS.
+    tls_follows_flags: bool,
 }
 
-fn parse(text: &str) -> Result<Parsed, RpcError> {
+fn parse(text: &str) -> Result<ParsedEndpoint, RpcError> {
     let text = text::unquoted(text);
     let bad = |error| invalid(format!("bad endpoint {text}: {error}"));
     // `unix:path` is gRPC's form, and `unixs:path` is what etcd's client makes of it.
@@ -163,7 +163,7 @@ fn parse(text: &str) -> Result<Parsed, RpcError> {
         let path = text.strip_prefix(prefix).filter(|path| !path.starts_with("//"));
         if let Some(path) = path {
             let url = Url { secure, address: Address::Unix(path.to_owned()) };
-            return Ok(Parsed { url, scheme_left_open: !secure });
+            return Ok(ParsedEndpoint { url, tls_follows_flags: !secure });
         }
     }
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
@@ -172,7 +172,7 @@ fn parse(text: &str) -> Result<Parsed, RpcError> {
     let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let address = address.rsplit('@').next().unwrap_or_default();
     let rest = if is_unix { rest } else { address };
-    let scheme_left_open = matches!(scheme, "" | "unix");
+    let tls_follows_flags = matches!(scheme, "" | "unix");
     let scheme = if scheme.is_empty() { "http" } else { scheme };
     let port = if is_hosted(text) { ":443" } else { "" };
     let mut url =
@@ -183,7 +183,7 @@ fn parse(text: &str) -> Result<Parsed, RpcError> {
     {
         *host = "localhost".to_owned();
     }
-    Ok(Parsed { url, scheme_left_open })
+    Ok(ParsedEndpoint { url, tls_follows_flags })
 }
 
 fn invalid(text: String) -> RpcError {
@@ -219,8 +219,8 @@ impl Dialer {
         Ok(TokioIo::new(stream))
     }
 
-    /// Whether the connected server does not speak HTTP/2, and so no gRPC. HTTP/2 servers send
-    /// something at once; a server that is silent for `limit` counts as a slow one of these.
+    /// Whether the connected server lacks HTTP/2, and therefore gRPC. HTTP/2 servers send a frame
+    /// immediately; a server that is silent for `limit` is assumed to be a slow HTTP/2 server.
     pub(super) async fn speaks_no_http2(&self, limit: Duration) -> bool {
         let mut greeting = self.greeting.subscribe();
         let greeting = timeout(limit, greeting.wait_for(Option::is_some)).await;
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn ctl_01_endpoints_are_read_with_and_without_schemes_and_spaces() {
-        for (text, url, left_open) in [
+        for (text, url, follows_flags) in [
             (":2379", "http://localhost:2379", true),
             ("http://:2379", "http://localhost:2379", false),
             (" \"a:1\" ", "http://a:1", true),
@@ -329,13 +329,13 @@ mod tests {
             ("[::1]:2379/", "http://[::1]:2379", true),
         ] {
             let parsed = parse(text).unwrap();
-            assert_eq!((&*parsed.url.to_string(), parsed.scheme_left_open), (url, left_open));
+            assert_eq!((&*parsed.url.to_string(), parsed.tls_follows_flags), (url, follows_flags));
         }
     }
 
     #[test]
     fn ctl_01_endpoints_may_be_unix_sockets() {
-        for (text, secure, path, left_open) in [
+        for (text, secure, path, follows_flags) in [
             ("unix:a/b", false, "a/b", true),
             ("unix:///a", false, "/a", true),
             ("unixs:localhost:2379", true, "localhost:2379", false),
@@ -343,7 +343,7 @@ mod tests {
         ] {
             let parsed = parse(text).unwrap();
             let url = Url { secure, address: Address::Unix(path.to_owned()) };
-            assert_eq!((parsed.url, parsed.scheme_left_open), (url, left_open), "{text}");
+            assert_eq!((parsed.url, parsed.tls_follows_flags), (url, follows_flags), "{text}");
         }
     }
 }

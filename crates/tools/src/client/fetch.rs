@@ -1,9 +1,9 @@
-//! Plain HTTP/1.1 requests, each on its own connection: a member's pages, and the calls of the JSON
-//! gateway that a WebSocket cannot carry.
+//! Plain HTTP/1.1 requests, each on its own connection: for a member's HTTP endpoints, and for the
+//! JSON gateway calls that a WebSocket cannot carry.
 
 use anyhow::ensure;
 use bytes::Bytes;
-use coracle_ctl::environment::Connection;
+use coracle_ctl::environment::ConnectionConfig;
 use http::header::{HOST, USER_AGENT};
 use http::{Request, Response, StatusCode, request};
 use http_body_util::{BodyExt, Full};
@@ -11,15 +11,16 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use tokio::time::timeout;
 
-use super::dial::{AGENT, Dialer, Dialers};
+use super::dial::{Dialer, Dialers, USER_AGENT_VALUE};
 
-/// A page is cut after so many bytes. `check takeover` must see the beginning of a longer one.
-const LONGEST: usize = 16 * 1024 * 1024;
+/// A response body is truncated after this many bytes. `check takeover` must still see the
+/// beginning of a longer one.
+const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The body of `GET path` from the first endpoint of `connection`.
-pub async fn get(connection: Connection, path: &str) -> Result<String, String> {
+pub async fn get(connection: ConnectionConfig, path: &str) -> Result<String, String> {
     let endpoint = connection.endpoints.first().ok_or("no endpoint specified")?;
-    let dialer = Dialers::for_pages(&connection.tls)
+    let dialer = Dialers::for_http1(&connection.tls)
         .and_then(|mut dialers| dialers.endpoint(endpoint))
         .map(|(_, dialer)| dialer)
         .map_err(|error| error.message)?;
@@ -28,11 +29,11 @@ pub async fn get(connection: Connection, path: &str) -> Result<String, String> {
     page.map_err(|error| format!("{endpoint}: {error:#}"))
 }
 
-/// The body of `GET path` over a connection of this dialer's.
+/// The body of `GET path`, over a new connection from `dialer`.
 pub(super) async fn read(dialer: Dialer, path: &str) -> anyhow::Result<String> {
     let response = send(dialer, Request::get(path), Bytes::new()).await?;
     ensure!(response.status() == StatusCode::OK, "answered {}", response.status());
-    text(response.into_body()).await
+    read_text(response.into_body()).await
 }
 
 /// Sends a request. The response's body arrives only as fast as the caller reads it.
@@ -41,23 +42,24 @@ pub(super) async fn send(
     request: request::Builder,
     body: Bytes,
 ) -> anyhow::Result<Response<Incoming>> {
-    let request = request.header(HOST, dialer.authority()).header(USER_AGENT, AGENT);
+    let request = request.header(HOST, dialer.authority()).header(USER_AGENT, USER_AGENT_VALUE);
     let (mut sender, connection) = http1::handshake(dialer.dial().await?).await?;
     let response = sender.send_request(request.body(Full::new(body))?);
-    // The connection ends when the response is dropped, and reports its errors through that.
+    // The connection task exits when the response is dropped, and reports its errors through the
+    // response.
     tokio::spawn(connection);
     Ok(response.await?)
 }
 
-/// The beginning of a body, up to [`LONGEST`].
-pub(super) async fn text(mut body: Incoming) -> anyhow::Result<String> {
+/// The beginning of a body, up to [`BODY_BYTES_MAX`].
+pub(super) async fn read_text(mut body: Incoming) -> anyhow::Result<String> {
     let mut page = Vec::new();
-    while page.len() < LONGEST
+    while page.len() < BODY_BYTES_MAX
         && let Some(frame) = body.frame().await
     {
         page.extend_from_slice(&frame?.into_data().unwrap_or_default());
     }
-    page.truncate(LONGEST);
+    page.truncate(BODY_BYTES_MAX);
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
@@ -74,7 +76,7 @@ mod tests {
     async fn read_from_server(response: &str) -> Result<String, String> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        let (_, dialer) = Dialers::for_pages(&Tls::default()).unwrap().endpoint(&endpoint).unwrap();
+        let (_, dialer) = Dialers::for_http1(&Tls::default()).unwrap().endpoint(&endpoint).unwrap();
         let server = async {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
             stream.read_line(&mut String::new()).await.unwrap();
@@ -85,7 +87,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_page_ends_although_its_connection_stays_open() {
+    async fn a_response_completes_although_its_connection_stays_open() {
         for response in [
             "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\npage",
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\npage\r\n0\r\n\r\n",
@@ -95,14 +97,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_beginning_of_a_long_page_is_read() {
-        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", 2 * LONGEST);
-        let page = read_from_server(&(head + &"x".repeat(LONGEST))).await.unwrap();
-        assert_eq!(page.len(), LONGEST);
+    async fn a_long_body_is_truncated() {
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", 2 * BODY_BYTES_MAX);
+        let page = read_from_server(&(head + &"x".repeat(BODY_BYTES_MAX))).await.unwrap();
+        assert_eq!(page.len(), BODY_BYTES_MAX);
     }
 
     #[tokio::test]
-    async fn only_the_status_tells_whether_there_is_a_page() {
+    async fn only_the_status_code_decides_success() {
         let response = "HTTP/1.1 404 Not Found\r\nVia: 200 a\r\nContent-Length: 9\r\n\r\npart";
         assert_eq!(read_from_server(response).await.unwrap_err(), "answered 404 Not Found");
     }

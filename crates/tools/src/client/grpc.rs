@@ -1,12 +1,12 @@
 //! [`Client`] over gRPC.
 //!
-//! The first endpoint that answers is used until it fails, then the next one. A unary call that was
-//! never sent (no connection) is tried on all endpoints until one accepts it; the caller limits the
-//! time. A repeatable call is also repeated for a while after `Unavailable`. etcd's client does the
-//! same, because repeating a write could apply it twice (Jepsen on jetcd 0.8.2).
+//! The first endpoint that responds is used until it fails, then the next one. A unary call that
+//! was never sent (no connection) is tried on all endpoints until one accepts it; the caller sets
+//! the deadline. An idempotent call is also retried for a while after `Unavailable`. etcd's client
+//! does the same, because retrying a write could apply it twice (Jepsen on jetcd 0.8.2).
 //!
-//! A call whose token is outdated is repeated with a new one. A stream begins with a new token,
-//! because some streams report an outdated one too late to start again.
+//! A call with a stale token is retried with a new one. A stream always starts with a new token,
+//! because some streams report a stale one too late for a retry.
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -18,10 +18,10 @@ use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{self, Moment, MomentRequest};
 use coracle_api::rpcs;
-use coracle_core::node::REFUSAL;
+use coracle_core::node::DIVERGENCE_MESSAGE;
 use coracle_core::sync::Mutex;
-use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, RpcError};
-use coracle_ctl::environment::{Connection, Credentials};
+use coracle_ctl::client::{BidiStream, Client, Effect, Reply, ReplyStream, RpcError};
+use coracle_ctl::environment::{ConnectionConfig, Credentials};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::uri::PathAndQuery;
@@ -37,14 +37,14 @@ use super::codec::{BytesCodec, decode, decode_replies, decode_reply, duplex, enc
 /// The largest request that etcd's client sends by default, in bytes.
 const DEFAULT_SEND_BYTES: usize = 2 * 1024 * 1024;
 const DEFAULT_RECEIVE_BYTES: usize = i32::MAX as usize;
-/// How many times a call is tried while users and roles change during it.
+/// Maximum attempts of a call that fails because users or roles change concurrently.
 const MAX_ATTEMPTS: u32 = 10;
 /// Pause after each round in which no endpoint could be reached.
-const UNSENT_PAUSE: Duration = Duration::from_millis(100);
-/// How many times a call is tried that members refuse temporarily, and the pause in between (as in
+const UNSENT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Maximum attempts of a call that members reject temporarily, and the delay between them (as in
 /// etcd's client).
-const MAX_REFUSALS: u32 = 100;
-const REFUSAL_PAUSE: Duration = Duration::from_millis(25);
+const MAX_REJECTIONS: u32 = 100;
+const REJECTION_RETRY_DELAY: Duration = Duration::from_millis(25);
 /// The standard health check, which needs no login.
 pub(super) const HEALTH_RPC: &str = "/grpc.health.v1.Health/Check";
 
@@ -55,20 +55,21 @@ pub struct GrpcClient {
     /// Name and password; without them the client cannot get a new token.
     user: Option<(String, String)>,
     token: Arc<Mutex<Option<Token>>>,
-    limits: Limits,
+    limits: MessageLimits,
 }
 
 type Token = MetadataValue<Ascii>;
 
-/// The largest messages in bytes.
+/// Maximum message sizes in bytes.
 #[derive(Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct MessageLimits {
     pub(super) send: usize,
     pub(super) receive: usize,
 }
 
-impl Limits {
-    const DEFAULT: Limits = Limits { send: DEFAULT_SEND_BYTES, receive: DEFAULT_RECEIVE_BYTES };
+impl MessageLimits {
+    const DEFAULT: MessageLimits =
+        MessageLimits { send: DEFAULT_SEND_BYTES, receive: DEFAULT_RECEIVE_BYTES };
 
     /// Rejects a message that is too large to send, with the error of Go's client.
     pub(super) fn check_sent(self, message: &[u8]) -> Result<(), RpcError> {
@@ -82,8 +83,8 @@ impl Limits {
 }
 
 impl GrpcClient {
-    /// Connects to the first endpoint that answers, and logs in if there are credentials.
-    pub async fn connect(connection: Connection) -> Result<GrpcClient, RpcError> {
+    /// Connects to the first endpoint that responds, and logs in if there are credentials.
+    pub async fn connect(connection: ConnectionConfig) -> Result<GrpcClient, RpcError> {
         let channels = Channels::connect(&connection).await?;
         let or = |bytes, default| if bytes == 0 { default } else { bytes };
         let (user, token) = match connection.credentials {
@@ -99,13 +100,13 @@ impl GrpcClient {
             channels,
             user,
             token: Arc::default(),
-            limits: Limits {
+            limits: MessageLimits {
                 send: or(connection.max_request_bytes, DEFAULT_SEND_BYTES),
                 receive: or(connection.max_receive_bytes, DEFAULT_RECEIVE_BYTES),
             },
         };
         match token {
-            Some(token) => client.take_token(&token)?,
+            Some(token) => client.set_token(&token)?,
             None => client.log_in().await?,
         }
         Ok(client)
@@ -115,16 +116,16 @@ impl GrpcClient {
     async fn log_in(&self) -> Result<(), RpcError> {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
         let request = encode(&AuthenticateRequest { name, password });
-        let answer = self.attempt(None, None, "Authenticate", request);
-        let token = match answer.await {
+        let response = self.call_with_failover(None, None, "Authenticate", request);
+        let token = match response.await {
             // Without authentication there is no token, and none is needed.
             Err(status) if store_error(&status) == Error::AuthNotEnabled => return Ok(()),
-            answer => decode::<AuthenticateResponse>(answer.map_err(status_error))?.token,
+            response => decode::<AuthenticateResponse>(response.map_err(status_error))?.token,
         };
-        self.take_token(&token)
+        self.set_token(&token)
     }
 
-    fn take_token(&self, token: &str) -> Result<(), RpcError> {
+    fn set_token(&self, token: &str) -> Result<(), RpcError> {
         let broken =
             |_| rpc_error(Code::InvalidArgument, "the token is not a valid string".to_owned());
         *self.token() = Some(token.parse().map_err(broken)?);
@@ -135,26 +136,26 @@ impl GrpcClient {
         self.token.lock()
     }
 
-    /// Makes a unary call, and repeats it with a new token if the current one is outdated. That is
+    /// Makes a unary call, and retries it with a new token if the current one is stale. That is
     /// safe for every call, because the server checks the token first.
     async fn call(&self, effect: Effect, rpc: &str, message: Bytes) -> Result<Bytes, RpcError> {
         self.limits.check_sent(&message)?;
         let mut attempts = 1;
         loop {
             let token = self.token().clone();
-            match self.attempt(Some(effect), token, rpc, message.clone()).await {
+            match self.call_with_failover(Some(effect), token, rpc, message.clone()).await {
                 Err(status) if attempts < MAX_ATTEMPTS && self.is_retryable(&status) => {
                     attempts += 1;
                     self.log_in().await?;
                 }
-                answer => return answer.map_err(status_error),
+                response => return response.map_err(status_error),
             }
         }
     }
 
     /// Whether a new token may help: the current one has expired or was lost, or users or roles
-    /// have changed since the call arrived. The latter also happens to clients that certificates
-    /// identify.
+    /// have changed since the call arrived. The latter also happens to clients that authenticate
+    /// with a certificate.
     fn is_retryable(&self, status: &Status) -> bool {
         match store_error(status) {
             Error::AuthOldRevision => true,
@@ -163,10 +164,10 @@ impl GrpcClient {
         }
     }
 
-    /// Makes a unary call, on other endpoints too if that is safe. A call that was never sent is
-    /// repeated without end: the caller limits the time. A log-in has no `effect`. It tries every
-    /// endpoint only once, because some callers have no time limit; others call again.
-    async fn attempt(
+    /// Makes a unary call, failing over to other endpoints if that is safe. A call that was never
+    /// sent is retried indefinitely: the caller sets the deadline. A login has no `effect`, and
+    /// tries every endpoint only once, because some callers have no deadline and the others retry.
+    async fn call_with_failover(
         &self,
         effect: Option<Effect>,
         token: Option<Token>,
@@ -174,25 +175,27 @@ impl GrpcClient {
         message: Bytes,
     ) -> Result<Bytes, Status> {
         // The user's limits apply to the command, and not to its log-in.
-        let limits = effect.map_or(Limits::DEFAULT, |_| self.limits);
-        let (mut tried, mut refusals, mut learners) = (0, 0, 0);
+        let limits = effect.map_or(MessageLimits::DEFAULT, |_| self.limits);
+        let (mut tried, mut rejections, mut learners) = (0, 0, 0);
         loop {
             let (number, channel) = self.channels.current();
             let request = with_token(message.clone(), token.as_ref());
             let is_last = tried + 1 >= self.channels.count();
             let status = match unary(channel.clone(), limits, rpc, request).await {
-                // Such a member lists the members from its own table, which may be wrong.
+                // A member that rejects clients lists the members from its own table, which may be
+                // wrong.
                 Ok(response) if !is_last && ["MemberList", CLUSTER_RPC].contains(&rpc) => {
-                    if !refuses_clients(channel, token.as_ref()).await {
+                    if !rejects_clients(channel, token.as_ref()).await {
                         return Ok(response);
                     }
-                    Status::unavailable(REFUSAL)
+                    Status::unavailable(DIVERGENCE_MESSAGE)
                 }
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
-            self.channels.failed(number, &status);
-            // A learner does not count as a try, so that a voter's error decides what follows.
+            self.channels.record_failure(number, &status);
+            // A learner's rejection is not counted as an attempt, so a voter's error decides the
+            // retry.
             learners = if is_from_learner(&status) { learners + 1 } else { 0 };
             if (1..self.channels.count()).contains(&learners) {
                 continue;
@@ -204,14 +207,15 @@ impl GrpcClient {
             match effect {
                 _ if learners > 0 => return Err(status),
                 None if is_unavailable && !is_round_over => {}
-                // A member that refuses clients has not carried the call out.
-                Some(_) if (is_unsent || status.message() == REFUSAL) && !is_round_over => {}
-                Some(_) if is_unsent => sleep(UNSENT_PAUSE).await,
+                // A member that rejects clients has not executed the call.
+                Some(_)
+                    if (is_unsent || status.message() == DIVERGENCE_MESSAGE) && !is_round_over => {}
+                Some(_) if is_unsent => sleep(UNSENT_RETRY_DELAY).await,
                 Some(Effect::Reads | Effect::Repeatable)
-                    if is_unavailable && refusals + 1 < MAX_REFUSALS =>
+                    if is_unavailable && rejections + 1 < MAX_REJECTIONS =>
                 {
-                    refusals += 1;
-                    sleep(REFUSAL_PAUSE).await;
+                    rejections += 1;
+                    sleep(REJECTION_RETRY_DELAY).await;
                 }
                 _ => return Err(status),
             }
@@ -220,10 +224,11 @@ impl GrpcClient {
 }
 
 /// Whether the member on `channel` says that no majority agrees with its data.
-async fn refuses_clients(channel: Channel, token: Option<&Token>) -> bool {
-    let answer = unary(channel, Limits::DEFAULT, "Status", with_token(Bytes::new(), token)).await;
-    let status = decode::<StatusResponse>(answer.map_err(status_error)).ok();
-    status.is_some_and(|status| status.errors.iter().any(|error| error == REFUSAL))
+async fn rejects_clients(channel: Channel, token: Option<&Token>) -> bool {
+    let response =
+        unary(channel, MessageLimits::DEFAULT, "Status", with_token(Bytes::new(), token)).await;
+    let status = decode::<StatusResponse>(response.map_err(status_error)).ok();
+    status.is_some_and(|status| status.errors.iter().any(|error| error == DIVERGENCE_MESSAGE))
 }
 
 fn with_token<Q>(message: Q, token: Option<&Token>) -> Request<Q> {
@@ -268,7 +273,10 @@ fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
 }
 
 /// Waits until `channel` can take a call.
-pub(super) async fn ready(channel: Channel, limits: Limits) -> Result<Grpc<Channel>, Status> {
+pub(super) async fn ready(
+    channel: Channel,
+    limits: MessageLimits,
+) -> Result<Grpc<Channel>, Status> {
     let mut grpc = Grpc::new(channel)
         .max_encoding_message_size(limits.send)
         .max_decoding_message_size(limits.receive);
@@ -279,25 +287,30 @@ pub(super) async fn ready(channel: Channel, limits: Limits) -> Result<Grpc<Chann
 
 async fn unary(
     channel: Channel,
-    limits: Limits,
+    limits: MessageLimits,
     rpc: &str,
     request: Request<Bytes>,
 ) -> Result<Bytes, Status> {
     let mut grpc = ready(channel, limits).await?;
-    Ok(grpc.client_streaming(request.map(only), path_of(rpc)?, BytesCodec).await?.into_inner())
+    Ok(grpc
+        .client_streaming(request.map(single_request), path_of(rpc)?, BytesCodec)
+        .await?
+        .into_inner())
 }
 
-/// Checks whether a gRPC server answers on `channel`. It runs before the login, so it uses the
+/// Checks whether a gRPC server responds on `channel`. It runs before the login, so it uses the
 /// health service: `Status` would be logged as a denied request.
 pub(super) async fn probe(channel: &Channel) -> Result<(), Status> {
-    unary(channel.clone(), Limits::DEFAULT, HEALTH_RPC, Request::new(Bytes::new())).await.map(drop)
+    unary(channel.clone(), MessageLimits::DEFAULT, HEALTH_RPC, Request::new(Bytes::new()))
+        .await
+        .map(drop)
 }
 
 /// Like [`probe`], but a member without a leader rejects it.
 pub(super) async fn probe_leader(channel: &Channel) -> Result<(), Status> {
     let mut request = Request::new(Bytes::new());
     require_leader(&mut request);
-    unary(channel.clone(), Limits::DEFAULT, HEALTH_RPC, request).await.map(drop)
+    unary(channel.clone(), MessageLimits::DEFAULT, HEALTH_RPC, request).await.map(drop)
 }
 
 fn require_leader<Q>(request: &mut Request<Q>) {
@@ -310,8 +323,8 @@ pub(super) fn is_from_learner(status: &Status) -> bool {
     status.message() == Error::NotSupportedForLearner.message()
 }
 
-/// The requests of a call that has one.
-pub(super) fn only(request: Bytes) -> BoxStream<'static, Bytes> {
+/// The request stream of a call that has a single request.
+pub(super) fn single_request(request: Bytes) -> BoxStream<'static, Bytes> {
     stream::iter([request]).boxed()
 }
 
@@ -329,12 +342,12 @@ impl Client for GrpcClient {
     unary! { moment Moment Reads MomentRequest Moment; }
     unary! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
 
-    fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
-        duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Required))
+    fn watch(&self) -> BidiStream<WatchRequest, WatchResponse> {
+        duplex(|requests| self.replies("Watch", requests.boxed(), LeaderRequirement::Required))
     }
 
-    fn watch_without_leader(&self) -> Duplex<WatchRequest, WatchResponse> {
-        duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Optional))
+    fn watch_without_leader(&self) -> BidiStream<WatchRequest, WatchResponse> {
+        duplex(|requests| self.replies("Watch", requests.boxed(), LeaderRequirement::Optional))
     }
 
     fn ping(&self) -> Reply<'_, ()> {
@@ -349,7 +362,7 @@ impl Client for GrpcClient {
         })
     }
 
-    fn stay_on_member(&mut self) {
+    fn disable_failover(&mut self) {
         self.channels = self.channels.only_current();
     }
 
@@ -357,22 +370,32 @@ impl Client for GrpcClient {
         decode_reply(Box::pin(self.call(effect, path, encode(&request))))
     }
 
-    fn range_stream(&self, request: RangeRequest) -> Replies<RangeStreamResponse> {
-        decode_replies(self.replies("RangeStream", only(encode(&request)), Leader::Optional))
+    fn range_stream(&self, request: RangeRequest) -> ReplyStream<RangeStreamResponse> {
+        decode_replies(self.replies(
+            "RangeStream",
+            single_request(encode(&request)),
+            LeaderRequirement::Optional,
+        ))
     }
 
-    fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
-        duplex(|requests| self.replies("LeaseKeepAlive", requests.boxed(), Leader::Required))
+    fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
+        duplex(|requests| {
+            self.replies("LeaseKeepAlive", requests.boxed(), LeaderRequirement::Required)
+        })
     }
 
-    fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
-        decode_replies(self.replies("Snapshot", only(encode(&request)), Leader::Optional))
+    fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {
+        decode_replies(self.replies(
+            "Snapshot",
+            single_request(encode(&request)),
+            LeaderRequirement::Optional,
+        ))
     }
 }
 
 /// Whether a member ends a stream when it has no leader (`WithRequireLeader` in Go).
 #[derive(PartialEq)]
-enum Leader {
+enum LeaderRequirement {
     Required,
     Optional,
 }
@@ -383,18 +406,18 @@ impl GrpcClient {
         &self,
         rpc: &'static str,
         requests: BoxStream<'static, Bytes>,
-        leader: Leader,
-    ) -> Replies<Bytes> {
+        leader: LeaderRequirement,
+    ) -> ReplyStream<Bytes> {
         let client = self.clone();
         let opened = async move {
             client.log_in().await?;
             let mut request = with_token(requests, client.token().as_ref());
-            if leader == Leader::Required {
+            if leader == LeaderRequirement::Required {
                 require_leader(&mut request);
             }
             let (number, channel) = client.channels.skip_learners().await.map_err(status_error)?;
             let failed = move |status| {
-                client.channels.failed(number, &status);
+                client.channels.record_failure(number, &status);
                 status_error(status)
             };
             let mut grpc = ready(channel, client.limits).await.map_err(&failed)?;

@@ -1,7 +1,7 @@
 //! [`Client`] over etcd's JSON gateway, for servers without gRPC, such as a store at the edge.
 //!
 //! Every call is a WebSocket at its method's path, even a unary one, with one text message for each
-//! request and for each line of the answer. Only the first endpoint is used.
+//! request and for each line of the response. Only the first endpoint is used.
 //!
 //! A snapshot is a streamed HTTP response instead. At the edge, a WebSocket has no backpressure, so
 //! the whole snapshot would queue up in the store's memory.
@@ -13,8 +13,8 @@ use bytes::{Bytes, BytesMut};
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::text::unquoted;
-use coracle_ctl::client::{Client, Duplex, Replies, Reply, RpcError};
-use coracle_ctl::environment::{Connection, Credentials};
+use coracle_ctl::client::{BidiStream, Client, Reply, ReplyStream, RpcError};
+use coracle_ctl::environment::{ConnectionConfig, Credentials};
 use coracle_gateway::Method;
 use coracle_net::socket as net;
 use futures_util::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, stream};
@@ -31,7 +31,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use super::channels::cannot_connect;
 use super::codec::{decode, decode_replies, decode_reply, duplex, encode};
-use super::dial::{AGENT, COLD_START_LIMIT, Dialer, Dialers};
+use super::dial::{COLD_START_TIMEOUT, Dialer, Dialers, USER_AGENT_VALUE};
 use super::fetch;
 use super::grpc::rpc_error;
 
@@ -45,12 +45,12 @@ const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub struct JsonClient {
     dialer: Dialer,
     token: Option<HeaderValue>,
-    /// Precedes each path.
+    /// The prefix of every request path, which selects a store or member at the edge.
     prefix: String,
 }
 
-/// An endpoint's path, without slashes at its end.
-fn path_in(endpoint: &str) -> &str {
+/// An endpoint's path, without trailing slashes.
+fn endpoint_path(endpoint: &str) -> &str {
     let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
     let address = address.split(['?', '#']).next().unwrap_or_default();
     address.find('/').map_or("", |start| address[start..].trim_end_matches('/'))
@@ -59,7 +59,7 @@ fn path_in(endpoint: &str) -> &str {
 /// The part of an endpoint's path that selects a store or a member at the edge: `/store/NAME`,
 /// `/member/NUMBER`, or both, with all that precedes them. Other paths are ignored.
 fn prefix_of(endpoint: &str) -> &str {
-    let path = path_in(endpoint);
+    let path = endpoint_path(endpoint);
     match path.rsplit('/').nth(1) {
         Some("store" | "member") => path,
         _ => "",
@@ -68,7 +68,7 @@ fn prefix_of(endpoint: &str) -> &str {
 
 /// Explains why an endpoint's path is ignored, if it is. Requests then reach the default store.
 pub(crate) fn ignored_path(endpoint: &str) -> Option<String> {
-    (prefix_of(endpoint) != path_in(endpoint)).then(|| {
+    (prefix_of(endpoint) != endpoint_path(endpoint)).then(|| {
         format!(
             "the path of {} selects no store: use /store/NAME, or no path for the default store",
             unquoted(endpoint)
@@ -78,11 +78,11 @@ pub(crate) fn ignored_path(endpoint: &str) -> Option<String> {
 
 /// A path of the gateway.
 #[derive(Clone, Copy)]
-struct Path(&'static str);
+struct GatewayPath(&'static str);
 
 /// The path of the RPC with this name.
-fn path(rpc: &'static str) -> Path {
-    Path(coracle_gateway::path_of(rpc).unwrap_or(rpc))
+fn path(rpc: &'static str) -> GatewayPath {
+    GatewayPath(coracle_gateway::path_of(rpc).unwrap_or(rpc))
 }
 
 fn unknown(error: impl ToString) -> RpcError {
@@ -101,9 +101,9 @@ fn error_in(value: &Value) -> Option<RpcError> {
 }
 
 /// The error of an unsuccessful response, which may be from a proxy.
-async fn rejection(response: Response<Incoming>) -> RpcError {
+async fn error_from_response(response: Response<Incoming>) -> RpcError {
     let status = response.status();
-    let text = fetch::text(response.into_body()).await.unwrap_or_default();
+    let text = fetch::read_text(response.into_body()).await.unwrap_or_default();
     let code = match status {
         StatusCode::NOT_FOUND => Code::Unimplemented,
         _ if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
@@ -135,18 +135,18 @@ async fn next_line(body: &mut Incoming, buffer: &mut BytesMut) -> Result<Option<
     }
 }
 
-impl Path {
+impl GatewayPath {
     fn method(&self) -> Result<&'static Method, RpcError> {
         coracle_gateway::find(self.0).ok_or_else(|| unknown(format!("no method at {}", self.0)))
     }
 
-    fn write(&self, request: &[u8]) -> Result<tungstenite::Message, RpcError> {
+    fn encode_request(&self, request: &[u8]) -> Result<tungstenite::Message, RpcError> {
         let json = self.method()?.request_json(request).map_err(unknown)?;
         Ok(tungstenite::Message::text(json))
     }
 
-    /// Parses one text as a reply or an error.
-    fn read(&self, text: &str) -> Result<Bytes, RpcError> {
+    /// Parses one JSON message as a reply or an error.
+    fn decode_response(&self, text: &str) -> Result<Bytes, RpcError> {
         let method = self.method()?;
         let value: Value = serde_json::from_str(text).map_err(unknown)?;
         if let Some(error) = error_in(&value) {
@@ -158,13 +158,15 @@ impl Path {
     }
 
     /// The replies on a socket, up to the first error.
-    fn read_all(
+    fn decode_responses(
         self,
         texts: impl Stream<Item = tungstenite::Result<tungstenite::Message>>,
     ) -> impl Stream<Item = Result<Bytes, RpcError>> {
         texts.filter_map(move |text| {
             ready(match text {
-                Ok(text) if text.is_text() => text.to_text().ok().map(|text| self.read(text)),
+                Ok(text) if text.is_text() => {
+                    text.to_text().ok().map(|text| self.decode_response(text))
+                }
                 Ok(_) => None,
                 Err(error) => Some(Err(unavailable(error))),
             })
@@ -174,9 +176,9 @@ impl Path {
 
 impl JsonClient {
     /// A client of the first endpoint. Logs in if there are credentials.
-    pub async fn connect(connection: &Connection) -> Result<JsonClient, RpcError> {
+    pub async fn connect(connection: &ConnectionConfig) -> Result<JsonClient, RpcError> {
         let endpoint = connection.endpoints.first().map_or("", String::as_str);
-        let (_, dialer) = Dialers::for_pages(&connection.tls)?.endpoint(endpoint)?;
+        let (_, dialer) = Dialers::for_http1(&connection.tls)?.endpoint(endpoint)?;
         let mut client = JsonClient { dialer, token: None, prefix: prefix_of(endpoint).to_owned() };
         if client.dialer.is_secure() {
             client.check_tls(endpoint).await?;
@@ -202,19 +204,20 @@ impl JsonClient {
         Ok(client)
     }
 
-    /// Streams retry every failed connection, so a certificate must be rejected beforehand. TLS 1.3
-    /// reports a client's only in place of a response. `OPTIONS` does not wake a store at the edge.
+    /// Checks the TLS handshake up front, because streams would retry a rejected certificate
+    /// forever. TLS 1.3 reports a rejected client certificate only in place of a response.
+    /// `OPTIONS` does not wake a store at the edge.
     async fn check_tls(&self, endpoint: &str) -> Result<(), RpcError> {
         let request = Request::options(format!("{}/version", self.prefix));
         let response = fetch::send(self.dialer.clone(), request, Bytes::new());
-        match timeout(COLD_START_LIMIT, response).await {
+        match timeout(COLD_START_TIMEOUT, response).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(cannot_connect(endpoint, error.root_cause())),
-            Err(late) => Err(cannot_connect(endpoint, &late)),
+            Err(elapsed) => Err(cannot_connect(endpoint, &elapsed)),
         }
     }
 
-    /// Sends a plain request, and returns the body of a successful response.
+    /// Sends a plain HTTP request, and returns the body of a successful response.
     pub(super) async fn request(
         &self,
         method: http::Method,
@@ -229,14 +232,14 @@ impl JsonClient {
         let response = response.map_err(|error| unavailable(format!("{error:#}")))?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
-            _ => Err(rejection(response).await),
+            _ => Err(error_from_response(response).await),
         }
     }
 
     async fn open(&self, path: &str) -> Result<Socket, RpcError> {
         let address = format!("ws://{}{}{path}", self.dialer.authority(), self.prefix);
         let mut request = address.into_client_request().map_err(unknown)?;
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(USER_AGENT_VALUE));
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
@@ -245,22 +248,24 @@ impl JsonClient {
         Ok(opened.map_err(unavailable)?.0)
     }
 
-    async fn call(&self, path: Path, request: Bytes) -> Result<Bytes, RpcError> {
+    async fn call(&self, path: GatewayPath, request: Bytes) -> Result<Bytes, RpcError> {
         let mut socket = self.open(path.0).await?;
-        socket.send(path.write(&request)?).await.map_err(unknown)?;
-        let reply = pin!(path.read_all(socket)).next().await;
+        socket.send(path.encode_request(&request)?).await.map_err(unknown)?;
+        let reply = pin!(path.decode_responses(socket)).next().await;
         reply.unwrap_or_else(|| Err(rpc_error(Code::Unavailable, "there was no response".into())))
     }
 
-    /// A call with one request, whose replies the server sends at the reader's pace.
-    fn replies(&self, path: Path, request: Bytes) -> Replies<Bytes> {
+    /// A server-streaming call over HTTP, which provides backpressure.
+    fn replies(&self, path: GatewayPath, request: Bytes) -> ReplyStream<Bytes> {
         let client = self.clone();
         let opened = async move {
             let json = path.method()?.request_json(&request).map_err(unknown)?;
             let body = client.request(http::Method::POST, path.0, json.into()).await?;
             let next = move |(mut body, mut buffer): (Incoming, BytesMut)| async move {
                 match next_line(&mut body, &mut buffer).await? {
-                    Some(line) => path.read(&line).map(|reply| Some((reply, (body, buffer)))),
+                    Some(line) => {
+                        path.decode_response(&line).map(|reply| Some((reply, (body, buffer))))
+                    }
                     None => Ok(None),
                 }
             };
@@ -269,9 +274,9 @@ impl JsonClient {
         stream::once(opened).try_flatten().boxed_local()
     }
 
-    /// A call with requests and replies at the same time. It ends when the replies are dropped,
-    /// because one direction of a socket cannot be closed alone.
-    fn duplex(&self, path: Path, mut queue: ReceiverStream<Bytes>) -> Replies<Bytes> {
+    /// A bidirectional streaming call. It ends when the replies are dropped, because a WebSocket
+    /// cannot be half-closed.
+    fn duplex(&self, path: GatewayPath, mut queue: ReceiverStream<Bytes>) -> ReplyStream<Bytes> {
         let client = self.clone();
         let opened = async move {
             let (mut sink, texts) = client.open(path.0).await?.split();
@@ -284,7 +289,7 @@ impl JsonClient {
                 pending().await
             };
             // The stream ends with the replies, even if requests are still being written.
-            let read = path.read_all(texts).map(Some).chain(stream::once(ready(None)));
+            let read = path.decode_responses(texts).map(Some).chain(stream::once(ready(None)));
             let both = stream::select(read, stream::once(written));
             Ok(both.take_while(|reply| ready(reply.is_some())).filter_map(ready))
         };
@@ -294,10 +299,10 @@ impl JsonClient {
 
 async fn send(
     sink: &mut (impl Sink<tungstenite::Message, Error = tungstenite::Error> + Unpin),
-    path: &Path,
+    path: &GatewayPath,
     request: &[u8],
 ) -> Result<(), RpcError> {
-    sink.send(path.write(request)?).await.map_err(unknown)
+    sink.send(path.encode_request(request)?).await.map_err(unknown)
 }
 
 macro_rules! unary {
@@ -312,15 +317,15 @@ impl Client for JsonClient {
     coracle_ctl::unary_calls!(unary);
     unary! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
 
-    fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
+    fn watch(&self) -> BidiStream<WatchRequest, WatchResponse> {
         duplex(|requests| self.duplex(path("Watch"), requests))
     }
 
-    fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
+    fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
         duplex(|requests| self.duplex(path("LeaseKeepAlive"), requests))
     }
 
-    fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
+    fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {
         decode_replies(self.replies(path("Snapshot"), encode(&request)))
     }
 }

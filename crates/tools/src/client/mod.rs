@@ -17,4 +17,4 @@ pub use self::grpc::{GrpcClient, rpc_error};
 pub use self::json::JsonClient;
 pub(crate) use self::json::ignored_path;
 pub(crate) use self::upload::upload;
-pub use self::upstream::{Messages, Metadata, Upstream};
+pub use self::upstream::{Metadata, ResponseStream, Upstream};

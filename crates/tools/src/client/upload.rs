@@ -1,6 +1,6 @@
 //! Restores a snapshot in a store at the edge, in parts (`edge/src/restore/upload.rs`).
 //!
-//! The store accepts each request more than once, so all of them are retried.
+//! All of the upload's requests are idempotent, so all are retried.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use coracle_api::error::Code;
 use coracle_ctl::client::RpcError;
-use coracle_ctl::environment::Connection;
+use coracle_ctl::environment::ConnectionConfig;
 use http::Method;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,34 +19,42 @@ use super::fetch;
 use super::grpc::rpc_error;
 use super::json::{JsonClient, ignored_path};
 
-/// Far below Cloudflare's 100 MB for a request, so that a retry costs little.
+/// The size of each part. It is far below Cloudflare's request limit of 100 MB, so that a retry is
+/// cheap.
 const PART_BYTES: u64 = 4 * 1024 * 1024;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
-struct Limits {
-    /// The time for one attempt.
+struct RequestTimeouts {
+    /// The timeout of one attempt.
     attempt: Duration,
     /// How long a request is retried after its first failure.
     retries: Duration,
 }
 
-/// A user's token expires after five minutes without a request.
-const USUAL: Limits =
-    Limits { attempt: Duration::from_secs(4 * 60), retries: Duration::from_secs(60) };
-/// A wrong endpoint should fail soon.
-const FIRST: Limits = Limits { retries: Duration::from_secs(5), ..USUAL };
-/// During the restoration, one member sends the snapshot to the others.
-const FINISH: Limits = Limits { attempt: Duration::from_secs(30 * 60), ..USUAL };
+/// The default timeouts, chosen because a user's token expires after five minutes without a
+/// request.
+const DEFAULT_TIMEOUTS: RequestTimeouts =
+    RequestTimeouts { attempt: Duration::from_secs(4 * 60), retries: Duration::from_secs(60) };
+/// The timeouts of the first request, so that a wrong endpoint fails fast.
+const BEGIN_TIMEOUTS: RequestTimeouts =
+    RequestTimeouts { retries: Duration::from_secs(5), ..DEFAULT_TIMEOUTS };
+/// The timeouts of the last request, during which one member sends the snapshot to the others.
+const FINISH_TIMEOUTS: RequestTimeouts =
+    RequestTimeouts { attempt: Duration::from_secs(30 * 60), ..DEFAULT_TIMEOUTS };
 
 #[derive(Deserialize)]
-struct Begun {
+struct BeginResponse {
     upload: String,
 }
 
 /// Replaces the data of the store at the connection's endpoint with the snapshot at `path`, and
 /// waits until the store serves it.
-pub(crate) async fn upload(connection: &Connection, path: &str, bump_revision: u64) -> Result<()> {
+pub(crate) async fn upload(
+    connection: &ConnectionConfig,
+    path: &str,
+    bump_revision: u64,
+) -> Result<()> {
     let endpoint = connection.endpoints.first().map_or("", String::as_str);
     // Other commands only warn, but here a typo would overwrite the default store.
     if let Some(reason) = ignored_path(endpoint) {
@@ -57,13 +65,13 @@ pub(crate) async fn upload(connection: &Connection, path: &str, bump_revision: u
     ensure!(metadata.is_file(), "{path} is not a regular file");
     let size = metadata.len();
 
-    let client = timeout(FIRST.attempt, JsonClient::connect(connection)).await;
+    let client = timeout(BEGIN_TIMEOUTS.attempt, JsonClient::connect(connection)).await;
     let client = client.with_context(|| format!("{endpoint} does not respond"))??;
-    let post = async |path: String, body: Bytes, limits: Limits| {
-        send(&client, Method::POST, &path, body, limits).await
+    let post = async |path: String, body: Bytes, timeouts: RequestTimeouts| {
+        send(&client, Method::POST, &path, body, timeouts).await
     };
     let begin = format!("/restore/begin?size={size}&bump-revision={bump_revision}");
-    let begun = match post(begin, Bytes::new(), FIRST).await {
+    let begin_response = match post(begin, Bytes::new(), BEGIN_TIMEOUTS).await {
         Err(error) if error.code == Code::Unimplemented as u32 => bail!(
             "{endpoint} does not accept uploads: use `coracle restore` for a native cluster, or \
              POST /restore for an edge store of release 0.6.0 or earlier"
@@ -71,53 +79,53 @@ pub(crate) async fn upload(connection: &Connection, path: &str, bump_revision: u
         response => response?,
     };
     let foreign = |_| anyhow!("{endpoint} is not an edge store: its response has no upload ID");
-    let Begun { upload } = serde_json::from_str(&begun).map_err(foreign)?;
+    let BeginResponse { upload } = serde_json::from_str(&begin_response).map_err(foreign)?;
     for offset in (0..size).step_by(PART_BYTES as usize) {
         let mut part = vec![0; PART_BYTES.min(size - offset) as usize];
         file.read_exact_at(&mut part, offset).with_context(|| format!("read {path}"))?;
         let target = format!("/restore/part?upload={upload}&offset={offset}");
-        let sent = post(target, part.into(), USUAL).await;
+        let sent = post(target, part.into(), DEFAULT_TIMEOUTS).await;
         sent.with_context(|| format!("the upload failed after {offset} of {size} bytes"))?;
     }
-    match post(format!("/restore/finish?upload={upload}"), Bytes::new(), FINISH).await {
+    match post(format!("/restore/finish?upload={upload}"), Bytes::new(), FINISH_TIMEOUTS).await {
         Ok(_) => {}
         Err(error) if error.code == Code::InvalidArgument as u32 => return Err(error.into()),
         Err(error) => bail!("the store has not confirmed the restore, so check its data: {error}"),
     }
-    // The snapshot has replaced the users, and this page needs no credentials.
-    let ready = send(&client, Method::GET, "/readyz", Bytes::new(), USUAL).await;
+    // The snapshot has replaced the users, so poll an endpoint that needs no credentials.
+    let ready = send(&client, Method::GET, "/readyz", Bytes::new(), DEFAULT_TIMEOUTS).await;
     ready.map(drop).context("the snapshot was restored, but the store is not ready")
 }
 
-/// Sends a request until it has a final result, and returns the body of the response.
+/// Sends a request, retrying while it fails with `Unavailable`, and returns the response body.
 async fn send(
     client: &JsonClient,
     method: Method,
     path: &str,
     body: Bytes,
-    limits: Limits,
+    timeouts: RequestTimeouts,
 ) -> Result<String, RpcError> {
     let unavailable = |text| rpc_error(Code::Unavailable, text);
     let attempt = async || {
         let response = client.request(method.clone(), path, body.clone()).await?;
-        fetch::text(response).await.map_err(|error| unavailable(format!("{error:#}")))
+        fetch::read_text(response).await.map_err(|error| unavailable(format!("{error:#}")))
     };
     let mut first_failure: Option<(Instant, RpcError)> = None;
     loop {
-        let result = timeout(limits.attempt, attempt()).await;
+        let result = timeout(timeouts.attempt, attempt()).await;
         let late = |_| Err(unavailable("the store does not respond".to_owned()));
         let error = match result.unwrap_or_else(late) {
             Ok(text) => return Ok(text),
             Err(error) => error,
         };
         let (since, first) = first_failure.get_or_insert_with(|| (Instant::now(), error.clone()));
-        if error.code != Code::Unavailable as u32 || since.elapsed() > limits.retries {
+        if error.code != Code::Unavailable as u32 || since.elapsed() > timeouts.retries {
             // A retry often fails only as a consequence of the first failure.
             return Err(match error == *first {
                 true => error,
                 false => RpcError { message: format!("{first}; on retry: {error}"), ..error },
             });
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }

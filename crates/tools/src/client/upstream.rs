@@ -1,5 +1,5 @@
-//! The members behind a proxy. It passes encoded messages to one of them, and switches to another
-//! when that one does not answer or has no leader.
+//! The members behind a proxy. The proxy forwards encoded messages to one of them, and fails over
+//! to another when that one does not respond or has no leader.
 
 use std::sync::MutexGuard;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use coracle_api::error::Code;
 use coracle_core::sync::Mutex;
 use coracle_ctl::client::RpcError;
-use coracle_ctl::environment::Connection;
+use coracle_ctl::environment::ConnectionConfig;
 use futures_util::StreamExt;
 use futures_util::future::{pending, select_ok};
 use futures_util::stream::{self, BoxStream};
@@ -18,19 +18,19 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-use super::channels::{causes, code_of, configured, is_unsent};
+use super::channels::{causes, code_of, configure_endpoint, is_unsent};
 use super::codec::BytesCodec;
 use super::dial::Dialers;
-use super::grpc::{HEALTH_RPC, Limits, only, ready, rpc_error, status_error};
+use super::grpc::{HEALTH_RPC, MessageLimits, ready, rpc_error, single_request, status_error};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-const PROBE_LIMIT: Duration = Duration::from_secs(3);
-const PAUSE: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The names and values of a call's metadata.
 pub type Metadata = Vec<(&'static str, String)>;
 /// The responses of a call. An error is the last item.
-pub type Messages = BoxStream<'static, Result<Bytes, RpcError>>;
+pub type ResponseStream = BoxStream<'static, Result<Bytes, RpcError>>;
 
 #[derive(Clone)]
 struct Target {
@@ -38,24 +38,24 @@ struct Target {
     channel: Channel,
 }
 
-/// Connections to all endpoints, which run on the runtime on which they were set.
+/// Connections to all endpoints. Each runs on the runtime on which its endpoint was set.
 pub struct Upstream {
-    connection: Connection,
+    connection: ConnectionConfig,
     targets: Mutex<Vec<Target>>,
     current: watch::Sender<Target>,
-    /// Asks for a probe at once.
-    suspicion: Notify,
+    /// Triggers an immediate probe.
+    probe_now: Notify,
 }
 
 impl Upstream {
-    /// Fails only for invalid settings; the members may be down.
-    pub fn new(connection: Connection) -> Result<Upstream, RpcError> {
+    /// Creates lazy connections. Fails only for invalid settings; the members may be down.
+    pub fn new(connection: ConnectionConfig) -> Result<Upstream, RpcError> {
         let targets = targets(&connection, &connection.endpoints)?;
         let current = watch::Sender::new(targets[0].clone());
-        Ok(Upstream { connection, targets: Mutex::new(targets), current, suspicion: Notify::new() })
+        Ok(Upstream { connection, targets: Mutex::new(targets), current, probe_now: Notify::new() })
     }
 
-    /// Sets the endpoints to switch to.
+    /// Sets the endpoints that are available for failover.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), RpcError> {
         *self.targets() = targets(&self.connection, endpoints)?;
         Ok(())
@@ -66,20 +66,20 @@ impl Upstream {
     }
 
     /// The settings for the endpoint in use.
-    pub fn connection(&self) -> Connection {
-        self.connection.to(&self.current.borrow().endpoint)
+    pub fn connection(&self) -> ConnectionConfig {
+        self.connection.with_endpoint(&self.current.borrow().endpoint)
     }
 
-    /// Probes the endpoint in use for ever, and replaces it if another one works.
-    pub async fn keep_choosing(&self) {
+    /// Probes the endpoint in use forever, and fails over if it is unhealthy and another one works.
+    pub async fn run_failover(&self) {
         let mut is_reported = false;
         loop {
             let current = self.current.borrow().clone();
             let Err(RpcError { message: error, .. }) = self.probe(current.clone(), true).await
             else {
                 is_reported = false;
-                sleep(PAUSE).await;
-                _ = timeout(PROBE_INTERVAL, self.suspicion.notified()).await;
+                sleep(RETRY_DELAY).await;
+                _ = timeout(PROBE_INTERVAL, self.probe_now.notified()).await;
                 continue;
             };
             let all = self.targets().clone();
@@ -108,18 +108,21 @@ impl Upstream {
                 }
                 _ => {}
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     async fn probe(&self, target: Target, needs_leader: bool) -> Result<Target, RpcError> {
         let metadata = vec![("hasleader", needs_leader.to_string())];
         let call = async {
-            self.start(&target, HEALTH_RPC, &metadata, only(Bytes::new())).await?.message().await
+            self.start(&target, HEALTH_RPC, &metadata, single_request(Bytes::new()))
+                .await?
+                .message()
+                .await
         };
-        match timeout(PROBE_LIMIT, call).await {
+        match timeout(PROBE_TIMEOUT, call).await {
             Err(_) => Err(rpc_error(Code::Unavailable, "i/o timeout".to_owned())),
-            // Another proxy may lack this service.
+            // If the upstream is another proxy, it may lack the health service.
             Ok(Err(status)) if status.code() != tonic::Code::Unimplemented => {
                 Err(status_error(status))
             }
@@ -127,8 +130,8 @@ impl Upstream {
         }
     }
 
-    fn limits(&self) -> Limits {
-        Limits {
+    fn limits(&self) -> MessageLimits {
+        MessageLimits {
             send: self.connection.max_request_bytes,
             receive: self.connection.max_receive_bytes,
         }
@@ -160,14 +163,14 @@ impl Upstream {
         path: &'static str,
         metadata: &Metadata,
         requests: BoxStream<'static, Bytes>,
-    ) -> Result<Messages, Status> {
+    ) -> Result<ResponseStream, Status> {
         let mut current = self.current.subscribe();
         let target = current.borrow_and_update().clone();
         let responses =
             unless_switched(&mut current, self.start(&target, path, metadata, requests)).await;
         let responses = responses.inspect_err(|status| {
             if code_of(status) == tonic::Code::Unavailable {
-                self.suspicion.notify_one()
+                self.probe_now.notify_one()
             }
         })?;
         let messages =
@@ -180,29 +183,29 @@ impl Upstream {
         Ok(messages.boxed())
     }
 
-    /// Opens a stream in both directions. etcd answers only after the first request.
+    /// Opens a bidirectional stream. etcd responds only after the first request.
     pub async fn open(
         &self,
         path: &'static str,
         metadata: &Metadata,
         requests: BoxStream<'static, Bytes>,
-    ) -> Result<Messages, RpcError> {
+    ) -> Result<ResponseStream, RpcError> {
         self.attempt(path, metadata, requests).await.map_err(status_error)
     }
 
-    /// Makes a call with one request. During the dial timeout, the call is repeated if it was never
-    /// sent, or if it only reads.
+    /// Makes a call with one request. Until the dial timeout elapses, the call is retried if it was
+    /// never sent or is read-only.
     pub async fn call(
         &self,
         path: &'static str,
         metadata: &Metadata,
         request: Bytes,
         only_reads: bool,
-    ) -> Result<Messages, RpcError> {
+    ) -> Result<ResponseStream, RpcError> {
         self.limits().check_sent(&request)?;
         let deadline = Instant::now() + self.connection.dial_timeout;
         loop {
-            let status = match self.attempt(path, metadata, only(request.clone())).await {
+            let status = match self.attempt(path, metadata, single_request(request.clone())).await {
                 Ok(messages) => return Ok(messages),
                 Err(status) => status,
             };
@@ -211,7 +214,7 @@ impl Upstream {
             if !is_safe || Instant::now() >= deadline {
                 return Err(status_error(status));
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -234,16 +237,17 @@ async fn unless_switched<T>(
     }
 }
 
-/// At least one. As in etcd's client, an invalid endpoint is skipped if there are others.
-fn targets(connection: &Connection, endpoints: &[String]) -> Result<Vec<Target>, RpcError> {
+/// Creates a target for each endpoint, and fails if there is none. As in etcd's client, an invalid
+/// endpoint is skipped if there are others.
+fn targets(connection: &ConnectionConfig, endpoints: &[String]) -> Result<Vec<Target>, RpcError> {
     let (mut dialers, mut targets) = (Dialers::new(&connection.tls)?, Vec::new());
     let mut failure = rpc_error(Code::InvalidArgument, "no endpoints found".to_owned());
     for text in endpoints {
         match dialers.endpoint(text) {
             Ok((endpoint, dialer)) => {
-                // All clients share the connection, and those that do not read must not use up its
-                // window.
-                let endpoint = configured(endpoint, connection)
+                // All clients share the connection, so slow readers must not exhaust its
+                // flow-control window.
+                let endpoint = configure_endpoint(endpoint, connection)
                     .initial_connection_window_size(i32::MAX as u32);
                 let channel = endpoint
                     .connect_timeout(connection.dial_timeout)

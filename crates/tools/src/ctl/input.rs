@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use coracle_api::sync::Mutex;
 
-/// How long the writer of an open pipe gets to continue, such as a script between two `echo`s.
-const GRACE: Duration = Duration::from_millis(100);
-/// Ends the reading of endless input, such as that of `yes ''`.
+/// How long to wait for more input on an open pipe, such as from a script between two `echo`s.
+const PIPE_GRACE_PERIOD: Duration = Duration::from_millis(100);
+/// Maximum pending input to read, which bounds endless input such as that of `yes ''`.
 const PENDING_BYTES_MAX: usize = 1 << 20;
 
 static INPUT: LazyLock<Mutex<BufReader<Unbuffered<io::Stdin>>>> =
@@ -31,13 +31,20 @@ pub(super) fn read_line() -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// The input that has arrived, or arrives within [`GRACE`]. A terminal has none: what was typed
-/// ahead there belongs to the shell.
+/// Reads the input that has arrived, or arrives within [`PIPE_GRACE_PERIOD`]. Reads nothing from a
+/// terminal, whose typeahead belongs to the shell.
 pub(super) fn read_pending() -> io::Result<Vec<u8>> {
-    if io::stdin().is_terminal() { Ok(Vec::new()) } else { pending(&mut INPUT.lock(), GRACE) }
+    if io::stdin().is_terminal() {
+        Ok(Vec::new())
+    } else {
+        read_available(&mut INPUT.lock(), PIPE_GRACE_PERIOD)
+    }
 }
 
-fn pending<F: AsFd>(input: &mut BufReader<Unbuffered<F>>, grace: Duration) -> io::Result<Vec<u8>> {
+fn read_available<F: AsFd>(
+    input: &mut BufReader<Unbuffered<F>>,
+    grace: Duration,
+) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + grace;
     let mut bytes = Vec::new();
     while bytes.len() < PENDING_BYTES_MAX
@@ -75,15 +82,15 @@ mod tests {
         writer.write_all(b"read\nbuffered\n").unwrap();
         input.read_line(&mut String::new()).unwrap();
         writer.write_all(b"in the pipe").unwrap();
-        assert_eq!(pending(&mut input, Duration::ZERO).unwrap(), b"buffered\nin the pipe");
-        assert_eq!(pending(&mut input, Duration::ZERO).unwrap(), b"");
+        assert_eq!(read_available(&mut input, Duration::ZERO).unwrap(), b"buffered\nin the pipe");
+        assert_eq!(read_available(&mut input, Duration::ZERO).unwrap(), b"");
         drop(writer);
-        assert_eq!(pending(&mut input, Duration::from_secs(3600)).unwrap(), b"");
+        assert_eq!(read_available(&mut input, Duration::from_secs(3600)).unwrap(), b"");
     }
 
     #[test]
     fn ctl_07_endless_input_is_read_up_to_a_limit() {
         let mut input = BufReader::new(Unbuffered(std::fs::File::open("/dev/zero").unwrap()));
-        assert_eq!(pending(&mut input, GRACE).unwrap().len(), PENDING_BYTES_MAX);
+        assert_eq!(read_available(&mut input, PIPE_GRACE_PERIOD).unwrap().len(), PENDING_BYTES_MAX);
     }
 }

@@ -23,8 +23,8 @@ use crate::client::{Dialers, GrpcClient, JsonClient};
 use bytes::Bytes;
 use coracle_ctl::Invocation;
 use coracle_ctl::client::{Client, RpcError};
-use coracle_ctl::environment::{Connection, Environment, FileWriter, Tls};
-use coracle_ctl::environment::{Job, JobDeadline, Undo, UndoError};
+use coracle_ctl::environment::{ConnectionConfig, Environment, FileWriter, Tls};
+use coracle_ctl::environment::{Job, JobDeadline, UndoArgs, UndoError};
 use coracle_net::srv;
 use futures_util::future::LocalBoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
@@ -45,7 +45,7 @@ pub fn run(
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            // If standard error fails, nothing else is left to report it to.
+            // If writing to standard error fails, there is nowhere left to report it.
             _ = writeln!(io::stderr(), "Error: {error}");
             return ExitCode::FAILURE;
         }
@@ -55,21 +55,26 @@ pub fn run(
         let supervised = runtime.block_on(supervisor::supervise(command.collect()));
         return supervised.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
-    let (is_interrupted, speaks_json) = Default::default();
-    let native = Native { invocation, is_interrupted, speaks_json, check_server_flags };
+    let (is_interrupted, has_reported_json_fallback) = Default::default();
+    let native = NativeEnvironment {
+        invocation,
+        is_interrupted,
+        has_reported_json_fallback,
+        check_server_flags,
+    };
     let arguments = arguments.into_iter().map(OsString::into_vec).collect();
     let code = runtime.block_on(coracle_ctl::run(arguments, &native));
     terminal::restore();
     if native.is_interrupted.get() {
-        die_of(libc::SIGINT);
+        die_by_signal(libc::SIGINT);
     }
-    // Not a return, which would wait for a thread that reads standard input.
+    // Exit instead of returning, which would wait for a thread that reads standard input.
     exit(code)
 }
 
-/// Ends the process by a signal that it has caught or ignored, so that its parent sees the reason.
-/// Returns only if that is impossible, as in the first process of a container.
-pub fn die_of(signal: libc::c_int) {
+/// Terminates the process with a signal that it had caught or ignored, so that its parent sees the
+/// cause. Returns only if that is impossible, as for PID 1 in a container.
+pub fn die_by_signal(signal: libc::c_int) {
     // SAFETY: both calls take plain numbers, and what handled the signal is not needed any more.
     unsafe {
         libc::signal(signal, libc::SIG_DFL);
@@ -78,24 +83,24 @@ pub fn die_of(signal: libc::c_int) {
 }
 
 /// Handles a failed write to standard output. If the reader is gone, for example `head`, the
-/// process ends as programs do that do not handle `SIGPIPE`. After any other error, such as a full
+/// process dies of `SIGPIPE`, as programs do by default. After any other error, such as a full
 /// disk, the command continues.
-fn after_writing(written: io::Result<()>) {
+fn exit_on_broken_pipe(written: io::Result<()>) {
     if written.is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe) {
-        die_of(libc::SIGPIPE);
+        die_by_signal(libc::SIGPIPE);
         exit(128 + libc::SIGPIPE);
     }
 }
 
-struct Native {
+struct NativeEnvironment {
     invocation: Invocation,
     is_interrupted: Cell<bool>,
     /// Whether the user was told that the server has no gRPC.
-    speaks_json: Cell<bool>,
+    has_reported_json_fallback: Cell<bool>,
     check_server_flags: FlagCheck,
 }
 
-impl Environment for Native {
+impl Environment for NativeEnvironment {
     fn invocation(&self) -> Invocation {
         self.invocation
     }
@@ -110,11 +115,11 @@ impl Environment for Native {
 
     fn stdout(&self, data: &[u8]) {
         let mut stdout = io::stdout().lock();
-        after_writing(stdout.write_all(data).and_then(|()| stdout.flush()));
+        exit_on_broken_pipe(stdout.write_all(data).and_then(|()| stdout.flush()));
     }
 
     fn stderr(&self, data: &[u8]) {
-        after_writing(io::stderr().write_all(data));
+        exit_on_broken_pipe(io::stderr().write_all(data));
     }
 
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>> {
@@ -132,7 +137,7 @@ impl Environment for Native {
         })
     }
 
-    fn reads_file(&self) -> bool {
+    fn is_stdin_a_file(&self) -> bool {
         let input = io::stdin().as_fd().try_clone_to_owned().map(File::from);
         input.and_then(|input| input.metadata()).is_ok_and(|input| input.is_file())
     }
@@ -186,14 +191,16 @@ impl Environment for Native {
     ) -> LocalBoxFuture<'_, Result<Vec<String>, String>> {
         let (domain, name) = (domain.to_owned(), name.to_owned());
         Box::pin(async move {
-            let found = srv::clients(&domain, &name).await.map_err(|error| error.to_string())?;
+            let found = srv::lookup_client_endpoints(&domain, &name)
+                .await
+                .map_err(|error| error.to_string())?;
             Ok(found.iter().map(ToString::to_string).collect())
         })
     }
 
     fn connect(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
     ) -> LocalBoxFuture<'_, Result<Box<dyn Client>, RpcError>> {
         Box::pin(async move {
             let first = connection.endpoints.first();
@@ -206,7 +213,7 @@ impl Environment for Native {
                     client => return Ok(Box::new(client?) as Box<dyn Client>),
                 }
             }
-            if !self.speaks_json.replace(true) {
+            if !self.has_reported_json_fallback.replace(true) {
                 self.stderr(b"The server does not support gRPC; using its JSON gateway.\n");
                 if let Some(reason) =
                     first.and_then(|endpoint| crate::client::ignored_path(endpoint))
@@ -242,7 +249,7 @@ impl Environment for Native {
 
     fn fetch(
         &self,
-        connection: Connection,
+        connection: ConnectionConfig,
         path: &'static str,
     ) -> LocalBoxFuture<'_, Result<String, String>> {
         Box::pin(crate::client::get(connection, path))
@@ -253,20 +260,20 @@ impl Environment for Native {
     }
 
     fn parse_time(&self, text: &str) -> Result<u64, String> {
-        let understood = coracle_backup::time::parse(text)?;
-        self.stderr(format!("{}\n", understood.sentence).as_bytes());
-        Ok(understood.unix_millis)
+        let parsed = coracle_backup::time::parse(text)?;
+        self.stderr(format!("{}\n", parsed.explanation).as_bytes());
+        Ok(parsed.unix_millis)
     }
 
     fn discard_plan(&self, path: &str) -> Result<(), String> {
         undo::discard(path.as_ref()).map_err(|error| format!("{error:#}"))
     }
 
-    fn show_time(&self, unix_millis: u64) -> String {
-        coracle_backup::time::show(unix_millis)
+    fn format_time(&self, unix_millis: u64) -> String {
+        coracle_backup::time::format_millis(unix_millis)
     }
 
-    fn undo<'a>(&'a self, undo: Undo<'a>) -> LocalBoxFuture<'a, Result<(), UndoError>> {
+    fn undo<'a>(&'a self, undo: UndoArgs<'a>) -> LocalBoxFuture<'a, Result<(), UndoError>> {
         let failed = |error: anyhow::Error| UndoError {
             message: format!("{error:#}"),
             rpc: error.chain().next().and_then(|outermost| outermost.downcast_ref()).cloned(),
@@ -276,7 +283,7 @@ impl Environment for Native {
 
     fn upload_snapshot<'a>(
         &'a self,
-        connection: Connection,
+        connection: ConnectionConfig,
         path: &'a str,
         bump_revision: u64,
     ) -> LocalBoxFuture<'a, Result<(), String>> {
@@ -287,11 +294,11 @@ impl Environment for Native {
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {
-        received(SignalKind::interrupt())
+        wait_for_signal(SignalKind::interrupt())
     }
 
     fn terminated(&self) -> LocalBoxFuture<'static, ()> {
-        received(SignalKind::terminate())
+        wait_for_signal(SignalKind::terminate())
     }
 
     fn ended_by_interrupt(&self) {
@@ -300,9 +307,10 @@ impl Environment for Native {
 }
 
 /// Resolves at the next signal of this kind.
-fn received(kind: SignalKind) -> LocalBoxFuture<'static, ()> {
+fn wait_for_signal(kind: SignalKind) -> LocalBoxFuture<'static, ()> {
     Box::pin(async move {
-        // If signals cannot be watched, they end the process as by default.
+        // If the handler cannot be installed, the signal keeps its default action and terminates
+        // the process.
         let Ok(mut signals) = signal(kind) else {
             return std::future::pending().await;
         };
@@ -310,7 +318,7 @@ fn received(kind: SignalKind) -> LocalBoxFuture<'static, ()> {
     })
 }
 
-/// A file that gets its name only when it is complete.
+/// A file that is written as `PATH.part` and renamed when it is complete.
 struct PartFile {
     file: File,
     part: PathBuf,

@@ -10,7 +10,8 @@ use coracle_ctl::environment::{FileWriter, TERMINAL_OUTPUT};
 use futures_util::future::LocalBoxFuture;
 use tokio::task::spawn_blocking;
 
-/// Unlike printed text, a file fails at any write error: a truncated backup must not look saved.
+/// Standard output as a file. Unlike printed text, it fails on any write error: a truncated backup
+/// must not look saved.
 pub(super) struct OutputFile(Arc<File>);
 
 impl OutputFile {
@@ -18,7 +19,7 @@ impl OutputFile {
         if io::stdout().is_terminal() {
             return Err(TERMINAL_OUTPUT.to_owned());
         }
-        let descriptor = io::stdout().as_fd().try_clone_to_owned().map_err(failed)?;
+        let descriptor = io::stdout().as_fd().try_clone_to_owned().map_err(write_error)?;
         Ok(OutputFile(Arc::new(descriptor.into())))
     }
 
@@ -31,7 +32,7 @@ impl OutputFile {
         let file = self.0.clone();
         Box::pin(async move {
             let done = spawn_blocking(move || operation(&file)).await;
-            done.map_err(|error| error.to_string())?.map_err(failed)
+            done.map_err(|error| error.to_string())?.map_err(write_error)
         })
     }
 }
@@ -47,7 +48,7 @@ impl FileWriter for OutputFile {
     }
 }
 
-fn failed(error: io::Error) -> String {
+fn write_error(error: io::Error) -> String {
     format!("could not write to standard output: {error}")
 }
 

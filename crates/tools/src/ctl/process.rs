@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 /// Runs `command` with `variables` added to its environment. It writes to this process's output and
 /// has no input, because an interactive watch reads that itself. Returns the exit code, or the
-/// negative number of the signal that ended the program; blocks until then.
+/// negative number of the signal that terminated the program; blocks until then.
 pub(super) fn execute(
     command: Vec<String>,
     variables: Vec<(String, String)>,
@@ -16,7 +16,7 @@ pub(super) fn execute(
     Ok(status.code().unwrap_or_else(|| -status.signal().unwrap_or(1)))
 }
 
-/// Starts `command` without input, after `configure` has seen it.
+/// Spawns `command` with no standard input, after applying `configure` to it.
 pub(super) fn spawn(
     command: &[String],
     configure: impl FnOnce(&mut Command),
@@ -27,7 +27,7 @@ pub(super) fn spawn(
     let mut command = Command::new(program);
     configure(command.args(arguments).stdin(Stdio::null()));
     command.spawn().map_err(|error| match error.kind() {
-        // Go's texts.
+        // The messages match Go's.
         ErrorKind::NotFound if !program.contains('/') => {
             format!("exec: {program:?}: executable file not found in $PATH")
         }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ctl_02_programs_end_with_a_code_or_a_signal() {
+    fn ctl_02_programs_exit_with_a_code_or_a_signal() {
         let run = |words: &[&str]| {
             let words = words.iter().map(|word| word.to_string()).collect();
             execute(words, vec![("GREETING".into(), "hi".into())])

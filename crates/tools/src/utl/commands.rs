@@ -1,17 +1,19 @@
 //! The tree of commands and its help, in etcdutl's layout.
 
-use coracle_ctl::args::{Flag, Kind, Parsed};
+use coracle_ctl::args::{Flag, FlagKind, ParsedArgs};
 use coracle_ctl::{FlagOutline, Invocation, Outline, describe_flag};
 
 use super::backup;
-use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, to_etcd, version};
+use super::{
+    Failure, GLOBAL_FLAGS, completion, hashkv, maintain, restore, status, to_etcd, version,
+};
 use super::{diff, forget_cluster, inspect, received, replace_data};
 
 /// A command's function; returns its output.
-type Run = fn(&Parsed) -> Result<String, Failure>;
+type RunFn = fn(&ParsedArgs) -> Result<String, Failure>;
 
 /// The function of a command that only describes the program.
-type Describe = fn(Invocation) -> Result<String, Failure>;
+type DescribeFn = fn(Invocation) -> Result<String, Failure>;
 
 /// A command, or a group of commands.
 pub(super) struct Command {
@@ -23,17 +25,17 @@ pub(super) struct Command {
     /// Flags that must be set.
     pub(super) required: &'static [&'static str],
     subcommands: &'static [Command],
-    /// `None` for a group, which prints its help.
-    pub(super) run: Option<Run>,
-    /// Takes the place of `run`.
-    pub(super) describe: Option<Describe>,
-    /// The exit code after wrong flags or a general failure.
+    /// Runs the command. `None` for a group, which prints its help.
+    pub(super) run: Option<RunFn>,
+    /// Used instead of `run` by commands that need no flags or arguments.
+    pub(super) describe: Option<DescribeFn>,
+    /// The exit code for invalid flags or a general failure.
     pub(super) error_exit: u8,
-    /// The length of its shortest abbreviation.
-    shortest: usize,
+    /// The minimum length of an abbreviation of the command's name.
+    abbreviation_len_min: usize,
 }
 
-const NONE: Command = Command {
+const COMMAND_DEFAULTS: Command = Command {
     name: "",
     arguments: "",
     short: "",
@@ -43,10 +45,10 @@ const NONE: Command = Command {
     run: None,
     describe: None,
     error_exit: 1,
-    shortest: 0,
+    abbreviation_len_min: 0,
 };
 
-const DATA_DIR: Flag = Flag::new("data-dir", Kind::Text, "", "Path to the etcd data dir");
+const DATA_DIR: Flag = Flag::new("data-dir", FlagKind::Text, "", "Path to the etcd data dir");
 
 pub(super) static ROOT: Command = Command {
     name: "etcdutl",
@@ -57,20 +59,20 @@ pub(super) static ROOT: Command = Command {
             arguments: "[bash|zsh|fish|powershell]",
             short: "Generate completion script",
             run: Some(completion::completion),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
         Command {
             name: "defrag",
             short: "Defragments the storage of the etcd",
             flags: &[Flag::new(
                 "data-dir",
-                Kind::Text,
+                FlagKind::Text,
                 "",
                 "Required. Defragments a data directory not in use by etcd.",
             )],
             required: &["data-dir"],
             run: Some(maintain::defrag),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
         DIFF,
         FORGET_CLUSTER,
@@ -80,14 +82,14 @@ pub(super) static ROOT: Command = Command {
             short: "Prints the KV history hash of a given file",
             flags: &[Flag::new(
                 "rev",
-                Kind::Int64,
+                FlagKind::Int64,
                 "0",
                 "maximum revision to hash (default: latest revision)",
             )],
             run: Some(hashkv::hashkv),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
-        Command { name: "help", short: "Help about any command", ..NONE },
+        Command { name: "help", short: "Help about any command", ..COMMAND_DEFAULTS },
         INSPECT,
         Command {
             name: "migrate",
@@ -97,7 +99,7 @@ pub(super) static ROOT: Command = Command {
                 DATA_DIR,
                 Flag::new(
                     "target-version",
-                    Kind::Text,
+                    FlagKind::Text,
                     "",
                     "Target etcd version to migrate contents of data dir. Minimal value 3.5. \
                      Format \"X.Y\" for example 3.6.",
@@ -110,61 +112,62 @@ pub(super) static ROOT: Command = Command {
             ],
             required: &["data-dir", "target-version"],
             run: Some(maintain::migrate),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
         REPLACE_DATA,
         Command {
             name: "snapshot",
             short: "Manages etcd node snapshots",
             subcommands: &[RECEIVE, RESTORE, SAVE, STATUS],
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
         Command {
             name: "to-etcd",
             short: "Converts a stopped member's data directory to etcd's format",
             flags: &[
                 DATA_DIR,
-                Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one"),
+                Flag::new("wal-dir", FlagKind::Text, "", "The member's --wal-dir, if it has one"),
                 Flag::switch("dry-run", "Only check that the member can be converted"),
             ],
             required: &["data-dir"],
             run: Some(to_etcd::to_etcd),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
         Command {
             name: "version",
             short: "Prints the version of etcdutl",
             describe: Some(version),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
     ],
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
 const PEER_URLS: Flag = Flag::new(
     "initial-advertise-peer-urls",
-    Kind::Text,
+    FlagKind::Text,
     "http://localhost:2380",
     "List of this member's peer URLs to advertise to the rest of the cluster",
 );
 const INITIAL_CLUSTER: Flag = Flag::new(
     "initial-cluster",
-    Kind::Text,
+    FlagKind::Text,
     "default=http://localhost:2380",
     "Initial cluster configuration for restore bootstrap",
 );
 const CLUSTER_TOKEN: Flag = Flag::new(
     "initial-cluster-token",
-    Kind::Text,
+    FlagKind::Text,
     "etcd-cluster",
     "Initial cluster token for the etcd cluster during restore bootstrap",
 );
-const NAME: Flag = Flag::new("name", Kind::Text, "default", "Human-readable name for this member");
+const NAME: Flag =
+    Flag::new("name", FlagKind::Text, "default", "Human-readable name for this member");
 const HISTORY: Flag =
-    Flag::new("history", Kind::Text, "", "Backup generation to use, as shown by `backup list`");
+    Flag::new("history", FlagKind::Text, "", "Backup generation to use, as shown by `backup list`");
 
 const IDENTITY: Flag =
-    Flag::new("identity", Kind::Text, "", "Private key file for an encrypted backup");
+    Flag::new("identity", FlagKind::Text, "", "Private key file for an encrypted backup");
 
 const BACKUP: Command = Command {
     name: "backup",
@@ -176,35 +179,40 @@ const BACKUP: Command = Command {
             short: "Lists the points in time that can be restored",
             flags: &[HISTORY],
             run: Some(backup::list),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
         Command {
             name: "restore",
             arguments: "<directory or s3://bucket/prefix>",
             short: "Restores the latest state or a point in time to a data directory or snapshot",
             flags: &[
-                Flag::new("data-dir", Kind::Text, "", "Write a data directory to this path"),
+                Flag::new("data-dir", FlagKind::Text, "", "Write a data directory to this path"),
                 HISTORY,
                 IDENTITY,
-                Flag::new("index", Kind::Uint64, "0", "Restore up to this log index"),
+                Flag::new("index", FlagKind::Uint64, "0", "Restore up to this log index"),
                 PEER_URLS,
                 INITIAL_CLUSTER,
                 CLUSTER_TOKEN,
                 Flag::switch("keep-revisions", "Do not bump the revision or compact"),
                 NAME,
-                Flag::new("new-revision", Kind::Int64, "0", "Bump the revision to this value"),
-                Flag::new("rev", Kind::Int64, "0", "Restore this revision"),
+                Flag::new("new-revision", FlagKind::Int64, "0", "Bump the revision to this value"),
+                Flag::new("rev", FlagKind::Int64, "0", "Restore this revision"),
                 Flag::new(
                     "snapshot",
-                    Kind::Text,
+                    FlagKind::Text,
                     "",
                     "Write a snapshot in etcd's format to this file",
                 ),
-                Flag::new("time", Kind::Text, "", "Restore to this time, such as 14:05 or 10m ago"),
-                Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one"),
+                Flag::new(
+                    "time",
+                    FlagKind::Text,
+                    "",
+                    "Restore to this time, such as 14:05 or 10m ago",
+                ),
+                Flag::new("wal-dir", FlagKind::Text, "", "The member's --wal-dir, if it has one"),
             ],
             run: Some(backup::restore),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
         Command {
             name: "verify",
@@ -212,19 +220,19 @@ const BACKUP: Command = Command {
             short: "Test-restores all files in $TMPDIR and compares hashes",
             flags: &[HISTORY, IDENTITY],
             run: Some(backup::verify),
-            ..NONE
+            ..COMMAND_DEFAULTS
         },
     ],
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
 const INSPECT: Command = Command {
     name: "inspect",
     arguments: "<data directory>",
     short: "Describes a stopped member's data without modifying it (not in etcd)",
-    flags: &[Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one")],
+    flags: &[Flag::new("wal-dir", FlagKind::Text, "", "The member's --wal-dir, if it has one")],
     run: Some(inspect::inspect),
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
 const REPLACE_DATA: Command = Command {
@@ -233,7 +241,7 @@ const REPLACE_DATA: Command = Command {
     flags: &[DATA_DIR],
     required: &["data-dir"],
     run: Some(replace_data::replace_data),
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
 const FORGET_CLUSTER: Command = Command {
@@ -242,7 +250,7 @@ const FORGET_CLUSTER: Command = Command {
     flags: &[DATA_DIR],
     required: &["data-dir"],
     run: Some(forget_cluster::forget_cluster),
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
 const DIFF: Command = Command {
@@ -251,15 +259,25 @@ const DIFF: Command = Command {
     short: "Lists keys that differ between two data directories, snapshots or database files (not \
             in etcd)",
     flags: &[
-        Flag::new("first-wal-dir", Kind::Text, "", "The first member's --wal-dir, if it has one"),
-        Flag::new("second-wal-dir", Kind::Text, "", "The second member's --wal-dir, if it has one"),
+        Flag::new(
+            "first-wal-dir",
+            FlagKind::Text,
+            "",
+            "The first member's --wal-dir, if it has one",
+        ),
+        Flag::new(
+            "second-wal-dir",
+            FlagKind::Text,
+            "",
+            "The second member's --wal-dir, if it has one",
+        ),
         Flag::switch("values", "Also print the values of these keys"),
     ],
     run: Some(diff::diff),
-    error_exit: diff::FAILED,
+    error_exit: diff::EXIT_FAILED,
     // `d` means `defrag`, as in etcd.
-    shortest: 2,
-    ..NONE
+    abbreviation_len_min: 2,
+    ..COMMAND_DEFAULTS
 };
 
 const RECEIVE: Command = Command {
@@ -269,8 +287,8 @@ const RECEIVE: Command = Command {
     required: &["data-dir"],
     run: Some(received::receive),
     // `re` means `restore`, as in etcd.
-    shortest: 3,
-    ..NONE
+    abbreviation_len_min: 3,
+    ..COMMAND_DEFAULTS
 };
 
 const RESTORE: Command = Command {
@@ -280,17 +298,17 @@ const RESTORE: Command = Command {
     flags: &[
         Flag::new(
             "bump-revision",
-            Kind::Uint64,
+            FlagKind::Uint64,
             "0",
             "How much to increase the latest revision after restore",
         ),
-        Flag::new("data-dir", Kind::Text, "", "Path to the output data directory"),
+        Flag::new("data-dir", FlagKind::Text, "", "Path to the output data directory"),
         PEER_URLS,
         INITIAL_CLUSTER,
         CLUSTER_TOKEN,
         Flag::new(
             "initial-memory-map-size",
-            Kind::Uint64,
+            FlagKind::Uint64,
             "10737418240",
             "Has no effect: the database is not memory-mapped",
         ),
@@ -306,16 +324,16 @@ const RESTORE: Command = Command {
         ),
         Flag::new(
             "wal-dir",
-            Kind::Text,
+            FlagKind::Text,
             "",
             "Path to the WAL directory (use --data-dir if none given)",
         ),
     ],
     run: Some(restore::restore),
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
-/// Hidden: it only says where the command has moved.
+/// A hidden command that only tells the user to run `ctl snapshot save` instead.
 const SAVE: Command = Command {
     name: "save",
     arguments: "<filename>",
@@ -328,7 +346,7 @@ const SAVE: Command = Command {
         let save = format!("{} snapshot save", invocation.ctl());
         Err(Failure::arguments(format!("In order to download snapshot use: `{save} ...`")))
     }),
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
 const STATUS: Command = Command {
@@ -336,12 +354,12 @@ const STATUS: Command = Command {
     arguments: "<filename>",
     short: "Gets backend snapshot status of a given file",
     run: Some(status::status),
-    ..NONE
+    ..COMMAND_DEFAULTS
 };
 
 impl Command {
     /// The subcommands that the help lists.
-    pub(super) fn shown(&self) -> impl Iterator<Item = &'static Command> {
+    pub(super) fn visible_subcommands(&self) -> impl Iterator<Item = &'static Command> {
         self.subcommands.iter().filter(|command| !command.short.is_empty())
     }
 
@@ -352,7 +370,10 @@ impl Command {
             [b'-', letter] => flag.short == Some(char::from(*letter)),
             _ => false,
         };
-        self.flags.iter().chain(&GLOBAL).any(|flag| is_named(flag) && flag.kind != Kind::Bool)
+        self.flags
+            .iter()
+            .chain(&GLOBAL_FLAGS)
+            .any(|flag| is_named(flag) && flag.kind != FlagKind::Bool)
             || self.subcommands.iter().any(|command| command.takes_value(word))
     }
 
@@ -362,18 +383,19 @@ impl Command {
         let exact = subcommands.iter().find(|command| command.name.as_bytes() == name);
         exact.or_else(|| {
             let mut matches = subcommands.iter().filter(|command| {
-                command.name.as_bytes().starts_with(name) && name.len() >= command.shortest
+                command.name.as_bytes().starts_with(name)
+                    && name.len() >= command.abbreviation_len_min
             });
             matches.next().filter(|_| matches.next().is_none())
         })
     }
 }
 
-/// The commands as data.
+/// The command tree as an `Outline`, from which completion scripts are generated.
 pub fn outline() -> Outline {
     let mut root = describe(&ROOT);
     let global = |flag| FlagOutline { is_global: true, ..describe_flag(flag) };
-    root.flags.extend(GLOBAL.iter().map(global));
+    root.flags.extend(GLOBAL_FLAGS.iter().map(global));
     root
 }
 
@@ -384,14 +406,14 @@ fn describe(command: &Command) -> Outline {
         short: command.short,
         long: "",
         flags: command.flags.iter().map(describe_flag).collect(),
-        commands: command.shown().map(describe).collect(),
+        commands: command.visible_subcommands().map(describe).collect(),
     }
 }
 
 /// What the user types to run the last command in `path`.
 pub(super) fn command_line(path: &[&Command], invocation: Invocation) -> String {
     let names: Vec<_> = path.iter().map(|command| command.name).collect();
-    invocation.in_command(&names.join(" "))
+    invocation.rewrite_command(&names.join(" "))
 }
 
 /// The usage of the last command in `path`.
@@ -405,17 +427,18 @@ pub(super) fn usage(path: &[&Command], invocation: Invocation) -> String {
         text += &format!("  {name}{space}{arguments} [flags]\n");
     } else {
         text += &format!("  {name} [command]\n\nAvailable Commands:\n");
-        let width = command.shown().map(|it| it.name.len()).fold(11, usize::max);
-        for command in command.shown() {
-            text += &format!("  {:width$} {}\n", command.name, invocation.in_help(command.short));
+        let width = command.visible_subcommands().map(|it| it.name.len()).fold(11, usize::max);
+        for command in command.visible_subcommands() {
+            text +=
+                &format!("  {:width$} {}\n", command.name, invocation.rewrite_help(command.short));
         }
     }
     let help =
-        ("  -h, --help".to_owned(), format!("help for {}", invocation.in_help(command.name)));
+        ("  -h, --help".to_owned(), format!("help for {}", invocation.rewrite_help(command.name)));
     let mut rows: Vec<_> = command.flags.iter().map(row).chain([help]).collect();
     let is_root = path.len() == 1;
     if is_root {
-        rows.extend(GLOBAL.iter().map(row));
+        rows.extend(GLOBAL_FLAGS.iter().map(row));
     }
     // Sorted by the long name.
     rows.sort_by(|(a, _), (b, _)| {
@@ -423,7 +446,7 @@ pub(super) fn usage(path: &[&Command], invocation: Invocation) -> String {
     });
     text += &format!("\nFlags:\n{}", aligned(&rows));
     if !is_root {
-        let rows: Vec<_> = GLOBAL.iter().map(row).collect();
+        let rows: Vec<_> = GLOBAL_FLAGS.iter().map(row).collect();
         text += &format!("\nGlobal Flags:\n{}", aligned(&rows));
     }
     if !command.subcommands.is_empty() {
@@ -441,12 +464,12 @@ pub fn describe_flags(flags: &[Flag]) -> String {
 fn row(flag: &Flag) -> (String, String) {
     let short = flag.short.map_or("      ".to_owned(), |letter| format!("  -{letter}, "));
     let (kind, default) = match flag.kind {
-        Kind::Bool => ("", String::new()),
-        Kind::Duration => (" duration", flag.default.to_owned()),
-        Kind::Int64 => (" int", flag.default.replace('0', "")),
-        Kind::Uint64 if flag.default == "0" => (" uint", String::new()),
-        Kind::Uint64 => (" uint", flag.default.to_owned()),
-        Kind::Text | Kind::List if flag.default.is_empty() => (" string", String::new()),
+        FlagKind::Bool => ("", String::new()),
+        FlagKind::Duration => (" duration", flag.default.to_owned()),
+        FlagKind::Int64 => (" int", flag.default.replace('0', "")),
+        FlagKind::Uint64 if flag.default == "0" => (" uint", String::new()),
+        FlagKind::Uint64 => (" uint", flag.default.to_owned()),
+        FlagKind::Text | FlagKind::List if flag.default.is_empty() => (" string", String::new()),
         _ => (" string", format!("{:?}", flag.default)),
     };
     let default = if default.is_empty() { default } else { format!(" (default {default})") };

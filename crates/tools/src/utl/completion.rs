@@ -1,12 +1,12 @@
 //! `completion`: prints a script that completes commands and flags in a shell.
 
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use coracle_ctl::completion_script;
 
 use super::commands::outline;
 use super::{Failure, only_argument};
 
-pub(super) fn completion(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn completion(parsed: &ParsedArgs) -> Result<String, Failure> {
     let shell = only_argument(parsed, "completion requires exactly one argument: the shell")?;
     completion_script(&outline(), &shell).ok_or_else(|| {
         Failure::arguments(format!(
@@ -17,12 +17,12 @@ pub(super) fn completion(parsed: &Parsed) -> Result<String, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::GLOBAL;
+    use super::super::GLOBAL_FLAGS;
     use super::*;
 
     fn script(shell: &str) -> Result<String, Failure> {
         let words = [shell.as_bytes().to_vec()];
-        completion(&Parsed::parse(&[&GLOBAL], &words).expect("parses"))
+        completion(&ParsedArgs::parse(&[&GLOBAL_FLAGS], &words).expect("parses"))
     }
 
     #[test]
@@ -34,7 +34,7 @@ mod tests {
                 assert!(script.contains(word), "{shell}: {word}");
             }
         }
-        assert_eq!(script("tcsh").err().map(|failure| failure.exit), Some(128));
+        assert_eq!(script("tcsh").err().map(|failure| failure.exit_code), Some(128));
     }
 
     /// Runs the script in bash and completes a word.

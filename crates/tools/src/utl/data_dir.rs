@@ -1,8 +1,8 @@
 //! The files of etcd and of Coracle in one data directory, of which only one set is current.
 //!
-//! While the data is Coracle's, two text files stand where etcd has its database and its log.
-//! Without them, etcd would delete the log folder and serve an empty store, and start scripts would
-//! take the member for empty. With them, etcd fails before it writes anything.
+//! While the data is Coracle's, two placeholder files take the place of etcd's database and WAL.
+//! Without them, etcd would delete the WAL directory and serve an empty store, and start scripts
+//! would consider the member empty. With them, etcd fails before it writes anything.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -11,12 +11,12 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 
-use coracle_core::node::{DIFFERENCES_FILES, MEMBER_FILE, REPLACE_FILE};
+use coracle_core::node::{DIVERGENCE_LOG_FILES, MEMBER_FILE, REPLACE_FILE};
 use coracle_core::raft::storage::log::LOG_END_FILE;
 use coracle_native::disk::NativeDisk;
 
 use super::received::WAITING_FILE;
-use super::staging::STAGING;
+use super::staging::STAGING_DIR;
 
 /// Every release recognises a placeholder by this first line.
 const PLACEHOLDER: &str = "This file is a placeholder of Coracle and contains no data.\n";
@@ -26,13 +26,13 @@ const EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not
 
 pub(super) const RESTORE_PREFIX: &str = "restoring-";
 
-/// Makes the private temporary folder of a restore. If the restore is killed, the folder remains,
-/// and keeps a member from starting empty in `parent`.
-pub(super) fn restore_folder(parent: &Path) -> io::Result<tempfile::TempDir> {
+/// Creates the private temporary directory of a restore. If the restore is killed, the directory
+/// remains, and keeps a member from starting empty in `parent`.
+pub(super) fn create_restore_dir(parent: &Path) -> io::Result<tempfile::TempDir> {
     let private = fs::Permissions::from_mode(0o700);
-    let folder =
+    let dir =
         tempfile::Builder::new().prefix(RESTORE_PREFIX).permissions(private).tempdir_in(parent)?;
-    sync_parent(folder.path()).map(|()| folder)
+    sync_parent(dir.path()).map(|()| dir)
 }
 
 /// Whether the file at `path` is a placeholder or a copy of one.
@@ -42,7 +42,7 @@ pub(super) fn is_placeholder(path: &Path) -> bool {
     read.is_ok() && beginning == PLACEHOLDER.as_bytes()
 }
 
-/// The folders of one member. The caller must hold their locks while it changes them.
+/// The directories of one member. The caller must hold their locks while it changes them.
 #[derive(Clone)]
 pub struct DataDir {
     pub(super) root: PathBuf,
@@ -60,7 +60,7 @@ impl DataDir {
     }
 
     /// The data in `path`, if that is a data directory or a renamed directory `member`.
-    pub(super) fn kept_in(path: &Path) -> Option<DataDir> {
+    pub(super) fn find_in(path: &Path) -> Option<DataDir> {
         let member = [path.join("member"), path.to_owned()];
         let member = member.into_iter().find(|member| member.join("snap").is_dir())?;
         Some(DataDir { root: path.to_owned(), snap: member.join("snap"), wal: member.join("wal") })
@@ -71,25 +71,27 @@ impl DataDir {
         self.snap.join("db")
     }
 
-    /// etcd's database while `to-etcd` moves Coracle's files aside.
+    /// The temporary path of the converted etcd database while `to-etcd` quarantines Coracle's
+    /// files.
     pub(super) fn converted_database(&self) -> PathBuf {
         self.snap.join("to-etcd.db")
     }
 
-    /// The folder in which a takeover prepares Coracle's database. While it exists beside etcd's
-    /// database, etcd's files are the current ones.
-    pub(super) fn staging(&self) -> PathBuf {
+    /// The directory in which a takeover prepares Coracle's database. While it exists alongside
+    /// etcd's database, etcd's files are the current ones.
+    pub(super) fn staging_dir(&self) -> PathBuf {
         self.snap.join("takeover.tmp")
     }
 
     pub(super) fn remove_staging(&self) -> io::Result<()> {
-        match fs::remove_dir_all(self.staging()) {
+        match fs::remove_dir_all(self.staging_dir()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| sync_parent(&self.staging())),
+            removed => removed.and_then(|()| sync_parent(&self.staging_dir())),
         }
     }
 
-    /// etcd sees a log because of the ending, and cannot open it because of the name.
+    /// The placeholder for etcd's WAL. etcd takes it for a WAL because of its extension, but cannot
+    /// open it because of its name.
     pub(super) fn log_placeholder(&self) -> PathBuf {
         self.wal.join("coracle.wal")
     }
@@ -98,12 +100,12 @@ impl DataDir {
         self.database().is_file() && !is_placeholder(&self.database())
     }
 
-    /// A complete database of Coracle has an empty file `*.complete` beside it.
+    /// Whether there is a complete Coracle database, which is marked by an empty `*.complete` file.
     pub(super) fn has_own_database(&self) -> io::Result<bool> {
-        Ok(!files(&self.snap, |name| name.ends_with(".complete"))?.is_empty())
+        Ok(!list_files(&self.snap, |name| name.ends_with(".complete"))?.is_empty())
     }
 
-    /// Fails if a restore into this directory has begun, and has made no database.
+    /// Fails if a restore into this directory has started but has not produced a database.
     pub(super) fn check_restore(&self) -> io::Result<()> {
         let mut entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
         let has_begun =
@@ -118,11 +120,12 @@ impl DataDir {
         Ok(())
     }
 
-    /// Removes the empty folders of [`restore_folder`], once the directory has a restored state.
+    /// Removes the empty directories left by [`create_restore_dir`], once the data directory has a
+    /// restored state.
     pub(super) fn remove_restore_markers(&self) {
         for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(RESTORE_PREFIX) {
-                // A marker beside a database has no effect.
+                // A leftover marker is harmless once there is a database.
                 _ = fs::remove_dir(entry.path());
             }
         }
@@ -135,62 +138,66 @@ impl DataDir {
         let opened = member.is_dir().then(|| NativeDisk::open(&self.root, true));
         let Some(Ok(disk)) = opened else { return };
         let has_no_side_files =
-            files(&member, |name| name != WAITING_FILE).is_ok_and(|it| it.is_empty());
+            list_files(&member, |name| name != WAITING_FILE).is_ok_and(|it| it.is_empty());
         if has_no_side_files && disk.is_used().is_ok_and(|is_used| !is_used) {
-            _ = fs::remove_dir_all(self.snap.join(STAGING));
+            _ = fs::remove_dir_all(self.snap.join(STAGING_DIR));
             _ = fs::remove_file(member.join(WAITING_FILE));
             drop(disk);
             _ = [&member.join("wal"), &self.snap, &member].map(fs::remove_dir);
         }
     }
 
-    /// Coracle's database, with its marks, and its log.
+    /// The files of Coracle's database, including its marker files, and of its WAL.
     pub(super) fn own_files(&self) -> io::Result<Vec<PathBuf>> {
         let is_state = |name: &str| {
             ["db-", "values-", "closed-"].iter().any(|prefix| name.starts_with(prefix))
         };
-        let log = files(&self.wal, |name| name.starts_with("wal-"))?;
-        Ok([files(&self.snap, is_state)?, log].concat())
+        let log = list_files(&self.wal, |name| name.starts_with("wal-"))?;
+        Ok([list_files(&self.snap, is_state)?, log].concat())
     }
 
-    /// Moves [`DataDir::own_files`] aside, after the small files that describe them.
-    pub(super) fn set_own_files_aside(&self) -> io::Result<()> {
+    /// Quarantines [`DataDir::own_files`], starting with the small metadata files that describe
+    /// them.
+    pub(super) fn quarantine_own_files(&self) -> io::Result<()> {
         let mut paths = vec![self.snap.join(MEMBER_FILE), self.wal.join(LOG_END_FILE)];
-        paths.extend(DIFFERENCES_FILES.iter().chain([&REPLACE_FILE]).map(|it| self.snap.join(it)));
+        paths.extend(
+            DIVERGENCE_LOG_FILES.iter().chain([&REPLACE_FILE]).map(|it| self.snap.join(it)),
+        );
         paths.retain(|path| path.is_file());
         paths.extend(self.own_files()?);
-        self.set_aside(&paths, "former-coracle")
+        self.quarantine(&paths, "former-coracle")
     }
 
     /// etcd's Raft snapshots and its log.
     pub(super) fn etcds_raft_files(&self) -> io::Result<Vec<PathBuf>> {
         let is_snapshot = |name: &str| name.ends_with(".snap") || name.ends_with(".snap.db");
-        let mut log = files(&self.wal, |name| name.ends_with(".wal"))?;
+        let mut log = list_files(&self.wal, |name| name.ends_with(".wal"))?;
         log.retain(|path| *path != self.log_placeholder());
-        Ok([files(&self.snap, is_snapshot)?, log].concat())
+        Ok([list_files(&self.snap, is_snapshot)?, log].concat())
     }
 
-    /// Makes etcd refuse this directory, and moves etcd's files aside if there are any.
-    pub fn claim(&self) -> io::Result<()> {
-        // From here on, etcd no longer deletes the log folder.
+    /// Writes the placeholders that make etcd reject this directory, and quarantines any of etcd's
+    /// files.
+    pub fn lock_out_etcd(&self) -> io::Result<()> {
+        // From here on, etcd no longer deletes the WAL directory.
         write_placeholder(&self.log_placeholder())?;
         let former = self.etcds_raft_files()?;
-        let name = self.free_name("former-etcd")?;
-        // One rename ends etcd's turn. At no moment can etcd start with a part of its files.
+        let name = self.unused_name("former-etcd")?;
+        // A single rename locks etcd out, so it can never start with only some of its files.
         if self.has_etcds_database() {
-            self.keep_in(&name, &self.database(), link)?;
+            self.transfer_to(&name, &self.database(), link_or_copy)?;
         }
         write_placeholder(&self.database())?;
         self.move_into(&name, &former)
     }
 
-    /// Moves `paths` into a new folder `member/<label>-<number>`, under names that no program and
-    /// no pattern for current files matches.
-    pub(super) fn set_aside(&self, paths: &[PathBuf], label: &str) -> io::Result<()> {
-        self.move_into(&self.free_name(label)?, paths)
+    /// Moves `paths` into a new directory `member/<label>-<number>`, under names that no program
+    /// and no pattern for current files matches.
+    pub(super) fn quarantine(&self, paths: &[PathBuf], label: &str) -> io::Result<()> {
+        self.move_into(&self.unused_name(label)?, paths)
     }
 
-    fn free_name(&self, label: &str) -> io::Result<String> {
+    fn unused_name(&self, label: &str) -> io::Result<String> {
         let member = self.root.join("member");
         let is_free = |name: &String| {
             [&member, &self.snap, &self.wal].iter().all(|it| !it.join(name).exists())
@@ -200,16 +207,17 @@ impl DataDir {
     }
 
     fn move_into(&self, name: &str, paths: &[PathBuf]) -> io::Result<()> {
-        paths.iter().try_for_each(|path| self.keep_in(name, path, rename))?;
+        paths.iter().try_for_each(|path| self.transfer_to(name, path, rename))?;
         if !paths.is_empty() {
-            let folder = self.root.join("member").join(name);
-            tracing::info!(path = %folder.display(), "moved outdated files aside");
+            let dir = self.root.join("member").join(name);
+            tracing::info!(path = %dir.display(), "moved outdated files aside");
         }
         Ok(())
     }
 
-    /// Brings the file into the folder `name`, which is beside it if `member` is on another disk.
-    fn keep_in(&self, name: &str, path: &Path, transfer: Transfer) -> io::Result<()> {
+    /// Transfers the file into the directory `member/<name>`, or into `<name>` next to the file if
+    /// `member` is on another disk.
+    fn transfer_to(&self, name: &str, path: &Path, transfer: TransferFn) -> io::Result<()> {
         match transfer_into(path, &self.root.join("member").join(name), transfer) {
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
                 transfer_into(path, &path.with_file_name(name), transfer)
@@ -219,9 +227,9 @@ impl DataDir {
     }
 }
 
-/// The sorted files in `folder` with a matching name; none if the folder is missing.
-pub(super) fn files(folder: &Path, matches: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
-    let entries = match fs::read_dir(folder) {
+/// The sorted files in `dir` with a matching name; none if the directory is missing.
+pub(super) fn list_files(dir: &Path, matches: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
@@ -236,10 +244,10 @@ pub(super) fn files(folder: &Path, matches: impl Fn(&str) -> bool) -> io::Result
     Ok(paths)
 }
 
-type Transfer = fn(&Path, &Path) -> io::Result<()>;
+type TransferFn = fn(&Path, &Path) -> io::Result<()>;
 
-/// Gives a file a second name durably, or copies it where the file system has no links.
-fn link(from: &Path, to: &Path) -> io::Result<()> {
+/// Hard-links a file durably, or copies it if the file system has no hard links.
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Err(error) if error.kind() != io::ErrorKind::CrossesDevices => {
             write_file(to, |file| io::copy(&mut File::open(from)?, file).map(drop))
@@ -248,14 +256,14 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-fn transfer_into(path: &Path, folder: &Path, transfer: Transfer) -> io::Result<()> {
-    if !folder.is_dir() {
-        DirBuilder::new().mode(0o700).create(folder)?;
-        inherit_owner(folder)?;
-        sync_parent(folder)?;
+fn transfer_into(path: &Path, dir: &Path, transfer: TransferFn) -> io::Result<()> {
+    if !dir.is_dir() {
+        DirBuilder::new().mode(0o700).create(dir)?;
+        inherit_owner(dir)?;
+        sync_parent(dir)?;
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    transfer(path, &folder.join(format!("former.{name}.old")))?;
+    transfer(path, &dir.join(format!("former.{name}.old")))?;
     sync_parent(path)
 }
 
@@ -266,7 +274,7 @@ fn write_placeholder(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates the file at `path` durably, and either completely or not at all.
+/// Creates the file at `path` atomically and durably.
 pub(super) fn write_file(
     path: &Path,
     fill: impl FnOnce(&mut File) -> io::Result<()>,
@@ -280,7 +288,8 @@ fn write_and_rename(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>)
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
     if let Err(error) = fill(&mut file).and_then(|()| file.sync_all()) {
-        // The member may need the space. If this fails, the next attempt overwrites the file.
+        // Free the space, which the member may need. If this fails, the next attempt overwrites the
+        // file.
         _ = fs::remove_file(&partial);
         return Err(error);
     }
@@ -302,10 +311,11 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent(path))?.sync_all()
 }
 
-/// Gives `path` to the owner of its folder: operators run tools as root, and servers as a user.
+/// Changes the owner of `path` to that of its directory: operators run tools as root, but servers
+/// as another user.
 pub(super) fn inherit_owner(path: &Path) -> io::Result<()> {
-    let folder = fs::metadata(parent(path))?;
+    let dir = fs::metadata(parent(path))?;
     // Only root may do this, and other users do not need it.
-    _ = chown(path, Some(folder.uid()), Some(folder.gid()));
+    _ = chown(path, Some(dir.uid()), Some(dir.gid()));
     Ok(())
 }

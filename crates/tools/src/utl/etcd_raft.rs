@@ -7,7 +7,7 @@ use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::coraclepb::{AuthCommand, Command};
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
-use coracle_core::raft::storage::stopped::{RaftState, Uncommitted};
+use coracle_core::raft::storage::stopped::{RaftState, UncommittedEntry};
 use prost::Message;
 use prost::encoding::message::encode;
 use serde_json::{Value, json};
@@ -18,28 +18,28 @@ use super::etcd_records::{
     RequestHeader, SNAPSHOT, STATE, SnapFile, Snapshot, SnapshotMetadata,
 };
 
-/// The name of the first file of a log.
+/// The name of the first file of etcd's WAL.
 pub(super) const LOG_NAME: &str = "0000000000000000-0000000000000000.wal";
 pub(super) const UNFINISHED_CHANGE: &str = "the member stopped during a membership, user or role \
                                             change. Run it with its cluster until it has caught \
                                             up, and stop it again. If a majority is already \
                                             converted, start etcd there, and replace this member";
 
-pub(super) struct EtcdRaft<'a> {
-    pub(super) own: MemberIdentity,
+pub(super) struct EtcdRaftEncoder<'a> {
+    pub(super) identity: MemberIdentity,
     pub(super) state: &'a RaftState,
 }
 
-impl EtcdRaft<'_> {
+impl EtcdRaftEncoder<'_> {
     /// The content of the log. Fails if an entry has no equivalent in etcd.
-    pub(super) fn log(&self) -> Result<Vec<u8>, Failure> {
+    pub(super) fn encode_wal(&self) -> Result<Vec<u8>, Failure> {
         let (mut file, mut crc) = (Vec::new(), 0);
         // Each record has the checksum of its data and of all data before it.
         let mut push = |kind, data: Vec<u8>| {
             crc = crc32c::crc32c_append(crc, &data);
             file.extend(LogRecord { kind, crc, data: data.into() }.framed());
         };
-        let MemberIdentity { member_id, cluster_id } = self.own;
+        let MemberIdentity { member_id, cluster_id } = self.identity;
         let SnapshotMetadata { conf_state, index, term } = self.metadata();
         push(CHECKSUM, Vec::new());
         push(METADATA, Metadata { member_id, cluster_id }.encode_to_vec());
@@ -47,9 +47,9 @@ impl EtcdRaft<'_> {
         push(SNAPSHOT, LogSnapshot { index, term, conf_state }.encode_to_vec());
         for (index, (term, content)) in (index + 1..).zip(&self.state.uncommitted) {
             let data = match content {
-                Uncommitted::Blank => Some(Bytes::new()),
-                Uncommitted::Command(command) => request(command),
-                Uncommitted::Membership => None,
+                UncommittedEntry::Blank => Some(Bytes::new()),
+                UncommittedEntry::Command(command) => encode_request(command),
+                UncommittedEntry::Membership => None,
             };
             let data = data.ok_or_else(|| Failure::error(UNFINISHED_CHANGE))?;
             push(ENTRY, LogEntry { kind: 0, term: *term, index, data }.encode_to_vec());
@@ -60,7 +60,7 @@ impl EtcdRaft<'_> {
     }
 
     /// The name and the content of the snapshot's file.
-    pub(super) fn snapshot(&self) -> (String, Vec<u8>) {
+    pub(super) fn encode_snapshot(&self) -> (String, Vec<u8>) {
         let metadata = self.metadata();
         let name = format!("{:016x}-{:016x}.snap", metadata.term, metadata.index);
         let snapshot = Snapshot { data: self.v2_store().to_string(), metadata: Some(metadata) };
@@ -83,7 +83,7 @@ impl EtcdRaft<'_> {
 
     /// The tree of keys from which etcd reads its members, up to release 3.5.
     fn v2_store(&self) -> Value {
-        // `/1` is the folder for the keys of clients.
+        // `/1` is the v2 directory for client keys.
         let mut root =
             json!({ "Path": "/", "Children": { "1": { "Path": "/1", "Children": {} } } });
         let mut set = |key: String, value: String| {
@@ -109,7 +109,7 @@ impl EtcdRaft<'_> {
 }
 
 /// The command as etcd's `InternalRaftRequest`; `None` if it changes members, users or roles.
-fn request(command: &Command) -> Option<Bytes> {
+fn encode_request(command: &Command) -> Option<Bytes> {
     let mut data = Vec::new();
     match command.request.as_ref()? {
         Request::Put(request) => encode(4, request, &mut data),
@@ -120,7 +120,7 @@ fn request(command: &Command) -> Option<Bytes> {
         Request::LeaseRevoke(request) => encode(9, request, &mut data),
         Request::Alarm(request) => encode(10, request, &mut data),
         Request::LeaseCheckpoint(request) => encode(11, request, &mut data),
-        // etcd determines these anew at its start, and a restart ends all logins.
+        // etcd recomputes this state at startup, and a restart invalidates all logins.
         Request::MemberPublish(_)
         | Request::ProtocolSet(_)
         | Request::ClusterVersionSet(_)
@@ -134,8 +134,8 @@ fn request(command: &Command) -> Option<Bytes> {
         | Request::MemberPromote(_)
         | Request::Auth(_) => return None,
     }
-    // The caller has the permission by Coracle's rules, so etcd must not check it by its own. It
-    // rejects requests with an outdated auth revision, even those of root.
+    // The caller was already authorized by Coracle's rules, so etcd must not check the request by
+    // its own. etcd rejects requests with a stale auth revision, even those of root.
     let (username, auth_revision) = ("root".to_owned(), u64::MAX);
     encode(100, &RequestHeader { id: command.id, username, auth_revision }, &mut data);
     Some(data.into())

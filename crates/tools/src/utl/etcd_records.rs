@@ -1,6 +1,6 @@
 //! The messages in etcd's write-ahead log and in its Raft snapshots.
 //!
-//! Numbers are `required`, so that zeros are written too, as etcd does.
+//! Numeric fields are `required`, so that zeros are encoded too, as etcd does.
 
 use bytes::Bytes;
 use prost::Message;
@@ -17,7 +17,8 @@ pub(super) struct LogRecord {
 }
 
 impl LogRecord {
-    /// The record as it stands in a file: after its length, and padded to a multiple of 8 bytes.
+    /// The record as it is stored in a file: prefixed with its length, and padded to a multiple of
+    /// 8 bytes.
     pub(super) fn framed(&self) -> Vec<u8> {
         let bytes = self.encode_to_vec();
         let padding = bytes.len().next_multiple_of(8) - bytes.len();
@@ -36,7 +37,7 @@ pub(super) const STATE: i64 = 3;
 pub(super) const CHECKSUM: i64 = 4;
 pub(super) const SNAPSHOT: i64 = 5;
 
-/// The owner of a log.
+/// The member and cluster that a WAL belongs to.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Metadata {
     #[prost(uint64, required, tag = "1")]
@@ -80,7 +81,7 @@ pub(super) struct LogSnapshot {
     pub(super) conf_state: Option<ConfState>,
 }
 
-/// The database has the same as JSON.
+/// Raft's membership. etcd's database stores the same structure as JSON.
 #[derive(Clone, PartialEq, Message, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct ConfState {
@@ -131,7 +132,7 @@ pub(super) struct SnapshotMetadata {
     pub(super) term: u64,
 }
 
-/// The caller of the request in an entry.
+/// The header of a request in a log entry, which identifies the caller.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RequestHeader {
     #[prost(uint64, required, tag = "1")]

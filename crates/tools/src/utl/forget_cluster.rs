@@ -1,11 +1,11 @@
-//! `forget-cluster`: the operator's decision that the data of an empty member's former cluster is
-//! lost. The member notices the deletion while it waits.
+//! `forget-cluster`: tells an empty member that its former cluster's data is lost, by deleting its
+//! record of that cluster. A waiting member detects the deletion.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 
 use super::Failure;
 use super::data_dir::sync_parent;
@@ -13,7 +13,7 @@ use super::data_dir::sync_parent;
 /// The file in the directory `member` that lists the members of the former cluster.
 pub const FORMER_CLUSTER_FILE: &str = "former-cluster";
 
-pub(super) fn forget_cluster(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn forget_cluster(parsed: &ParsedArgs) -> Result<String, Failure> {
     let root = parsed.text("data-dir");
     let path = Path::new(root).join("member").join(FORMER_CLUSTER_FILE);
     match fs::remove_file(&path).and_then(|()| sync_parent(&path)) {

@@ -7,14 +7,16 @@ use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::mvcc::Store;
 use coracle_core::platform::Disk;
 
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
 use serde::Serialize;
 
-use super::source::Source;
-use super::{Failure, Report, check_format, maintain, only_argument, restore, show, snapshot_file};
+use super::source::StateSource;
+use super::{
+    Failure, Report, check_format, maintain, only_argument, render, restore, snapshot_file,
+};
 
-/// The result with etcd's names.
+/// The result, with etcd's field names.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct HashKv {
@@ -23,17 +25,17 @@ struct HashKv {
     compact_revision: i64,
 }
 
-pub(super) fn hashkv(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn hashkv(parsed: &ParsedArgs) -> Result<String, Failure> {
     let count = parsed.arguments.len();
     let path = only_argument(parsed, &format!("accepts 1 arg(s), received {count}"));
     let path = path.map_err(|failure| Failure::error(failure.message))?;
     check_format(parsed)?;
     let hash = if Path::new(&path).is_dir() {
-        match Source::open(&path, None, parsed) {
-            Ok(source) => of_store(&source.state.store, parsed.int64("rev"))?,
-            // The log may be in another folder.
+        match StateSource::open(&path, None, parsed) {
+            Ok(source) => hash_store(&source.state.store, parsed.int64("rev"))?,
+            // The WAL may be in another directory, so fall back to the backend alone.
             Err(_) => {
-                let hash = of_backend(maintain::open(&path, parsed)?, parsed.int64("rev"))?;
+                let hash = hash_backend(maintain::open(&path, parsed)?, parsed.int64("rev"))?;
                 eprintln!(
                     "The log was not read. After a crash, this hash can lack the last writes."
                 );
@@ -41,29 +43,29 @@ pub(super) fn hashkv(parsed: &Parsed) -> Result<String, Failure> {
             }
         }
     } else {
-        of_file(&path, parsed.int64("rev"))?
+        hash_file(&path, parsed.int64("rev"))?
     };
-    show(parsed, report(&hash))
+    render(parsed, report(&hash))
 }
 
 /// Imports the file into a temporary backend, so that the hash is the one that a member with this
 /// state would return.
-fn of_file(path: &str, revision: i64) -> Result<HashKv, Failure> {
+fn hash_file(path: &str, revision: i64) -> Result<HashKv, Failure> {
     let database = snapshot_file::open(path)?;
-    let folder = tempfile::tempdir().map_err(Failure::error)?;
-    let disk = NativeDisk::open(folder.path(), false).map_err(Failure::error)?;
+    let dir = tempfile::tempdir().map_err(Failure::error)?;
+    let disk = NativeDisk::open(dir.path(), false).map_err(Failure::error)?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    restore::import(&database, disk.clone(), &restore::any_cluster()?, &mut |_, _| Ok(()))?;
-    of_backend(disk, revision)
+    restore::import(&database, disk.clone(), &restore::placeholder_cluster()?, &mut |_, _| Ok(()))?;
+    hash_backend(disk, revision)
 }
 
-fn of_backend(disk: Arc<dyn Disk>, revision: i64) -> Result<HashKv, Failure> {
+fn hash_backend(disk: Arc<dyn Disk>, revision: i64) -> Result<HashKv, Failure> {
     let backend = Backend::open(disk, BackendOptions::default()).map_err(Failure::error)?;
     let (store, _) = Store::open(Arc::new(backend)).map_err(Failure::error)?;
-    of_store(&store, revision)
+    hash_store(&store, revision)
 }
 
-fn of_store(store: &Store, revision: i64) -> Result<HashKv, Failure> {
+fn hash_store(store: &Store, revision: i64) -> Result<HashKv, Failure> {
     let hash = store.hash_kv(revision).map_err(Failure::error)?;
     let hash =
         hash.map_err(|error| Failure::error(error.message().trim_start_matches("etcdserver: ")))?;

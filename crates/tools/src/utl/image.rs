@@ -13,22 +13,24 @@ use rustix::fs::{Access, access, statfs};
 
 use super::data_dir::RESTORE_PREFIX;
 
-/// Only the image has this file. On other machines, `/var/lib/etcd` belongs to an installed etcd.
-const MARKER: &str = "etc/coracle-image";
-/// The image lacks this directory. It exists if anything is mounted or copied at or below it.
+/// A file that exists only in the container image. On other machines, `/var/lib/etcd` belongs to an
+/// installed etcd.
+const IMAGE_MARKER: &str = "etc/coracle-image";
+/// The volume's mount point. The image lacks it, so it exists only if something is mounted or
+/// copied at or below it.
 const VOLUME: &str = "var/lib/etcd";
 
 /// A member's `--data-dir` and `--wal-dir`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Directories {
+pub struct MemberDirs {
     pub data: PathBuf,
     pub wal: Option<PathBuf>,
 }
 
-/// The directories to use, and why they are not in the volume.
+/// The directories to use, with a warning if they are outside the volume unexpectedly.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Placement {
-    pub directories: Directories,
+    pub directories: MemberDirs,
     pub warning: Option<String>,
 }
 
@@ -36,19 +38,20 @@ pub struct Placement {
 #[derive(Debug)]
 pub struct EtcdVolume {
     root: PathBuf,
-    /// If the user has chosen a working directory, etcd resolves relative paths there too.
-    starts_in_root: bool,
+    /// Whether the working directory is `/`. If the user has chosen another one, etcd would resolve
+    /// relative paths there too.
+    is_cwd_root: bool,
 }
 
 impl EtcdVolume {
-    /// `None` outside the image, and without the volume.
+    /// Detects the volume. Returns `None` outside the container image, or if there is no volume.
     pub fn find() -> Option<EtcdVolume> {
         EtcdVolume::find_in(Path::new("/"), &env::current_dir().unwrap_or_default())
     }
 
     fn find_in(root: &Path, working_dir: &Path) -> Option<EtcdVolume> {
-        let exists = root.join(MARKER).is_file() && root.join(VOLUME).is_dir();
-        exists.then(|| EtcdVolume { root: root.to_owned(), starts_in_root: working_dir == root })
+        let exists = root.join(IMAGE_MARKER).is_file() && root.join(VOLUME).is_dir();
+        exists.then(|| EtcdVolume { root: root.to_owned(), is_cwd_root: working_dir == root })
     }
 
     pub fn path(&self) -> PathBuf {
@@ -57,38 +60,46 @@ impl EtcdVolume {
 
     /// Chooses between `given` and the volume. `etcds_default` is the relative data directory that
     /// etcd would use, if `given.data` is only the default of `--container`.
-    pub fn place(&self, given: Directories, etcds_default: Option<&Path>) -> Placement {
-        let relocated = |path: &Path| self.inside(path).filter(|_| self.starts_in_root);
-        let data = etcds_default.map_or_else(|| relocated(&given.data), |path| self.inside(path));
+    pub fn place(&self, given: MemberDirs, etcds_default: Option<&Path>) -> Placement {
+        let relocated = |path: &Path| self.resolve_in_volume(path).filter(|_| self.is_cwd_root);
+        let data = etcds_default
+            .map_or_else(|| relocated(&given.data), |path| self.resolve_in_volume(path));
         let wal = given.wal.as_deref().and_then(relocated);
 
-        // Both move or neither, so that a database is never paired with another member's log.
-        let mut moves = Vec::new();
+        // Relocate both directories or neither, so that a database is never paired with another
+        // member's WAL.
+        let mut relocations = Vec::new();
         if let Some(to) = &data {
-            moves.push(Move { from: self.root.join(&given.data), to, is_used: has_member });
+            relocations.push(Relocation {
+                from: self.root.join(&given.data),
+                to,
+                is_used: has_member,
+            });
         }
         if let (Some(from), Some(to)) = (&given.wal, &wal) {
-            moves.push(Move { from: self.root.join(from), to, is_used: has_log });
+            relocations.push(Relocation { from: self.root.join(from), to, is_used: has_log });
         }
-        let existing = moves.iter().find(|it| (it.is_used)(&it.from));
-        let is_in_volume = moves.iter().any(|it| (it.is_used)(it.to));
-        let unwritable = moves.iter().find(|it| !is_writable(it.to));
-        let storage = |path: &Path| Storage::of(path, &self.root);
-        let endangered = moves.iter().find(|it| storage(&it.from) > storage(it.to));
-        // The engine mounts an anonymous volume at the default of `--container`, so only a mount
-        // at a relative directory shows where the user wants the data.
+        let existing = relocations.iter().find(|it| (it.is_used)(&it.from));
+        let is_in_volume = relocations.iter().any(|it| (it.is_used)(it.to));
+        let unwritable = relocations.iter().find(|it| !is_writable(it.to));
+        let storage = |path: &Path| StorageKind::detect(path, &self.root);
+        let endangered = relocations.iter().find(|it| storage(&it.from) > storage(it.to));
+        // The container engine mounts an anonymous volume at the default of `--container`, so only
+        // a mount at a relative directory shows where the user wants the data.
         let has_own_volume = etcds_default.is_none()
-            && moves.iter().all(|it| storage(&it.from) >= storage(it.to).max(Storage::Memory));
+            && relocations
+                .iter()
+                .all(|it| storage(&it.from) >= storage(it.to).max(StorageKind::Tmpfs));
 
         let warning = match (existing, unwritable) {
-            (Some(Move { from, to, .. }), _) if is_in_volume => Some(format!(
+            (Some(Relocation { from, to, .. }), _) if is_in_volume => Some(format!(
                 "using the member in {}, although {} has one too; to use that one, pass its \
                  absolute path",
                 from.display(),
                 to.display()
             )),
             _ if endangered.is_some() => {
-                endangered.filter(|_| is_in_volume).map(|Move { from, to, .. }| {
+                endangered.filter(|_| is_in_volume).map(|Relocation { from, to, .. }| {
                     format!(
                         "storing data in {}, because the member in {} is not on a persistent \
                          volume; to use that one, pass its absolute path",
@@ -98,7 +109,7 @@ impl EtcdVolume {
                 })
             }
             (None, _) if has_own_volume && !is_in_volume => None,
-            (Some(Move { from, to, .. }), None) => Some(format!(
+            (Some(Relocation { from, to, .. }), None) => Some(format!(
                 "using the member in {}, outside the volume; to use the volume, stop the member \
                  and move the contents of that directory to {}",
                 from.display(),
@@ -106,7 +117,7 @@ impl EtcdVolume {
             )),
             // The volume is there for something else, such as certificates.
             (Some(_), Some(_)) => None,
-            (None, Some(Move { from, to, .. })) if !is_in_volume => Some(format!(
+            (None, Some(Relocation { from, to, .. })) if !is_in_volume => Some(format!(
                 "storing data in {}, because {} is not writable; to use the volume, mount it \
                  read-write and give it to the container's user",
                 from.display(),
@@ -115,7 +126,7 @@ impl EtcdVolume {
             // A member in an unwritable volume must fail to start, not start empty elsewhere.
             (None, _) => {
                 let directories =
-                    Directories { data: data.unwrap_or(given.data), wal: wal.or(given.wal) };
+                    MemberDirs { data: data.unwrap_or(given.data), wal: wal.or(given.wal) };
                 return Placement { directories, warning: None };
             }
         };
@@ -123,7 +134,7 @@ impl EtcdVolume {
     }
 
     /// Where etcd resolves `path`; `None` if it is absolute, leaves the volume or already names it.
-    fn inside(&self, path: &Path) -> Option<PathBuf> {
+    fn resolve_in_volume(&self, path: &Path) -> Option<PathBuf> {
         let parts = PathBuf::from_iter(path.components().filter(|it| *it != Component::CurDir));
         let is_plain = parts.components().all(|it| matches!(it, Component::Normal(_)));
         (is_plain && !parts.starts_with(VOLUME)).then(|| self.path().join(parts))
@@ -131,38 +142,40 @@ impl EtcdVolume {
 }
 
 /// A directory's locations outside and inside the volume.
-struct Move<'a> {
+struct Relocation<'a> {
     from: PathBuf,
     to: &'a Path,
     is_used: fn(&Path) -> bool,
 }
 
-/// What holds a directory, from the least to the most deliberate choice for keeping data.
+/// The kind of storage under a directory, ordered from the least to the most deliberate choice for
+/// keeping data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Storage {
-    /// The container's writable layer, which is deleted with it.
-    Layer,
+enum StorageKind {
+    /// The container's writable layer, which is deleted with the container.
+    ContainerLayer,
     /// A tmpfs.
-    Memory,
+    Tmpfs,
     Volume,
 }
 
-impl Storage {
-    fn of(directory: &Path, root: &Path) -> Storage {
+impl StorageKind {
+    fn detect(directory: &Path, root: &Path) -> StorageKind {
         let existing = directory.ancestors().find(|it| it.exists()).unwrap_or(root);
         // Before Linux 5.8 there are no mount IDs, but the layer is usually a device of its own.
         let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
         if mount_id(existing) == mount_id(root) && device(existing) == device(root) {
-            Storage::Layer
+            StorageKind::ContainerLayer
         } else if is_tmpfs(existing) {
-            Storage::Memory
+            StorageKind::Tmpfs
         } else {
-            Storage::Volume
+            StorageKind::Volume
         }
     }
 }
 
-/// Unlike a device number, this tells bind mounts of one file system apart.
+/// The ID of the mount that holds `path`. Unlike a device number, it distinguishes bind mounts of
+/// one file system.
 #[cfg(target_os = "linux")]
 fn mount_id(path: &Path) -> Option<u64> {
     use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
@@ -194,7 +207,8 @@ fn has_log(wal_dir: &Path) -> bool {
     has_entry(wal_dir, |name| name.starts_with("wal-") || name.ends_with(".wal"))
 }
 
-/// A directory that cannot be read may have one.
+/// Whether `directory` has an entry with a matching name. An unreadable directory is assumed to
+/// have one.
 fn has_entry(directory: &Path, matches: impl Fn(&str) -> bool) -> bool {
     match fs::read_dir(directory) {
         Ok(entries) => entries.flatten().any(|it| matches(&it.file_name().to_string_lossy())),
@@ -216,10 +230,11 @@ mod tests {
 
     use super::*;
 
-    /// The image with the volume and these entries. A name that ends with `/` is a directory.
+    /// Creates a fake image root with the volume and these entries. A name that ends with `/` is a
+    /// directory.
     fn container(entries: &[&str]) -> TempDir {
         let root = TempDir::new().unwrap();
-        for entry in entries.iter().chain(&[MARKER, "var/lib/etcd/"]) {
+        for entry in entries.iter().chain(&[IMAGE_MARKER, "var/lib/etcd/"]) {
             let (directory, file) = entry.rsplit_once('/').unwrap();
             fs::create_dir_all(root.path().join(directory)).unwrap();
             if !file.is_empty() {
@@ -233,7 +248,7 @@ mod tests {
     fn placed(entries: &[&str], data: &str, wal: Option<&str>) -> String {
         let root = container(entries);
         let volume = EtcdVolume::find_in(root.path(), root.path()).unwrap();
-        let given = Directories { data: data.into(), wal: wal.map(PathBuf::from) };
+        let given = MemberDirs { data: data.into(), wal: wal.map(PathBuf::from) };
         let Placement { directories, warning } = volume.place(given, None);
         let wal = directories.wal.unwrap_or_default();
         let line = format!(
@@ -248,7 +263,7 @@ mod tests {
     #[test]
     fn only_the_image_with_a_volume_is_affected() {
         let root = container(&[]);
-        fs::remove_file(root.path().join(MARKER)).unwrap();
+        fs::remove_file(root.path().join(IMAGE_MARKER)).unwrap();
         assert!(EtcdVolume::find_in(root.path(), root.path()).is_none());
         let root = container(&[]);
         fs::remove_dir(root.path().join(VOLUME)).unwrap();
@@ -288,9 +303,9 @@ mod tests {
     fn another_working_directory_affects_only_relative_paths() {
         let root = container(&[]);
         let volume = EtcdVolume::find_in(root.path(), &root.path().join("work")).unwrap();
-        let relative = Directories { data: "a".into(), wal: Some("b".into()) };
+        let relative = MemberDirs { data: "a".into(), wal: Some("b".into()) };
         assert_eq!(volume.place(relative.clone(), None).directories, relative);
-        let default = Directories { data: root.path().join("var/lib/coracle"), wal: None };
+        let default = MemberDirs { data: root.path().join("var/lib/coracle"), wal: None };
         let moved = volume.place(default, Some(Path::new("a.etcd"))).directories;
         assert_eq!(moved.data, volume.path().join("a.etcd"));
     }

@@ -6,88 +6,89 @@ use std::path::Path;
 use coracle_api::go::quote;
 use coracle_backup::time;
 use coracle_core::api::etcdserverpb::Member;
-use coracle_core::node::Difference;
-use coracle_ctl::args::Parsed;
+use coracle_core::node::Divergence;
+use coracle_ctl::args::ParsedArgs;
 use serde::Serialize;
 
 use super::source::{StoppedMember, count_keys};
 use super::{DataDir, Failure, only_argument, wants_json};
 
-/// The member with all entries that it knows to be committed. IDs are hexadecimal, as in logs.
+/// The output of `inspect`: the member's state after applying all entries that it knows to be
+/// committed. IDs are hexadecimal, as in logs.
 #[derive(Serialize)]
-struct Description {
-    /// Empty if the member table does not have it.
+struct MemberReport {
+    /// The member's name, or empty if it is not in the member table.
     name: String,
     member_id: String,
     cluster_id: String,
-    /// Differs between clusters that began separately, even with equal IDs. Older releases record
-    /// none.
+    /// The random ID of the cluster's bootstrap, which distinguishes separately bootstrapped
+    /// clusters with equal IDs. Older releases record none.
     origin: Option<String>,
     is_removed: bool,
-    members: Vec<Listed>,
+    members: Vec<ListedMember>,
     term: u64,
     last_log_index: u64,
     last_log_term: u64,
     committed_index: u64,
-    /// The last entry in the database. Only the log has the committed ones after it.
+    /// The last log index applied to the database. Later committed entries are only in the WAL.
     applied_index: u64,
-    /// The entries after the committed one. Clients may have been told that they succeeded.
+    /// The number of entries after the committed index. They may have been acknowledged to clients.
     uncommitted_entries: usize,
     revision: i64,
-    /// 0 if the store was never compacted.
+    /// The compact revision, or 0 if the store was never compacted.
     compact_revision: i64,
     keys: u64,
-    /// When `revision` was made. Older releases record no time.
+    /// When `revision` was written. Older releases record no time.
     last_write: Option<String>,
-    differences: Vec<Differing>,
+    differences: Vec<DivergedMember>,
 }
 
-/// A member whose data this one has found to differ from its own.
+/// A peer whose data this member has found to diverge from its own.
 #[derive(Serialize)]
-struct Differing {
+struct DivergedMember {
     id: String,
     name: String,
     since: String,
     evidence: String,
-    /// Whether a majority has agreed with this member.
+    /// Whether the peer is outvoted, because a majority agrees with the inspected member.
     is_outvoted: bool,
 }
 
 #[derive(Serialize)]
-struct Listed {
+struct ListedMember {
     id: String,
     name: String,
     peer_urls: Vec<String>,
     is_learner: bool,
 }
 
-pub(super) fn inspect(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn inspect(parsed: &ParsedArgs) -> Result<String, Failure> {
     let root = only_argument(parsed, "inspect requires exactly one argument: a data directory")?;
     let is_json = wants_json(parsed)?;
     let wal_dir = Some(parsed.text("wal-dir")).filter(|path| !path.is_empty());
     let dir = DataDir::new(Path::new(&root), wal_dir.map(Path::new));
-    let description = Description::of(&StoppedMember::open(&dir, parsed)?)?;
+    let report = MemberReport::from_stopped_member(&StoppedMember::open(&dir, parsed)?)?;
     match is_json {
-        true => Ok(serde_json::to_string(&description).map_err(Failure::error)? + "\n"),
-        false => Ok(description.to_string()),
+        true => Ok(serde_json::to_string(&report).map_err(Failure::error)? + "\n"),
+        false => Ok(report.to_string()),
     }
 }
 
-impl Description {
-    fn of(member: &StoppedMember) -> Result<Description, Failure> {
-        let StoppedMember { own, replayed, differences } = member;
+impl MemberReport {
+    fn from_stopped_member(member: &StoppedMember) -> Result<MemberReport, Failure> {
+        let StoppedMember { identity, replayed, divergences } = member;
         let raft = &replayed.raft;
-        let store = &replayed.applier.store;
-        let record = raft.members.iter().find(|member| member.id == own.member_id);
+        let store = &replayed.state.store;
+        let record = raft.members.iter().find(|member| member.id == identity.member_id);
         let revision = store.current_revision();
-        Ok(Description {
+        Ok(MemberReport {
             name: record.map(|member| member.name.clone()).unwrap_or_default(),
-            member_id: format!("{:x}", own.member_id),
-            cluster_id: format!("{:x}", own.cluster_id),
-            origin: replayed.applier.lineage.origin().map(|origin| format!("{origin:016x}")),
-            differences: differences.iter().map(Differing::of).collect(),
-            is_removed: raft.removed.contains(&own.member_id),
-            members: raft.members.iter().map(Listed::of).collect(),
+            member_id: format!("{:x}", identity.member_id),
+            cluster_id: format!("{:x}", identity.cluster_id),
+            origin: replayed.state.lineage.origin().map(|origin| format!("{origin:016x}")),
+            differences: divergences.iter().map(DivergedMember::from_divergence).collect(),
+            is_removed: raft.removed.contains(&identity.member_id),
+            members: raft.members.iter().map(ListedMember::from_member).collect(),
             term: raft.term,
             last_log_index: replayed.last_index(),
             last_log_term: replayed.last_term(),
@@ -97,26 +98,26 @@ impl Description {
             revision,
             compact_revision: store.compact_revision().max(0),
             keys: count_keys(store),
-            last_write: replayed.applier.timeline.time_of(revision)?.ok().map(time::show),
+            last_write: replayed.state.timeline.time_of(revision)?.ok().map(time::format_millis),
         })
     }
 }
 
-impl Differing {
-    fn of(difference: &Difference) -> Differing {
-        Differing {
-            id: format!("{:x}", difference.member.id),
-            name: difference.member.name.clone(),
-            since: time::show(difference.unix_millis),
-            evidence: difference.finding.describe(),
-            is_outvoted: difference.is_outvoted,
+impl DivergedMember {
+    fn from_divergence(divergence: &Divergence) -> DivergedMember {
+        DivergedMember {
+            id: format!("{:x}", divergence.member.id),
+            name: divergence.member.name.clone(),
+            since: time::format_millis(divergence.unix_millis),
+            evidence: divergence.finding.describe(),
+            is_outvoted: divergence.is_outvoted,
         }
     }
 }
 
-impl Listed {
-    fn of(member: &Member) -> Listed {
-        Listed {
+impl ListedMember {
+    fn from_member(member: &Member) -> ListedMember {
+        ListedMember {
             id: format!("{:x}", member.id),
             name: member.name.clone(),
             peer_urls: member.peer_ur_ls.clone(),
@@ -125,14 +126,14 @@ impl Listed {
     }
 }
 
-impl fmt::Display for Description {
+impl fmt::Display for MemberReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut row = |label: &str, text: String| writeln!(out, "{label:18}{text}");
         let removed = if self.is_removed { ", removed from the cluster" } else { "" };
         row("member:", format!("{} {}{removed}", self.member_id, quote(self.name.as_bytes())))?;
         row("cluster:", self.cluster_id.clone())?;
         row("origin:", self.origin.clone().unwrap_or_else(|| "not recorded".to_owned()))?;
-        for Differing { id, name, since, evidence, is_outvoted } in &self.differences {
+        for DivergedMember { id, name, since, evidence, is_outvoted } in &self.differences {
             let name = quote(name.as_bytes());
             let majority = if *is_outvoted { "a majority" } else { "no majority" };
             let text = format!(

@@ -10,19 +10,19 @@ use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::mvcc::Store;
 use coracle_core::node::STORAGE_VERSION;
 use coracle_core::platform::Disk;
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
 
 use super::Failure;
 use super::data_dir::DataDir;
 
 /// Pause between two attempts to lock a directory that is in use.
-const LOCK_PAUSE: Duration = Duration::from_millis(50);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The oldest version that etcd's migration supports.
 const OLDEST_VERSION: (i64, i64) = (3, 5);
 
-/// Opens and locks the member's folder in `data_dir`, which must contain one.
-pub(super) fn open(data_dir: &str, parsed: &Parsed) -> Result<Arc<dyn Disk>, Failure> {
+/// Opens and locks the member's directory in `data_dir`, which must contain one.
+pub(super) fn open(data_dir: &str, parsed: &ParsedArgs) -> Result<Arc<dyn Disk>, Failure> {
     let dir = DataDir::new(Path::new(data_dir), None);
     if dir.has_etcds_database() && !dir.has_own_database()? {
         return Err(Failure::error(format!(
@@ -34,42 +34,45 @@ pub(super) fn open(data_dir: &str, parsed: &Parsed) -> Result<Arc<dyn Disk>, Fai
     lock(&dir, parsed)
 }
 
-/// Locks the folders of a member of either program. Waits for the lock at most for `--timeout`.
-pub(super) fn lock(dir: &DataDir, parsed: &Parsed) -> Result<Arc<dyn Disk>, Failure> {
+/// Locks the directories of an etcd or Coracle member. Waits for the lock for at most `--timeout`.
+pub(super) fn lock(dir: &DataDir, parsed: &ParsedArgs) -> Result<Arc<dyn Disk>, Failure> {
     if !dir.root.join("member").is_dir() {
         return Err(Failure::error(format!("{} is not a data directory", dir.root.display())));
     }
-    Ok(Arc::new(when_unlocked(parsed, || NativeDisk::open_with_wal(&dir.root, &dir.wal, true))?))
+    Ok(Arc::new(retry_while_locked(parsed, || {
+        NativeDisk::open_with_wal(&dir.root, &dir.wal, true)
+    })?))
 }
 
-/// Repeats `open` while another process holds a lock that it needs, at most for `--timeout`.
-pub(super) fn when_unlocked<T>(
-    parsed: &Parsed,
+/// Retries `open` while another process holds a lock that it needs, for at most `--timeout`.
+pub(super) fn retry_while_locked<T>(
+    parsed: &ParsedArgs,
     open: impl Fn() -> io::Result<T>,
 ) -> Result<T, Failure> {
-    let patience = parsed.duration("timeout");
-    let begun = Instant::now();
+    let timeout = parsed.duration("timeout");
+    let started = Instant::now();
     loop {
         match open() {
             Ok(opened) => return Ok(opened),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                if !patience.is_zero() && begun.elapsed() >= patience {
+                if !timeout.is_zero() && started.elapsed() >= timeout {
                     return Err(Failure::error(error));
                 }
-                thread::sleep(LOCK_PAUSE);
+                thread::sleep(LOCK_RETRY_DELAY);
             }
             Err(error) => return Err(Failure::error(error)),
         }
     }
 }
 
-pub(super) fn defrag(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn defrag(parsed: &ParsedArgs) -> Result<String, Failure> {
     let data_dir = parsed.text("data-dir");
     let defragment = || -> Result<(), Failure> {
         let backend = Backend::open(open(data_dir, parsed)?, BackendOptions::default());
         let backend = Arc::new(backend.map_err(Failure::error)?);
         let before = backend.size();
-        // Compacted revisions are removed first: the copy would only take their space again.
+        // Finish any pending compaction first, or the defragmented copy would still contain the
+        // compacted revisions.
         Store::finish_compaction(&backend).map_err(Failure::error)?;
         backend.defragment().map_err(Failure::error)?;
         let after = backend.size();
@@ -85,7 +88,7 @@ pub(super) fn defrag(parsed: &Parsed) -> Result<String, Failure> {
 
 /// Checks the target version, and changes nothing: our data directories have the same format for
 /// all versions.
-pub(super) fn migrate(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn migrate(parsed: &ParsedArgs) -> Result<String, Failure> {
     let target = parsed.text("target-version");
     if target.matches('.').count() != 1 {
         let message = format!("wrong target version format, expected \"X.Y\", got {target:?}");
@@ -120,20 +123,20 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::utl::GLOBAL;
+    use crate::utl::GLOBAL_FLAGS;
     use crate::utl::commands::ROOT;
 
-    fn parsed(command: &str, words: &[&str]) -> Parsed {
+    fn parsed(command: &str, words: &[&str]) -> ParsedArgs {
         let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         let command = ROOT.subcommand(command.as_bytes()).unwrap();
-        Parsed::parse(&[command.flags, &GLOBAL], &words).unwrap()
+        ParsedArgs::parse(&[command.flags, &GLOBAL_FLAGS], &words).unwrap()
     }
 
     fn data_dir() -> (TempDir, String) {
-        let folder = tempfile::tempdir().unwrap();
-        NativeDisk::open(folder.path(), false).unwrap();
-        let path = folder.path().to_str().unwrap().to_owned();
-        (folder, path)
+        let dir = tempfile::tempdir().unwrap();
+        NativeDisk::open(dir.path(), false).unwrap();
+        let path = dir.path().to_str().unwrap().to_owned();
+        (dir, path)
     }
 
     #[test]
@@ -150,7 +153,7 @@ mod tests {
         ] {
             let words = ["--data-dir", &path, "--target-version", target];
             let failure = migrate(&parsed("migrate", &words)).unwrap_err();
-            assert_eq!((failure.exit, &failure.message[..]), (128, complaint));
+            assert_eq!((failure.exit_code, &failure.message[..]), (128, complaint));
         }
         let words = ["--data-dir", &path, "--target-version", "3.6"];
         let failure = migrate(&parsed("migrate", &words)).unwrap_err();
@@ -175,7 +178,7 @@ mod tests {
             let path = path.clone();
             thread::spawn(move || defrag(&parsed("defrag", &["--data-dir", &path])))
         };
-        thread::sleep(LOCK_PAUSE * 2);
+        thread::sleep(LOCK_RETRY_DELAY * 2);
         drop(disk);
         assert!(waiting.join().unwrap().is_ok());
     }

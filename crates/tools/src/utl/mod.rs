@@ -1,6 +1,6 @@
-//! `coracle utl` (and `etcdutl`): works on files while no member uses them.
+//! `coracle utl` (and `etcdutl`): offline tools for files that no member is using.
 //!
-//! Commands, flags, texts and exit codes are etcdutl's. Snapshot files have etcd's format,
+//! Commands, flags, messages and exit codes are etcdutl's. Snapshot files have etcd's format,
 //! whichever server saved them; data directories are Coracle's. Commands for a *file* also accept
 //! the database in a real etcd's directory (`member/snap/db`). A server that is started on such a
 //! directory first takes over its state (`takeover`), and `to_etcd` converts it back.
@@ -13,10 +13,10 @@ mod diff;
 mod etcd_raft;
 mod etcd_records;
 mod forget_cluster;
-mod former;
 mod hashkv;
 mod image;
 mod inspect;
+mod legacy_etcdctl;
 mod maintain;
 mod member_restore;
 mod nearby;
@@ -37,71 +37,71 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-pub use backup::{BackupEnd, FoundEnd, MissingKey, StagedRestore, dry_run_start};
+pub use backup::{BackupLookup, LatestBackup, MissingKey, StagedRestore, dry_run_start};
 use commands::{Command, ROOT};
 pub use commands::{describe_flags, outline};
 use coracle_core::error::Fatal;
 use coracle_core::node::ETCD_VERSION;
 use coracle_ctl::Invocation;
-use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
+use coracle_ctl::args::{Flag, FlagError, FlagKind, ParsedArgs};
 use coracle_native::logging::{LogConfig, LogOutput};
 pub use data_dir::DataDir;
 pub use forget_cluster::FORMER_CLUSTER_FILE;
-pub use former::from_etcdctl_arguments;
-pub use image::{Directories, EtcdVolume, Placement};
+pub use image::{EtcdVolume, MemberDirs, Placement};
+pub use legacy_etcdctl::from_etcdctl_arguments;
 pub use member_restore::{
     MemberSettings, Owner, RESTORE_FLAGS, check_source, hand_over, restore_member,
 };
-pub use nearby::{closed_folders, etcds_data_dirs, etcds_snapshots};
-pub use received::{Announcement, ReceivedSnapshot, Receiver, StagedSnapshot};
+pub use nearby::{etcd_data_dirs, etcd_snapshots, unreadable_dirs};
+pub use received::{ReceivedSnapshot, StagedSnapshot, WaitingMarker, WaitingMember};
 pub use salvage::recovery_advice;
 use serde::Serialize;
 pub use staging::finish_restore;
-pub use takeover::{AdoptError, Takeover};
+pub use takeover::{Takeover, TakeoverError};
 
 /// The global flags.
-static GLOBAL: [Flag; 2] = [
+static GLOBAL_FLAGS: [Flag; 2] = [
     Flag::new(
         "timeout",
-        Kind::Duration,
+        FlagKind::Duration,
         "10s",
         "time to wait for the data directory lock; 0 waits indefinitely",
     ),
     Flag::new(
         "write-out",
-        Kind::Text,
+        FlagKind::Text,
         "simple",
         "set the output format (fields, json, protobuf, simple, table)",
     )
     .short('w'),
 ];
 
-/// Why a command ends with an exit code other than 0. The message is printed as `Error: …`.
+/// A command's failure, with its nonzero exit code. The message is printed as `Error: …`.
 #[derive(Debug)]
 struct Failure {
-    exit: u8,
+    exit_code: u8,
     message: String,
 }
 
 impl Failure {
     /// The command failed (exit code 1).
     fn error(message: impl ToString) -> Failure {
-        Failure { exit: 1, message: message.to_string() }
+        Failure { exit_code: 1, message: message.to_string() }
     }
 
-    /// The command has printed its result, and the exit code is a part of it.
-    fn silent(exit: u8) -> Failure {
-        Failure { exit, message: String::new() }
+    /// The command has already printed its result, and only sets the exit code.
+    fn silent(exit_code: u8) -> Failure {
+        Failure { exit_code, message: String::new() }
     }
 
     /// The output format is unknown, or does not fit this result (exit code 4).
     fn format(message: impl ToString) -> Failure {
-        Failure { exit: 4, message: message.to_string() }
+        Failure { exit_code: 4, message: message.to_string() }
     }
 
     /// The arguments are invalid (exit code 128).
     fn arguments(message: impl ToString) -> Failure {
-        Failure { exit: 128, message: message.to_string() }
+        Failure { exit_code: 128, message: message.to_string() }
     }
 }
 
@@ -132,13 +132,14 @@ impl From<Fatal> for Failure {
 /// Runs one command line (without the program's name).
 pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
     let mut words = arguments.iter().map(|word| word.clone().into_bytes()).collect();
-    let path = descend(&mut words);
+    let path = resolve_command(&mut words);
     let Some(command) = path.last().copied() else { return ExitCode::FAILURE };
     let misused = |message: &str| {
-        print_error(&misuse(invocation, &path, message));
+        print_error(&usage_error(invocation, &path, message));
         ExitCode::from(command.error_exit)
     };
-    let mut parsed = match Parsed::parse_as(invocation, &[command.flags, &GLOBAL], &words) {
+    let mut parsed = match ParsedArgs::parse_as(invocation, &[command.flags, &GLOBAL_FLAGS], &words)
+    {
         Ok(parsed) => parsed,
         Err(FlagError::Help) => return print(&commands::usage(&path, invocation)),
         Err(FlagError::Bad(message)) => return misused(&message),
@@ -155,7 +156,7 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
     let Some(run) = command.run else {
         let mut topic = parsed.arguments;
         let is_help = command.name == "help";
-        let path = if is_help { descend(&mut topic) } else { path };
+        let path = if is_help { resolve_command(&mut topic) } else { path };
         return print(&commands::usage(&path, invocation));
     };
     let unset: Vec<_> = command.required.iter().filter(|name| !parsed.is_set(name)).collect();
@@ -174,8 +175,9 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
     finish(command, run(&parsed))
 }
 
-/// In the image, points `--data-dir` and `--wal-dir` to where a member with these flags looks.
-fn use_etcds_volume(path: &[&Command], parsed: &mut Parsed) {
+/// In the container image, redirects `--data-dir` and `--wal-dir` to the directories that a member
+/// with these flags would use.
+fn use_etcds_volume(path: &[&Command], parsed: &mut ParsedArgs) {
     let (Some(volume), [.., parent, command]) = (EtcdVolume::find(), path) else { return };
     let data = match (parent.name, command.name, parsed.text("data-dir")) {
         ("snapshot", "restore", "") => format!("{}.etcd", parsed.text("name")),
@@ -184,7 +186,7 @@ fn use_etcds_volume(path: &[&Command], parsed: &mut Parsed) {
     };
     let wal = Some(parsed.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from);
     let Placement { directories, warning } =
-        volume.place(Directories { data: data.into(), wal }, None);
+        volume.place(MemberDirs { data: data.into(), wal }, None);
     if let Some(warning) = warning {
         tracing::warn!("{warning}");
     }
@@ -201,10 +203,10 @@ fn use_etcds_volume(path: &[&Command], parsed: &mut Parsed) {
 fn finish(command: &Command, outcome: Result<String, Failure>) -> ExitCode {
     match outcome {
         Ok(output) => print(&output),
-        Err(Failure { exit, message }) if message.is_empty() => ExitCode::from(exit),
-        Err(Failure { exit, message }) => {
+        Err(Failure { exit_code, message }) if message.is_empty() => ExitCode::from(exit_code),
+        Err(Failure { exit_code, message }) => {
             print_error(&format!("Error: {message}"));
-            ExitCode::from(if exit == 1 { command.error_exit } else { exit })
+            ExitCode::from(if exit_code == 1 { command.error_exit } else { exit_code })
         }
     }
 }
@@ -213,7 +215,7 @@ fn finish(command: &Command, outcome: Result<String, Failure>) -> ExitCode {
 ///
 /// A command's flags may precede its name. Cobra assumes that each such flag has a value; here the
 /// tables decide, so that a switch may also precede the name.
-fn descend(words: &mut Vec<Vec<u8>>) -> Vec<&'static Command> {
+fn resolve_command(words: &mut Vec<Vec<u8>>) -> Vec<&'static Command> {
     let mut path = vec![&ROOT];
     let mut at = 0;
     let mut follows_switch = false;
@@ -241,7 +243,7 @@ fn descend(words: &mut Vec<Vec<u8>>) -> Vec<&'static Command> {
 }
 
 /// The error for invalid flags. etcdutl prints it twice, around the usage.
-fn misuse(invocation: Invocation, path: &[&Command], message: &str) -> String {
+fn usage_error(invocation: Invocation, path: &[&Command], message: &str) -> String {
     match invocation {
         Invocation::Etcd => {
             format!("Error: {message}\n{}\nError: {message}", commands::usage(path, invocation))
@@ -262,7 +264,7 @@ fn unknown_command(invocation: Invocation, name: &[u8]) -> String {
 
 /// `word` as one argument of a shell's command line.
 pub fn shell_word(word: &str) -> String {
-    // The library also quotes `=` and `,`, which are in most flags.
+    // `shlex` would also quote `=` and `,`, which occur in most flags.
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,+@".contains(letter);
     if !word.is_empty() && word.chars().all(is_plain) {
         return word.to_owned();
@@ -271,13 +273,13 @@ pub fn shell_word(word: &str) -> String {
 }
 
 fn print(text: &str) -> ExitCode {
-    // A reader such as `head` may have closed its end.
+    // A reader such as `head` may have closed the pipe.
     _ = std::io::stdout().write_all(text.as_bytes());
     ExitCode::SUCCESS
 }
 
 fn print_error(text: &str) {
-    // If standard error fails, nothing else is left to report it to.
+    // If writing to standard error fails, there is nowhere left to report it.
     _ = writeln!(std::io::stderr(), "{text}");
 }
 
@@ -290,7 +292,7 @@ fn version(invocation: Invocation) -> Result<String, Failure> {
 }
 
 /// The only argument, or an error with `complaint` if there is not exactly one.
-fn only_argument(parsed: &Parsed, complaint: &str) -> Result<String, Failure> {
+fn only_argument(parsed: &ParsedArgs, complaint: &str) -> Result<String, Failure> {
     match parsed.arguments.as_slice() {
         [argument] => Ok(String::from_utf8_lossy(argument).into_owned()),
         _ => Err(Failure::arguments(complaint)),
@@ -306,15 +308,16 @@ struct Report<'a, T> {
     json: &'a T,
 }
 
-fn check_format(parsed: &Parsed) -> Result<(), Failure> {
+fn check_format(parsed: &ParsedArgs) -> Result<(), Failure> {
     match parsed.text("write-out") {
         "simple" | "fields" | "json" | "protobuf" | "table" => Ok(()),
         _ => Err(Failure::format("unsupported output format")),
     }
 }
 
-/// For commands without tables. Returns whether the format is `json`, and not `simple`.
-fn wants_json(parsed: &Parsed) -> Result<bool, Failure> {
+/// Checks the output format of a command that supports only `simple` and `json`. Returns whether it
+/// is `json`.
+fn wants_json(parsed: &ParsedArgs) -> Result<bool, Failure> {
     match parsed.text("write-out") {
         "simple" => Ok(false),
         "json" => Ok(true),
@@ -322,7 +325,7 @@ fn wants_json(parsed: &Parsed) -> Result<bool, Failure> {
     }
 }
 
-fn show<T: Serialize>(parsed: &Parsed, shown: Report<'_, T>) -> Result<String, Failure> {
+fn render<T: Serialize>(parsed: &ParsedArgs, shown: Report<'_, T>) -> Result<String, Failure> {
     let (headings, cells): (Vec<_>, Vec<_>) = shown.columns.into_iter().unzip();
     Ok(match parsed.text("write-out") {
         "simple" => cells.join(", ") + "\n",
@@ -340,26 +343,28 @@ mod tests {
     use super::*;
 
     /// The command that `line` selects, and the words that remain for it.
-    fn descended(line: &str) -> String {
+    fn resolved(line: &str) -> String {
         let mut words = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let command = commands::command_line(&descend(&mut words), Invocation::Etcd);
+        let command = commands::command_line(&resolve_command(&mut words), Invocation::Etcd);
         format!("{command}: {}", String::from_utf8_lossy(&words.join(&b' ')))
     }
 
     #[test]
-    fn ctl_01_every_flag_may_stand_before_each_name_of_its_command() {
+    fn ctl_01_every_flag_may_precede_each_name_of_its_command() {
         let mut commands = vec![(Vec::new(), &ROOT)];
         while let Some((names, command)) = commands.pop() {
-            commands.extend(command.shown().map(|it| ([&names[..], &[it.name]].concat(), it)));
-            for flag in command.flags.iter().chain(&GLOBAL) {
+            commands.extend(
+                command.visible_subcommands().map(|it| ([&names[..], &[it.name]].concat(), it)),
+            );
+            for flag in command.flags.iter().chain(&GLOBAL_FLAGS) {
                 // The value is also the name of a command.
-                let value = if flag.kind == Kind::Bool { "" } else { " snapshot" };
+                let value = if flag.kind == FlagKind::Bool { "" } else { " snapshot" };
                 let name = flag.name;
                 for given in [format!("--{name}{value}"), format!("--{name}=snapshot")] {
                     for at in 0..names.len() {
                         let line = [&names[..at], &[&given], &names[at..]].concat().join(" ");
                         let expected = format!("etcdutl {}: {given}", names.join(" "));
-                        assert_eq!(descended(&line), expected);
+                        assert_eq!(resolved(&line), expected);
                     }
                 }
             }
@@ -375,14 +380,14 @@ mod tests {
             ("x snapshot restore", "etcdutl: x snapshot restore"),
             ("-- snapshot", "etcdutl: -- snapshot"),
         ] {
-            assert_eq!(descended(line), expected);
+            assert_eq!(resolved(line), expected);
         }
     }
 
     #[test]
     fn ctl_01_coracle_names_itself_and_prints_an_error_once() {
-        let path = descend(&mut vec![b"snapshot".to_vec()]);
-        let errors = |called| [misuse(called, &path, "bad"), unknown_command(called, b"x")];
+        let path = resolve_command(&mut vec![b"snapshot".to_vec()]);
+        let errors = |called| [usage_error(called, &path, "bad"), unknown_command(called, b"x")];
         assert_eq!(
             errors(Invocation::Coracle),
             [

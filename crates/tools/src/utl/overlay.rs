@@ -1,7 +1,7 @@
 //! A [`Disk`] that reads files and keeps all changes in memory.
 //!
-//! Opening a database or a log writes to it. On this disk, a tool can do so without changing the
-//! files. Only the changed pages take memory.
+//! Opening a database or a WAL writes to it. On this disk, a tool can open them without changing
+//! the files. Only the changed pages take memory.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,26 +19,26 @@ const PAGE_BYTES: u64 = 4096;
 
 pub(super) struct OverlayDisk {
     files: Mutex<BTreeMap<String, Arc<OverlayFile>>>,
-    state_folder: PathBuf,
-    log_folder: PathBuf,
+    state_dir: PathBuf,
+    log_dir: PathBuf,
     locks: Vec<fs::File>,
 }
 
 impl OverlayDisk {
-    /// A disk without files. The folders are only named in messages.
-    pub(super) fn new(state_folder: &Path, log_folder: &Path) -> OverlayDisk {
+    /// Creates a disk without files. The directories are used only in messages.
+    pub(super) fn new(state_dir: &Path, log_dir: &Path) -> OverlayDisk {
         OverlayDisk {
             files: Mutex::default(),
-            state_folder: state_folder.to_owned(),
-            log_folder: log_folder.to_owned(),
+            state_dir: state_dir.to_owned(),
+            log_dir: log_dir.to_owned(),
             locks: Vec::new(),
         }
     }
 
-    /// Keeps members from starting in `folder` while this disk exists. Fails with
-    /// [`io::ErrorKind::WouldBlock`] if one runs there. Other readers may lock it too.
-    pub(super) fn lock(&mut self, folder: &Path) -> io::Result<()> {
-        for path in [folder.to_owned(), folder.join(LOCK_FILE)] {
+    /// Takes a shared lock that keeps members from starting in `dir` while this disk exists. Fails
+    /// with [`io::ErrorKind::WouldBlock`] if a member is running there.
+    pub(super) fn lock(&mut self, dir: &Path) -> io::Result<()> {
+        for path in [dir.to_owned(), dir.join(LOCK_FILE)] {
             let file = match fs::File::open(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 opened => opened.map_err(|error| cannot_open(&path, error))?,
@@ -49,7 +49,7 @@ impl OverlayDisk {
                     let text = format!(
                         "{} is in use by another process: stop the member first, or save its data \
                          with `coracle ctl snapshot save`",
-                        folder.display()
+                        dir.display()
                     );
                     return Err(io::Error::new(io::ErrorKind::WouldBlock, text));
                 }
@@ -61,12 +61,16 @@ impl OverlayDisk {
         Ok(())
     }
 
-    /// Shows the file at `path` as `name`.
+    /// Adds the file at `path` to the disk as `name`.
     pub(super) fn add(&self, name: &str, path: &Path) -> io::Result<()> {
         let original = fs::File::open(path).map_err(|error| cannot_open(path, error))?;
         let length = original.metadata()?.len();
-        let content =
-            Content { original: Some(original), kept: length, length, ..Content::default() };
+        let content = OverlayContent {
+            original: Some(original),
+            original_length: length,
+            length,
+            ..OverlayContent::default()
+        };
         self.files.lock().insert(name.to_owned(), Arc::new(OverlayFile(Mutex::new(content))));
         Ok(())
     }
@@ -80,7 +84,7 @@ impl Disk for OverlayDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
         match self.files.lock().entry(name.to_owned()) {
             Entry::Occupied(file) => Ok(file.get().clone()),
-            Entry::Vacant(place) if create => Ok(place.insert(Arc::default()).clone()),
+            Entry::Vacant(vacant) if create => Ok(vacant.insert(Arc::default()).clone()),
             Entry::Vacant(_) => Err(io::ErrorKind::NotFound.into()),
         }
     }
@@ -93,29 +97,31 @@ impl Disk for OverlayDisk {
         self.files.lock().remove(name).map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
-    fn folder_of(&self, name: &str) -> String {
-        let folder = if belongs_to_log(name) { &self.log_folder } else { &self.state_folder };
-        folder.display().to_string()
+    fn directory_of(&self, name: &str) -> String {
+        let dir = if belongs_to_log(name) { &self.log_dir } else { &self.state_dir };
+        dir.display().to_string()
     }
 }
 
 #[derive(Default)]
-struct OverlayFile(Mutex<Content>);
+struct OverlayFile(Mutex<OverlayContent>);
 
 #[derive(Default)]
-struct Content {
+struct OverlayContent {
     original: Option<fs::File>,
-    /// How many bytes of the original were never cut off. Later ones read as zeroes.
-    kept: u64,
+    /// The length of the original file that has not been truncated away. Later bytes read as
+    /// zeroes.
+    original_length: u64,
     length: u64,
     /// The changed pages, by their offsets.
     pages: BTreeMap<u64, Vec<u8>>,
 }
 
-impl Content {
+impl OverlayContent {
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let end = offset + buffer.len() as u64;
-        let (old, new) = buffer.split_at_mut((self.kept.clamp(offset, end) - offset) as usize);
+        let (old, new) =
+            buffer.split_at_mut((self.original_length.clamp(offset, end) - offset) as usize);
         if let Some(original) = &self.original {
             original.read_exact_at(old, offset)?;
         }
@@ -157,7 +163,7 @@ impl File for OverlayFile {
     fn set_len(&self, length: u64) -> io::Result<()> {
         let mut content = self.0.lock();
         content.length = length;
-        content.kept = content.kept.min(length);
+        content.original_length = content.original_length.min(length);
         content.pages.retain(|start, _| *start < length);
         let within = length % PAGE_BYTES;
         if let Some(page) = content.pages.get_mut(&(length - within)) {
@@ -183,13 +189,13 @@ mod tests {
 
     #[test]
     fn it_reads_like_a_changed_file_and_leaves_the_original() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("file");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
         let original: Vec<u8> = (0..20_000_u32).map(|at| (at % 251) as u8 + 1).collect();
         fs::write(&path, &original).unwrap();
         for seed in 0..50 {
             let mut random = SplitMix64(seed);
-            let disk = OverlayDisk::new(folder.path(), folder.path());
+            let disk = OverlayDisk::new(dir.path(), dir.path());
             disk.add("file", &path).unwrap();
             let files = [disk.open("file", false), MemoryDisk::default().open("file", true)];
             let files = files.map(Result::unwrap);

@@ -11,71 +11,73 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use coracle_api::humanize::humanize_bytes;
-use coracle_core::snapshot::{NewCluster, Replay};
-use coracle_ctl::args::Parsed;
+use coracle_core::snapshot::{BackupReplay, NewCluster};
+use coracle_ctl::args::ParsedArgs;
 use coracle_native::directory::Directory;
 use coracle_native::disk::NativeDisk;
 use serde::{Deserialize, Serialize};
 
-use super::data_dir::{files, inherit_owner, rename, restore_folder};
+use super::data_dir::{create_restore_dir, inherit_owner, list_files, rename};
 use super::source::count_keys;
-use super::staging::{Staged, staging_folder};
+use super::staging::{StagedState, create_staging_dir};
 use super::{DataDir, EtcdVolume, Failure, restore, snapshot_file};
 
-/// Unfinished files begin with this name too.
-const FILE: &str = "received-snapshot.db";
-/// These two are in the directory `member`.
+/// The name of the received snapshot, and the prefix of its partial files.
+const RECEIVED_FILE: &str = "received-snapshot.db";
+/// The handover and the waiting marker are in the `member` directory.
 const HANDOVER_FILE: &str = "handover.db";
 pub(super) const WAITING_FILE: &str = "waiting";
 
-/// What a waiting member tells `coracle restore`, which cannot see its flags.
+/// The settings that a waiting member publishes for `coracle restore`, which cannot see its flags.
 #[derive(Serialize, Deserialize)]
-pub struct Receiver {
+pub struct WaitingMember {
     pub name: String,
     /// The member that restores; the others get the data from it.
     pub first_member: String,
-    /// Those of all members of `--initial-cluster`.
+    /// The peer URLs of all members in `--initial-cluster`.
     pub peer_urls: Vec<String>,
     pub backup_to: Option<String>,
     pub backup_identity: String,
 }
 
-/// Shows that a member accepts a handover. The file's lock proves that the process is alive.
-pub struct Announcement {
+/// A locked file which shows that a member accepts a handover. The lock proves that the process is
+/// alive.
+pub struct WaitingMarker {
     directory: Arc<Directory>,
     _locked: File,
 }
 
-impl Receiver {
-    /// `directory` is the member's directory `member`.
-    pub fn announce(&self, directory: Arc<Directory>) -> io::Result<Announcement> {
+impl WaitingMember {
+    /// Writes and locks the waiting marker in `directory`, the member's `member` directory.
+    pub fn announce(&self, directory: Arc<Directory>) -> io::Result<WaitingMarker> {
         let mut file = directory.create(WAITING_FILE)?;
         file.write_all(&serde_json::to_vec(self)?)?;
         file.lock()?;
-        Ok(Announcement { directory, _locked: file })
+        Ok(WaitingMarker { directory, _locked: file })
     }
 
     /// The member that is waiting in `dir` now.
-    pub fn waiting_in(dir: &DataDir) -> Option<Receiver> {
+    pub fn waiting_in(dir: &DataDir) -> Option<WaitingMember> {
         let file = File::open(dir.root.join("member").join(WAITING_FILE)).ok()?;
         let is_alive = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
         serde_json::from_reader(file).ok().filter(|_| is_alive)
     }
 
-    /// The directory of the member that is waiting where the image or the chart keeps its data.
+    /// The data directory of the member that is waiting in one of the locations that the container
+    /// image or the Helm chart uses.
     pub fn waiting_in_container() -> Result<Option<PathBuf>> {
         let entries = EtcdVolume::find().and_then(|volume| fs::read_dir(volume.path()).ok());
         let mut found = vec![PathBuf::from("/var/lib/coracle")];
         found.extend(entries.into_iter().flatten().flatten().map(|entry| entry.path()));
-        found.retain(|path| Receiver::waiting_in(&DataDir::new(path, None)).is_some());
+        found.retain(|path| WaitingMember::waiting_in(&DataDir::new(path, None)).is_some());
         ensure!(found.len() <= 1, "several members are waiting; choose one with --data-dir");
         Ok(found.pop())
     }
 }
 
-impl Drop for Announcement {
+impl Drop for WaitingMarker {
     fn drop(&mut self) {
-        // Without its lock, the file has no effect.
+        // Ignore errors: without its lock, the file has no effect.
         _ = self.directory.remove(WAITING_FILE);
     }
 }
@@ -85,7 +87,7 @@ pub(super) fn handover_path(dir: &DataDir) -> PathBuf {
 }
 
 /// `snapshot receive`.
-pub(super) fn receive(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn receive(parsed: &ParsedArgs) -> Result<String, Failure> {
     if !parsed.arguments.is_empty() || io::stdin().is_terminal() {
         return Err(Failure::arguments(
             "pass the snapshot on standard input, as in `< snapshot.db`; kubectl exec needs -i, \
@@ -103,7 +105,7 @@ fn store(dir: &DataDir) -> Result<String> {
         "the member in {root} has data, and only a new cluster with --start-from-snapshot \
          bootstraps from a snapshot"
     );
-    let mut file = tempfile::Builder::new().prefix(FILE).tempfile_in(&dir.root)?;
+    let mut file = tempfile::Builder::new().prefix(RECEIVED_FILE).tempfile_in(&dir.root)?;
     let bytes =
         io::copy(&mut io::stdin().lock(), &mut file).context("cannot store the snapshot")?;
     ensure!(bytes > 0, "standard input is empty; kubectl exec needs -i");
@@ -115,7 +117,7 @@ fn store(dir: &DataDir) -> Result<String> {
     })?;
     file.as_file().sync_all()?;
     inherit_owner(file.path())?;
-    rename(file.path(), &dir.root.join(FILE))?;
+    rename(file.path(), &dir.root.join(RECEIVED_FILE))?;
     Ok(format!(
         "Received a snapshot of {}. The member's log reports when it has been restored.\n",
         humanize_bytes(bytes)
@@ -130,7 +132,9 @@ pub struct ReceivedSnapshot {
 
 impl ReceivedSnapshot {
     pub fn find(dir: &DataDir) -> Option<ReceivedSnapshot> {
-        let path = [handover_path(dir), dir.root.join(FILE)].into_iter().find(|it| it.is_file())?;
+        let path = [handover_path(dir), dir.root.join(RECEIVED_FILE)]
+            .into_iter()
+            .find(|it| it.is_file())?;
         Some(ReceivedSnapshot { dir: dir.clone(), path })
     }
 
@@ -138,30 +142,35 @@ impl ReceivedSnapshot {
         self.path == handover_path(&self.dir)
     }
 
-    /// Restores into a temporary folder. `token` must be random: it gives the cluster its ID.
+    /// Restores into a temporary directory. `token` must be random: it determines the cluster ID.
     pub fn stage(&self, cluster: &NewCluster, token: u64) -> Result<StagedSnapshot> {
         let path = self.path.to_string_lossy();
         snapshot_file::check_hash(&path)?;
-        let folder = restore_folder(&staging_folder(&self.dir)?)?;
-        let disk = Arc::new(NativeDisk::open(folder.path(), true)?);
+        let temp_dir = create_restore_dir(&create_staging_dir(&self.dir)?)?;
+        let disk = Arc::new(NativeDisk::open(temp_dir.path(), true)?);
         restore::import(&snapshot_file::open(&path)?, disk.clone(), cluster, &mut |_, _| Ok(()))?;
-        let replay = Replay::open(disk)?;
+        let replay = BackupReplay::open(disk)?;
         let revision = replay.store().current_revision();
         let keys = count_keys(replay.store()).to_string();
         replay.finish(token, None, 0)?.close()?;
-        Ok(StagedSnapshot { state: Staged { dir: self.dir.clone(), folder }, revision, keys })
+        Ok(StagedSnapshot {
+            state: StagedState { dir: self.dir.clone(), temp_dir },
+            revision,
+            keys,
+        })
     }
 
-    /// Deletes it, and unfinished ones, so that it cannot come back after a later loss of the data.
+    /// Deletes the snapshot and any partial files, so that it cannot be restored again after a
+    /// later data loss.
     pub fn remove_all(dir: &DataDir) -> io::Result<()> {
-        let mut paths = files(&dir.root, |name| name.starts_with(FILE))?;
+        let mut paths = list_files(&dir.root, |name| name.starts_with(RECEIVED_FILE))?;
         paths.extend(Some(handover_path(dir)).filter(|path| path.exists()));
         paths.iter().try_for_each(fs::remove_file)
     }
 }
 
 pub struct StagedSnapshot {
-    state: Staged,
+    state: StagedState,
     revision: i64,
     keys: String,
 }

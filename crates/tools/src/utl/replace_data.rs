@@ -1,19 +1,19 @@
-//! `replace-data`: the operator's decision that a member gives its data up for the cluster's.
+//! `replace-data`: tells a member to replace its data with the cluster's.
 //!
-//! This only creates the file [`REPLACE_FILE`]. The member does the rest, as a repair: it sets its
-//! files aside only when it has fetched a state that a majority has committed.
+//! This only creates the file [`REPLACE_FILE`]. The member does the rest, as a repair: it
+//! quarantines its files only when it has fetched a state that a majority has committed.
 
 use std::io;
 use std::path::Path;
 
-use coracle_core::node::{DIFFERENCES_FILES, Ledger, MEMBER_FILE, REPLACE_FILE};
-use coracle_ctl::args::Parsed;
+use coracle_core::node::{DIVERGENCE_LOG_FILES, DivergenceLog, MEMBER_FILE, REPLACE_FILE};
+use coracle_ctl::args::ParsedArgs;
 
 use super::data_dir::write_file;
 use super::overlay::OverlayDisk;
 use super::{DataDir, Failure};
 
-pub(super) fn replace_data(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn replace_data(parsed: &ParsedArgs) -> Result<String, Failure> {
     let dir = DataDir::new(Path::new(parsed.text("data-dir")), None);
     let root = dir.root.display();
     let has_data = dir.has_own_database()? || dir.snap.join(MEMBER_FILE).is_file();
@@ -28,18 +28,19 @@ pub(super) fn replace_data(parsed: &Parsed) -> Result<String, Failure> {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => true,
         locked => locked.map(|()| false)?,
     };
-    for name in DIFFERENCES_FILES.into_iter().filter(|name| dir.snap.join(name).is_file()) {
+    for name in DIVERGENCE_LOG_FILES.into_iter().filter(|name| dir.snap.join(name).is_file()) {
         disk.add(name, &dir.snap.join(name))?;
     }
-    let ledger = Ledger::stored(&disk).next().unwrap_or_default();
-    if !ledger.differences.is_empty() && !ledger.is_disputed() {
+    let divergence_log = DivergenceLog::load_all(&disk).next().unwrap_or_default();
+    if !divergence_log.differences.is_empty() && !divergence_log.is_disputed() {
         return Err(Failure::error(format!(
             "the member in {root} belongs to the majority, which may need it. Specify the \
              directory of the member that rejects clients; `coracle ctl diagnose` names it"
         )));
     }
-    // Such a member would find the file only at its next start, perhaps months later.
-    if is_running && !ledger.is_disputed() {
+    // A running member without a disputed divergence would notice the file only at its next start,
+    // perhaps months later.
+    if is_running && !divergence_log.is_disputed() {
         return Err(Failure::error(format!(
             "the member in {root} is running and has not detected any divergence. To replace its \
              data anyway, stop it first"

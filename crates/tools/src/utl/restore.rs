@@ -5,29 +5,29 @@ use std::sync::Arc;
 
 use coracle_core::platform::Disk;
 use coracle_core::snapshot::{Import, NewCluster};
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
 use coracle_net::dial::are_same_urls;
 use coracle_net::urls::Url;
 use coracle_net::urls::parse_initial_cluster;
 
-use super::data_dir::restore_folder;
-use super::snapshot_file::{self, Positioned};
+use super::data_dir::create_restore_dir;
+use super::snapshot_file::{self, RandomAccessFile};
 use super::{DataDir, Failure, only_argument, salvage};
 
-pub(super) fn restore(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
     let path = only_argument(parsed, "snapshot restore requires exactly one argument")?;
     let bump = parsed.uint64("bump-revision");
-    if (bump > 0) != parsed.is_on("mark-compacted") {
+    if (bump > 0) != parsed.is_enabled("mark-compacted") {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let cluster = cluster(parsed, (bump > 0).then_some(bump))?;
-    let (data_dir, wal_dir) = new_folders(parsed)?;
-    if !parsed.is_on("skip-hash-check") {
+    let (data_dir, wal_dir) = output_dirs(parsed)?;
+    if !parsed.is_enabled("skip-hash-check") {
         snapshot_file::check_hash(&path)?;
     }
     let new_cluster = &cluster;
-    let fill: Fill<'_> = if salvage::is_own(&path)? {
+    let fill: FillFn<'_> = if salvage::is_coracle_database(&path)? {
         Box::new(|disk| salvage::import(&path, disk, new_cluster))
     } else {
         let database = snapshot_file::open(&path)?;
@@ -48,26 +48,26 @@ pub(super) fn restore(parsed: &Parsed) -> Result<String, Failure> {
 }
 
 /// Writes a member's data to an empty disk.
-type Fill<'a> = Box<dyn FnOnce(Arc<dyn Disk>) -> Result<(), Failure> + 'a>;
+type FillFn<'a> = Box<dyn FnOnce(Arc<dyn Disk>) -> Result<(), Failure> + 'a>;
 
 /// Makes `data_dir`, which is empty or missing, the data directory of a member, with its log in
 /// `wal_dir`, which must not exist. After a failure both are as before, so that the command can be
-/// repeated.
-fn restore_into(data_dir: &str, wal_dir: &Path, fill: Fill<'_>) -> Result<(), Failure> {
-    let folder = Path::new(data_dir);
-    let existed = folder.exists();
-    let disk = NativeDisk::open_with_wal(folder, wal_dir, true)
+/// retried.
+fn restore_into(data_dir: &str, wal_dir: &Path, fill: FillFn<'_>) -> Result<(), Failure> {
+    let dir = Path::new(data_dir);
+    let existed = dir.exists();
+    let disk = NativeDisk::open_with_wal(dir, wal_dir, true)
         .map_err(|error| Failure::error(format!("cannot use the data-dir {data_dir}: {error}")))?;
     let disk = Arc::new(disk);
-    let claim = |()| Ok(DataDir::new(folder, Some(wal_dir)).claim()?);
-    let marker = restore_folder(folder).map_err(Failure::from);
+    let claim = |()| Ok(DataDir::new(dir, Some(wal_dir)).lock_out_etcd()?);
+    let marker = create_restore_dir(dir).map_err(Failure::from);
     let imported = marker.and_then(|_marker| fill(disk.clone())).and_then(claim);
     if imported.is_err() {
-        // If a folder cannot be removed, the next attempt reports it.
+        // If a directory cannot be removed, the next attempt reports it.
         _ = std::fs::remove_dir_all(wal_dir);
-        _ = std::fs::remove_dir_all(folder.join("member"));
+        _ = std::fs::remove_dir_all(dir.join("member"));
         if !existed {
-            _ = std::fs::remove_dir(folder);
+            _ = std::fs::remove_dir(dir);
         }
     }
     imported
@@ -76,39 +76,42 @@ fn restore_into(data_dir: &str, wal_dir: &Path, fill: Fill<'_>) -> Result<(), Fa
 /// Imports `database` as the state of a new member on the empty `disk`. `visit` gets each entry,
 /// with the name of its bucket.
 pub(super) fn import(
-    database: &coracle_bolt::Database<Positioned>,
+    database: &coracle_bolt::Database<RandomAccessFile>,
     disk: Arc<dyn Disk>,
     cluster: &NewCluster,
     visit: &mut dyn FnMut(&str, &coracle_bolt::Entry) -> anyhow::Result<()>,
 ) -> Result<(), Failure> {
     let mut import = Import::with_small_buffers(disk).map_err(Failure::error)?;
-    snapshot_file::for_each(database, |bucket, entry| match entry {
+    snapshot_file::for_each_entry(database, |bucket, entry| match entry {
         None => Ok(()),
         Some((key, value)) => {
             let entry = coracle_bolt::Entry { key, value };
             visit(bucket, &entry)?;
-            import.entry(bucket, entry.key, entry.value).map_err(Failure::error)
+            import.add_entry(bucket, entry.key, entry.value).map_err(Failure::error)
         }
     })?;
-    for (bucket, entries) in import.unknown() {
+    for (bucket, entries) in import.unknown_buckets() {
         tracing::warn!(bucket, entries, "ignored an unknown bucket");
     }
     import.finish(cluster).map_err(Failure::error)
 }
 
 /// The cluster that the flags describe, with etcd's checks.
-pub(super) fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<NewCluster, Failure> {
+pub(super) fn cluster(
+    parsed: &ParsedArgs,
+    bump_revision: Option<u64>,
+) -> Result<NewCluster, Failure> {
     let urls = Url::parse_list(parsed.text("initial-advertise-peer-urls"));
     let urls: Vec<_> = urls.map_err(Failure::error)?.iter().map(ToString::to_string).collect();
     let initial = parse_initial_cluster(parsed.text("initial-cluster")).map_err(Failure::error)?;
     let (token, name) = (parsed.text("initial-cluster-token"), parsed.text("name"));
-    let mut cluster = cluster_of(&initial, token, name, urls)?;
+    let mut cluster = cluster_from_members(&initial, token, name, urls)?;
     cluster.bump_revision = bump_revision;
     Ok(cluster)
 }
 
 /// The cluster of the `initial` members, for the one with this `name` and these peer `urls`.
-pub(super) fn cluster_of(
+pub(super) fn cluster_from_members(
     initial: &[(String, String)],
     token: &str,
     name: &str,
@@ -123,36 +126,36 @@ pub(super) fn cluster_of(
     Ok(cluster)
 }
 
-/// A cluster for a state that no member will run.
-pub(super) fn any_cluster() -> Result<NewCluster, Failure> {
+/// A placeholder cluster, for importing a state that no member will run.
+pub(super) fn placeholder_cluster() -> Result<NewCluster, Failure> {
     let url = "http://localhost:2380".to_owned();
     let alone = [("default".to_owned(), url.clone())];
     NewCluster::new(&alone, "", "default", &[url]).map_err(Failure::error)
 }
 
-/// The data directory and the folder of the log. Fails if data would be overwritten.
-pub(super) fn new_folders(parsed: &Parsed) -> Result<(String, PathBuf), Failure> {
+/// The data directory and WAL directory to restore into. Fails if data would be overwritten.
+pub(super) fn output_dirs(parsed: &ParsedArgs) -> Result<(String, PathBuf), Failure> {
     let data_dir = match parsed.text("data-dir") {
         "" => format!("{}.etcd", parsed.text("name")),
         given => given.to_owned(),
     };
-    let wal_dir = check_folders(&data_dir, parsed.text("wal-dir"))?;
+    let wal_dir = check_output_dirs(&data_dir, parsed.text("wal-dir"))?;
     Ok((data_dir, wal_dir))
 }
 
-/// Returns the folder of the log.
-fn check_folders(data_dir: &str, wal_dir: &str) -> Result<PathBuf, Failure> {
-    let folder = Path::new(data_dir);
-    let is_empty = || folder.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-    if folder.exists() && !is_empty() {
-        DataDir::new(folder, None).check_restore()?;
+/// Fails if either directory already has data. Returns the WAL directory.
+fn check_output_dirs(data_dir: &str, wal_dir: &str) -> Result<PathBuf, Failure> {
+    let dir = Path::new(data_dir);
+    let is_empty = || dir.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    if dir.exists() && !is_empty() {
+        DataDir::new(dir, None).check_restore()?;
         let message = format!("data-dir {data_dir:?} not empty or could not be read");
         return Err(Failure::error(message));
     }
     if !wal_dir.is_empty() && Path::new(wal_dir).exists() {
         return Err(Failure::error(format!("wal-dir {wal_dir:?} exists")));
     }
-    Ok(if wal_dir.is_empty() { folder.join("member/wal") } else { wal_dir.into() })
+    Ok(if wal_dir.is_empty() { dir.join("member/wal") } else { wal_dir.into() })
 }
 
 #[cfg(test)]
@@ -177,16 +180,16 @@ mod tests {
 
     #[test]
     fn mnt_07_a_restore_that_fails_leaves_nothing_behind() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("broken.db");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("broken.db");
         broken_database(&path);
         let database = snapshot_file::open(path.to_str().unwrap()).unwrap();
         let (name, url) = ("default".to_owned(), "http://localhost:2380".to_owned());
         let cluster =
             NewCluster::new(&[(name.clone(), url.clone())], "token", &name, &[url]).unwrap();
-        let data_dir = folder.path().join("new");
+        let data_dir = dir.path().join("new");
         let text = data_dir.to_str().unwrap();
-        let elsewhere = folder.path().join("elsewhere");
+        let elsewhere = dir.path().join("elsewhere");
         for (exists, wal_dir) in
             [(false, data_dir.join("member/wal")), (true, elsewhere.join("wal"))]
         {
@@ -197,7 +200,7 @@ mod tests {
             assert!(restore_into(text, &wal_dir, fill).is_err());
             assert_eq!(data_dir.exists(), exists);
             let wal_dir = wal_dir.to_str().unwrap();
-            assert!(check_folders(text, wal_dir).is_ok(), "another attempt is possible");
+            assert!(check_output_dirs(text, wal_dir).is_ok(), "another attempt is possible");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `snapshot restore` of one of our own database files, as far as it can be read.
+//! `snapshot restore` of a Coracle database file, which salvages as much as can be read.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use coracle_core::backend::Bucket;
 use coracle_core::backend::salvage::{Losses, MAGIC, salvage};
 use coracle_core::mvcc::Revision;
-use coracle_core::platform::{self, DAMAGED_PREFIX, Disk};
+use coracle_core::platform::{self, CORRUPT_FILE_PREFIX, Disk};
 use coracle_core::snapshot::{Import, NewCluster};
 
 use super::Failure;
@@ -18,10 +18,10 @@ use super::snapshot_file::open_file;
 /// How many losses are logged individually.
 const MAX_LOGGED_LOSSES: usize = 20;
 
-/// A file that is not changed.
-struct ReadOnly(File);
+/// A file wrapper that rejects writes.
+struct ReadOnlyFile(File);
 
-impl platform::File for ReadOnly {
+impl platform::File for ReadOnlyFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read_at(buffer, offset)
     }
@@ -44,34 +44,34 @@ impl platform::File for ReadOnly {
 }
 
 /// Whether the file at `path` is one of our databases, by its first bytes or its name.
-pub(super) fn is_own(path: &str) -> Result<bool, Failure> {
+pub(super) fn is_coracle_database(path: &str) -> Result<bool, Failure> {
     let mut beginning = [0; MAGIC.len()];
     let is_read = open_file(path)?.read_exact_at(&mut beginning, 0).is_ok();
     let name = Path::new(path).file_name().unwrap_or_default().to_string_lossy();
-    Ok(is_read && beginning == MAGIC || number(&name).is_some())
+    Ok(is_read && beginning == MAGIC || database_number(&name).is_some())
 }
 
-/// The number in the name of a database: `db-N`, or, if it was set aside, `damaged-db-N` with an
-/// optional ending such as `.2`.
-pub(super) fn number(name: &str) -> Option<u64> {
-    let name = match name.strip_prefix(DAMAGED_PREFIX) {
-        Some(aside) => match aside.split_once('.') {
+/// The number in a database's file name: `db-N`, or, if it was quarantined, `damaged-db-N` with an
+/// optional suffix such as `.2`.
+pub(super) fn database_number(name: &str) -> Option<u64> {
+    let name = match name.strip_prefix(CORRUPT_FILE_PREFIX) {
+        Some(quarantined) => match quarantined.split_once('.') {
             Some((name, count)) => count.parse::<u64>().is_ok().then_some(name)?,
-            None => aside,
+            None => quarantined,
         },
         None => name,
     };
     u64::from_str_radix(name.strip_prefix("db-")?, 16).ok()
 }
 
-/// Where the database at `path` has its large values, if its name tells that.
+/// The path of the large-values file of the database at `path`, if it can be derived from the name.
 pub(super) fn values_path(path: &Path) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?;
-    number(name).map(|_| path.with_file_name(name.replacen("db-", "values-", 1)))
+    database_number(name).map(|_| path.with_file_name(name.replacen("db-", "values-", 1)))
 }
 
 /// What to do about the database at `path` if its file of large values is missing.
-pub(super) fn lacks_values(path: &str) -> String {
+pub(super) fn missing_values_message(path: &str) -> String {
     let remedy = match values_path(path.as_ref()) {
         Some(values) => format!("put it back as {}", values.display()),
         None => {
@@ -85,25 +85,26 @@ pub(super) fn lacks_values(path: &str) -> String {
 /// Imports everything readable in the database at `path` as the state of a new member on the empty
 /// `disk`.
 pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> Result<(), Failure> {
-    let file = ReadOnly(open_file(path)?);
-    let values = values_path(path.as_ref()).and_then(|path| File::open(path).ok()).map(ReadOnly);
+    let file = ReadOnlyFile(open_file(path)?);
+    let values =
+        values_path(path.as_ref()).and_then(|path| File::open(path).ok()).map(ReadOnlyFile);
     let values = values.as_ref().map(|values| values as &dyn platform::File);
     let mut import = Import::with_small_buffers(disk).map_err(Failure::error)?;
-    let mut refusal = None;
+    let mut rejection = None;
     let losses = salvage(&file, values, &mut |bucket, key, value| {
-        // If the reason for an alarm persists, it is raised again.
-        if bucket != Bucket::Alarm && refusal.is_none() {
-            refusal = import.entry(bucket.name(), key, value).err();
+        // Skip alarms: if the cause of one persists, it is raised again.
+        if bucket != Bucket::Alarm && rejection.is_none() {
+            rejection = import.add_entry(bucket.name(), key, value).err();
         }
     });
     let losses = losses.map_err(|error| Failure::error(format!("read {path}: {error}")))?;
-    if let Some(refusal) = refusal {
-        return Err(Failure::error(refusal));
+    if let Some(rejection) = rejection {
+        return Err(Failure::error(rejection));
     }
-    if losses.lacks_values {
+    if losses.is_value_file_missing {
         return Err(Failure::error(format!(
             "{}. To restore without these values, create that file empty",
-            lacks_values(path)
+            missing_values_message(path)
         )));
     }
     log_losses(path, &losses);
@@ -130,17 +131,17 @@ fn log_losses(path: &str, losses: &Losses) {
     }
 }
 
-/// What an operator can do about the damaged member in `data_dir`.
+/// Advice on how an operator can recover the corrupt member in `data_dir`.
 pub fn recovery_advice(data_dir: &Path) -> String {
     let snap = data_dir.join("member/snap");
     let names = fs::read_dir(&snap).into_iter().flatten().flatten();
-    // A valid database has an empty file `.complete` beside it.
+    // A valid database is marked by an empty `.complete` file.
     let marked = |name: String| name.strip_suffix(".complete").map(str::to_owned);
     let names = names.filter_map(|entry| marked(entry.file_name().into_string().ok()?));
     let replace = "if the cluster has other members, they have its data: restart this one with \
                    --self-healing while they are running, or replace it (`coracle ctl member \
                    remove`, then `member add`)";
-    let Some(newest) = names.filter(|name| number(name).is_some()).max() else {
+    let Some(newest) = names.filter(|name| database_number(name).is_some()).max() else {
         return replace.to_owned();
     };
     format!(
@@ -160,19 +161,17 @@ mod tests {
 
     #[test]
     fn the_printed_remedy_names_the_database() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = NativeDisk::open(folder.path(), false).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let disk = NativeDisk::open(dir.path(), false).unwrap();
         Backend::open(Arc::new(disk), BackendOptions::default()).unwrap();
-        let path = folder.path().join("member/snap/db-0000000000000001");
+        let path = dir.path().join("member/snap/db-0000000000000001");
         let path = path.to_str().unwrap();
-        assert!(
-            recovery_advice(folder.path()).contains(&format!("restore {path} --skip-hash-check"))
-        );
-        assert!(is_own(path).unwrap());
+        assert!(recovery_advice(dir.path()).contains(&format!("restore {path} --skip-hash-check")));
+        assert!(is_coracle_database(path).unwrap());
     }
 
     #[test]
-    fn the_values_of_a_database_have_its_prefix_and_ending() {
+    fn the_values_file_has_the_prefix_and_suffix_of_its_database() {
         for (database, values) in [
             ("db-00000000000000db", Some("values-00000000000000db")),
             ("damaged-db-0000000000000002", Some("damaged-values-0000000000000002")),
@@ -181,8 +180,8 @@ mod tests {
             ("db-0000000000000002.complete", None),
             ("db", None),
         ] {
-            let folder = Path::new("db-1");
-            assert_eq!(values_path(&folder.join(database)), values.map(|it| folder.join(it)));
+            let dir = Path::new("db-1");
+            assert_eq!(values_path(&dir.join(database)), values.map(|it| dir.join(it)));
         }
     }
 }

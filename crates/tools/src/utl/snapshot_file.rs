@@ -15,13 +15,13 @@ use super::data_dir::is_placeholder;
 /// one.
 const SECTOR_BYTES: u64 = 512;
 const HASH_BYTES: usize = 32;
-/// Bytes that are read and then hashed; they fit into the processor's second cache.
+/// The buffer size for hashing, chosen to fit into the CPU's L2 cache.
 const READ_BYTES: usize = 128 << 10;
 
 /// A file that can be read at any position.
-pub(super) struct Positioned(File);
+pub(super) struct RandomAccessFile(File);
 
-impl ReadAt for Positioned {
+impl ReadAt for RandomAccessFile {
     fn read_exact_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.0.read_exact_at(buffer, offset)
     }
@@ -33,7 +33,7 @@ impl ReadAt for Positioned {
 
 pub(super) fn open_file(path: &str) -> Result<File, Failure> {
     let failed = |action: &str, error: io::Error| {
-        // Go's texts for the most common errors.
+        // Use Go's messages for the most common errors.
         let text = match error.kind() {
             io::ErrorKind::NotFound => "no such file or directory".to_owned(),
             io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
@@ -56,15 +56,15 @@ pub(super) fn open_file(path: &str) -> Result<File, Failure> {
 }
 
 /// Opens the database in the file at `path`.
-pub(super) fn open(path: &str) -> Result<Database<Positioned>, Failure> {
-    Database::open(Positioned(open_file(path)?)).map_err(unreadable)
+pub(super) fn open(path: &str) -> Result<Database<RandomAccessFile>, Failure> {
+    Database::open(RandomAccessFile(open_file(path)?)).map_err(read_failure)
 }
 
-/// A damaged page, with the text of etcd's check, because scripts for backups search for it. Here
-/// only the first damaged page is reported.
-fn unreadable(error: ReadError) -> Failure {
+/// Converts a read error. A corrupt page gets the message of etcd's integrity check, because backup
+/// scripts search for it. Only the first corrupt page is reported.
+fn read_failure(error: ReadError) -> Failure {
     match error {
-        ReadError::Damaged { .. } => Failure::error(format!(
+        ReadError::Corrupt { .. } => Failure::error(format!(
             "snapshot file integrity check failed. 1 errors found.\n{error}"
         )),
         other => Failure::error(other),
@@ -134,19 +134,19 @@ pub(super) fn check_hash(path: &str) -> Result<(), Failure> {
 }
 
 /// Calls `visit` for all entries of all buckets. Buckets must not share pages.
-pub(super) fn for_each(
-    database: &Database<Positioned>,
+pub(super) fn for_each_entry(
+    database: &Database<RandomAccessFile>,
     mut visit: impl FnMut(&str, Option<(Bytes, Bytes)>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let mut seen = database.seen();
+    let mut visited = database.visited();
     for bucket in database.buckets() {
         let name = String::from_utf8_lossy(bucket.name());
         visit(&name, None)?;
-        let mut entries = database.entries_unseen(bucket, seen).map_err(unreadable)?;
-        while let Some(entry) = entries.next().map_err(unreadable)? {
+        let mut entries = database.entries_unvisited(bucket, visited).map_err(read_failure)?;
+        while let Some(entry) = entries.next().map_err(read_failure)? {
             visit(&name, Some((entry.key, entry.value)))?;
         }
-        seen = entries.into_seen();
+        visited = entries.into_visited();
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Opens the state in a data directory, a database file or a snapshot, without changing it.
 //!
-//! As in a member, the index of the keys is in memory, and the values stay on the disk.
+//! As in a running member, the key index is in memory, and the values stay on disk.
 
 use std::io;
 use std::path::Path;
@@ -8,28 +8,28 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::RangeRequest;
-use coracle_core::apply::Applier;
+use coracle_core::apply::ReplicatedState;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::{MemberIdentity, Members};
 use coracle_core::error::Fatal;
 use coracle_core::mvcc::Store;
-use coracle_core::node::{Difference, Ledger};
-use coracle_core::platform::{DAMAGED_PREFIX, Disk};
+use coracle_core::node::{Divergence, DivergenceLog};
+use coracle_core::platform::{CORRUPT_FILE_PREFIX, Disk};
 use coracle_core::quota::Quota;
-use coracle_core::raft::storage::stopped::{Replayed, replay};
+use coracle_core::raft::storage::stopped::{ReplayedMember, replay};
 use coracle_core::watch::WatchOptions;
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::{NativeDisk, belongs_to_log};
 use tempfile::TempDir;
 
-use super::data_dir::{DataDir, files, is_placeholder};
-use super::maintain::when_unlocked;
+use super::data_dir::{DataDir, is_placeholder, list_files};
+use super::maintain::retry_while_locked;
 use super::overlay::OverlayDisk;
 use super::{Failure, restore, salvage, snapshot_file};
 
 #[derive(Clone, Copy)]
-pub(super) enum Kind {
-    /// With the committed entries of its log, and without the `uncommitted` ones after them.
+pub(super) enum SourceKind {
+    /// A data directory, with its committed entries applied and its `uncommitted` entries left out.
     Directory { uncommitted: usize },
     /// Coracle's database without its log.
     Database,
@@ -37,33 +37,33 @@ pub(super) enum Kind {
     Snapshot,
 }
 
-pub(super) struct Source {
-    pub(super) kind: Kind,
-    pub(super) state: Applier,
-    /// Has the imported copy of a snapshot.
-    _folder: Option<TempDir>,
+pub(super) struct StateSource {
+    pub(super) kind: SourceKind,
+    pub(super) state: ReplicatedState,
+    /// The temporary directory that holds an imported snapshot.
+    _temp_dir: Option<TempDir>,
 }
 
-impl Source {
+impl StateSource {
     pub(super) fn open(
         path: &str,
         wal_dir: Option<&Path>,
-        parsed: &Parsed,
-    ) -> Result<Source, Failure> {
+        parsed: &ParsedArgs,
+    ) -> Result<StateSource, Failure> {
         let given = Path::new(path);
-        if let Some(root) = own_directory(path).or(given.is_dir().then_some(given)) {
+        if let Some(root) = coracle_data_dir(path).or(given.is_dir().then_some(given)) {
             let member = StoppedMember::open(&DataDir::new(root, wal_dir), parsed)?.replayed;
-            let kind = Kind::Directory { uncommitted: member.uncommitted() };
-            return Ok(Source { kind, state: member.applier, _folder: None });
+            let kind = SourceKind::Directory { uncommitted: member.uncommitted() };
+            return Ok(StateSource { kind, state: member.state, _temp_dir: None });
         }
-        let is_own = salvage::is_own(path)?;
+        let is_own = salvage::is_coracle_database(path)?;
         if wal_dir.is_some() {
             let text = format!("{path} is a file; only a data directory has a WAL directory");
             return Err(Failure::arguments(text));
         }
         if is_own {
             let state = open_database(path, parsed)?;
-            return Ok(Source { kind: Kind::Database, state, _folder: None });
+            return Ok(StateSource { kind: SourceKind::Database, state, _temp_dir: None });
         }
         import_snapshot(path).map_err(|failure| {
             Failure::error(format!("cannot read {path} as a snapshot: {}", failure.message))
@@ -80,8 +80,9 @@ pub(super) fn count_keys(store: &Store) -> u64 {
     counted.map_or_else(|| store.key_count(), |response| response.count as u64)
 }
 
-/// The data directory with Coracle's database that is at `path`, or has its placeholder there.
-pub(super) fn own_directory(path: &str) -> Option<&Path> {
+/// The Coracle data directory that `path` refers to, either directly or through its
+/// `member/snap/db` placeholder.
+pub(super) fn coracle_data_dir(path: &str) -> Option<&Path> {
     let path = Path::new(path);
     let root = match is_placeholder(path) && path.ends_with("member/snap/db") {
         true => path.ancestors().nth(3)?,
@@ -91,14 +92,14 @@ pub(super) fn own_directory(path: &str) -> Option<&Path> {
 }
 
 pub(super) struct StoppedMember {
-    pub(super) own: MemberIdentity,
-    pub(super) replayed: Replayed,
-    pub(super) differences: Vec<Difference>,
+    pub(super) identity: MemberIdentity,
+    pub(super) replayed: ReplayedMember,
+    pub(super) divergences: Vec<Divergence>,
 }
 
 impl StoppedMember {
-    /// No member can start on `dir` while the result exists.
-    pub(super) fn open(dir: &DataDir, parsed: &Parsed) -> Result<StoppedMember, Failure> {
+    /// Opens the member in `dir` read-only. No member can start there while the result exists.
+    pub(super) fn open(dir: &DataDir, parsed: &ParsedArgs) -> Result<StoppedMember, Failure> {
         let root = dir.root.display();
         if !dir.root.join("member").try_exists().is_ok_and(|exists| exists) {
             let cause = dir.root.read_dir().and_then(|_| dir.root.join("member").try_exists());
@@ -109,14 +110,14 @@ impl StoppedMember {
                  --data-dir. `snapshot status` and `diff` also read files"
             )));
         }
-        StoppedMember::read(dir, when_unlocked(parsed, || overlay(dir))?)
+        StoppedMember::read(dir, retry_while_locked(parsed, || open_overlay(dir))?)
     }
 
     pub(super) fn read(dir: &DataDir, disk: OverlayDisk) -> Result<StoppedMember, Failure> {
         let (root, disk): (_, Arc<dyn Disk>) = (dir.root.display(), Arc::new(disk));
         check_files(dir, &*disk)?;
         let unreadable = |fatal: Fatal| {
-            let advice = fatal.damage().map(|_| {
+            let advice = fatal.corruption().map(|_| {
                 format!(
                     "\n`coracle utl diff` and `snapshot status` can read an intact database \
                      {}/db-* without its log, and `snapshot restore --skip-hash-check` salvages a \
@@ -127,24 +128,25 @@ impl StoppedMember {
             Failure::error(format!("cannot read {root}: {fatal}{}", advice.unwrap_or_default()))
         };
         let backend = Backend::open(disk.clone(), BackendOptions::default()).map_err(unreadable)?;
-        let own = MemberIdentity::load(&backend).map_err(unreadable)?;
-        let own = own.ok_or_else(|| {
+        let identity = MemberIdentity::load(&backend).map_err(unreadable)?;
+        let identity = identity.ok_or_else(|| {
             Failure::error(format!("{root} has no data: its member has never completed a start"))
         })?;
-        let differences = Ledger::load(&*disk, own.member_id).differences;
-        let replayed = replay(disk, backend, own).map_err(unreadable)?;
-        Ok(StoppedMember { own, replayed, differences })
+        let divergences = DivergenceLog::load(&*disk, identity.member_id).differences;
+        let replayed = replay(disk, backend, identity).map_err(unreadable)?;
+        Ok(StoppedMember { identity, replayed, divergences })
     }
 }
 
-/// Fails with [`io::ErrorKind::WouldBlock`] while a member runs in `dir`.
-pub(super) fn overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
+/// Opens the files of `dir` as an overlay disk. Fails with [`io::ErrorKind::WouldBlock`] while a
+/// member runs there.
+pub(super) fn open_overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
     let mut disk = OverlayDisk::new(&dir.snap, &dir.wal);
-    for folder in [&dir.root.join("member"), &dir.snap, &dir.wal] {
-        disk.lock(folder)?;
+    for directory in [&dir.root.join("member"), &dir.snap, &dir.wal] {
+        disk.lock(directory)?;
     }
-    let state = files(&dir.snap, |name| !belongs_to_log(name))?;
-    for path in [state, files(&dir.wal, belongs_to_log)?].concat() {
+    let state = list_files(&dir.snap, |name| !belongs_to_log(name))?;
+    for path in [state, list_files(&dir.wal, belongs_to_log)?].concat() {
         disk.add(&path.file_name().unwrap_or_default().to_string_lossy(), &path)?;
     }
     Ok(disk)
@@ -154,7 +156,7 @@ pub(super) fn overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
 /// than the one that the member has served.
 pub(super) fn stored_revision(dir: &DataDir) -> Option<i64> {
     if !dir.has_etcds_database() {
-        let disk = overlay(dir).ok().filter(|_| dir.has_own_database().unwrap_or(false))?;
+        let disk = open_overlay(dir).ok().filter(|_| dir.has_own_database().unwrap_or(false))?;
         return Some(open_state(Arc::new(disk)).ok()?.store.current_revision());
     }
     let database = snapshot_file::open(dir.database().to_str()?).ok()?;
@@ -178,13 +180,13 @@ fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     }
     if !dir.has_own_database()? {
         return Err(Failure::error(format!(
-            "{} has no complete database. If it has a db-* or {DAMAGED_PREFIX}db-* file, pass that \
+            "{} has no complete database. If it has a db-* or {CORRUPT_FILE_PREFIX}db-* file, pass that \
              to `snapshot status` or `coracle utl diff`",
             dir.snap.display()
         )));
     }
     // A restored member that has not started yet has only the placeholder.
-    if !coracle_core::wal::is_on(disk)? && !dir.log_placeholder().exists() {
+    if !coracle_core::wal::exists_on(disk)? && !dir.log_placeholder().exists() {
         return Err(Failure::error(format!(
             "there is no log in {}. Pass the member's --wal-dir to `coracle utl inspect`, or to \
              `diff` as --first-wal-dir or --second-wal-dir. If the log is lost, `snapshot status` \
@@ -197,18 +199,18 @@ fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
 }
 
 /// Opens one of Coracle's database files, whether it is marked as complete or not.
-fn open_database(path: &str, parsed: &Parsed) -> Result<Applier, Failure> {
+fn open_database(path: &str, parsed: &ParsedArgs) -> Result<ReplicatedState, Failure> {
     let file = Path::new(path);
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let folder = std::path::absolute(file)?.with_file_name("");
-    let number = salvage::number(&name).unwrap_or(1);
+    let directory = std::path::absolute(file)?.with_file_name("");
+    let number = salvage::database_number(&name).unwrap_or(1);
     let database = format!("db-{number:016x}");
     let values = format!("values-{number:016x}");
-    let disk = when_unlocked(parsed, || {
-        let mut disk = OverlayDisk::new(&folder, &folder);
-        // A running member does not write to the files that it has set aside.
+    let disk = retry_while_locked(parsed, || {
+        let mut disk = OverlayDisk::new(&directory, &directory);
+        // Lock only for a current database: a running member does not write to quarantined files.
         if name == database {
-            disk.lock(&folder)?;
+            disk.lock(&directory)?;
         }
         Ok(disk)
     })?;
@@ -223,9 +225,9 @@ fn open_database(path: &str, parsed: &Parsed) -> Result<Applier, Failure> {
     }
     open_state(Arc::new(disk)).map_err(|fatal| match fatal {
         Fatal::Corrupt { file, .. } if file == values && values_path.is_none() => {
-            Failure::error(salvage::lacks_values(path))
+            Failure::error(salvage::missing_values_message(path))
         }
-        fatal if fatal.damage().is_some() => Failure::error(format!(
+        fatal if fatal.corruption().is_some() => Failure::error(format!(
             "cannot read {path}: {fatal}\n\
              To salvage it into a data directory: `coracle utl snapshot restore {path} \
              --skip-hash-check --data-dir NEW`"
@@ -234,20 +236,24 @@ fn open_database(path: &str, parsed: &Parsed) -> Result<Applier, Failure> {
     })
 }
 
-/// Imports the file into `$TMPDIR`, because its keys are ordered by revision.
-fn import_snapshot(path: &str) -> Result<Source, Failure> {
+/// Imports the file into `$TMPDIR`, because a snapshot is ordered by revision and has no key index.
+fn import_snapshot(path: &str) -> Result<StateSource, Failure> {
     if snapshot_file::has_hash(path)? {
         snapshot_file::check_hash(path)?;
     }
     let database = snapshot_file::open(path)?;
-    let folder = tempfile::tempdir()?;
-    let disk: Arc<dyn Disk> = Arc::new(NativeDisk::open(folder.path(), false)?);
-    restore::import(&database, disk.clone(), &restore::any_cluster()?, &mut |_, _| Ok(()))?;
-    Ok(Source { kind: Kind::Snapshot, state: open_state(disk)?, _folder: Some(folder) })
+    let directory = tempfile::tempdir()?;
+    let disk: Arc<dyn Disk> = Arc::new(NativeDisk::open(directory.path(), false)?);
+    restore::import(&database, disk.clone(), &restore::placeholder_cluster()?, &mut |_, _| Ok(()))?;
+    Ok(StateSource {
+        kind: SourceKind::Snapshot,
+        state: open_state(disk)?,
+        _temp_dir: Some(directory),
+    })
 }
 
-fn open_state(disk: Arc<dyn Disk>) -> Result<Applier, Fatal> {
+fn open_state(disk: Arc<dyn Disk>) -> Result<ReplicatedState, Fatal> {
     let backend = Arc::new(Backend::open(disk, BackendOptions::default())?);
     let members = Arc::new(Members::open(backend.clone())?);
-    Applier::open(backend, members, Quota::new(-1), WatchOptions::default())
+    ReplicatedState::open(backend, members, Quota::new(-1), WatchOptions::default())
 }

@@ -7,17 +7,17 @@ use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::backend::{Bucket, Contents};
 use coracle_core::humanize::humanize_bytes;
 use coracle_core::mvcc::Revision;
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use prost::Message;
 use serde::Serialize;
 
-use super::source::{self, Kind, Source};
-use super::{Failure, Report, check_format, only_argument, salvage, show, snapshot_file};
+use super::source::{self, SourceKind, StateSource};
+use super::{Failure, Report, check_format, only_argument, render, salvage, snapshot_file};
 
-/// The result with etcd's names.
+/// The result, with etcd's field names.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Status {
+struct SnapshotStatus {
     /// CRC-32C over the buckets' names, keys and values.
     hash: u32,
     revision: i64,
@@ -29,19 +29,19 @@ struct Status {
     version: String,
 }
 
-pub(super) fn status(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn status(parsed: &ParsedArgs) -> Result<String, Failure> {
     let path = only_argument(parsed, "snapshot status requires exactly one argument")?;
     // As in etcdutl, the file is checked first.
-    let is_own = source::own_directory(&path).is_some() || salvage::is_own(&path)?;
+    let is_own = source::coracle_data_dir(&path).is_some() || salvage::is_coracle_database(&path)?;
     check_format(parsed)?;
     if is_own {
-        return show(parsed, report(&of_own(&path, parsed)?));
+        return render(parsed, report(&status_of_coracle_data(&path, parsed)?));
     }
     let database = snapshot_file::open(&path)?;
-    let mut status = Status { total_size: database.size(), ..Status::default() };
+    let mut status = SnapshotStatus { total_size: database.size(), ..SnapshotStatus::default() };
     let mut hash = 0;
     let mut keys = HashSet::new();
-    snapshot_file::for_each(&database, |bucket, entry| {
+    snapshot_file::for_each_entry(&database, |bucket, entry| {
         let Some((key, value)) = entry else {
             hash = crc32c::crc32c_append(hash, bucket.as_bytes());
             return Ok(());
@@ -58,14 +58,14 @@ pub(super) fn status(parsed: &Parsed) -> Result<String, Failure> {
     })?;
     status.hash = hash;
     status.total_key = keys.len();
-    show(parsed, report(&status))
+    render(parsed, report(&status))
 }
 
 /// The status of Coracle's data directory, or of its database file.
-fn of_own(path: &str, parsed: &Parsed) -> Result<Status, Failure> {
-    let source = Source::open(path, None, parsed)?;
+fn status_of_coracle_data(path: &str, parsed: &ParsedArgs) -> Result<SnapshotStatus, Failure> {
+    let source = StateSource::open(path, None, parsed)?;
     match source.kind {
-        Kind::Directory { uncommitted } => {
+        SourceKind::Directory { uncommitted } => {
             if !Path::new(path).is_dir() {
                 tracing::warn!(
                     "{path} is only a placeholder, and a copy of it is not a backup; this is the \
@@ -76,7 +76,7 @@ fn of_own(path: &str, parsed: &Parsed) -> Result<Status, Failure> {
                 tracing::warn!(uncommitted, "left out entries that are not known to be committed");
             }
         }
-        Kind::Database | Kind::Snapshot => {
+        SourceKind::Database | SourceKind::Snapshot => {
             tracing::warn!("this is a database without its log, which may have later writes");
         }
     }
@@ -89,7 +89,7 @@ fn of_own(path: &str, parsed: &Parsed) -> Result<Status, Failure> {
             Ok(())
         })?;
     }
-    Ok(Status {
+    Ok(SnapshotStatus {
         hash,
         revision: state.store.current_revision(),
         total_key: state.store.key_count() as usize,
@@ -113,7 +113,7 @@ fn apply_change(keys: &mut HashSet<Vec<u8>>, key: &[u8], value: &[u8]) -> Result
     Ok(change.main)
 }
 
-fn report(status: &Status) -> Report<'_, Status> {
+fn report(status: &SnapshotStatus) -> Report<'_, SnapshotStatus> {
     let mut columns = vec![
         ("HASH", format!("{:x}", status.hash)),
         ("REVISION", status.revision.to_string()),

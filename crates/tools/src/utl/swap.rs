@@ -1,9 +1,9 @@
 //! Replaces a member's data by a staged state, and keeps the old data.
 //!
-//! The directories stay where they are, because each may be a mount point. One rename to
-//! [`COMMITTED`] decides the swap. Then the old files are moved aside, and a second rename turns
-//! the swap into the restore of an empty member. After a crash in between, the member's next start
-//! continues, so it never sees an empty or a mixed directory.
+//! The directories stay where they are, because each may be a mount point. A single rename to
+//! [`COMMITTED_DIR`] commits the swap. Then the old files are moved aside, and a second rename
+//! turns the swap into the restore of an empty member. After a crash in between, the member's next
+//! start continues, so it never sees an empty or a mixed directory.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind, Write};
@@ -12,44 +12,49 @@ use std::path::{Path, PathBuf};
 
 use coracle_native::disk::{LOCK_FILE, belongs_to_log};
 
-use super::data_dir::{DataDir, files, inherit_owner, rename, sync_parent, write_file};
-use super::staging::{READY, Staged, finish_restore};
+use super::data_dir::{DataDir, inherit_owner, list_files, rename, sync_parent, write_file};
+use super::staging::{READY_DIR, StagedState, finish_restore};
 
-const COMMITTED: &str = "restore.ready";
+const COMMITTED_DIR: &str = "restore.ready";
 /// A file in the staged state, with the name of the directory that gets the old data.
-const OLD_NAME: &str = "old-name";
+const OLD_NAME_FILE: &str = "old-name";
 
-/// The caller must hold the member's locks. Returns the directories that have the old data.
-pub(super) fn commit(Staged { dir, folder }: Staged) -> io::Result<Vec<PathBuf>> {
-    let places = |name: &str| {
-        [&dir.root, &dir.root.join("member"), &dir.snap, &dir.wal].map(|place| place.join(name))
+/// Commits the swap, and returns the directories that hold the old data. The caller must hold the
+/// member's locks.
+pub(super) fn commit(StagedState { dir, temp_dir }: StagedState) -> io::Result<Vec<PathBuf>> {
+    let locations = |name: &str| {
+        [&dir.root, &dir.root.join("member"), &dir.snap, &dir.wal]
+            .map(|location| location.join(name))
     };
     let names = (coracle_backup::time::now() / 1_000..u64::MAX).map(|time| format!("old-{time}"));
-    let name = { names }.find(|name| !places(name).iter().any(|place| place.exists()));
+    let name = { names }.find(|name| !locations(name).iter().any(|location| location.exists()));
     let name = name.ok_or(ErrorKind::AlreadyExists)?;
-    write_file(&folder.path().join(OLD_NAME), |file| file.write_all(name.as_bytes()))?;
-    rename(folder.path(), &dir.snap.join(COMMITTED))?;
-    finish_restore(&dir).and_then(|()| dir.claim()).map_err(|error| {
+    write_file(&temp_dir.path().join(OLD_NAME_FILE), |file| file.write_all(name.as_bytes()))?;
+    rename(temp_dir.path(), &dir.snap.join(COMMITTED_DIR))?;
+    finish_restore(&dir).and_then(|()| dir.lock_out_etcd()).map_err(|error| {
         let text = format!("{error}; the restore is committed, and the next start completes it");
         io::Error::new(error.kind(), text)
     })?;
-    let mut kept = Vec::from_iter(places(&name).into_iter().filter(|place| place.exists()));
+    let mut kept =
+        Vec::from_iter(locations(&name).into_iter().filter(|location| location.exists()));
     kept.dedup();
     Ok(kept)
 }
 
 /// Moves the old files aside, if a swap is committed.
 pub(super) fn resume(dir: &DataDir) -> io::Result<()> {
-    let committed = dir.snap.join(COMMITTED);
-    let name = match fs::read_to_string(committed.join(OLD_NAME)) {
+    let committed = dir.snap.join(COMMITTED_DIR);
+    let name = match fs::read_to_string(committed.join(OLD_NAME_FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         name => name?,
     };
     let member = dir.root.join("member");
     let keep = |from: &Path, to: &str, is_old: fn(&str) -> bool| {
-        for path in files(from, is_old)? {
+        for path in list_files(from, is_old)? {
             match move_into(&path, &dir.root.join(&name).join(to)) {
-                Err(error) if is_unusable_place(&error) => move_into(&path, &from.join(&name))?,
+                Err(error) if is_unusable_destination(&error) => {
+                    move_into(&path, &from.join(&name))?
+                }
                 moved => moved?,
             }
         }
@@ -61,17 +66,17 @@ pub(super) fn resume(dir: &DataDir) -> io::Result<()> {
     keep(&member, "member", |name| name != LOCK_FILE)?;
     dir.remove_staging()?;
     dir.remove_restore_markers();
-    rename(&committed, &dir.snap.join(READY))
+    rename(&committed, &dir.snap.join(READY_DIR))
 }
 
-fn is_unusable_place(error: &io::Error) -> bool {
+fn is_unusable_destination(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::CrossesDevices | ErrorKind::PermissionDenied)
 }
 
 fn move_into(path: &Path, directory: &Path) -> io::Result<()> {
     create(directory)?;
     let moved = rename(path, &directory.join(path.file_name().unwrap_or_default()));
-    // An empty directory would be reported as a place of old data.
+    // An empty directory would be reported as holding old data.
     moved.inspect_err(|_| _ = fs::remove_dir(directory))?;
     sync_parent(path)
 }
@@ -103,23 +108,23 @@ mod tests {
             let top = tempfile::tempdir().unwrap();
             let dir = DataDir::new(&top.path().join("data"), Some(&top.path().join("wal")));
             let kept = dir.root.join("old-7/member");
-            let place = |name: &str| match name.starts_with("wal/") {
+            let location = |name: &str| match name.starts_with("wal/") {
                 true => top.path().join(name),
                 false => dir.root.join("member").join(name),
             };
             old[..moved].iter().for_each(|name| put(kept.join(name), "old"));
-            old[moved..].iter().for_each(|name| put(place(name), "old"));
+            old[moved..].iter().for_each(|name| put(location(name), "old"));
             put(dir.wal.join("unrelated"), "");
-            put(dir.snap.join(COMMITTED).join(OLD_NAME), "old-7");
+            put(dir.snap.join(COMMITTED_DIR).join(OLD_NAME_FILE), "old-7");
             for name in ["db-1", "db-1.complete"] {
-                put(dir.snap.join(COMMITTED).join("member/snap").join(name), "new");
+                put(dir.snap.join(COMMITTED_DIR).join("member/snap").join(name), "new");
             }
 
             finish_restore(&dir).unwrap();
             let read = |path: PathBuf| fs::read_to_string(path).unwrap();
             assert!(old.iter().all(|name| read(kept.join(name)) == "old"));
             assert_eq!(Vec::from_iter(dir.own_files().unwrap().into_iter().map(read)), ["new"; 2]);
-            assert_eq!(files(&dir.wal, |_| true).unwrap(), [dir.wal.join("unrelated")]);
+            assert_eq!(list_files(&dir.wal, |_| true).unwrap(), [dir.wal.join("unrelated")]);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! `to-etcd`: converts the data directory of a stopped member to etcd's format, in place.
 //!
 //! The member keeps its ID, its cluster's ID, its term, its vote and the positions of its entries.
-//! So each member is converted by itself, and etcd's Raft continues as after a restart.
+//! So each member is converted independently, and etcd's Raft continues as after a restart.
 //!
-//! The command can be interrupted and repeated at any point:
+//! The command can be interrupted and rerun at any point:
 //! 1. It writes etcd's files. Until the database is complete, Coracle's files are the current ones.
-//! 2. It moves Coracle's files aside. Meanwhile both programs refuse the directory.
+//! 2. It quarantines Coracle's files. Meanwhile both programs reject the directory.
 //! 3. It replaces the placeholder by the database, after which etcd starts.
 
 use std::collections::BTreeSet;
@@ -18,21 +18,21 @@ use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::platform::Disk;
 use coracle_core::raft::storage::stopped::recover;
-use coracle_core::snapshot::{Export, Piece};
-use coracle_ctl::args::Parsed;
+use coracle_core::snapshot::{Export, ExportStep};
+use coracle_ctl::args::ParsedArgs;
 
 use super::data_dir::{DataDir, rename, write_file};
-use super::etcd_raft::{EtcdRaft, LOG_NAME, UNFINISHED_CHANGE};
+use super::etcd_raft::{EtcdRaftEncoder, LOG_NAME, UNFINISHED_CHANGE};
 use super::{Failure, maintain, takeover};
 
 const NOT_STARTED: &str = "the member has no data yet; remove the directory, and start etcd";
 
-pub(super) fn to_etcd(parsed: &Parsed) -> Result<String, Failure> {
+pub(super) fn to_etcd(parsed: &ParsedArgs) -> Result<String, Failure> {
     let root = parsed.text("data-dir");
     let wal_dir = Some(parsed.text("wal-dir")).filter(|path| !path.is_empty());
     let dir = DataDir::new(Path::new(root), wal_dir.map(Path::new));
     let disk = maintain::lock(&dir, parsed)?;
-    let is_dry_run = parsed.is_on("dry-run");
+    let is_dry_run = parsed.is_enabled("dry-run");
     let outcome = match convert(&dir, &disk, is_dry_run) {
         Ok(true) if is_dry_run => "can become",
         Ok(true) => "is now",
@@ -44,7 +44,7 @@ pub(super) fn to_etcd(parsed: &Parsed) -> Result<String, Failure> {
     Ok(format!("{root} {outcome} a data directory of etcd\n"))
 }
 
-/// Returns false if there was nothing to do.
+/// Converts `dir`. Returns false if it already is an etcd data directory.
 fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool, Failure> {
     if !dir.converted_database().exists() {
         let is_own = dir.has_own_database()?;
@@ -54,7 +54,7 @@ fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool
         if !is_own {
             return Err(Failure::error(format!("{} has no database", dir.snap.display())));
         }
-        if !coracle_core::wal::is_on(&**disk)? {
+        if !coracle_core::wal::exists_on(&**disk)? {
             return Err(log_is_missing(dir));
         }
         let files = EtcdFiles::prepare(disk)?;
@@ -69,7 +69,7 @@ fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool
     if is_dry_run {
         return Ok(true);
     }
-    dir.set_own_files_aside()?;
+    dir.quarantine_own_files()?;
     if dir.log_placeholder().exists() {
         fs::remove_file(dir.log_placeholder())?;
     }
@@ -94,27 +94,28 @@ struct EtcdFiles {
 }
 
 impl EtcdFiles {
-    /// Fails if etcd cannot continue with the member on `disk`.
+    /// Encodes the member on `disk` in etcd's format. Fails if etcd could not run that member.
     fn prepare(disk: &Arc<dyn Disk>) -> Result<EtcdFiles, Failure> {
         let backend = Backend::open(disk.clone(), BackendOptions::default())?;
-        let own = MemberIdentity::load(&backend)?.ok_or_else(|| Failure::error(NOT_STARTED))?;
-        let state = recover(disk.clone(), backend, own)?;
-        if state.removed.contains(&own.member_id) {
+        let identity =
+            MemberIdentity::load(&backend)?.ok_or_else(|| Failure::error(NOT_STARTED))?;
+        let state = recover(disk.clone(), backend, identity)?;
+        if state.removed.contains(&identity.member_id) {
             return Err(Failure::error("the member was removed from its cluster"));
         }
         let members = || state.members.iter();
         let voters = members().filter(|member| !member.is_learner).map(|member| member.id);
-        let is_listed = members().any(|member| member.id == own.member_id);
+        let is_listed = members().any(|member| member.id == identity.member_id);
         if BTreeSet::from_iter(voters) != state.voters || !is_listed {
             return Err(Failure::error(UNFINISHED_CHANGE));
         }
-        let raft = EtcdRaft { own, state: &state };
-        let (log, (snapshot_name, snapshot)) = (raft.log()?, raft.snapshot());
+        let raft = EtcdRaftEncoder { identity, state: &state };
+        let (log, (snapshot_name, snapshot)) = (raft.encode_wal()?, raft.encode_snapshot());
         Ok(EtcdFiles { log, snapshot_name, snapshot, database: Export::new(state.view)? })
     }
 
     fn write(self, dir: &DataDir) -> io::Result<()> {
-        dir.claim()?;
+        dir.lock_out_etcd()?;
         write_file(&dir.wal.join(LOG_NAME), |file| file.write_all(&self.log))?;
         write_file(&dir.snap.join(self.snapshot_name), |file| file.write_all(&self.snapshot))?;
         write_file(&dir.converted_database(), |file| write_database(self.database, file))
@@ -124,10 +125,10 @@ impl EtcdFiles {
 fn write_database(mut export: Export, file: &mut File) -> io::Result<()> {
     loop {
         match export.step().map_err(io::Error::other)? {
-            Piece::Measuring => {}
-            Piece::Bytes { bytes, .. } => file.write_all(&bytes)?,
+            ExportStep::Measuring => {}
+            ExportStep::Bytes { bytes, .. } => file.write_all(&bytes)?,
             // Only a saved snapshot ends with a checksum.
-            Piece::Checksum(_) => return Ok(()),
+            ExportStep::Checksum(_) => return Ok(()),
         }
     }
 }

@@ -15,30 +15,30 @@ use rustix::process::{
 };
 
 /// How long killed processes may take to exit, and how often that is checked.
-const KILL_LIMIT: Duration = Duration::from_secs(2);
-const KILL_PAUSE: Duration = Duration::from_millis(2);
+const KILL_TIMEOUT: Duration = Duration::from_secs(2);
+const KILL_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum ProcessScope {
     All,
     /// Leaves out the processes that have detached into another session.
     ExceptDaemons,
 }
 
 /// A command, which leads a process group, and all other descendants of this process.
-pub(super) struct Family {
+pub(super) struct ProcessTree {
     pub(super) leader: Pid,
     /// The leader's exit code, or the negative number of the signal that has killed it.
     code: Option<i32>,
-    /// Once the group is empty, the kernel may reuse its ID.
+    /// Whether the process group still exists. Once it is empty, the kernel may reuse its ID.
     has_group: bool,
     /// Set when a child was suspended for using the terminal from the background.
     pub(super) wants_terminal: bool,
 }
 
-impl Family {
-    pub(super) fn new(leader: Pid) -> Family {
-        Family { leader, code: None, has_group: true, wants_terminal: false }
+impl ProcessTree {
+    pub(super) fn new(leader: Pid) -> ProcessTree {
+        ProcessTree { leader, code: None, has_group: true, wants_terminal: false }
     }
 
     /// Reaps all children that have exited. Returns the leader's code if it is among them.
@@ -54,12 +54,12 @@ impl Family {
         self.code
     }
 
-    pub(super) fn is_running(&mut self, scope: Scope) -> bool {
+    pub(super) fn is_running(&mut self, scope: ProcessScope) -> bool {
         self.reap();
         self.has_group || !descendants(scope).is_empty()
     }
 
-    pub(super) fn signal(&mut self, scope: Scope, signal: Signal) {
+    pub(super) fn signal(&mut self, scope: ProcessScope, signal: Signal) {
         self.reap();
         if self.has_group {
             _ = kill_process_group(self.leader, signal);
@@ -70,12 +70,12 @@ impl Family {
         }
     }
 
-    /// Kills until nothing runs, because a process may fork just before it is killed. The error
-    /// says what has survived.
-    pub(super) async fn kill(&mut self, scope: Scope) -> Result<(), String> {
+    /// Sends `SIGKILL` repeatedly until no process is left, because a process may fork just before
+    /// it is killed. The error names a survivor.
+    pub(super) async fn kill(&mut self, scope: ProcessScope) -> Result<(), String> {
         let started = Instant::now();
         while self.is_running(scope) {
-            if started.elapsed() > KILL_LIMIT {
+            if started.elapsed() > KILL_TIMEOUT {
                 let pid = descendants(scope).first().map_or(self.leader, |process| process.pid);
                 return Err(format!(
                     "process {} has survived SIGKILL; it belongs to another user, or hangs in I/O",
@@ -83,7 +83,7 @@ impl Family {
                 ));
             }
             self.signal(scope, Signal::KILL);
-            tokio::time::sleep(KILL_PAUSE).await;
+            tokio::time::sleep(KILL_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -91,7 +91,7 @@ impl Family {
 
 /// Kills all descendants of this process.
 pub(super) async fn kill_all() -> Result<(), String> {
-    Family { has_group: false, ..Family::new(Pid::INIT) }.kill(Scope::All).await
+    ProcessTree { has_group: false, ..ProcessTree::new(Pid::INIT) }.kill(ProcessScope::All).await
 }
 
 struct Process {
@@ -100,7 +100,7 @@ struct Process {
     session: i32,
 }
 
-fn descendants(scope: Scope) -> Vec<Process> {
+fn descendants(scope: ProcessScope) -> Vec<Process> {
     let mut children: HashMap<i32, Vec<Process>> = HashMap::new();
     for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
@@ -120,11 +120,12 @@ fn descendants(scope: Scope) -> Vec<Process> {
     }
     // SAFETY: the call takes a plain number. rustix rejects the 0 of another PID namespace.
     let session = unsafe { libc::getsid(0) };
-    found.retain(|process| scope == Scope::All || process.session == session);
+    found.retain(|process| scope == ProcessScope::All || process.session == session);
     found
 }
 
-/// Returns the parent's ID and the process. The name, in parentheses, may contain anything.
+/// Parses `/proc/PID/stat` into the parent's ID and the process. The name, in parentheses, may
+/// contain any characters.
 fn parse_stat(pid: i32, stat: &str) -> Option<(i32, Process)> {
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut numbers = fields.split(' ').skip(1).map(|field| field.parse().ok());
@@ -145,9 +146,10 @@ pub(super) fn die_with_parent(command: &mut Command) {
     #[cfg(target_os = "linux")]
     {
         use std::os::unix::process::CommandExt;
-        let ask = || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
+        let set_death_signal =
+            || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
         // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
-        unsafe { command.pre_exec(ask) };
+        unsafe { command.pre_exec(set_death_signal) };
     }
     #[cfg(not(target_os = "linux"))]
     let _ = command;

@@ -12,12 +12,12 @@ use tokio::net::unix::OwnedReadHalf;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::descendants::{self, Family, Scope};
-use super::{Order, Report, forwarded_signals, monotonic_now};
+use super::descendants::{self, ProcessScope, ProcessTree};
+use super::{ControlMessage, ExitReport, forwarded_signals, monotonic_now};
 use crate::ctl::process;
 
-/// How often processes that were told to stop are counted.
-const POLL_PAUSE: Duration = Duration::from_millis(10);
+/// How often to check whether signalled processes have exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the command's children may outlive it, for example to compress its output.
 const LINGER: Duration = Duration::from_secs(10);
 
@@ -26,23 +26,26 @@ pub(in crate::ctl) async fn supervise(command: Vec<String>) -> io::Result<()> {
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
     let (reader, mut writer) = tokio::net::UnixStream::from_std(socket)?.into_split();
-    // A service manager signals every process of a unit. Only those that `ctl` forwards count.
+    // A service manager signals every process of a unit. Ignore those signals, and act only on the
+    // ones that `ctl` forwards.
     drop(forwarded_signals()?);
-    let mut orders = Orders::new(reader);
-    let report = match orders.next().await {
-        Some(Order::Deadline { .. }) if !orders.is_due() => run(&command, &mut orders).await,
-        _ => Ok(Report::Stopped),
+    let mut control = ControlChannel::new(reader);
+    let report = match control.next().await {
+        Some(ControlMessage::Deadline { .. }) if !control.is_past_deadline() => {
+            run(&command, &mut control).await
+        }
+        _ => Ok(ExitReport::Stopped),
     };
-    let report = report.unwrap_or_else(Report::Failed);
+    let report = report.unwrap_or_else(ExitReport::Failed);
     let line = serde_json::to_string(&report)? + "\n";
     // This fails if `ctl` was killed.
     _ = writer.write_all(line.as_bytes()).await;
     Ok(())
 }
 
-/// What `ctl` has ordered so far.
-struct Orders {
-    /// `None` after `ctl` has exited.
+/// Receives the control messages from `ctl`, and tracks the current deadlines.
+struct ControlChannel {
+    /// The incoming messages, or `None` after `ctl` has exited.
     lines: Option<Lines<BufReader<OwnedReadHalf>>>,
     terminate: Duration,
     kill: Duration,
@@ -50,22 +53,28 @@ struct Orders {
     is_interrupted: bool,
 }
 
-impl Orders {
-    fn new(reader: OwnedReadHalf) -> Orders {
+impl ControlChannel {
+    fn new(reader: OwnedReadHalf) -> ControlChannel {
         let lines = Some(BufReader::new(reader).lines());
-        Orders { lines, terminate: Duration::ZERO, kill: Duration::ZERO, is_interrupted: false }
+        ControlChannel {
+            lines,
+            terminate: Duration::ZERO,
+            kill: Duration::ZERO,
+            is_interrupted: false,
+        }
     }
 
-    /// Returns `None` once, when `ctl` has exited; the command must then stop. It is cancel safe.
-    async fn next(&mut self) -> Option<Order> {
+    /// Receives the next message. Returns `None` once, when `ctl` has exited; the command must then
+    /// stop. Cancel safe.
+    async fn next(&mut self) -> Option<ControlMessage> {
         let Some(lines) = &mut self.lines else { return std::future::pending().await };
         let line = lines.next_line().await.ok().flatten();
-        let order = line.and_then(|line| serde_json::from_str(&line).ok());
-        match order {
-            Some(Order::Deadline { terminate, kill }) => {
+        let message = line.and_then(|line| serde_json::from_str(&line).ok());
+        match message {
+            Some(ControlMessage::Deadline { terminate, kill }) => {
                 (self.terminate, self.kill) = (terminate, kill);
             }
-            Some(Order::Signal(number)) => {
+            Some(ControlMessage::Signal(number)) => {
                 self.is_interrupted |= ![libc::SIGUSR1, libc::SIGUSR2].contains(&number);
             }
             None => {
@@ -73,15 +82,15 @@ impl Orders {
                 self.terminate = self.terminate.min(monotonic_now());
             }
         }
-        order
+        message
     }
 
-    fn is_due(&self) -> bool {
+    fn is_past_deadline(&self) -> bool {
         monotonic_now() >= self.terminate
     }
 }
 
-async fn run(command: &[String], orders: &mut Orders) -> Result<Report, String> {
+async fn run(command: &[String], control: &mut ControlChannel) -> Result<ExitReport, String> {
     let failed = |error: io::Error| format!("cannot supervise the command: {error}");
     descendants::adopt_orphans().map_err(failed)?;
     let mut exits = signal(SignalKind::child()).map_err(failed)?;
@@ -92,69 +101,75 @@ async fn run(command: &[String], orders: &mut Orders) -> Result<Report, String> 
     // With `stty tostop`, a warning would otherwise suspend this process.
     // SAFETY: the call takes plain numbers, and nothing else here handles this signal.
     unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
-    let mut family = Family::new(Pid::from_child(&child));
+    let mut tree = ProcessTree::new(Pid::from_child(&child));
     let mut linger_end = None;
     let code = loop {
-        // After a pause of the whole machine, an exit may have happened without the lock.
-        if orders.is_due() {
+        // Check the deadline first: if the whole machine was paused, the command may have exited
+        // after the lock was lost.
+        if control.is_past_deadline() {
             break None;
         }
-        let mut pause = orders.terminate.saturating_sub(monotonic_now());
-        if let Some(code) = family.reap() {
-            if orders.is_interrupted || !family.is_running(Scope::ExceptDaemons) {
+        let mut pause = control.terminate.saturating_sub(monotonic_now());
+        if let Some(code) = tree.reap() {
+            if control.is_interrupted || !tree.is_running(ProcessScope::ExceptDaemons) {
                 break Some(code);
             }
             if monotonic_now() >= *linger_end.get_or_insert(monotonic_now() + LINGER) {
                 warn("stopping the processes that the command has left behind");
                 break Some(code);
             }
-            pause = pause.min(POLL_PAUSE * 10);
+            pause = pause.min(POLL_INTERVAL * 10);
         }
-        if std::mem::take(&mut family.wants_terminal) {
+        if std::mem::take(&mut tree.wants_terminal) {
             warn("the command is suspended, because --stop-on-loss keeps it from the terminal");
         }
         tokio::select! {
             _ = exits.recv() => {}
             () = sleep(pause) => {}
-            order = orders.next() => forward(order, family.leader),
+            message = control.next() => forward(message, tree.leader),
         }
     };
     // What the command leaves behind must not outlive the lock either, apart from daemons that it
     // has started on purpose.
-    let scope = if code.is_some() { Scope::ExceptDaemons } else { Scope::All };
-    Ok(match stop(&mut family, scope, orders).await {
-        Ok(()) => code.map_or(Report::Stopped, Report::Exited),
-        Err(cause) => Report::Survived(cause),
+    let scope = if code.is_some() { ProcessScope::ExceptDaemons } else { ProcessScope::All };
+    Ok(match stop(&mut tree, scope, control).await {
+        Ok(()) => code.map_or(ExitReport::Stopped, ExitReport::Exited),
+        Err(cause) => ExitReport::Survived(cause),
     })
 }
 
-fn forward(order: Option<Order>, group: Pid) {
-    if let Some(Order::Signal(number)) = order
+fn forward(message: Option<ControlMessage>, group: Pid) {
+    if let Some(ControlMessage::Signal(number)) = message
         && let Some(signal) = Signal::from_named_raw(number)
     {
         _ = kill_process_group(group, signal);
-        // A suspended process handles no signal.
+        // A suspended process handles no signal until it is resumed.
         _ = kill_process_group(group, Signal::CONT);
     }
 }
 
-/// Standard error may block, and the deadline must not wait for it. Only the exit does.
+/// Prints a warning from another thread, because standard error may block and must not delay the
+/// deadline. Only process exit waits for it.
 fn warn(text: &'static str) {
     tokio::task::spawn_blocking(move || writeln!(io::stderr(), "Warning: {text}"));
 }
 
 /// Sends `SIGTERM`, and `SIGKILL` to the processes that have not exited in time.
-async fn stop(family: &mut Family, scope: Scope, orders: &mut Orders) -> Result<(), String> {
-    let grace = orders.kill.saturating_sub(orders.terminate);
-    // Later keep-alives do not extend this.
-    let limit = orders.kill.min(monotonic_now().saturating_add(grace));
-    family.signal(scope, Signal::TERM);
-    family.signal(scope, Signal::CONT);
-    while monotonic_now() < limit.min(orders.kill) && family.is_running(scope) {
+async fn stop(
+    tree: &mut ProcessTree,
+    scope: ProcessScope,
+    control: &mut ControlChannel,
+) -> Result<(), String> {
+    let grace = control.kill.saturating_sub(control.terminate);
+    // Later keep-alives do not extend this deadline.
+    let limit = control.kill.min(monotonic_now().saturating_add(grace));
+    tree.signal(scope, Signal::TERM);
+    tree.signal(scope, Signal::CONT);
+    while monotonic_now() < limit.min(control.kill) && tree.is_running(scope) {
         tokio::select! {
-            () = sleep(POLL_PAUSE) => {}
-            order = orders.next() => forward(order, family.leader),
+            () = sleep(POLL_INTERVAL) => {}
+            message = control.next() => forward(message, tree.leader),
         }
     }
-    family.kill(scope).await
+    tree.kill(scope).await
 }

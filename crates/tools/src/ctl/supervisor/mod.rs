@@ -1,8 +1,8 @@
 //! Runs the command of `lock --stop-on-loss` under a deadline.
 //!
-//! `ctl` starts a second copy of itself, the supervisor, which starts the command. The two talk in
-//! lines of JSON over a socket. `ctl` extends the deadline after each keep-alive. The supervisor
-//! needs nothing else from it, so it stops the command in time even if `ctl` is stopped, killed or
+//! `ctl` starts a second copy of itself, the supervisor, which starts the command. The two exchange
+//! JSON lines over a socket. `ctl` extends the deadline after each keep-alive. The supervisor needs
+//! nothing else from it, so it stops the command in time even if `ctl` is stopped, killed or
 //! blocked on its output.
 
 mod descendants;
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use coracle_ctl::environment::{Job, JobDeadline, JobEnd};
+use coracle_ctl::environment::{Job, JobDeadline, JobOutcome};
 use futures_util::StreamExt;
 use futures_util::stream::{self, LocalBoxStream};
 use rustix::process::Signal;
@@ -33,13 +33,14 @@ pub(super) const ARGUMENT: &str = "__supervise-lock-command";
 
 /// The signals that `ctl` forwards. The command has its own process group, so those from a terminal
 /// do not reach it directly.
-const FORWARDED: [Signal; 6] =
+const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 
-/// A message from `ctl`.
+/// A message from `ctl` to the supervisor.
 #[derive(Serialize, Deserialize)]
-enum Order {
-    /// Times of [`monotonic_now`], so that a delayed message does not extend them.
+enum ControlMessage {
+    /// When to send `SIGTERM` and `SIGKILL`. These are absolute times of [`monotonic_now`], so that
+    /// a delayed message does not extend them.
     Deadline {
         terminate: Duration,
         kill: Duration,
@@ -47,9 +48,9 @@ enum Order {
     Signal(i32),
 }
 
-/// The supervisor's only message.
+/// The supervisor's only message to `ctl`: how the command ended.
 #[derive(Serialize, Deserialize)]
-enum Report {
+enum ExitReport {
     Exited(i32),
     Stopped,
     Survived(String),
@@ -61,7 +62,7 @@ pub(super) fn monotonic_now() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
 }
 
-/// Starts the supervisor. `deadline` and its successors are times of [`monotonic_now`].
+/// Starts the supervisor. `deadline` and its later updates are times of [`monotonic_now`].
 pub(super) fn start(
     command: &[String],
     variables: &[(String, String)],
@@ -74,7 +75,7 @@ pub(super) fn start(
     // If the supervisor is killed, its orphans become children of this process.
     descendants::adopt_orphans()?;
     let mut supervisor = Command::new(own_executable()?);
-    // The program's name selects `ctl`. In its own group, it survives a signal to ours.
+    // `argv[0]` selects `ctl`. In its own process group, the supervisor survives a signal to ours.
     supervisor.arg0("etcdctl").arg(ARGUMENT).args(command).envs(variables.iter().cloned());
     let mut supervisor = supervisor.stdin(OwnedFd::from(theirs)).process_group(0).spawn()?;
     let (sender, mut deadlines) = watch::channel(deadline);
@@ -86,13 +87,15 @@ pub(super) fn start(
         }
         _ = supervisor.wait();
         match report {
-            Some(Report::Exited(code)) => JobEnd::Exited(code),
-            Some(Report::Stopped) => JobEnd::Stopped,
-            Some(Report::Survived(cause)) => JobEnd::Survived(cause),
-            Some(Report::Failed(error)) => JobEnd::Failed(error),
+            Some(ExitReport::Exited(code)) => JobOutcome::Exited(code),
+            Some(ExitReport::Stopped) => JobOutcome::Stopped,
+            Some(ExitReport::Survived(cause)) => JobOutcome::Survived(cause),
+            Some(ExitReport::Failed(error)) => JobOutcome::Failed(error),
             None => match descendants::kill_all().await {
-                Ok(()) => JobEnd::Failed("the command was killed with its supervisor".to_owned()),
-                Err(cause) => JobEnd::Survived(cause),
+                Ok(()) => {
+                    JobOutcome::Failed("the command was killed with its supervisor".to_owned())
+                }
+                Err(cause) => JobOutcome::Survived(cause),
             },
         }
     };
@@ -100,35 +103,35 @@ pub(super) fn start(
     Ok(Job { set_deadline: Box::new(set_deadline), end: Box::pin(end) })
 }
 
-/// Sends orders until the report arrives. Returns `None` if the supervisor has died.
+/// Sends control messages until the exit report arrives. Returns `None` if the supervisor has died.
 async fn exchange(
     socket: tokio::net::UnixStream,
     mut deadlines: watch::Receiver<JobDeadline>,
     mut signals: LocalBoxStream<'static, Signal>,
-) -> Option<Report> {
+) -> Option<ExitReport> {
     let (reader, mut writer) = socket.into_split();
     let mut reports = BufReader::new(reader).lines();
     loop {
-        let order = tokio::select! {
+        let message = tokio::select! {
             biased;
             line = reports.next_line() => return serde_json::from_str(&line.ok()??).ok(),
             Ok(()) = deadlines.changed() => {
                 let JobDeadline { terminate, kill } = *deadlines.borrow_and_update();
-                Order::Deadline { terminate, kill }
+                ControlMessage::Deadline { terminate, kill }
             }
-            Some(signal) = signals.next() => Order::Signal(signal.as_raw()),
+            Some(signal) = signals.next() => ControlMessage::Signal(signal.as_raw()),
         };
-        let line = serde_json::to_string(&order).ok()? + "\n";
+        let line = serde_json::to_string(&message).ok()? + "\n";
         // If the supervisor has exited, the next read gets its report.
         _ = writer.write_all(line.as_bytes()).await;
     }
 }
 
-/// Catches the signals of [`FORWARDED`]. One that is ignored, as under `nohup`, stays ignored, so
-/// that the command inherits that.
+/// Catches the signals of [`FORWARDED_SIGNALS`]. One that is ignored, as under `nohup`, stays
+/// ignored, so that the command inherits that.
 fn forwarded_signals() -> io::Result<LocalBoxStream<'static, Signal>> {
     let mut streams = Vec::new();
-    for number in FORWARDED.into_iter().filter(|number| !is_ignored(*number)) {
+    for number in FORWARDED_SIGNALS.into_iter().filter(|number| !is_ignored(*number)) {
         let mut received = signal(SignalKind::from_raw(number.as_raw()))?;
         let next = move |context: &mut std::task::Context<'_>| received.poll_recv(context);
         streams.push(stream::poll_fn(next).map(move |()| number).boxed_local());
@@ -145,7 +148,8 @@ fn is_ignored(signal: Signal) -> bool {
     }
 }
 
-/// This program's file. On Linux it is found even if an upgrade has replaced it during the wait.
+/// The path of this executable. On Linux, it works even if an upgrade replaced the file while
+/// waiting for the lock.
 fn own_executable() -> io::Result<PathBuf> {
     let link = PathBuf::from("/proc/self/exe");
     if link.exists() { Ok(link) } else { std::env::current_exe() }

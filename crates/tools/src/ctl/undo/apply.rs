@@ -1,4 +1,5 @@
-//! Applies a saved plan, with several keys in each transaction, and then looks at the keys again.
+//! Applies a saved plan, with several keys per transaction, and then rereads the keys to verify
+//! them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,54 +14,56 @@ use coracle_api::etcdserverpb::response_op::Response;
 use coracle_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, TxnResponse};
 use coracle_api::go::quote;
 use coracle_api::mvccpb::KeyValue;
-use coracle_api::undo::{LEASE_ENDED, Outcome, Step};
+use coracle_api::undo::{LEASE_EXPIRED, Outcome, Step};
 
-use super::Session;
-use super::kubernetes::Metadata;
-use super::order::{Entry, batches};
-use super::plan::{PlanReader, PlanWriter, begun, has_skipped_lines};
+use super::UndoSession;
+use super::kubernetes::ObjectMeta;
+use super::order::{PlanEntry, batches};
+use super::plan::{PlanReader, PlanWriter, has_skipped_lines, started_marker};
 use crate::utl::backup::Progress;
 
-/// The time that other programs get to react before the keys are read again. Kubernetes' garbage
-/// collector first asks its API server for each owner.
-const REACTION: Duration = Duration::from_secs(1);
-const KUBERNETES_REACTION: Duration = Duration::from_secs(3);
+/// How long other programs get to react before the keys are rechecked. Kubernetes' garbage
+/// collector first queries its API server for each owner.
+const REACTION_DELAY: Duration = Duration::from_secs(1);
+const KUBERNETES_REACTION_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
-struct Tally {
-    /// Keys that this run has written, and that were still back at the second look.
-    done: u64,
-    already: u64,
+struct UndoCounts {
+    /// Keys that this run wrote, and that were still restored at the recheck.
+    restored: u64,
+    already_restored: u64,
     /// Keys that were written or deleted after the preview.
     newer: u64,
-    lease_ended: u64,
+    lease_expired: u64,
     denied: u64,
     too_large: u64,
-    /// Keys that another program has deleted, or created, again.
-    reverted: u64,
-    /// Keys that had another value at the second look.
+    /// Keys that another program deleted or created again after the undo.
+    counteracted: u64,
+    /// Keys that had a different value at the recheck.
     written_again: u64,
-    /// Keys that were gone at the second look, perhaps with their leases.
+    /// Keys that were gone at the recheck, perhaps because their leases expired.
     expired: u64,
-    /// The offsets of the steps whose keys are not back at the end.
-    left: Vec<u64>,
+    /// The plan offsets of the steps whose keys are not restored at the end.
+    remaining_offsets: Vec<u64>,
 }
 
-impl Tally {
-    /// Counts each key of the plan once.
+impl UndoCounts {
+    /// Formats a summary that counts each key of the plan once.
     fn summary(&self) -> String {
-        let Tally { done, already, .. } = self;
-        let skipped = self.newer + self.lease_ended + self.denied + self.too_large;
-        let again = match self.reverted + self.written_again + self.expired {
+        let UndoCounts { restored, already_restored, .. } = self;
+        let skipped = self.newer + self.lease_expired + self.denied + self.too_large;
+        let again = match self.counteracted + self.written_again + self.expired {
             0 => String::new(),
             count => format!(", changed again: {count}"),
         };
-        format!("Keys reverted: {done}, already reverted: {already}, skipped: {skipped}{again}.")
+        format!(
+            "Keys reverted: {restored}, already reverted: {already_restored}, skipped: {skipped}{again}."
+        )
     }
 
-    /// Fails if the plan must stay for another attempt.
+    /// Fails if the plan must be kept for a retry.
     fn check_finished(&self, may_skip_newer: bool) -> Result<()> {
-        let Tally { newer, denied, too_large, reverted, .. } = *self;
+        let UndoCounts { newer, denied, too_large, counteracted, .. } = *self;
         ensure!(
             denied == 0,
             "the undo is unfinished (keys denied: {denied}); retry as a user with more permissions"
@@ -71,8 +74,8 @@ impl Tally {
              delete their lines from the plan, then retry"
         );
         ensure!(
-            reverted == 0,
-            "another program has reverted part of the undo (keys: {reverted}); stop that program, \
+            counteracted == 0,
+            "another program has reverted part of the undo (keys: {counteracted}); stop that program, \
              for example the Kubernetes controller manager, and rerun this command"
         );
         ensure!(
@@ -86,34 +89,34 @@ impl Tally {
 }
 
 /// What a step's transaction has done.
-enum Applied {
+enum StepResult {
     Written,
-    AlreadyBack,
+    AlreadyRestored,
     Skipped,
 }
 
-/// What a second look at a key shows.
-enum Afterwards {
-    Back,
-    /// It is gone, perhaps with its lease.
+/// The state of a key when it is reread after the undo.
+enum RecheckResult {
+    Restored,
+    /// The key is gone, perhaps because its lease expired.
     Expired,
-    /// It has another value, which may be a good write.
-    Written,
-    Reverted,
+    /// The key has a different value, which may be a legitimate write.
+    Overwritten,
+    Counteracted,
 }
 
 /// The result of reading a whole plan once.
 #[derive(Default)]
-struct Survey {
-    entries: Vec<Entry>,
+struct PlanIndex {
+    entries: Vec<PlanEntry>,
     last_key: Option<Bytes>,
 }
 
-impl Survey {
-    fn of(plan: &mut PlanReader) -> Result<Survey> {
-        let mut survey = Survey::default();
+impl PlanIndex {
+    fn build(plan: &mut PlanReader) -> Result<PlanIndex> {
+        let mut survey = PlanIndex::default();
         while let (offset, Some(planned)) = (plan.offset()?, plan.next()?) {
-            survey.entries.push(Entry::new(offset, &planned));
+            survey.entries.push(PlanEntry::new(offset, &planned));
             survey.last_key = Some(planned.step.key);
         }
         Ok(survey)
@@ -124,52 +127,52 @@ impl Survey {
 /// plans with it, because it needs no cluster.
 pub fn planned_transactions(path: &Path) -> Result<Vec<Vec<Step>>> {
     let mut plan = PlanReader::open(path)?;
-    let entries = Survey::of(&mut plan)?.entries;
+    let entries = PlanIndex::build(&mut plan)?.entries;
     batches(&entries).iter().map(|batch| read(&mut plan, batch)).collect()
 }
 
-impl Session<'_> {
+impl UndoSession<'_> {
     pub(super) async fn apply(&self) -> Result<()> {
-        // The first pass finds damage before anything is written.
+        // The first pass detects a corrupt plan before anything is written.
         let mut plan = PlanReader::open(self.plan)?;
-        let Survey { entries, last_key } = Survey::of(&mut plan)?;
+        let PlanIndex { entries, last_key } = PlanIndex::build(&mut plan)?;
         let Some(key) = last_key else {
             self.print("The plan has nothing left to do.");
-            return self.remove_begun();
+            return self.remove_started_marker();
         };
-        let asked =
+        let request =
             self.undo.client.range(RangeRequest { key, count_only: true, ..<_>::default() });
-        let header = self.ask(asked).await?.header.unwrap_or_default();
-        let made = plan.made;
-        let is_same = header.cluster_id == made.cluster_id && header.revision >= made.revision;
+        let header = self.with_timeout(request).await?.header.unwrap_or_default();
+        let origin = plan.origin;
+        let is_same = header.cluster_id == origin.cluster_id && header.revision >= origin.revision;
         ensure!(is_same, "the plan was made for another cluster; check --endpoints");
         // After an earlier attempt, a newer write may be a program's reaction to that attempt.
-        let is_repetition = begun(self.plan).exists() || has_skipped_lines(self.plan);
-        fs::write(begun(self.plan), "").context("cannot write to the plan's directory")?;
+        let is_retry = started_marker(self.plan).exists() || has_skipped_lines(self.plan);
+        fs::write(started_marker(self.plan), "").context("cannot write to the plan's directory")?;
         let applied = self.apply_all(&mut plan, &entries).await;
-        let mut tally = applied.context("the undo is unfinished; rerun this command")?;
-        self.print(&tally.summary());
-        tally.check_finished(!is_repetition && !self.overwrites())?;
-        tally.left.sort_unstable();
-        let kept = self.finish(&mut plan, &tally.left);
+        let mut counts = applied.context("the undo is unfinished; rerun this command")?;
+        self.print(&counts.summary());
+        counts.check_finished(!is_retry && !self.overwrites())?;
+        counts.remaining_offsets.sort_unstable();
+        let kept = self.finish(&mut plan, &counts.remaining_offsets);
         if let Some(path) = kept.context("cannot finish the plan; it keeps its values")? {
             let path = path.display();
             self.print(&format!("The values of the keys that were not reverted are in {path}."));
-            if tally.newer + tally.written_again > 0 {
+            if counts.newer + counts.written_again > 0 {
                 self.print(&format!(
                     "To write them, run `undo --apply --overwrite --plan={path}`."
                 ));
             }
         }
-        self.remove_begun()
+        self.remove_started_marker()
     }
 
     fn overwrites(&self) -> bool {
-        self.undo.parsed.is_on("overwrite")
+        self.undo.parsed.is_enabled("overwrite")
     }
 
-    fn remove_begun(&self) -> Result<()> {
-        let begun = begun(self.plan);
+    fn remove_started_marker(&self) -> Result<()> {
+        let begun = started_marker(self.plan);
         if begun.exists() {
             fs::remove_file(begun)?;
         }
@@ -177,12 +180,12 @@ impl Session<'_> {
     }
 
     /// Empties the plan, which would otherwise bring back a key that is deleted again later.
-    /// Returns the file that keeps the steps at the offsets `left`, if there are any.
+    /// Returns the file that keeps the steps at the offsets `remaining_offsets`, if there are any.
     fn finish(&self, plan: &mut PlanReader, left: &[u64]) -> Result<Option<PathBuf>> {
-        let mut rest = PlanWriter::create(self.plan, &plan.made)?;
+        let mut rest = PlanWriter::create(self.plan, &plan.origin)?;
         left.iter().try_for_each(|offset| rest.push(&plan.read_at(*offset)?))?;
         if has_skipped_lines(self.plan) {
-            if rest.keep_struck_lines()? == 0 && left.is_empty() {
+            if rest.keep_commented_out_steps()? == 0 && left.is_empty() {
                 fs::remove_file(self.plan)?;
                 return Ok(None);
             }
@@ -190,12 +193,12 @@ impl Session<'_> {
             return Ok(Some(self.plan.to_owned()));
         }
         let kept = if left.is_empty() { None } else { Some(rest.save_as_skipped()?) };
-        PlanWriter::create(self.plan, &plan.made)?.save()?;
+        PlanWriter::create(self.plan, &plan.origin)?.save()?;
         Ok(kept)
     }
 
-    async fn apply_all(&self, plan: &mut PlanReader, entries: &[Entry]) -> Result<Tally> {
-        let mut tally = Tally::default();
+    async fn apply_all(&self, plan: &mut PlanReader, entries: &[PlanEntry]) -> Result<UndoCounts> {
+        let mut counts = UndoCounts::default();
         let mut progress = Progress::new();
         let mut batches = batches(entries);
         let mut count = 0;
@@ -206,48 +209,54 @@ impl Session<'_> {
             if self.overwrites() {
                 self.accept_newer_writes(&mut steps).await?;
             }
-            let applied = self.apply_batch(&steps, &mut tally).await?;
+            let applied = self.apply_batch(&steps, &mut counts).await?;
             for (offset, applied) in std::mem::take(batch).into_iter().zip(applied) {
                 match applied {
-                    Applied::Written => {
+                    StepResult::Written => {
                         written.insert(offset);
                         batch.push(offset);
                     }
-                    Applied::AlreadyBack => batch.push(offset),
-                    Applied::Skipped => tally.left.push(offset),
+                    StepResult::AlreadyRestored => batch.push(offset),
+                    StepResult::Skipped => counts.remaining_offsets.push(offset),
                 }
             }
             progress.report(|| format!("{count} of {} keys", entries.len()))?;
         }
         if !written.is_empty() {
-            let has_objects = entries.iter().any(Entry::is_object);
-            tokio::time::sleep(if has_objects { KUBERNETES_REACTION } else { REACTION }).await;
+            let has_objects = entries.iter().any(PlanEntry::is_object);
+            tokio::time::sleep(if has_objects {
+                KUBERNETES_REACTION_DELAY
+            } else {
+                REACTION_DELAY
+            })
+            .await;
         }
         progress = Progress::new();
         for batch in batches.iter().filter(|batch| !batch.is_empty()) {
             let steps = read(plan, batch)?;
             let found = self.read_keys(&steps).await?;
             for ((step, now), offset) in steps.iter().zip(found).zip(batch) {
-                match self.look_again(step, now) {
-                    Afterwards::Back if written.contains(offset) => tally.done += 1,
-                    Afterwards::Back => tally.already += 1,
-                    Afterwards::Expired => {
-                        tally.left.push(*offset);
-                        tally.expired += 1;
+                match self.recheck(step, now) {
+                    RecheckResult::Restored if written.contains(offset) => counts.restored += 1,
+                    RecheckResult::Restored => counts.already_restored += 1,
+                    RecheckResult::Expired => {
+                        counts.remaining_offsets.push(*offset);
+                        counts.expired += 1;
                     }
-                    Afterwards::Written => {
-                        tally.left.push(*offset);
-                        tally.written_again += 1;
+                    RecheckResult::Overwritten => {
+                        counts.remaining_offsets.push(*offset);
+                        counts.written_again += 1;
                     }
-                    Afterwards::Reverted => tally.reverted += 1,
+                    RecheckResult::Counteracted => counts.counteracted += 1,
                 }
             }
             progress.report(|| "reading the keys again".to_owned())?;
         }
-        Ok(tally)
+        Ok(counts)
     }
 
-    /// Makes each step expect its key as it is now, unless the key is already back.
+    /// Updates each step to expect its key's current `mod_revision`, unless the key is already
+    /// restored.
     async fn accept_newer_writes(&self, steps: &mut [Step]) -> Result<()> {
         let found = self.read_keys(steps).await?;
         for (step, now) in steps.iter_mut().zip(found) {
@@ -261,12 +270,14 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// The responses to `txns` from one transaction, or none after any error. Each is then tried
-    /// alone: one key may lack its lease, or the member's limits may be low.
-    async fn together(&self, txns: impl Iterator<Item = TxnRequest>) -> Vec<TxnResponse> {
+    /// Sends `txns` nested in one transaction, and returns their responses, or none after any
+    /// error. The caller then retries each one separately: one key may lack its lease, or the
+    /// member's limits may be low.
+    async fn send_batched(&self, txns: impl Iterator<Item = TxnRequest>) -> Vec<TxnResponse> {
         let nested = txns.map(|txn| RequestOp { request: Some(Request::RequestTxn(txn)) });
         let outer = TxnRequest { success: nested.collect(), ..TxnRequest::default() };
-        let responses = self.ask(self.undo.client.txn(outer)).await.unwrap_or_default().responses;
+        let responses =
+            self.with_timeout(self.undo.client.txn(outer)).await.unwrap_or_default().responses;
         let inner = responses.into_iter().map_while(|it| match it.response {
             Some(Response::ResponseTxn(response)) => Some(response),
             _ => None,
@@ -274,34 +285,39 @@ impl Session<'_> {
         inner.collect()
     }
 
-    /// Counts and names the keys that it skips. The others are counted at the second look.
-    async fn apply_batch(&self, steps: &[Step], tally: &mut Tally) -> Result<Vec<Applied>> {
-        let mut responses = self.together(steps.iter().map(Step::txn)).await.into_iter();
+    /// Applies `steps`, and counts and prints the skipped keys. The other keys are counted at the
+    /// recheck.
+    async fn apply_batch(
+        &self,
+        steps: &[Step],
+        counts: &mut UndoCounts,
+    ) -> Result<Vec<StepResult>> {
+        let mut responses = self.send_batched(steps.iter().map(Step::txn)).await.into_iter();
         let mut applied = Vec::new();
         for step in steps {
             let response = match responses.next() {
                 Some(response) => Ok(response),
-                None => self.ask(self.undo.client.txn(step.txn())).await,
+                None => self.with_timeout(self.undo.client.txn(step.txn())).await,
             };
             let skip = |count: &mut u64, reason: &str| {
                 *count += 1;
                 self.print(&format!("skip   {}: {reason}", quote(&step.key)));
-                Applied::Skipped
+                StepResult::Skipped
             };
             applied.push(match response.map(|response| step.outcome(&response)) {
-                Ok(Outcome::Done) => Applied::Written,
-                Ok(Outcome::AlreadyDone) => Applied::AlreadyBack,
-                Ok(Outcome::WrittenMeanwhile) => {
-                    skip(&mut tally.newer, "it was written after the preview")
+                Ok(Outcome::Done) => StepResult::Written,
+                Ok(Outcome::AlreadyDone) => StepResult::AlreadyRestored,
+                Ok(Outcome::Conflict) => {
+                    skip(&mut counts.newer, "it was written after the preview")
                 }
                 Err(error) if error.is(Error::LeaseNotFound) => {
-                    skip(&mut tally.lease_ended, LEASE_ENDED)
+                    skip(&mut counts.lease_expired, LEASE_EXPIRED)
                 }
                 Err(error) if error.is_too_large() => {
-                    skip(&mut tally.too_large, "it needs a higher --max-request-bytes")
+                    skip(&mut counts.too_large, "it needs a higher --max-request-bytes")
                 }
                 Err(error) if error.is(Error::PermissionDenied) => skip(
-                    &mut tally.denied,
+                    &mut counts.denied,
                     "you lack permission to write it or another key on its lease",
                 ),
                 Err(error) => return Err(error).with_context(|| quote(&step.key)),
@@ -310,54 +326,54 @@ impl Session<'_> {
         Ok(applied)
     }
 
-    /// The key of each step as it is now.
+    /// Reads the current state of each step's key.
     async fn read_keys(&self, steps: &[Step]) -> Result<Vec<Option<KeyValue>>> {
-        let look = |step: &Step| {
+        let read_txn = |step: &Step| {
             let keys_only = step.value.is_none();
             let range = RangeRequest { key: step.key.clone(), keys_only, ..<_>::default() };
             let success = vec![RequestOp { request: Some(Request::RequestRange(range)) }];
             TxnRequest { success, ..TxnRequest::default() }
         };
-        let mut responses = self.together(steps.iter().map(look)).await.into_iter();
+        let mut responses = self.send_batched(steps.iter().map(read_txn)).await.into_iter();
         let mut keys = Vec::new();
         for step in steps {
             keys.push(found(match responses.next() {
                 Some(response) => response,
-                None => self.ask(self.undo.client.txn(look(step))).await?,
+                None => self.with_timeout(self.undo.client.txn(read_txn(step))).await?,
             }));
         }
         Ok(keys)
     }
 
-    /// Names the key if it is no longer back.
-    fn look_again(&self, step: &Step, now: Option<KeyValue>) -> Afterwards {
-        let is_dying = |object: Option<Metadata>| object.is_some_and(|it| it.is_being_deleted());
+    /// Classifies a key's state after the undo, and prints the key if it is no longer restored.
+    fn recheck(&self, step: &Step, now: Option<KeyValue>) -> RecheckResult {
+        let is_dying = |object: Option<ObjectMeta>| object.is_some_and(|it| it.is_being_deleted());
         let what = match (&step.value, now) {
             (None, Some(_)) => "it was recreated after the undo",
             (Some(_), None) if step.lease != 0 => {
                 self.print(&format!("gone   {}: its lease may have expired", quote(&step.key)));
-                return Afterwards::Expired;
+                return RecheckResult::Expired;
             }
             (Some(_), None) => "it was deleted again after the undo",
             (Some(_), Some(now))
-                if is_dying(Metadata::of(&now.value)) && !is_dying(object(step)) =>
+                if is_dying(ObjectMeta::from_value(&now.value)) && !is_dying(object(step)) =>
             {
                 "Kubernetes is deleting it again"
             }
             (Some(value), Some(now)) if now.value != value => {
                 self.print(&format!("newer  {}: it was written after the undo", quote(&step.key)));
-                return Afterwards::Written;
+                return RecheckResult::Overwritten;
             }
-            _ => return Afterwards::Back,
+            _ => return RecheckResult::Restored,
         };
         let word = if step.value.is_some() { "gone" } else { "again" };
         self.print(&format!("{word:6} {}: {what}", quote(&step.key)));
-        Afterwards::Reverted
+        RecheckResult::Counteracted
     }
 }
 
-fn object(step: &Step) -> Option<Metadata> {
-    step.value.as_ref().and_then(Metadata::of)
+fn object(step: &Step) -> Option<ObjectMeta> {
+    step.value.as_ref().and_then(ObjectMeta::from_value)
 }
 
 fn read(plan: &mut PlanReader, offsets: &[u64]) -> Result<Vec<Step>> {
@@ -377,9 +393,16 @@ mod tests {
 
     #[test]
     fn the_summary_counts_every_key_once() {
-        let skipped = Tally { newer: 1, lease_ended: 2, denied: 4, too_large: 8, ..<_>::default() };
+        let skipped =
+            UndoCounts { newer: 1, lease_expired: 2, denied: 4, too_large: 8, ..<_>::default() };
         assert_eq!(skipped.summary(), "Keys reverted: 0, already reverted: 0, skipped: 15.");
-        let lost = Tally { done: 3, reverted: 1, written_again: 2, expired: 4, ..<_>::default() };
+        let lost = UndoCounts {
+            restored: 3,
+            counteracted: 1,
+            written_again: 2,
+            expired: 4,
+            ..<_>::default()
+        };
         assert_eq!(
             lost.summary(),
             "Keys reverted: 3, already reverted: 0, skipped: 0, changed again: 7."

@@ -1,4 +1,4 @@
-//! Reads from a value which object of Kubernetes it is, and which objects own it.
+//! Extracts a Kubernetes object's UID and owner references from a stored value.
 
 use bytes::Bytes;
 use prost::Message;
@@ -16,30 +16,31 @@ struct Envelope {
 #[derive(Message, Deserialize)]
 struct Object {
     #[prost(message, optional, tag = "1")]
-    metadata: Option<Metadata>,
+    metadata: Option<ObjectMeta>,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Metadata {
+pub(super) struct ObjectMeta {
     #[prost(string, tag = "5")]
     pub(super) uid: String,
     /// Present while the object waits for its finalizers.
     #[prost(int64, optional, tag = "10")]
     deletion_grace_period_seconds: Option<i64>,
     #[prost(message, repeated, tag = "13")]
-    pub(super) owner_references: Vec<Owner>,
+    pub(super) owner_references: Vec<OwnerReference>,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-pub(super) struct Owner {
+pub(super) struct OwnerReference {
     #[prost(string, tag = "4")]
     pub(super) uid: String,
 }
 
-impl Metadata {
-    /// `None` for any other value, and for an object that the API server has encrypted.
-    pub(super) fn of(value: &Bytes) -> Option<Metadata> {
+impl ObjectMeta {
+    /// Parses a Kubernetes object's metadata. Returns `None` for other values, and for objects that
+    /// the API server has encrypted.
+    pub(super) fn from_value(value: &Bytes) -> Option<ObjectMeta> {
         let object = if value.starts_with(MAGIC) {
             Object::decode(Envelope::decode(value.slice(MAGIC.len()..)).ok()?.raw).ok()?
         } else {

@@ -1,7 +1,8 @@
 //! `coracle ctl undo`: saves a plan, and applies it with a second command.
 //!
-//! The plan has each key's `mod_revision` at the preview. A new plan after an interruption would
-//! take the writes of that pause for a part of the accident, so the saved one is applied again.
+//! The plan has each key's `mod_revision` at the time of the preview. After an interruption, a new
+//! plan would mistake the writes made in the meantime for part of the accident, so the saved plan
+//! is applied again.
 
 mod apply;
 mod kubernetes;
@@ -14,29 +15,34 @@ use std::path::Path;
 use anyhow::Result;
 use coracle_core::error::Code;
 use coracle_ctl::client::{Reply, RpcError};
-use coracle_ctl::environment::{Environment, Undo};
+use coracle_ctl::environment::{Environment, UndoArgs};
 
 pub use self::apply::planned_transactions;
 pub(super) use self::plan::discard;
 use crate::client::rpc_error;
 
-struct Session<'a> {
+struct UndoSession<'a> {
     environment: &'a dyn Environment,
-    undo: Undo<'a>,
+    undo: UndoArgs<'a>,
     plan: &'a Path,
 }
 
-pub(super) async fn run(environment: &dyn Environment, undo: Undo<'_>) -> Result<()> {
-    let session = Session { environment, plan: Path::new(undo.parsed.text("plan")), undo };
-    if session.undo.parsed.is_on("apply") { session.apply().await } else { session.preview().await }
+pub(super) async fn run(environment: &dyn Environment, undo: UndoArgs<'_>) -> Result<()> {
+    let session = UndoSession { environment, plan: Path::new(undo.parsed.text("plan")), undo };
+    if session.undo.parsed.is_enabled("apply") {
+        session.apply().await
+    } else {
+        session.preview().await
+    }
 }
 
-impl Session<'_> {
-    /// `--command-timeout` limits each request.
-    async fn ask<T>(&self, reply: Reply<'_, T>) -> Result<T, RpcError> {
-        let answer =
+impl UndoSession<'_> {
+    /// Awaits a reply for at most `--command-timeout`.
+    async fn with_timeout<T>(&self, reply: Reply<'_, T>) -> Result<T, RpcError> {
+        let response =
             tokio::time::timeout(self.undo.parsed.duration("command-timeout"), reply).await;
-        answer.map_err(|_| rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into()))?
+        response
+            .map_err(|_| rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into()))?
     }
 
     fn print(&self, line: &str) {

@@ -1,10 +1,10 @@
-//! Decides in which order, and in which transactions, the steps of a plan are carried out.
+//! Decides in which order, and in which transactions, the steps of a plan are applied.
 //!
-//! Programs watch the keys while they come back. Kubernetes deletes an object whose owner is
-//! missing, and an owner's controller replaces what it misses by new, empty objects. So the order
-//! is:
+//! Programs watch the keys while they are restored. Kubernetes deletes an object whose owner is
+//! missing, and an owner's controller replaces missing dependents with new, empty objects. So the
+//! order is:
 //!
-//! 1. keys that neither own nor are owned, as they were once created;
+//! 1. keys that neither own nor are owned, in their original creation order;
 //! 2. each *family* of owners and dependents, in one transaction if it fits, the owners first;
 //! 3. the deletions.
 
@@ -12,33 +12,33 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-use super::kubernetes::Metadata;
-use super::plan::Planned;
+use super::kubernetes::ObjectMeta;
+use super::plan::PlannedStep;
 
-/// These are well within a member's default limits for a transaction.
+/// Limits of one batch, well within a member's default limits for a transaction.
 const BATCH_KEYS: usize = 100;
 const BATCH_BYTES: usize = 256 << 10;
 const FAMILY_BYTES: usize = 1 << 20;
 /// Longer chains of owners, and cycles, are not ordered beyond this depth.
-const DEPTH: usize = 16;
+const OWNER_DEPTH_MAX: usize = 16;
 
-/// What the order needs to know of a step. The value stays in the file.
-pub(super) struct Entry {
+/// The data needed to order a step. The value stays in the plan file.
+pub(super) struct PlanEntry {
     offset: u64,
     bytes: usize,
     created: i64,
     is_deletion: bool,
-    object: Option<Box<Metadata>>,
+    object: Option<Box<ObjectMeta>>,
 }
 
-impl Entry {
-    pub(super) fn new(offset: u64, Planned { step, created }: &Planned) -> Entry {
-        Entry {
+impl PlanEntry {
+    pub(super) fn new(offset: u64, PlannedStep { step, created }: &PlannedStep) -> PlanEntry {
+        PlanEntry {
             offset,
             bytes: step.txn().encoded_len(),
             created: *created,
             is_deletion: step.value.is_none(),
-            object: step.value.as_ref().and_then(Metadata::of).map(Box::new),
+            object: step.value.as_ref().and_then(ObjectMeta::from_value).map(Box::new),
         }
     }
 
@@ -47,72 +47,73 @@ impl Entry {
     }
 }
 
-/// Both are places in the list of entries.
+/// An ownership relation, as indexes into the list of entries.
 #[derive(Clone, Copy)]
-struct Link {
+struct OwnerLink {
     owner: usize,
     dependent: usize,
 }
 
-fn links(entries: &[Entry]) -> Vec<Link> {
+fn links(entries: &[PlanEntry]) -> Vec<OwnerLink> {
     let objects =
         || entries.iter().enumerate().filter_map(|(at, it)| Some((at, it.object.as_ref()?)));
-    let places = BTreeMap::from_iter(objects().map(|(at, object)| (&object.uid, at)));
+    let indexes = BTreeMap::from_iter(objects().map(|(at, object)| (&object.uid, at)));
     let mut links = Vec::new();
     for (dependent, object) in objects() {
-        let owners = object.owner_references.iter().filter_map(|owner| places.get(&owner.uid));
-        links.extend(owners.map(|&owner| Link { owner, dependent }));
+        let owners = object.owner_references.iter().filter_map(|owner| indexes.get(&owner.uid));
+        links.extend(owners.map(|&owner| OwnerLink { owner, dependent }));
     }
     links
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    Alone,
+    Standalone,
     Family,
     Deletion,
 }
 
-/// Entries are sorted by this.
+/// The key by which entries are sorted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct SortKey {
     stage: Stage,
-    /// The `create_revision` and the place of the family's oldest key.
+    /// The `create_revision` and the entry index of the family's oldest key.
     family: (i64, usize),
     /// The number of owners above the key.
     depth: usize,
     created: i64,
-    place: usize,
+    index: usize,
 }
 
-fn ranks(entries: &[Entry]) -> Vec<Rank> {
-    let mut ranks = Vec::from_iter(entries.iter().enumerate().map(|(place, entry)| Rank {
-        stage: if entry.is_deletion { Stage::Deletion } else { Stage::Alone },
-        family: (entry.created, place),
+fn sort_keys(entries: &[PlanEntry]) -> Vec<SortKey> {
+    let mut sort_keys = Vec::from_iter(entries.iter().enumerate().map(|(index, entry)| SortKey {
+        stage: if entry.is_deletion { Stage::Deletion } else { Stage::Standalone },
+        family: (entry.created, index),
         depth: 0,
         created: entry.created,
-        place,
+        index,
     }));
     let links = links(entries);
-    for _ in 0..DEPTH {
-        for &Link { owner, dependent } in &links {
-            let family = ranks[owner].family.min(ranks[dependent].family);
-            for place in [owner, dependent] {
-                ranks[place] = Rank { stage: Stage::Family, family, ..ranks[place] };
+    for _ in 0..OWNER_DEPTH_MAX {
+        for &OwnerLink { owner, dependent } in &links {
+            let family = sort_keys[owner].family.min(sort_keys[dependent].family);
+            for index in [owner, dependent] {
+                sort_keys[index] = SortKey { stage: Stage::Family, family, ..sort_keys[index] };
             }
-            ranks[dependent].depth = ranks[dependent].depth.max(ranks[owner].depth + 1).min(DEPTH);
+            sort_keys[dependent].depth =
+                sort_keys[dependent].depth.max(sort_keys[owner].depth + 1).min(OWNER_DEPTH_MAX);
         }
     }
-    ranks.sort_unstable();
-    ranks
+    sort_keys.sort_unstable();
+    sort_keys
 }
 
-/// The offsets of the steps of each transaction.
-pub(super) fn batches(entries: &[Entry]) -> Vec<Vec<u64>> {
+/// Groups the steps into transactions, and returns the plan offsets of each one's steps.
+pub(super) fn batches(entries: &[PlanEntry]) -> Vec<Vec<u64>> {
     let mut batches = Vec::<Vec<u64>>::new();
     let mut bytes = 0;
-    for family in ranks(entries).chunk_by(|one, next| one.family == next.family) {
-        let members = || family.iter().map(|rank| &entries[rank.place]);
+    for family in sort_keys(entries).chunk_by(|one, next| one.family == next.family) {
+        let members = || family.iter().map(|rank| &entries[rank.index]);
         let mut fits = batches.last().is_some_and(|last| last.len() + family.len() <= BATCH_KEYS)
             && bytes + members().map(|entry| entry.bytes).sum::<usize>() <= BATCH_BYTES;
         for entry in members() {
@@ -140,17 +141,17 @@ mod tests {
     use super::*;
 
     /// An object whose UID and offset are its `create_revision`.
-    fn object(created: u64, owners: &[u64], padding: usize) -> Entry {
+    fn object(created: u64, owners: &[u64], padding: usize) -> PlanEntry {
         let owners = Vec::from_iter(owners.iter().map(|it| json!({ "uid": it.to_string() })));
         let metadata = json!({ "uid": created.to_string(), "ownerReferences": owners });
         let value = json!({ "metadata": metadata, "data": "x".repeat(padding) }).to_string();
         let step = Step { key: "k".into(), value: Some(value.into()), ..Step::default() };
-        Entry::new(created, &Planned { step, created: created as i64 })
+        PlanEntry::new(created, &PlannedStep { step, created: created as i64 })
     }
 
     #[test]
     fn owners_come_before_what_they_have_adopted_and_after_unowned_keys() {
-        let deletion = Entry::new(0, &Planned { step: Step::default(), created: 0 });
+        let deletion = PlanEntry::new(0, &PlannedStep { step: Step::default(), created: 0 });
         let entries = [
             deletion,
             object(2, &[5], 0),

@@ -1,4 +1,4 @@
-//! The file of a plan. It is text, with one line for each key:
+//! The undo plan file. It is text, with one line per key:
 //!
 //! ```text
 //! coracle undo 2
@@ -7,10 +7,10 @@
 //! end
 //! ```
 //!
-//! The operator may delete lines of keys, add comments after `#`, and save the file as UTF-16. A
-//! checksum finds every other change, and a line of another plan. In format 1, the first line was
-//! followed by records with their lengths and checksums: the header of a response, the steps, and
-//! an empty one.
+//! The operator may delete lines of keys, add comments after `#`, and save the file as UTF-16.
+//! Checksums detect any other change, including a line from another plan. In format 1, the first
+//! line was followed by records with their lengths and checksums: the header of a response, the
+//! steps, and an empty one.
 //!
 //! The lines that an undo has skipped are saved as a further plan, such as `undo.plan.skipped`. It
 //! may have the only copy of their values, so no preview and no other undo replaces it.
@@ -31,37 +31,37 @@ use prost::Message;
 use tempfile::NamedTempFile;
 
 const FIRST_LINE: &str = "coracle undo 2";
-const FIRST_LINE_1: &str = "coracle undo 1";
+const FIRST_LINE_V1: &str = "coracle undo 1";
 const LAST_LINE: &str = "end";
 const ADVICE: &str = "# To leave a key alone, delete its line or put # before it.";
-const DAMAGED: &str = "the plan is corrupt; delete it and make a new one";
-const SKIPPED: &str = "skipped";
-/// The most files of skipped lines beside one plan.
-const SKIPPED_FILES: u32 = 10_000;
-/// Limits how much is read of a file that is no plan.
+const CORRUPT_PLAN: &str = "the plan is corrupt; delete it and make a new one";
+const SKIPPED_EXTENSION: &str = "skipped";
+/// Maximum number of `.skipped` files for one plan.
+const SKIPPED_FILES_MAX: u32 = 10_000;
+/// Limits how much is read of a file that turns out not to be a plan.
 const COMMENTS_BEFORE_FIRST_LINE_BYTES: u64 = 64 << 10;
 
-/// A step, and the `create_revision` of the key that it brings back; 0 if that is unknown.
-pub(super) struct Planned {
+/// A step, and the `create_revision` of the key that it restores; 0 if that is unknown.
+pub(super) struct PlannedStep {
     pub(super) step: Step,
     pub(super) created: i64,
 }
 
-/// The file that exists while the plan at `path` is partly applied.
-pub(super) fn begun(path: &Path) -> PathBuf {
+/// The path of the marker file that exists while the plan at `path` is partly applied.
+pub(super) fn started_marker(path: &Path) -> PathBuf {
     path.with_added_extension("begun")
 }
 
-/// Whether [`PlanWriter::save_as_skipped`] has chosen this name.
+/// Whether `path` has a name that [`PlanWriter::save_as_skipped`] would choose.
 pub(super) fn has_skipped_lines(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default().to_string_lossy();
-    extension.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-') == SKIPPED
+    extension.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-') == SKIPPED_EXTENSION
 }
 
 /// Removes an earlier plan, so that it cannot be applied in place of a preview that fails.
 pub(in crate::ctl) fn discard(path: &Path) -> Result<()> {
     let shown = path.display();
-    let begun = begun(path);
+    let begun = started_marker(path);
     if path.exists() {
         ensure!(
             !has_skipped_lines(path),
@@ -81,43 +81,47 @@ pub(in crate::ctl) fn discard(path: &Path) -> Result<()> {
 pub(super) struct PlanWriter {
     file: BufWriter<File>,
     path: PathBuf,
-    /// The checksum of the line with the cluster, which all later ones continue.
+    /// The checksum of the header line, which seeds the checksums of all later lines.
     seed: u32,
 }
 
 impl PlanWriter {
-    /// `made` is the header of a response at the time of the preview.
-    pub(super) fn create(path: &Path, made: &ResponseHeader) -> Result<PlanWriter> {
-        // It has no name, so nothing remains if the preview is piped into `head`.
+    /// Starts a plan. `origin` is a response header from the time of the preview.
+    pub(super) fn create(path: &Path, origin: &ResponseHeader) -> Result<PlanWriter> {
+        // The temporary file is unnamed, so nothing is left behind if the preview is piped into
+        // `head`.
         let file = tempfile::tempfile_in(path::absolute(path)?.with_file_name(""))
             .with_context(|| format!("cannot write {}; choose another --plan", path.display()))?;
         let mut plan = PlanWriter { file: BufWriter::new(file), path: path.to_owned(), seed: 0 };
         writeln!(plan.file, "{FIRST_LINE}\n{ADVICE}")?;
-        plan.seed =
-            plan.line(&format!("cluster={:x} revision={}", made.cluster_id, made.revision))?;
+        plan.seed = plan
+            .write_line(&format!("cluster={:x} revision={}", origin.cluster_id, origin.revision))?;
         Ok(plan)
     }
 
-    pub(super) fn push(&mut self, Planned { step, created }: &Planned) -> Result<()> {
+    pub(super) fn push(&mut self, PlannedStep { step, created }: &PlannedStep) -> Result<()> {
         let Step { key, value, lease, seen } = step;
         let value = value.as_ref().map_or("-".to_owned(), |value| STANDARD.encode(value));
         let start = format!("{} {}", step.verb(), quote(key));
-        self.line(&format!("{start} lease={lease:x} seen={seen} created={created} value={value}"))?;
+        self.write_line(&format!(
+            "{start} lease={lease:x} seen={seen} created={created} value={value}"
+        ))?;
         Ok(())
     }
 
-    /// Copies the steps that have a `#` before them in the file that this plan replaces. Returns
-    /// their number.
-    pub(super) fn keep_struck_lines(&mut self) -> Result<usize> {
+    /// Copies the commented-out steps from the file that this plan replaces, and returns their
+    /// count.
+    pub(super) fn keep_commented_out_steps(&mut self) -> Result<usize> {
         let former = fs::read(&self.path)?;
         let former = String::from_utf8_lossy(&text::decode(&former)).into_owned();
-        let is_struck = |line: &&str| line.trim_start().starts_with('#') && line.contains(" sum=");
-        let struck = Vec::from_iter(former.lines().filter(is_struck));
-        struck.iter().try_for_each(|line| writeln!(self.file, "{line}"))?;
-        Ok(struck.len())
+        let is_commented_out =
+            |line: &&str| line.trim_start().starts_with('#') && line.contains(" sum=");
+        let commented_out = Vec::from_iter(former.lines().filter(is_commented_out));
+        commented_out.iter().try_for_each(|line| writeln!(self.file, "{line}"))?;
+        Ok(commented_out.len())
     }
 
-    fn line(&mut self, text: &str) -> Result<u32> {
+    fn write_line(&mut self, text: &str) -> Result<u32> {
         let sum = crc32c_append(self.seed, text.as_bytes());
         writeln!(self.file, "{text} sum={sum:08x}")?;
         Ok(sum)
@@ -126,26 +130,26 @@ impl PlanWriter {
     pub(super) fn save(self) -> Result<()> {
         let path = self.path.clone();
         self.finish()?.persist(&path)?;
-        sync_folder_of(&path)
+        sync_parent_dir(&path)
     }
 
-    /// Saves the lines beside the plan, under a name that no file has yet, and returns that.
+    /// Saves the lines next to the plan under an unused name, and returns that path.
     pub(super) fn save_as_skipped(self) -> Result<PathBuf> {
         let plan = self.path.clone();
         let mut file = self.finish()?;
-        for number in 1..=SKIPPED_FILES {
+        for number in 1..=SKIPPED_FILES_MAX {
             let suffix = if number == 1 { String::new() } else { format!("-{number}") };
-            let path = plan.with_added_extension(format!("{SKIPPED}{suffix}"));
+            let path = plan.with_added_extension(format!("{SKIPPED_EXTENSION}{suffix}"));
             match file.persist_noclobber(&path) {
-                Ok(_) => return sync_folder_of(&path).map(|()| path),
+                Ok(_) => return sync_parent_dir(&path).map(|()| path),
                 Err(taken) if taken.error.kind() == ErrorKind::AlreadyExists => file = taken.file,
                 Err(failed) => return Err(failed.into()),
             }
         }
-        bail!("delete some of the files {}.{SKIPPED}-*", plan.display())
+        bail!("delete some of the files {}.{SKIPPED_EXTENSION}-*", plan.display())
     }
 
-    /// The whole plan, in a synced file that only its owner can read.
+    /// Writes the complete plan to a synced temporary file that only its owner can read.
     fn finish(mut self) -> Result<NamedTempFile> {
         writeln!(self.file, "{LAST_LINE}")?;
         let mut written = self.file.into_inner()?;
@@ -157,9 +161,9 @@ impl PlanWriter {
     }
 }
 
-fn sync_folder_of(path: &Path) -> Result<()> {
+fn sync_parent_dir(path: &Path) -> Result<()> {
     match File::open(path::absolute(path)?.with_file_name(""))?.sync_all() {
-        // Some shared file systems cannot sync a folder.
+        // Some shared file systems cannot sync a directory.
         Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
         synced => Ok(synced?),
     }
@@ -172,14 +176,14 @@ enum Format {
 }
 
 /// A plan whose first line has been read.
-struct Opened {
+struct OpenedPlan {
     file: BufReader<File>,
     format: Format,
-    /// The number of that line, which comments may precede.
+    /// The number of the first line, which comments may precede.
     line: u64,
 }
 
-fn open_file(path: &Path) -> Result<Opened> {
+fn open_file(path: &Path) -> Result<OpenedPlan> {
     let shown = path.display();
     let missing = || format!("cannot open the plan {shown}, which `undo KEY --time=…` saves");
     let mut file = BufReader::new(File::open(path).with_context(missing)?);
@@ -193,14 +197,14 @@ fn open_file(path: &Path) -> Result<Opened> {
     let mut line = 0;
     let first = next_line(&mut (&mut file).take(COMMENTS_BEFORE_FIRST_LINE_BYTES), &mut line)?;
     match first.as_deref() {
-        Some(FIRST_LINE) => Ok(Opened { file, format: Format::Text, line }),
-        Some(FIRST_LINE_1) => Ok(Opened { file, format: Format::Records, line }),
+        Some(FIRST_LINE) => Ok(OpenedPlan { file, format: Format::Text, line }),
+        Some(FIRST_LINE_V1) => Ok(OpenedPlan { file, format: Format::Records, line }),
         _ => bail!("{shown} is not a plan; a plan starts with {FIRST_LINE:?}"),
     }
 }
 
-/// The next line that is neither empty nor struck out, without its comment. Adds the lines that it
-/// reads to `count`.
+/// The next line that is neither empty nor commented out, without its comment. Adds the lines that
+/// it reads to `count`.
 fn next_line(file: &mut impl BufRead, count: &mut u64) -> Result<Option<String>> {
     loop {
         let mut bytes = Vec::new();
@@ -216,7 +220,7 @@ fn next_line(file: &mut impl BufRead, count: &mut u64) -> Result<Option<String>>
     }
 }
 
-/// A `#` in the quoted key begins no comment.
+/// Strips a trailing comment. A `#` in the quoted key does not start one.
 fn without_comment(line: &str) -> &str {
     let step = line.split_once(' ').filter(|(verb, _)| !verb.contains('#'));
     let after_key = step.and_then(|(_, rest)| scan_quoted(rest.as_bytes()));
@@ -226,45 +230,46 @@ fn without_comment(line: &str) -> &str {
 }
 
 pub(super) struct PlanReader {
-    /// The cluster and its revision at the preview.
-    pub(super) made: ResponseHeader,
+    /// The cluster ID and revision at the time of the preview.
+    pub(super) origin: ResponseHeader,
     file: BufReader<File>,
     format: Format,
     seed: u32,
-    /// The number of the last line that was read, until a step is read again.
+    /// The number of the last line read. It is meaningless once `read_at` has been used.
     line: u64,
 }
 
 impl PlanReader {
     pub(super) fn open(path: &Path) -> Result<PlanReader> {
-        let Opened { file, format, line } = open_file(path)?;
-        let mut plan = PlanReader { made: ResponseHeader::default(), file, format, seed: 0, line };
-        plan.made = match format {
-            Format::Records => plan.record()?,
+        let OpenedPlan { file, format, line } = open_file(path)?;
+        let mut plan =
+            PlanReader { origin: ResponseHeader::default(), file, format, seed: 0, line };
+        plan.origin = match format {
+            Format::Records => plan.read_record()?,
             Format::Text => {
-                let line = plan.next_line()?.context(DAMAGED)?;
-                let text = plan.checked(&line)?;
+                let line = plan.next_line()?.context(CORRUPT_PLAN)?;
+                let text = plan.verify_checksum(&line)?;
                 plan.seed = crc32c_append(0, text.as_bytes());
-                parse_header(text).context(DAMAGED)?
+                parse_header(text).context(CORRUPT_PLAN)?
             }
         };
         Ok(plan)
     }
 
-    /// The place from which the next step is read.
+    /// The file offset of the next step.
     pub(super) fn offset(&mut self) -> Result<u64> {
         Ok(self.file.stream_position()?)
     }
 
-    pub(super) fn read_at(&mut self, offset: u64) -> Result<Planned> {
+    pub(super) fn read_at(&mut self, offset: u64) -> Result<PlannedStep> {
         self.file.seek(SeekFrom::Start(offset))?;
         self.next().ok().flatten().context("the plan changed while it was being applied")
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<Planned>> {
+    pub(super) fn next(&mut self) -> Result<Option<PlannedStep>> {
         if let Format::Records = self.format {
-            let step: Step = self.record()?;
-            return Ok((!step.key.is_empty()).then_some(Planned { step, created: 0 }));
+            let step: Step = self.read_record()?;
+            return Ok((!step.key.is_empty()).then_some(PlannedStep { step, created: 0 }));
         }
         let cut = || format!("the plan lacks its last line, {LAST_LINE:?}, so it may be truncated");
         let line = self.next_line()?.with_context(cut)?;
@@ -272,15 +277,15 @@ impl PlanReader {
             ensure!(self.next_line()?.is_none(), "the plan continues after {LAST_LINE:?}");
             return Ok(None);
         }
-        parse_step(self.checked(&line)?).context(DAMAGED).map(Some)
+        parse_step(self.verify_checksum(&line)?).context(CORRUPT_PLAN).map(Some)
     }
 
     fn next_line(&mut self) -> Result<Option<String>> {
         next_line(&mut self.file, &mut self.line)
     }
 
-    /// `line` without its checksum.
-    fn checked<'a>(&self, line: &'a str) -> Result<&'a str> {
+    /// Verifies the checksum of `line`, and returns the line without it.
+    fn verify_checksum<'a>(&self, line: &'a str) -> Result<&'a str> {
         let (text, sum) = line.rsplit_once(" sum=").unwrap_or_default();
         ensure!(
             sum == format!("{:08x}", crc32c_append(self.seed, text.as_bytes())),
@@ -291,14 +296,14 @@ impl PlanReader {
         Ok(text)
     }
 
-    fn record<T: Message + Default>(&mut self) -> Result<T> {
+    fn read_record<T: Message + Default>(&mut self) -> Result<T> {
         let mut numbers = [[0; 4]; 2];
         let mut bytes = Vec::new();
-        self.file.read_exact(numbers.as_flattened_mut()).ok().context(DAMAGED)?;
+        self.file.read_exact(numbers.as_flattened_mut()).ok().context(CORRUPT_PLAN)?;
         let [length, checksum] = numbers.map(u32::from_le_bytes);
         (&mut self.file).take(length.into()).read_to_end(&mut bytes)?;
-        ensure!(crc32c::crc32c(&bytes) == checksum, DAMAGED);
-        T::decode(bytes::Bytes::from(bytes)).context(DAMAGED)
+        ensure!(crc32c::crc32c(&bytes) == checksum, CORRUPT_PLAN);
+        T::decode(bytes::Bytes::from(bytes)).context(CORRUPT_PLAN)
     }
 }
 
@@ -313,7 +318,7 @@ fn parse_header(text: &str) -> Option<ResponseHeader> {
     Some(ResponseHeader { cluster_id, revision, ..ResponseHeader::default() })
 }
 
-fn parse_step(text: &str) -> Option<Planned> {
+fn parse_step(text: &str) -> Option<PlannedStep> {
     let (key, rest) = scan_quoted(text.split_once(' ')?.1.as_bytes())?;
     let rest = str::from_utf8(rest).ok()?;
     let value = match field(rest, "value")? {
@@ -322,7 +327,7 @@ fn parse_step(text: &str) -> Option<Planned> {
     };
     let lease = u64::from_str_radix(field(rest, "lease")?, 16).ok()?.cast_signed();
     let step = Step { key: key.into(), value, lease, seen: field(rest, "seen")?.parse().ok()? };
-    Some(Planned { step, created: field(rest, "created")?.parse().ok()? })
+    Some(PlannedStep { step, created: field(rest, "created")?.parse().ok()? })
 }
 
 #[cfg(test)]
@@ -347,10 +352,10 @@ mod tests {
 
     /// Saves [`steps`], changes the text with `edit`, and reads it.
     fn edited<T: AsRef<[u8]>>(edit: impl Fn(&str) -> T) -> Result<Vec<Step>> {
-        let folder = tempfile::tempdir()?;
-        let path = folder.path().join("plan");
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("plan");
         let mut writer = PlanWriter::create(&path, &ResponseHeader::default())?;
-        steps().into_iter().try_for_each(|step| writer.push(&Planned { step, created: 2 }))?;
+        steps().into_iter().try_for_each(|step| writer.push(&PlannedStep { step, created: 2 }))?;
         writer.save()?;
         fs::write(&path, edit(&fs::read_to_string(&path)?))?;
         let mut reader = PlanReader::open(&path)?;
@@ -378,30 +383,30 @@ mod tests {
             assert_eq!(edited(saved).unwrap(), steps());
         }
         assert_eq!(edited(|it| it.replace("\nchange", "\n#change")).unwrap(), steps()[1..]);
-        let damaged = edited(|it| format!("# first\n{}", it.replace("seen=9", "seen=8")));
-        assert!(damaged.unwrap_err().to_string().contains("line 7 of the plan"));
+        let corrupt = edited(|it| format!("# first\n{}", it.replace("seen=9", "seen=8")));
+        assert!(corrupt.unwrap_err().to_string().contains("line 7 of the plan"));
     }
 
     #[test]
     fn nothing_replaces_a_file_of_skipped_lines() {
-        let folder = tempfile::tempdir().unwrap();
-        let plan = folder.path().join("undo.plan");
+        let dir = tempfile::tempdir().unwrap();
+        let plan = dir.path().join("undo.plan");
         for name in ["undo.plan.skipped", "undo.plan.skipped-2"] {
             let writer = PlanWriter::create(&plan, &ResponseHeader::default()).unwrap();
             let saved = writer.save_as_skipped().unwrap();
-            assert_eq!(saved, folder.path().join(name));
+            assert_eq!(saved, dir.path().join(name));
             assert!(discard(&plan).is_ok() && discard(&saved).is_err() && saved.exists());
         }
     }
 
     #[test]
-    fn a_plan_that_4d8cd792_has_saved_is_read() {
+    fn a_plan_saved_in_format_1_is_read() {
         let saved = "Y29yYWNsZSB1bmRvIDEKGgAAABzrdwIIspjq8ZSDhvzNARDN0pGL0riBz44BGAcg\
                      AQwAAABEXgmECgVhcHAvYRIBMSAHCgAAAD37e4kKBWFwcC9iEgExAAAAAAAAAAA=";
         let file = NamedTempFile::new().unwrap();
         fs::write(&file, STANDARD.decode(saved).unwrap()).unwrap();
         let mut plan = PlanReader::open(file.path()).unwrap();
-        assert_eq!((plan.made.cluster_id, plan.made.revision), (0xcdf8_1819_4e3a_8c32, 7));
+        assert_eq!((plan.origin.cluster_id, plan.origin.revision), (0xcdf8_1819_4e3a_8c32, 7));
         let first = plan.offset().unwrap();
         let step = |key: &'static str, seen| Step {
             key: key.into(),

@@ -1,4 +1,5 @@
-//! Compares the keys of two moments page by page, prints the differences, and saves the plan.
+//! Compares the keys at two points in time page by page, prints the differences, and saves the
+//! plan.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,28 +10,28 @@ use coracle_api::go::quote;
 use coracle_api::mvccpb::KeyValue;
 use coracle_api::undo::{Decision, decide};
 
-use super::Session;
-use super::plan::{PlanWriter, Planned};
-use crate::utl::backup::{Backup, Progress, Restoration, Target};
+use super::UndoSession;
+use super::plan::{PlanWriter, PlannedStep};
+use crate::utl::backup::{Backup, Progress, RestoreTarget, RestoredBackup};
 
-/// A page has at most this many keys, and fewer after one of more than `PAGE_BYTES`.
+/// Maximum keys per page. The page size is reduced after a page larger than `PAGE_BYTES`.
 const PAGE_KEYS: i64 = 256;
 const PAGE_BYTES: usize = 4 << 20;
 
-/// The keys of the range at one moment, in order.
-struct Keys {
-    /// Without it, they are read from the cluster.
-    backup: Option<Restoration>,
+/// Pages through the keys of the range at one revision, in order.
+struct KeyPager {
+    /// The restored backup to read from, or `None` to read from the cluster.
+    backup: Option<RestoredBackup>,
     next: Option<RangeRequest>,
     page: VecDeque<KeyValue>,
 }
 
-impl Keys {
-    async fn peek(&mut self, session: &Session<'_>) -> Result<Option<&KeyValue>> {
+impl KeyPager {
+    async fn peek(&mut self, session: &UndoSession<'_>) -> Result<Option<&KeyValue>> {
         if let Some(request) = self.next.take_if(|_| self.page.is_empty()) {
             let response = match &self.backup {
                 Some(backup) => backup.replay.store().range(&request)??,
-                None => session.ask(session.undo.client.range(request.clone())).await?,
+                None => session.with_timeout(session.undo.client.range(request.clone())).await?,
             };
             let is_large = response.kvs.iter().map(|kv| kv.value.len()).sum::<usize>() > PAGE_BYTES;
             let limit =
@@ -47,7 +48,7 @@ impl Keys {
     }
 }
 
-impl Session<'_> {
+impl UndoSession<'_> {
     pub(super) async fn preview(&self) -> Result<()> {
         let (key, range_end) = self.undo.range.clone();
         let range = RangeRequest {
@@ -57,16 +58,17 @@ impl Session<'_> {
             ..<_>::default()
         };
         let header = async || {
-            self.ask(self.undo.client.range(range.clone()))
+            self.with_timeout(self.undo.client.range(range.clone()))
                 .await
                 .map(|it| it.header.unwrap_or_default())
         };
         let backup = self.restore(header().await?.cluster_id).await?;
         let earlier = backup.as_ref().map_or(self.undo.revision, |it| it.position.revision);
-        // A restore may take so long that the first revision is compacted.
+        // Fetch the header again: a restore may take so long that the previous revision is
+        // compacted.
         let header = header().await?;
         let mut plan = PlanWriter::create(self.plan, &header)?;
-        let keys = |backup, revision| Keys {
+        let keys = |backup, revision| KeyPager {
             backup,
             next: Some(RangeRequest { revision, ..range.clone() }),
             page: VecDeque::new(),
@@ -98,17 +100,18 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn restore(&self, cluster_id: u64) -> Result<Option<Restoration>> {
+    async fn restore(&self, cluster_id: u64) -> Result<Option<RestoredBackup>> {
         let parsed = self.undo.parsed;
         if !parsed.is_set("from-backup") {
             return Ok(None);
         }
-        let target = self.undo.time.map_or(Target::Revision(self.undo.revision), Target::Time);
-        let [address, history, identity] =
+        let target =
+            self.undo.time.map_or(RestoreTarget::Revision(self.undo.revision), RestoreTarget::Time);
+        let [address, generation, identity] =
             ["from-backup", "history", "identity"].map(|it| parsed.text(it).to_owned());
         tokio::task::spawn_blocking(move || {
-            let mut backup = Backup::open(&address, &history, &identity)?;
-            if history.is_empty() {
+            let mut backup = Backup::open(&address, &generation, &identity)?;
+            if generation.is_empty() {
                 backup.keep_cluster(cluster_id)?;
             }
             backup.read(target).map(Some)
@@ -116,11 +119,12 @@ impl Session<'_> {
         .await?
     }
 
-    /// Returns how many keys get each treatment.
+    /// Compares the two key sets, adds the steps to `plan`, and returns the number of keys per
+    /// action.
     async fn compare(
         &self,
-        mut then: Keys,
-        mut now: Keys,
+        mut then: KeyPager,
+        mut now: KeyPager,
         plan: &mut PlanWriter,
     ) -> Result<BTreeMap<&'static str, u64>> {
         let (mut counts, mut leases, mut progress) =
@@ -138,9 +142,9 @@ impl Session<'_> {
             let now = now.page.pop_front_if(|_| order.is_ge());
             let [id, current] = [&then, &now].map(|kv| kv.as_ref().map_or(0, |kv| kv.lease));
             if id != 0 && id != current && !leases.contains_key(&id) {
-                let asked =
+                let request =
                     self.undo.client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false });
-                leases.insert(id, self.ask(asked).await?.ttl >= 0);
+                leases.insert(id, self.with_timeout(request).await?.ttl >= 0);
             }
             progress.report(|| format!("compared {compared} keys"))?;
             let (verb, note) =
@@ -150,7 +154,7 @@ impl Session<'_> {
                     Decision::Change(step) => {
                         let verb = step.verb();
                         let created = then.as_ref().map_or(0, |kv| kv.create_revision);
-                        plan.push(&Planned { step, created })?;
+                        plan.push(&PlannedStep { step, created })?;
                         (verb, if id == 0 { String::new() } else { format!(" with lease {id:x}") })
                     }
                 };

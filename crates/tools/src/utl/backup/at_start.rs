@@ -1,4 +1,4 @@
-//! Restores the end of a backup for a member with `--start-from-backup`.
+//! Restores the latest state of a backup for a member with `--start-from-backup`.
 
 use std::io;
 use std::path::Path;
@@ -6,31 +6,32 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use coracle_backup::catalog::Catalog;
-use coracle_backup::destination::{Address, Destination, Patient};
+use coracle_backup::destination::{Address, Destination, RetryingDestination};
 use coracle_backup::encoding::Identity;
-use coracle_backup::format::{History, Position};
+use coracle_backup::format::{Generation, Position};
 use coracle_backup::succession::{heads, raised_revision};
 use coracle_core::api::coraclepb::FoundBackup;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::snapshot::NewCluster;
 
-use super::progress::{Terminal, report_to_log};
-use super::restoration::{Restoration, Restorer};
-use super::{Backup, Target, list};
+use super::progress::{CliRetryContext, report_to_log};
+use super::restoration::{RestoredBackup, Restorer};
+use super::{Backup, RestoreTarget, list};
 use crate::utl::DataDir;
-use crate::utl::staging::{Staged, staging_folder};
+use crate::utl::staging::{StagedState, create_staging_dir};
 
-/// Shows that a destination without a backup is there. In a folder, the operator makes it.
-const MOUNTED: &str = "mounted";
+/// A marker which proves that a destination without a backup is available. In a directory, the
+/// operator creates it.
+const MOUNTED_MARKER: &str = "mounted";
 
-/// A backup, reduced to the one history that no other continues.
-pub struct BackupEnd(Backup);
+/// A backup, reduced to its only generation that has no successor.
+pub struct LatestBackup(Backup);
 
-/// What a destination that responds has to restore.
-pub enum FoundEnd {
-    /// It certainly has no backup.
+/// The result of looking for a backup in a reachable destination.
+pub enum BackupLookup {
+    /// The destination certainly has no backup.
     Missing,
-    End(BackupEnd),
+    Found(LatestBackup),
     /// The operator must choose what to restore.
     Ambiguous {
         cause: String,
@@ -45,35 +46,35 @@ pub enum FoundEnd {
 pub struct MissingKey(String);
 
 fn generations(destination: &dyn Destination) -> Result<Vec<Catalog>> {
-    let mut all = Catalog::every(destination)?;
-    all.retain(|catalog| catalog.has_data() || !catalog.damaged_ends.is_empty());
+    let mut all = Catalog::read_all(destination)?;
+    all.retain(|catalog| catalog.has_data() || !catalog.corrupt_markers.is_empty());
     Ok(all)
 }
 
-/// The one generation that no other continues. The errors have one line.
-fn head(all: &[Catalog]) -> Result<&Catalog> {
+/// The only generation that has no successor. Errors fit on one line.
+fn sole_head(all: &[Catalog]) -> Result<&Catalog> {
     let heads = Vec::from_iter(heads(all));
-    // It may continue the others.
-    if let Some(unreadable) = heads.iter().find(|head| head.unreadable.is_some()) {
+    // An unreadable generation may be the successor of the others.
+    if let Some(unreadable) = heads.iter().find(|head| head.read_error.is_some()) {
         bail!("{}", unreadable.problems()[0]);
     }
     match heads[..] {
-        [only] if only.is_forked => bail!("{}: {}", only.history, list::FORKED),
+        [only] if only.is_forked => bail!("{}: {}", only.generation, list::FORKED_NOTICE),
         [only] => Ok(only),
         ref several => bail!(
             "the destination has the generations {}, and none continues the others",
-            Vec::from_iter(several.iter().map(|it| it.history.to_string())).join(", ")
+            Vec::from_iter(several.iter().map(|it| it.generation.to_string())).join(", ")
         ),
     }
 }
 
 /// Fails if the names of the files show that the last write cannot be restored.
 fn check_end(catalog: &Catalog) -> Result<()> {
-    if Target::End.period(catalog).is_some() {
+    if RestoreTarget::Latest.containing_span(catalog).is_some() {
         return Ok(());
     }
     let problem = catalog.problems().last().map(|it| format!(": {it}")).unwrap_or_default();
-    bail!("cannot restore the end of the generation {}{problem}", catalog.history)
+    bail!("cannot restore the end of the generation {}{problem}", catalog.generation)
 }
 
 /// The key in the file `identity`, if `catalog` needs one.
@@ -92,49 +93,54 @@ fn key_for(catalog: &Catalog, identity: &str) -> Result<Option<Identity>, Missin
 pub fn dry_run_start(address: &Address, cluster_id: u64, identity: &str) -> Result<()> {
     let all = generations(&*address.open(&[])?)?;
     if all.is_empty() {
-        // The alerts on the backup itself report that nothing is uploaded.
-        return if let Address::Folder(folder) = address { check_mounted(folder) } else { Ok(()) };
+        // The backup's own alerts already report that nothing is uploaded.
+        return if let Address::Directory(dir) = address { check_mounted(dir) } else { Ok(()) };
     }
-    let head = head(&all).map_err(|cause| anyhow!("{cause}; move the wrong ones elsewhere"))?;
+    let head =
+        sole_head(&all).map_err(|cause| anyhow!("{cause}; move the wrong ones elsewhere"))?;
     check_end(head)?;
     // Operators may keep the key off the machine until they need it.
     if Path::new(identity).exists() {
         key_for(head, identity)?;
     }
     ensure!(
-        head.end.as_ref().is_none_or(|end| end.cluster_id == cluster_id),
+        head.end_marker.as_ref().is_none_or(|end| end.cluster_id == cluster_id),
         "it would restore the generation {}, which another cluster has written",
-        head.history
+        head.generation
     );
     Ok(())
 }
 
-impl BackupEnd {
-    pub fn find(address: &Address) -> Result<FoundEnd> {
+impl LatestBackup {
+    pub fn find(address: &Address) -> Result<BackupLookup> {
         report_to_log();
         let direct = address.open(&[])?;
-        let destination = Patient::new(direct.clone(), Arc::new(Terminal));
+        let destination = RetryingDestination::new(direct.clone(), Arc::new(CliRetryContext));
         let check = || match address {
-            Address::Folder(folder) => check_mounted(folder),
+            Address::Directory(dir) => check_mounted(dir),
             Address::S3 { .. } => check_listing(&*direct),
         };
         let mut all = generations(&destination)?;
         if all.is_empty() {
-            // The destination may come or go at any moment, so it is checked before and after.
+            // The destination may appear or disappear at any time, so check it before and after the
+            // listing.
             all = check().and_then(|()| generations(&destination))?;
         }
         if all.is_empty() {
-            return check().map(|()| FoundEnd::Missing);
+            return check().map(|()| BackupLookup::Missing);
         }
         destination.check()?;
-        Ok(match head(&all).map(|head| vec![head.history]) {
+        Ok(match sole_head(&all).map(|head| vec![head.generation]) {
             Ok(selected) => {
                 let backup = Backup { destination, identity: None, catalogs: all, selected };
-                FoundEnd::End(BackupEnd(backup))
+                BackupLookup::Found(LatestBackup(backup))
             }
-            Err(cause) => FoundEnd::Ambiguous {
+            Err(cause) => BackupLookup::Ambiguous {
                 cause: cause.to_string(),
-                clusters: all.iter().filter_map(|it| Some(it.end.as_ref()?.cluster_id)).collect(),
+                clusters: all
+                    .iter()
+                    .filter_map(|it| Some(it.end_marker.as_ref()?.cluster_id))
+                    .collect(),
             },
         })
     }
@@ -143,18 +149,18 @@ impl BackupEnd {
         self.0.selected().next().expect("one history is selected")
     }
 
-    pub fn found(&self) -> FoundBackup {
-        let index = self.catalog().newest().map_or(0, |newest| newest.index);
-        FoundBackup { history: self.catalog().history.0, index }
+    pub fn end_position(&self) -> FoundBackup {
+        let index = self.catalog().newest_position().map_or(0, |newest| newest.index);
+        FoundBackup { history: self.catalog().generation.0, index }
     }
 
-    /// The cluster that has written the history; 0 if its end marker is lost.
+    /// The ID of the cluster that wrote the generation; 0 if its end marker is lost.
     pub fn cluster_id(&self) -> u64 {
-        self.catalog().end.as_ref().map_or(0, |end| end.cluster_id)
+        self.catalog().end_marker.as_ref().map_or(0, |end| end.cluster_id)
     }
 
-    /// Restores into a temporary folder of `dir`. `identity` is the file with the private key.
-    /// `token` must be random: it gives each restore another cluster ID.
+    /// Restores into a temporary directory in `dir`. `identity` is the private key file. `token`
+    /// must be random: it gives each restore a different cluster ID.
     pub fn stage(
         mut self,
         identity: &str,
@@ -164,25 +170,25 @@ impl BackupEnd {
     ) -> Result<StagedRestore> {
         self.0.identity = key_for(self.catalog(), identity)?;
         check_end(self.catalog())?;
-        let catalog = self.0.choose(Target::End)?;
-        let history = catalog.history;
+        let catalog = self.0.choose(RestoreTarget::Latest)?;
+        let history = catalog.generation;
         tracing::info!(%history, "all members are empty; reading the backup");
-        let scratch = staging_folder(dir)?;
-        let Restoration { replay, position, members, folder, .. } =
-            Restorer::new(&self.0, catalog, cluster, &scratch).restore(Target::End)?;
+        let scratch = create_staging_dir(dir)?;
+        let RestoredBackup { replay, position, members, temp_dir, .. } =
+            Restorer::new(&self.0, catalog, cluster, &scratch).restore(RestoreTarget::Latest)?;
         let revision = raised_revision(self.0.highest_revision());
-        let term = catalog.end.as_ref().map_or(0, |end| end.term);
+        let term = catalog.end_marker.as_ref().map_or(0, |end| end.term);
         replay.finish(token, Some(revision), term)?.close()?;
         let members = members.started();
-        let state = Staged { dir: dir.clone(), folder };
-        Ok(StagedRestore { state, history, position, revision, members })
+        let state = StagedState { dir: dir.clone(), temp_dir };
+        Ok(StagedRestore { state, generation: history, position, revision, members })
     }
 }
 
 /// A restored state that is removed unless it is committed.
 pub struct StagedRestore {
-    state: Staged,
-    history: History,
+    state: StagedState,
+    generation: Generation,
     position: Position,
     revision: i64,
     members: Vec<Member>,
@@ -195,46 +201,48 @@ impl StagedRestore {
     }
 
     /// Where the backup ended when it was read.
-    pub fn found(&self) -> FoundBackup {
-        FoundBackup { history: self.history.0, index: self.position.index }
+    pub fn end_position(&self) -> FoundBackup {
+        FoundBackup { history: self.generation.0, index: self.position.index }
     }
 
     pub fn commit(self) -> io::Result<()> {
         self.state.commit(|| {
-            tracing::warn!(history = %self.history, end = %self.position,
+            tracing::warn!(history = %self.generation, end = %self.position,
                 new_revision = self.revision,
                 "restored the end of the backup; writes after it are lost");
         })
     }
 }
 
-/// A server that is starting or stopping may list no files, without an error.
+/// Checks that the bucket's listings work: a server that is starting or stopping may list no files,
+/// without an error.
 fn check_listing(bucket: &dyn Destination) -> Result<()> {
-    let is_listed = || anyhow::Ok(bucket.list("")?.iter().any(|(name, _)| name == MOUNTED));
+    let is_listed = || anyhow::Ok(bucket.list("")?.iter().any(|(name, _)| name == MOUNTED_MARKER));
     if !is_listed()? {
         let text = "Coracle has written this to check that the server lists its files.\n";
-        // The top of a bucket lists only folders.
-        bucket.put(&format!("{MOUNTED}/check"), &mut std::iter::once(Ok(text.into())))?;
+        // A listing of a bucket's top level returns only directories.
+        bucket.put(&format!("{MOUNTED_MARKER}/check"), &mut std::iter::once(Ok(text.into())))?;
         ensure!(is_listed()?, "{bucket} does not list a file that was just written to it");
     }
     Ok(())
 }
 
-/// While a disk is not mounted, its path is missing or leads to an empty folder on another disk.
-fn check_mounted(folder: &Path) -> Result<()> {
+/// Fails unless `dir` is known to be mounted. While a disk is unmounted, its path is missing or is
+/// an empty directory on another disk.
+fn check_mounted(dir: &Path) -> Result<()> {
     ensure!(
-        folder.join(MOUNTED).exists() || is_mount_point(folder),
+        dir.join(MOUNTED_MARKER).exists() || is_mount_point(dir),
         "{0} has no backup and may not be mounted. Mount it; for a new cluster, create the file \
-         {0}/{MOUNTED}, or start once without --start-from-backup",
-        folder.display()
+         {0}/{MOUNTED_MARKER}, or start once without --start-from-backup",
+        dir.display()
     );
     Ok(())
 }
 
 #[cfg(target_os = "linux")]
-fn is_mount_point(folder: &Path) -> bool {
+fn is_mount_point(dir: &Path) -> bool {
     use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
-    let status = statx(CWD, folder, AtFlags::empty(), StatxFlags::empty());
+    let status = statx(CWD, dir, AtFlags::empty(), StatxFlags::empty());
     status.is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 

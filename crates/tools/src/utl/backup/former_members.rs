@@ -1,4 +1,4 @@
-//! Follows the members of the backed-up cluster through a restore.
+//! Tracks the membership of the backed-up cluster while its commands are replayed.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use coracle_core::api::coraclepb::Command;
 use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::etcdserverpb::Member;
 
-use crate::utl::snapshot_file::Positioned;
+use crate::utl::snapshot_file::RandomAccessFile;
 use crate::utl::takeover::members;
 
 pub(in crate::utl) struct FormerMembers(BTreeMap<u64, Member>);
 
 impl FormerMembers {
-    pub(in crate::utl) fn of(
-        snapshot: &coracle_bolt::Database<Positioned>,
+    pub(in crate::utl) fn from_snapshot(
+        snapshot: &coracle_bolt::Database<RandomAccessFile>,
     ) -> Result<FormerMembers> {
         let mut all = BTreeMap::new();
         for bucket in snapshot.buckets().iter().filter(|bucket| bucket.name() == b"members") {
@@ -53,7 +53,7 @@ impl FormerMembers {
     }
 
     /// The members that may have data. One without a name has never run, and its addition may even
-    /// have been refused.
+    /// have been rejected.
     pub(in crate::utl) fn started(&self) -> Vec<Member> {
         self.0.values().filter(|member| !member.name.is_empty()).cloned().collect()
     }

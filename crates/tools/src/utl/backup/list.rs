@@ -1,30 +1,30 @@
-//! `backup list`.
+//! `backup list`: prints each generation's restorable spans, gaps and problems.
 
 use coracle_api::humanize::humanize_bytes;
 use coracle_backup::catalog::Catalog;
 use coracle_backup::format::Span;
 use coracle_backup::succession::continues;
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use serde_json::json;
 
 use super::Backup;
 use crate::utl::{Failure, check_format, print};
 
-pub(super) const FORKED: &str = "this generation ended because a copy of the cluster also wrote to \
+pub(super) const FORKED_NOTICE: &str = "this generation ended because a copy of the cluster also wrote to \
                                  it; its last writes may come from either cluster";
 
-pub(in crate::utl) fn list(parsed: &Parsed) -> Result<String, Failure> {
+pub(in crate::utl) fn list(parsed: &ParsedArgs) -> Result<String, Failure> {
     check_format(parsed)?;
-    let backup = Backup::of(parsed)?;
+    let backup = Backup::from_args(parsed)?;
     let all = &backup.catalogs;
     let text = match parsed.text("write-out") {
         "json" => json!(Vec::from_iter(backup.selected().map(|it| as_json(it, all)))).to_string(),
         _ => Vec::from_iter(backup.selected().map(|it| describe(it, all))).join("\n\n"),
     };
     print(&(text + "\n"));
-    // A history that is over may have been archived on purpose.
+    // An unreadable generation that has a successor may have been archived on purpose.
     let is_archived = |catalog: &Catalog| {
-        catalog.unreadable.is_some() && backup.selected().any(|later| continues(later, catalog))
+        catalog.read_error.is_some() && backup.selected().any(|later| continues(later, catalog))
     };
     let is_whole = backup.selected().all(|it| it.problems().is_empty() || is_archived(it));
     match is_whole {
@@ -38,20 +38,23 @@ fn gaps(periods: &[Span]) -> impl Iterator<Item = Span> {
 }
 
 pub(super) fn public_keys(catalog: &Catalog) -> &[String] {
-    catalog.end.as_ref().map_or(&[], |end| &end.encoding.public_keys)
+    catalog.end_marker.as_ref().map_or(&[], |end| &end.encoding.public_keys)
 }
 
-/// The histories among `all` that continue `catalog`.
+/// The generations among `all` that continue `catalog`.
 fn successors(catalog: &Catalog, all: &[Catalog]) -> Vec<String> {
-    all.iter().filter(|later| continues(later, catalog)).map(|it| it.history.to_string()).collect()
+    all.iter()
+        .filter(|later| continues(later, catalog))
+        .map(|it| it.generation.to_string())
+        .collect()
 }
 
 fn as_json(catalog: &Catalog, all: &[Catalog]) -> serde_json::Value {
     json!({
-        "history": catalog.history.to_string(),
-        "cluster_id": catalog.end.as_ref().map(|end| format!("{:x}", end.cluster_id)),
-        "periods": catalog.periods(),
-        "gaps": Vec::from_iter(gaps(&catalog.periods())),
+        "history": catalog.generation.to_string(),
+        "cluster_id": catalog.end_marker.as_ref().map(|end| format!("{:x}", end.cluster_id)),
+        "periods": catalog.restorable_spans(),
+        "gaps": Vec::from_iter(gaps(&catalog.restorable_spans())),
         "snapshots": catalog.snapshots,
         "bytes": catalog.bytes,
         "is_compressed": catalog.layers.is_compressed,
@@ -69,25 +72,25 @@ pub(super) fn describe_all(catalogs: &[Catalog]) -> String {
 
 fn describe(catalog: &Catalog, all: &[Catalog]) -> String {
     let origin = catalog
-        .end
+        .end_marker
         .as_ref()
         .map(|end| format!(" of cluster {:x}, last written by {:?}", end.cluster_id, end.member));
     let (snapshots, logs, size) =
         (catalog.snapshots.len(), catalog.logs.len(), humanize_bytes(catalog.bytes));
     let mut lines = vec![
-        format!("history {}{}", catalog.history, origin.unwrap_or_default()),
+        format!("history {}{}", catalog.generation, origin.unwrap_or_default()),
         format!("files:      {size} (snapshots: {snapshots}, logs: {logs}), {}", catalog.layers),
     ];
     lines.extend(public_keys(catalog).iter().map(|key| format!("public key: {key}")));
-    let periods = catalog.periods();
+    let periods = catalog.restorable_spans();
     let mut gaps = gaps(&periods);
-    let label = if catalog.unreadable.is_some() { "by names:  " } else { "restorable:" };
+    let label = if catalog.read_error.is_some() { "by names:  " } else { "restorable:" };
     for Span { from, to } in &periods {
         lines.push(format!("{label} {from} to {to}"));
         lines.extend(gaps.next().map(|gap| format!("gap:        until {}", gap.to)));
     }
     lines.extend(successors(catalog, all).iter().map(|later| format!("continued:  by {later}")));
-    lines.extend(catalog.is_forked.then(|| format!("note:       {FORKED}")));
+    lines.extend(catalog.is_forked.then(|| format!("note:       {FORKED_NOTICE}")));
     lines.extend(catalog.problems().iter().map(|problem| format!("problem:    {problem}")));
     lines.join("\n  ")
 }

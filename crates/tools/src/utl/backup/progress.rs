@@ -1,20 +1,21 @@
-//! Reports long work on standard error, and ends it cleanly after a signal.
+//! Reports the progress of long operations on standard error, and cancels them cleanly on a signal.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use coracle_api::humanize::humanize_bytes;
-use coracle_backup::destination::Waiter;
+use coracle_backup::destination::RetryContext;
 
 use crate::utl::print_error;
 
-const PAUSE: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 static IS_MEMBER: AtomicBool = AtomicBool::new(false);
 
-/// Says that this process is a member, which has a log and handles its signals itself.
+/// Sends reports to the log instead, because this process is a member. A member handles its own
+/// signals.
 pub(super) fn report_to_log() {
     IS_MEMBER.store(true, Ordering::Relaxed);
 }
@@ -28,9 +29,9 @@ pub(in crate::utl) fn warn(text: &str) {
 }
 
 /// Makes the first Ctrl-C or SIGTERM fail the next report, so that the temporary files, which are
-/// large and contain secrets, are removed. A second signal ends the process.
+/// large and contain secrets, are removed. A second signal terminates the process.
 pub(in crate::utl) fn catch_signals() {
-    extern "C" fn note(signal: libc::c_int) {
+    extern "C" fn on_signal(signal: libc::c_int) {
         IS_INTERRUPTED.store(true, Ordering::Relaxed);
         // SAFETY: this call is allowed in a handler, and takes plain numbers.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
@@ -40,7 +41,9 @@ pub(in crate::utl) fn catch_signals() {
     }
     for signal in [libc::SIGINT, libc::SIGTERM] {
         // SAFETY: the handler neither allocates nor takes a lock.
-        unsafe { libc::signal(signal, note as extern "C" fn(libc::c_int) as libc::sighandler_t) };
+        unsafe {
+            libc::signal(signal, on_signal as extern "C" fn(libc::c_int) as libc::sighandler_t)
+        };
     }
 }
 
@@ -48,10 +51,10 @@ pub(super) fn is_interrupted() -> bool {
     IS_INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// Waits out an outage of the destination for a user at the command line.
-pub(super) struct Terminal;
+/// The retry context that lets a command wait out an outage of the destination.
+pub(super) struct CliRetryContext;
 
-impl Waiter for Terminal {
+impl RetryContext for CliRetryContext {
     fn now(&self) -> Instant {
         Instant::now()
     }
@@ -68,25 +71,25 @@ impl Waiter for Terminal {
 }
 
 pub(crate) struct Progress {
-    reported: Instant,
+    reported_at: Instant,
     bytes: u64,
 }
 
 impl Progress {
     pub(crate) fn new() -> Progress {
-        Progress { reported: Instant::now(), bytes: 0 }
+        Progress { reported_at: Instant::now(), bytes: 0 }
     }
 
     pub(crate) fn report(&mut self, text: impl FnOnce() -> String) -> Result<()> {
         ensure!(!is_interrupted(), "interrupted");
-        if self.reported.elapsed() >= PAUSE {
-            self.reported = Instant::now();
+        if self.reported_at.elapsed() >= REPORT_INTERVAL {
+            self.reported_at = Instant::now();
             if is_member() { tracing::info!("{}", text()) } else { print_error(&text()) }
         }
         Ok(())
     }
 
-    /// Counts `bytes` more of about `total`.
+    /// Adds `bytes` to the progress towards about `total` bytes, and reports it if due.
     pub(in crate::utl) fn add(&mut self, action: &str, bytes: usize, total: u64) -> Result<()> {
         self.bytes += bytes as u64;
         let done = self.bytes;

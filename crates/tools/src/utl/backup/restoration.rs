@@ -1,4 +1,4 @@
-//! Imports a snapshot of a backup into a temporary folder, and applies the logs after it.
+//! Imports a backup's snapshot into a temporary directory, and replays the logs after it.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -7,45 +7,47 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_api::moment::check_next_write;
-use coracle_backup::catalog::{Catalog, last_moment};
+use coracle_backup::catalog::{Catalog, last_restore_point_advice};
 use coracle_backup::destination::{Destination, Reader};
-use coracle_backup::encoding::Layers;
+use coracle_backup::encoding::EncodingLayers;
 use coracle_backup::format::{Position, Span, hex};
 use coracle_backup::log_file::Decoder;
 use coracle_backup::problem::Problem;
 use coracle_backup::time;
-use coracle_core::snapshot::{NewCluster, Replay, Sha256};
+use coracle_core::snapshot::{BackupReplay, NewCluster, Sha256};
 use coracle_native::disk::NativeDisk;
 use tempfile::TempDir;
 
-use super::ahead::Ahead;
 use super::former_members::FormerMembers;
+use super::prefetch::Prefetcher;
 use super::progress::{Progress, catch_signals, is_interrupted, warn};
-use super::{Backup, Target};
-use crate::utl::data_dir::restore_folder;
+use super::{Backup, RestoreTarget};
+use crate::utl::data_dir::create_restore_dir;
 use crate::utl::{restore, snapshot_file};
 
 const HASH_BYTES: usize = 32;
 const CANNOT_BE_READ: &str = "cannot be read";
 
-/// A file of the backup cannot be used. Unlike after other errors, another file may help.
+/// An error caused by one unusable file of the backup. Unlike other errors, it may be avoided by
+/// using another file.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct BadFile(pub(super) Problem);
 
-/// The state at one position.
-pub(crate) struct Restoration {
-    pub(crate) replay: Replay,
+/// The restored state at one position of the backup.
+pub(crate) struct RestoredBackup {
+    pub(crate) replay: BackupReplay,
     pub(crate) position: Position,
-    /// Whether the last command had a time.
-    is_timed: bool,
+    /// Whether the last applied command had a timestamp.
+    has_timestamp: bool,
     pub(in crate::utl) members: FormerMembers,
-    /// A data directory. It is the last field, so that its files are closed before it is removed.
-    pub(in crate::utl) folder: TempDir,
+    /// The temporary data directory. It is the last field, so that its files are closed before it
+    /// is removed.
+    pub(in crate::utl) temp_dir: TempDir,
 }
 
-/// Called after each command.
-pub(super) type Inspect<'a> = &'a mut dyn FnMut(&Restoration) -> Result<()>;
+/// A callback that runs after each applied command.
+pub(super) type CommandHook<'a> = &'a mut dyn FnMut(&RestoredBackup) -> Result<()>;
 
 pub(in crate::utl) struct Restorer<'a> {
     backup: &'a Backup,
@@ -53,7 +55,7 @@ pub(in crate::utl) struct Restorer<'a> {
     cluster: &'a NewCluster,
     scratch: &'a Path,
     progress: Progress,
-    ahead: Ahead,
+    prefetcher: Prefetcher,
     /// The logs that were read to their end, and so are intact.
     pub(super) intact_logs: BTreeSet<Span>,
 }
@@ -72,49 +74,52 @@ impl<'a> Restorer<'a> {
             cluster,
             scratch,
             progress: Progress::new(),
-            ahead: Ahead::new(Arc::new(backup.destination.clone())),
+            prefetcher: Prefetcher::new(Arc::new(backup.destination.clone())),
             intact_logs: BTreeSet::new(),
         }
     }
 
-    /// Blames the file `name` for `cause`, unless the user or an outage has ended its download.
-    fn unreadable(&self, name: &str, cause: impl Into<anyhow::Error>) -> anyhow::Error {
+    /// Attributes `cause` to the file `name`, unless the user or an outage interrupted its
+    /// download.
+    fn read_error(&self, name: &str, cause: impl Into<anyhow::Error>) -> anyhow::Error {
         let cause = cause.into();
         let from_system = cause.downcast_ref().and_then(std::io::Error::raw_os_error).is_some();
-        self.blame(name, if from_system { CANNOT_BE_READ } else { "is corrupt" }, &cause)
+        self.file_error(name, if from_system { CANNOT_BE_READ } else { "is corrupt" }, &cause)
     }
 
-    fn blame(&self, name: &str, fault: &str, cause: &anyhow::Error) -> anyhow::Error {
+    fn file_error(&self, name: &str, fault: &str, cause: &anyhow::Error) -> anyhow::Error {
         if is_interrupted() {
             return anyhow!("interrupted");
         }
         if let Err(outage) = self.backup.destination.check() {
             return outage.context(format!("cannot read {name}"));
         }
-        BadFile(Problem::of_file(name, &format!("{fault} ({cause:#})"))).into()
+        BadFile(Problem::in_file(name, &format!("{fault} ({cause:#})"))).into()
     }
 
-    pub(in crate::utl) fn restore(&mut self, target: Target) -> Result<Restoration> {
+    pub(in crate::utl) fn restore(&mut self, target: RestoreTarget) -> Result<RestoredBackup> {
         let catalog = self.catalog;
         self.backup.check_key(catalog)?;
-        let period =
-            target.period(catalog).context("the backup does not cover that point in time")?;
-        let forked = catalog.is_forked.then(|| super::list::FORKED.to_owned());
+        let period = target
+            .containing_span(catalog)
+            .context("the backup does not cover that point in time")?;
+        let forked = catalog.is_forked.then(|| super::list::FORKED_NOTICE.to_owned());
         for problem in catalog.problems().iter().map(Problem::to_string).chain(forked) {
             warn(&problem);
         }
-        let mut restoration = self.import_before(period.from, target.resolve(catalog))?;
-        self.advance(&mut restoration, target.resolve(catalog), period.to, &mut |_| Ok(()))?;
+        let mut restored = self.import_before(period.from, target.resolve(catalog))?;
+        self.advance(&mut restored, target.resolve(catalog), period.to, &mut |_| Ok(()))?;
         ensure!(
-            restoration.is_timed || !matches!(target, Target::Time(_)),
+            restored.has_timestamp || !matches!(target, RestoreTarget::Time(_)),
             "the writes around {target} have no timestamps, because the clock had just jumped or \
              the leader ran an older release; use --rev"
         );
-        Ok(restoration)
+        Ok(restored)
     }
 
-    /// Imports the newest intact snapshot before `target`, in the period that begins at `first`.
-    fn import_before(&mut self, first: Position, target: Target) -> Result<Restoration> {
+    /// Imports the newest intact snapshot before `target`, in the restorable span that starts at
+    /// `first`.
+    fn import_before(&mut self, first: Position, target: RestoreTarget) -> Result<RestoredBackup> {
         let snapshots = self.catalog.snapshots.iter().rev();
         for &snapshot in snapshots.filter(|it| **it > first && target.follows(**it)) {
             match self.import(snapshot) {
@@ -124,46 +129,53 @@ impl<'a> Restorer<'a> {
                 imported => return imported,
             }
         }
-        let before = self.catalog.periods().iter().map(|period| period.to).rfind(|to| *to < first);
-        self.import(first).map_err(|error| with_last_moment(error, before))
+        let before =
+            self.catalog.restorable_spans().iter().map(|period| period.to).rfind(|to| *to < first);
+        self.import(first).map_err(|error| with_last_restore_point(error, before))
     }
 
-    pub(super) fn import(&mut self, position: Position) -> Result<Restoration> {
-        let folder = restore_folder(self.scratch)?;
-        let path = self.fetch(position, folder.path())?;
+    pub(super) fn import(&mut self, position: Position) -> Result<RestoredBackup> {
+        let temp_dir = create_restore_dir(self.scratch)?;
+        let path = self.fetch(position, temp_dir.path())?;
         let database = snapshot_file::open(&path.to_string_lossy())?;
-        let members = FormerMembers::of(&database)?;
+        let members = FormerMembers::from_snapshot(&database)?;
         let (disk, mut progress) =
-            (Arc::new(NativeDisk::open(folder.path(), true)?), Progress::new());
+            (Arc::new(NativeDisk::open(temp_dir.path(), true)?), Progress::new());
         restore::import(&database, disk.clone(), self.cluster, &mut |_, entry| {
             let bytes = entry.key.len() + entry.value.len();
             progress.add("importing the snapshot", bytes, database.size())
         })?;
-        if path.starts_with(folder.path()) {
+        if path.starts_with(temp_dir.path()) {
             std::fs::remove_file(path)?;
         }
-        let replay = Replay::open(disk)?;
+        let replay = BackupReplay::open(disk)?;
         if replay.store().current_revision() != position.revision {
             let name = self.catalog.snapshot_name(position);
-            return Err(self.unreadable(&name, anyhow!("its revision does not match its name")));
+            return Err(self.read_error(&name, anyhow!("its revision does not match its name")));
         }
-        Ok(Restoration { replay, position, is_timed: position.unix_millis != 0, members, folder })
+        Ok(RestoredBackup {
+            replay,
+            position,
+            has_timestamp: position.unix_millis != 0,
+            members,
+            temp_dir,
+        })
     }
 
-    /// Checks a snapshot, and returns its path. One that is remote or encoded goes to `folder`,
-    /// which only this user can read.
-    fn fetch(&mut self, position: Position, folder: &Path) -> Result<PathBuf> {
+    /// Verifies a snapshot, and returns its path. A remote or encoded one is first written to
+    /// `temp_dir`, which only this user can read.
+    fn fetch(&mut self, position: Position, temp_dir: &Path) -> Result<PathBuf> {
         let name = &self.catalog.snapshot_name(position);
         let mut file = self.decode(name, self.backup.destination.open(name))?;
-        let is_plain = self.catalog.layers == Layers::default();
+        let is_plain = self.catalog.layers == EncodingLayers::default();
         let local = self.backup.destination.path(name).filter(|_| is_plain);
-        let download = folder.join("download");
+        let download = temp_dir.join("download");
         let mut copy = local.is_none().then(|| std::fs::File::create(&download)).transpose()?;
         let (mut hash, mut buffer, mut bytes) = (Sha256::default(), Vec::new(), 0);
         while (&mut file)
             .take(1 << 20)
             .read_to_end(&mut buffer)
-            .map_err(|it| self.unreadable(name, it))?
+            .map_err(|it| self.read_error(name, it))?
             > 0
         {
             // The last bytes that were read may be the checksum.
@@ -175,48 +187,51 @@ impl<'a> Restorer<'a> {
                 format!("reading the snapshot: {}", coracle_api::humanize::humanize_bytes(bytes))
             })?;
         }
-        let mut listed = self.catalog.end.iter().flat_map(|end| &end.snapshots);
+        let mut listed = self.catalog.end_marker.iter().flat_map(|end| &end.snapshots);
         if hash.finish() != buffer
             || listed.any(|it| it.position == position && it.sha256 != hex(&buffer))
         {
-            return Err(self.unreadable(name, anyhow!("checksum mismatch")));
+            return Err(self.read_error(name, anyhow!("checksum mismatch")));
         }
         Ok(local.unwrap_or(download))
     }
 
-    /// The plain content of the file `name`, after it was `opened`.
+    /// Returns a reader for the decoded content of the file `name`, given the result of opening it.
     fn decode(&self, name: &str, opened: Result<Option<Reader>>) -> Result<Reader> {
-        let file = opened.map_err(|cause| self.blame(name, CANNOT_BE_READ, &cause))?;
+        let file = opened.map_err(|cause| self.file_error(name, CANNOT_BE_READ, &cause))?;
         let file = file.ok_or_else(|| BadFile(Problem::missing(name)))?;
         let decoded = self.catalog.layers.decode(file, self.backup.identity.as_ref());
-        decoded.map_err(|it| self.unreadable(name, it))
+        decoded.map_err(|it| self.read_error(name, it))
     }
 
-    /// Opens `log`, and begins to download those that will probably follow.
+    /// Opens `log`, and starts prefetching those that will probably follow.
     fn open_log(&mut self, log: Span, following: &[Span]) -> Result<Decoder> {
         let catalog = self.catalog;
         let name = &catalog.log_name(log);
-        let opened = self.ahead.open(name, following.iter().map(|it| catalog.log_name(*it)));
-        Decoder::new(log, self.decode(name, opened)?).map_err(|it| self.unreadable(name, it))
+        let opened = self.prefetcher.open(name, following.iter().map(|it| catalog.log_name(*it)));
+        Decoder::new(log, self.decode(name, opened)?).map_err(|it| self.read_error(name, it))
     }
 
-    /// Applies commands until `target`, but not beyond `last`, up to which there are logs.
+    /// Applies commands until `target`, but not beyond `last`, where the logs end.
     pub(super) fn advance(
         &mut self,
-        state: &mut Restoration,
-        target: Target,
+        state: &mut RestoredBackup,
+        target: RestoreTarget,
         last: Position,
-        inspect: Inspect<'_>,
+        inspect: CommandHook<'_>,
     ) -> Result<()> {
         let mut failure = None;
         let all = &self.catalog.logs;
         let mut logs = all[..all.partition_point(|log| log.from.index < last.index)].iter();
         while !target.is_reached(state.position) && state.position.index < last.index {
             let at = state.position;
-            // An overlapping file may replace a damaged one.
+            // An overlapping file may replace a corrupt one.
             let Some(log) = logs.find(|log| (log.from.index..log.to.index).contains(&at.index))
             else {
-                return Err(with_last_moment(failure.context("the logs end too early")?, Some(at)));
+                return Err(with_last_restore_point(
+                    failure.context("the logs end too early")?,
+                    Some(at),
+                ));
             };
             let opened = self.open_log(*log, logs.as_slice());
             match opened.and_then(|it| self.apply(state, *log, it, (target, last), inspect)) {
@@ -232,16 +247,16 @@ impl<'a> Restorer<'a> {
     /// Applies the new commands of one file. Returns whether it has reached `target`.
     fn apply(
         &mut self,
-        state: &mut Restoration,
+        state: &mut RestoredBackup,
         log: Span,
         mut decoder: Decoder,
-        (target, last): (Target, Position),
-        inspect: Inspect<'_>,
+        (target, last): (RestoreTarget, Position),
+        inspect: CommandHook<'_>,
     ) -> Result<bool> {
         let name = &self.catalog.log_name(log);
         let mut previous = (log.from.index, log.from.command);
         while let Some((index, command)) =
-            decoder.command().map_err(|it| self.unreadable(name, it))?
+            decoder.next_command().map_err(|it| self.read_error(name, it))?
         {
             let (at, before) =
                 (state.position, std::mem::replace(&mut previous, (index, command.id)));
@@ -249,16 +264,16 @@ impl<'a> Restorer<'a> {
                 continue;
             }
             if before != (at.index, at.command) {
-                bail!(BadFile(Problem::of_file(name, "is from a copy of the cluster")));
+                bail!(BadFile(Problem::in_file(name, "is from a copy of the cluster")));
             }
             if target.precedes(index, command.unix_millis) {
-                if let Target::Time(asked) = target {
-                    check_next_write(asked, command.unix_millis, time::now())?;
+                if let RestoreTarget::Time(requested) = target {
+                    check_next_write(requested, command.unix_millis, time::now())?;
                 }
                 return Ok(true);
             }
             let (id, unix_millis) = (command.id, at.unix_millis.max(command.unix_millis));
-            state.is_timed = command.unix_millis != 0;
+            state.has_timestamp = command.unix_millis != 0;
             state.members.apply(&command);
             state.replay.apply(index, command)?;
             let revision = state.replay.store().current_revision();
@@ -282,16 +297,21 @@ impl<'a> Restorer<'a> {
     pub(super) fn check_log(&mut self, log: Span, following: &[Span]) -> Result<()> {
         let name = &self.catalog.log_name(log);
         let mut decoder = self.open_log(log, following)?;
-        while decoder.command().map_err(|it| self.unreadable(name, it))?.is_some() {
+        while decoder.next_command().map_err(|it| self.read_error(name, it))?.is_some() {
             self.progress.report(|| format!("checking the log: revision {}", log.from.revision))?;
         }
         Ok(())
     }
 }
 
-pub(super) fn with_last_moment(error: anyhow::Error, last: Option<Position>) -> anyhow::Error {
+pub(super) fn with_last_restore_point(
+    error: anyhow::Error,
+    last: Option<Position>,
+) -> anyhow::Error {
     match error.downcast() {
-        Ok(BadFile(problem)) => BadFile(problem.with_advice(&last_moment(last))).into(),
+        Ok(BadFile(problem)) => {
+            BadFile(problem.with_advice(&last_restore_point_advice(last))).into()
+        }
         Err(other) => other,
     }
 }

@@ -1,4 +1,4 @@
-//! The moment that is to be restored.
+//! The target of a point-in-time recovery.
 
 use std::fmt;
 
@@ -6,41 +6,42 @@ use anyhow::{Result, anyhow, ensure};
 use coracle_backup::catalog::Catalog;
 use coracle_backup::format::{Position, Span};
 use coracle_backup::time;
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 
 use crate::utl::print_error;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Target {
-    End,
-    /// The state just after the command that has made this revision.
+pub(crate) enum RestoreTarget {
+    Latest,
+    /// The state just after the command that created this revision.
     Revision(i64),
     Time(u64),
     Index(u64),
 }
 
-impl Target {
-    pub(crate) fn of(parsed: &Parsed) -> Result<Target> {
+impl RestoreTarget {
+    pub(crate) fn from_flags(parsed: &ParsedArgs) -> Result<RestoreTarget> {
         let given: Vec<_> =
             ["rev", "time", "index"].into_iter().filter(|it| parsed.is_set(it)).collect();
         ensure!(given.len() <= 1, "specify only one of --{}", given.join(" and --"));
         Ok(match given[..] {
             ["rev"] => {
                 ensure!(parsed.int64("rev") > 0, "--rev must be 1 or more");
-                Target::Revision(parsed.int64("rev"))
+                RestoreTarget::Revision(parsed.int64("rev"))
             }
             ["time"] => {
-                let understood = time::parse(parsed.text("time")).map_err(|it| anyhow!(it))?;
-                print_error(&understood.sentence);
-                Target::Time(understood.unix_millis)
+                let parsed_time = time::parse(parsed.text("time")).map_err(|it| anyhow!(it))?;
+                print_error(&parsed_time.explanation);
+                RestoreTarget::Time(parsed_time.unix_millis)
             }
-            ["index"] => Target::Index(parsed.uint64("index")),
-            _ => Target::End,
+            ["index"] => RestoreTarget::Index(parsed.uint64("index")),
+            _ => RestoreTarget::Latest,
         })
     }
 
-    /// For a command with one argument: fails if further ones may be the rest of `--time`.
-    pub(in crate::utl) fn check_quotes(parsed: &Parsed) -> Result<()> {
+    /// For a command that takes one argument: fails if extra arguments may be the unquoted rest of
+    /// `--time`.
+    pub(in crate::utl) fn check_quotes(parsed: &ParsedArgs) -> Result<()> {
         ensure!(
             parsed.arguments.len() <= 1 || !parsed.is_set("time"),
             "specify one source, and quote a time that has spaces, as in --time='2027-01-31 14:05'"
@@ -48,24 +49,28 @@ impl Target {
         Ok(())
     }
 
-    /// The period that contains this moment.
-    pub(super) fn period(self, catalog: &Catalog) -> Option<Span> {
-        catalog.periods().into_iter().find(|Span { from, to }| match self.resolve(catalog) {
-            Target::End => false,
-            Target::Revision(revision) => (from.revision..=to.revision).contains(&revision),
-            Target::Time(at) => (from.unix_millis..=to.unix_millis).contains(&at),
-            Target::Index(index) => (from.index..=to.index).contains(&index),
+    /// The restorable span that contains this target.
+    pub(super) fn containing_span(self, catalog: &Catalog) -> Option<Span> {
+        catalog.restorable_spans().into_iter().find(|Span { from, to }| {
+            match self.resolve(catalog) {
+                RestoreTarget::Latest => false,
+                RestoreTarget::Revision(revision) => {
+                    (from.revision..=to.revision).contains(&revision)
+                }
+                RestoreTarget::Time(at) => (from.unix_millis..=to.unix_millis).contains(&at),
+                RestoreTarget::Index(index) => (from.index..=to.index).contains(&index),
+            }
         })
     }
 
-    /// Replaces the end by its index, unless the marker that tells it may be lost. Files after the
-    /// marker count, because the writer may have failed to replace it. After a fork they do not:
-    /// they may be from either cluster.
-    pub(super) fn resolve(self, catalog: &Catalog) -> Target {
-        match (self, &catalog.end) {
-            (Target::End, Some(end)) if catalog.damaged_ends.is_empty() => {
-                let newest = catalog.newest().filter(|_| !catalog.is_forked);
-                Target::Index(newest.unwrap_or(end.position).index)
+    /// Resolves `Latest` to a log index, unless the end marker that records it may be lost. Files
+    /// after the marker count, because the writer may have failed to replace it. After a fork they
+    /// do not: they may be from either cluster.
+    pub(super) fn resolve(self, catalog: &Catalog) -> RestoreTarget {
+        match (self, &catalog.end_marker) {
+            (RestoreTarget::Latest, Some(end)) if catalog.corrupt_markers.is_empty() => {
+                let newest = catalog.newest_position().filter(|_| !catalog.is_forked);
+                RestoreTarget::Index(newest.unwrap_or(end.position).index)
             }
             _ => self,
         }
@@ -74,36 +79,36 @@ impl Target {
     /// Whether a restore can begin with the snapshot at `position`.
     pub(super) fn follows(self, position: Position) -> bool {
         match self {
-            Target::End => true,
+            RestoreTarget::Latest => true,
             // Leases or users may have changed between a revision and its snapshot.
-            Target::Revision(revision) => position.revision < revision,
-            Target::Time(at) => (1..=at).contains(&position.unix_millis),
-            Target::Index(index) => position.index <= index,
+            RestoreTarget::Revision(revision) => position.revision < revision,
+            RestoreTarget::Time(at) => (1..=at).contains(&position.unix_millis),
+            RestoreTarget::Index(index) => position.index <= index,
         }
     }
 
     pub(super) fn is_reached(self, position: Position) -> bool {
         match self {
-            Target::Revision(revision) => position.revision >= revision,
-            Target::Index(index) => position.index >= index,
-            Target::End | Target::Time(_) => false,
+            RestoreTarget::Revision(revision) => position.revision >= revision,
+            RestoreTarget::Index(index) => position.index >= index,
+            RestoreTarget::Latest | RestoreTarget::Time(_) => false,
         }
     }
 
-    /// Whether the command with this index and time comes after the moment.
+    /// Whether this target precedes the command with this index and time.
     pub(super) fn precedes(self, index: u64, unix_millis: u64) -> bool {
-        matches!(self, Target::Index(last) if last < index)
-            || matches!(self, Target::Time(at) if at < unix_millis)
+        matches!(self, RestoreTarget::Index(last) if last < index)
+            || matches!(self, RestoreTarget::Time(at) if at < unix_millis)
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for RestoreTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Target::End => f.write_str("the end"),
-            Target::Revision(revision) => write!(f, "revision {revision}"),
-            Target::Time(at) => f.write_str(&time::show(*at)),
-            Target::Index(index) => write!(f, "index {index}"),
+            RestoreTarget::Latest => f.write_str("the end"),
+            RestoreTarget::Revision(revision) => write!(f, "revision {revision}"),
+            RestoreTarget::Time(at) => f.write_str(&time::format_millis(*at)),
+            RestoreTarget::Index(index) => write!(f, "index {index}"),
         }
     }
 }

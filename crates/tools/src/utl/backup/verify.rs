@@ -6,23 +6,24 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use coracle_api::go::format_duration;
 use coracle_backup::catalog::Catalog;
-use coracle_backup::format::{Hash, Position, Span};
+use coracle_backup::format::{KvHash, Position, Span};
 use coracle_backup::problem::Problem;
 use coracle_backup::time;
 use coracle_core::mvcc::HashKvSteps;
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 
-use super::restoration::{BadFile, Restoration, Restorer, with_last_moment};
-use super::{Backup, Progress, Target};
-use crate::utl::restore::any_cluster;
+use super::restoration::{BadFile, RestoredBackup, Restorer, with_last_restore_point};
+use super::{Backup, Progress, RestoreTarget};
+use crate::utl::restore::placeholder_cluster;
 use crate::utl::{Failure, print};
 
-pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
-    let (backup, cluster, scratch) = (Backup::of(parsed)?, any_cluster()?, std::env::temp_dir());
+pub(in crate::utl) fn verify(parsed: &ParsedArgs) -> Result<String, Failure> {
+    let (backup, cluster, scratch) =
+        (Backup::from_args(parsed)?, placeholder_cluster()?, std::env::temp_dir());
     let mut problems = Vec::new();
     for catalog in backup.selected() {
-        print(&format!("history {}\n", catalog.history));
-        if catalog.unreadable.is_some() {
+        print(&format!("history {}\n", catalog.generation));
+        if catalog.read_error.is_some() {
             problems.extend(catalog.problems().iter().map(Problem::to_string));
             continue;
         }
@@ -31,28 +32,28 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
             continue;
         }
         let restorer = Restorer::new(&backup, catalog, &cluster, &scratch);
-        let hash = catalog.end.as_ref().and_then(|end| end.hash);
+        let hash = catalog.end_marker.as_ref().and_then(|end| end.hash);
         let mut verification =
             Verification { catalog, restorer, hash, problems: catalog.problems() };
         let mut before = None;
-        for period in catalog.periods() {
-            verification.period(period, before.replace(period.to))?;
+        for period in catalog.restorable_spans() {
+            verification.verify_span(period, before.replace(period.to))?;
         }
-        // A replay leaves out overlapping files, and those after a damaged one.
+        // Check the logs that the replay skipped: overlapping ones, and those after a corrupt one.
         let is_unread = |log: &&Span| !verification.restorer.intact_logs.contains(log);
         let unread = Vec::from_iter(catalog.logs.iter().filter(is_unread).copied());
-        for (place, log) in unread.iter().enumerate() {
-            let checked = verification.restorer.check_log(*log, &unread[place + 1..]);
+        for (index, log) in unread.iter().enumerate() {
+            let checked = verification.restorer.check_log(*log, &unread[index + 1..]);
             let name = catalog.log_name(*log);
             if checked.is_err() && !verification.problems.iter().any(|it| it.concerns(&name)) {
-                verification.note(checked)?;
+                verification.collect_problem(checked)?;
             }
         }
-        verification.print_limits();
+        verification.print_caveats();
         if verification.problems.is_empty() {
             continue;
         }
-        let current = Catalog::read(&backup.destination, catalog.history)?;
+        let current = Catalog::read(&backup.destination, catalog.generation)?;
         for problem in verification.problems {
             match problem.missing_file().filter(|name| current.has_expired(name)) {
                 Some(name) => _ = print(&format!("  {name} expired during the check\n")),
@@ -69,21 +70,23 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
 struct Verification<'a> {
     catalog: &'a Catalog,
     restorer: Restorer<'a>,
-    /// The cluster's hash, until it has been compared.
-    hash: Option<Hash>,
+    /// The hash that the cluster recorded, until it has been compared.
+    hash: Option<KvHash>,
     problems: Vec<Problem>,
 }
 
 impl Verification<'_> {
-    /// Says what an intact history does not prove.
-    fn print_limits(&self) {
-        if self.hash.is_some() || self.catalog.end.as_ref().is_none_or(|end| end.hash.is_none()) {
+    /// Prints what a successful verification of the generation does not prove.
+    fn print_caveats(&self) {
+        if self.hash.is_some()
+            || self.catalog.end_marker.as_ref().is_none_or(|end| end.hash.is_none())
+        {
             print("  no cluster hash could be compared with the newest keys\n");
         }
         if self.catalog.is_forked {
-            print(&format!("  {}\n", super::list::FORKED));
+            print(&format!("  {}\n", super::list::FORKED_NOTICE));
         }
-        if let Some(last) = self.catalog.newest().filter(|last| last.unix_millis != 0) {
+        if let Some(last) = self.catalog.newest_position().filter(|last| last.unix_millis != 0) {
             let age = Duration::from_secs(time::now().saturating_sub(last.unix_millis) / 1_000);
             print(&format!(
                 "  the last write in this generation is {} old\n",
@@ -92,27 +95,28 @@ impl Verification<'_> {
         }
     }
 
-    /// Collects an error about the backup, and returns any other one.
-    fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+    /// Records an error about a backup file as a problem, and propagates any other error.
+    fn collect_problem<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         result.map(Some).or_else(|error| {
             self.problems.push(error.downcast::<BadFile>()?.0);
             Ok(None)
         })
     }
 
-    fn period(&mut self, period: Span, before: Option<Position>) -> Result<()> {
+    fn verify_span(&mut self, period: Span, before: Option<Position>) -> Result<()> {
         let mut state = None;
         let is_within = |it: &&Position| (period.from.index..=period.to.index).contains(&it.index);
         for &snapshot in self.catalog.snapshots.iter().filter(is_within) {
             state = self.advance(state, snapshot)?;
             let last = state.as_ref().map(|state| state.position).or(before);
-            let imported = self.restorer.import(snapshot).map_err(|it| with_last_moment(it, last));
-            let Some(imported) = self.note(imported)? else { continue };
+            let imported =
+                self.restorer.import(snapshot).map_err(|it| with_last_restore_point(it, last));
+            let Some(imported) = self.collect_problem(imported)? else { continue };
             match &state {
                 Some(replayed) if hashes(replayed)? != hashes(&imported)? => {
                     let name = self.catalog.snapshot_name(snapshot);
                     let fault = "differs from the result of the logs before it";
-                    self.problems.push(Problem::of_file(&name, fault));
+                    self.problems.push(Problem::in_file(&name, fault));
                 }
                 Some(_) => {
                     _ = print(&format!(
@@ -124,7 +128,7 @@ impl Verification<'_> {
             state = Some(imported);
         }
         if let Some(state) = self.advance(state, period.to)? {
-            let (Hash { value, compact_revision, .. }, keys) =
+            let (KvHash { value, compact_revision, .. }, keys) =
                 (hash_at(&state, 0)?, state.replay.store().key_count());
             print(&format!(
                 "  {}: restored (keys: {keys}, hash: {value}, compacted: {compact_revision})\n",
@@ -135,11 +139,15 @@ impl Verification<'_> {
     }
 
     /// Applies the logs up to `to`; `None` if one of them cannot be used.
-    fn advance(&mut self, state: Option<Restoration>, to: Position) -> Result<Option<Restoration>> {
+    fn advance(
+        &mut self,
+        state: Option<RestoredBackup>,
+        to: Position,
+    ) -> Result<Option<RestoredBackup>> {
         let Some(mut state) = state else { return Ok(None) };
-        let mut compare = |state: &Restoration| {
-            // Hashes are equal only at equal compactions.
-            let is_due = |hash: &mut Hash| {
+        let mut compare = |state: &RestoredBackup| {
+            // Hashes are comparable only at the same compact revision.
+            let is_due = |hash: &mut KvHash| {
                 state.position.revision >= hash.revision
                     && state.replay.store().compact_revision() == hash.compact_revision
             };
@@ -151,20 +159,21 @@ impl Verification<'_> {
             Ok(())
         };
         compare(&state)?;
-        let advanced = self.restorer.advance(&mut state, Target::Index(to.index), to, &mut compare);
-        Ok(self.note(advanced)?.map(|()| state))
+        let advanced =
+            self.restorer.advance(&mut state, RestoreTarget::Index(to.index), to, &mut compare);
+        Ok(self.collect_problem(advanced)?.map(|()| state))
     }
 }
 
-fn hashes(state: &Restoration) -> Result<(Hash, u32)> {
+fn hashes(state: &RestoredBackup) -> Result<(KvHash, u32)> {
     Ok((hash_at(state, 0)?, state.replay.hash_of_leases_and_users()?))
 }
 
-fn hash_at(state: &Restoration, revision: i64) -> Result<Hash> {
+fn hash_at(state: &RestoredBackup, revision: i64) -> Result<KvHash> {
     let (mut steps, mut progress) = (HashKvSteps::new(revision), Progress::new());
     loop {
         if let Some(hash) = steps.step(state.replay.store())?.transpose()? {
-            return Ok(Hash {
+            return Ok(KvHash {
                 value: hash.hash,
                 revision: hash.hash_revision,
                 compact_revision: hash.compact_revision,

@@ -1,4 +1,4 @@
-//! Reads what `diff` compares, piece by piece and ordered by name.
+//! Reads the items that `diff` compares, in batches and ordered by name.
 
 use std::collections::VecDeque;
 
@@ -7,8 +7,8 @@ use coracle_core::api::authpb::{Role, User};
 use coracle_core::api::coraclepb::LeaseRecord;
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::api::mvccpb::KeyValue;
-use coracle_core::apply::Applier;
-use coracle_core::backend::{Bucket, Pages};
+use coracle_core::apply::ReplicatedState;
+use coracle_core::backend::{Bucket, Pager};
 use coracle_core::mvcc::RangeCursor;
 use prost::Message;
 use serde::Serialize;
@@ -16,11 +16,11 @@ use serde::Serialize;
 use crate::utl::Failure;
 
 /// Approximately how many bytes of keys and values are read at a time.
-const PIECE_BYTES: usize = 1 << 20;
+const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Subject {
+pub(super) enum ItemKind {
     Key,
     Lease,
     User,
@@ -29,14 +29,15 @@ pub(super) enum Subject {
     Store,
 }
 
-impl Subject {
-    pub(super) const ALL: [Subject; 5] =
-        [Subject::Key, Subject::Lease, Subject::User, Subject::Role, Subject::Store];
+impl ItemKind {
+    pub(super) const ALL: [ItemKind; 5] =
+        [ItemKind::Key, ItemKind::Lease, ItemKind::User, ItemKind::Role, ItemKind::Store];
 }
 
-/// Items of the same subject have the same fields, in the same order.
+/// A key, lease, user or role, or the store itself. Items of the same kind have the same fields, in
+/// the same order.
 pub(super) struct Item {
-    /// For a lease, the bytes of its ID.
+    /// The key, or the user's or role's name. For a lease, the bytes of its ID.
     pub(super) name: Bytes,
     pub(super) fields: Vec<Field>,
 }
@@ -44,103 +45,108 @@ pub(super) struct Item {
 #[derive(PartialEq)]
 pub(super) struct Field {
     pub(super) name: &'static str,
-    pub(super) content: Content,
+    pub(super) content: FieldValue,
 }
 
 #[derive(PartialEq)]
-pub(super) enum Content {
+pub(super) enum FieldValue {
     Number(i64),
     Lease(i64),
-    Switch(bool),
-    /// Printed only on request.
+    Bool(bool),
+    /// A key's value, which is printed only with `--values`.
     Value(Bytes),
-    /// Never printed.
+    /// Data that is compared but never printed, such as a password hash.
     Hidden(Bytes),
 }
 
-enum Cursor {
+enum ItemCursor {
     Keys(Box<RangeCursor>),
-    Records { pages: Pages, decode: fn(Bytes) -> Result<Vec<Field>, prost::DecodeError> },
+    Records { pages: Pager, decode: fn(Bytes) -> Result<Vec<Field>, prost::DecodeError> },
     Ended,
 }
 
-pub(super) struct Items<'a> {
-    state: &'a Applier,
-    cursor: Cursor,
-    piece: VecDeque<Item>,
+pub(super) struct ItemReader<'a> {
+    state: &'a ReplicatedState,
+    cursor: ItemCursor,
+    batch: VecDeque<Item>,
 }
 
-impl Items<'_> {
-    pub(super) fn new(state: &Applier, subject: Subject) -> Result<Items<'_>, Failure> {
-        let records = |bucket, decode| Cursor::Records { pages: Pages::new(bucket, ""), decode };
-        let mut piece = VecDeque::new();
+impl ItemReader<'_> {
+    pub(super) fn new(
+        state: &ReplicatedState,
+        subject: ItemKind,
+    ) -> Result<ItemReader<'_>, Failure> {
+        let records =
+            |bucket, decode| ItemCursor::Records { pages: Pager::new(bucket, ""), decode };
+        let mut batch = VecDeque::new();
         let cursor = match subject {
-            Subject::Key => {
+            ItemKind::Key => {
                 let zero = Bytes::from_static(&[0]);
                 let all = RangeRequest { key: zero.clone(), range_end: zero, ..Default::default() };
-                let cursor = RangeCursor::open(&state.store, all, PIECE_BYTES);
-                Cursor::Keys(Box::new(cursor.map_err(Failure::error)?))
+                let cursor = RangeCursor::open(&state.store, all, BATCH_BYTES);
+                ItemCursor::Keys(Box::new(cursor.map_err(Failure::error)?))
             }
-            Subject::Lease => records(Bucket::Lease, lease),
-            Subject::User => records(Bucket::AuthUsers, user),
-            Subject::Role => records(Bucket::AuthRoles, role),
-            Subject::Store => {
-                piece.push_back(store(state));
-                Cursor::Ended
+            ItemKind::Lease => records(Bucket::Lease, lease),
+            ItemKind::User => records(Bucket::AuthUsers, user),
+            ItemKind::Role => records(Bucket::AuthRoles, role),
+            ItemKind::Store => {
+                batch.push_back(store(state));
+                ItemCursor::Ended
             }
         };
-        Ok(Items { state, cursor, piece })
+        Ok(ItemReader { state, cursor, batch })
     }
 
     /// The next item; `None` at the end.
     pub(super) fn peek(&mut self) -> Result<Option<&Item>, Failure> {
-        while self.piece.is_empty() {
+        while self.batch.is_empty() {
             match &mut self.cursor {
-                Cursor::Keys(cursor) => match cursor.next(&self.state.store) {
+                ItemCursor::Keys(cursor) => match cursor.next(&self.state.store) {
                     Some(read) => {
-                        self.piece.extend(read?.map_err(Failure::error)?.kvs.into_iter().map(key));
+                        self.batch.extend(read?.map_err(Failure::error)?.kvs.into_iter().map(key));
                     }
-                    None => self.cursor = Cursor::Ended,
+                    None => self.cursor = ItemCursor::Ended,
                 },
-                Cursor::Records { pages, decode } => {
+                ItemCursor::Records { pages, decode } => {
                     for (name, record) in pages.next(&*self.state.backend)? {
                         let fields = decode(record).map_err(Failure::error)?;
-                        self.piece.push_back(Item { name, fields });
+                        self.batch.push_back(Item { name, fields });
                     }
-                    if self.piece.is_empty() {
-                        self.cursor = Cursor::Ended;
+                    if self.batch.is_empty() {
+                        self.cursor = ItemCursor::Ended;
                     }
                 }
-                Cursor::Ended => break,
+                ItemCursor::Ended => break,
             }
         }
-        Ok(self.piece.front())
+        Ok(self.batch.front())
     }
 
-    /// Removes the item that [`Items::peek`] has returned.
+    /// Removes the item that [`ItemReader::peek`] has returned.
     pub(super) fn take(&mut self) -> Option<Item> {
-        self.piece.pop_front()
+        self.batch.pop_front()
     }
 }
 
-fn field(name: &'static str, content: Content) -> Field {
+fn field(name: &'static str, content: FieldValue) -> Field {
     Field { name, content }
 }
 
 fn key(kv: KeyValue) -> Item {
     let fields = vec![
-        field("value", Content::Value(kv.value)),
-        field("create_revision", Content::Number(kv.create_revision)),
-        field("mod_revision", Content::Number(kv.mod_revision)),
-        field("version", Content::Number(kv.version)),
-        field("lease", Content::Lease(kv.lease)),
+        field("value", FieldValue::Value(kv.value)),
+        field("create_revision", FieldValue::Number(kv.create_revision)),
+        field("mod_revision", FieldValue::Number(kv.mod_revision)),
+        field("version", FieldValue::Number(kv.version)),
+        field("lease", FieldValue::Lease(kv.lease)),
     ];
     Item { name: kv.key, fields }
 }
 
-/// The remaining time is left out, because it differs between healthy members that were etcd's.
+/// A lease's fields. The remaining TTL is left out, because it differs between healthy members that
+/// were migrated from etcd.
 fn lease(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
-    Ok(vec![field("ttl", Content::Number(LeaseRecord::decode(record)?.ttl))])
+    Ok(vec![field("ttl", FieldValue::Number(LeaseRecord::decode(record)?.ttl))])
 }
 
 fn user(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
@@ -148,21 +154,21 @@ fn user(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
     let roles = User { roles: user.roles, ..User::default() };
     let has_no_password = user.options.is_some_and(|options| options.no_password);
     Ok(vec![
-        field("password_hash", Content::Hidden(user.password)),
-        field("roles", Content::Hidden(roles.encode_to_vec().into())),
-        field("no_password", Content::Switch(has_no_password)),
+        field("password_hash", FieldValue::Hidden(user.password)),
+        field("roles", FieldValue::Hidden(roles.encode_to_vec().into())),
+        field("no_password", FieldValue::Bool(has_no_password)),
     ])
 }
 
 fn role(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
     // Encoded again, so that the result does not depend on which program wrote the record.
-    Ok(vec![field("permissions", Content::Hidden(Role::decode(record)?.encode_to_vec().into()))])
+    Ok(vec![field("permissions", FieldValue::Hidden(Role::decode(record)?.encode_to_vec().into()))])
 }
 
-fn store(state: &Applier) -> Item {
+fn store(state: &ReplicatedState) -> Item {
     let fields = vec![
-        field("revision", Content::Number(state.store.current_revision())),
-        field("authentication", Content::Switch(state.auth.is_enabled())),
+        field("revision", FieldValue::Number(state.store.current_revision())),
+        field("authentication", FieldValue::Bool(state.auth.is_enabled())),
     ];
     Item { name: Bytes::new(), fields }
 }

@@ -7,18 +7,18 @@ use base64::prelude::BASE64_STANDARD;
 use coracle_api::go::quote;
 use serde_json::{Value, json};
 
-use super::items::{Content, Field, Item, Subject};
-use super::{FAILED, Pair};
+use super::items::{Field, FieldValue, Item, ItemKind};
+use super::{EXIT_FAILED, ItemPair};
 use crate::utl::Failure;
-use crate::utl::source::{Kind, Source, count_keys};
+use crate::utl::source::{SourceKind, StateSource, count_keys};
 
-pub(super) struct Report<W> {
+pub(super) struct DiffReport<W> {
     out: W,
     is_json: bool,
     shows_values: bool,
     keys: KeyCounts,
-    /// Differences of leases, users, roles and the store.
-    others: u64,
+    /// The number of differences in leases, users, roles and the store.
+    other_differences: u64,
 }
 
 #[derive(Default)]
@@ -29,27 +29,27 @@ struct KeyCounts {
     different: u64,
 }
 
-impl<W: Write> Report<W> {
-    pub(super) fn new(out: W, is_json: bool, shows_values: bool) -> Report<W> {
-        Report { out, is_json, shows_values, keys: KeyCounts::default(), others: 0 }
+impl<W: Write> DiffReport<W> {
+    pub(super) fn new(out: W, is_json: bool, shows_values: bool) -> DiffReport<W> {
+        DiffReport { out, is_json, shows_values, keys: KeyCounts::default(), other_differences: 0 }
     }
 
     pub(super) fn source(
         &mut self,
         side: &str,
         path: &str,
-        source: &Source,
+        source: &StateSource,
     ) -> Result<(), Failure> {
         let revision = source.state.store.current_revision();
         let keys = count_keys(&source.state.store);
         let kind = match source.kind {
-            Kind::Directory { .. } => "data directory",
-            Kind::Database => "database without its log",
-            Kind::Snapshot => "snapshot",
+            SourceKind::Directory { .. } => "data directory",
+            SourceKind::Database => "database without its log",
+            SourceKind::Snapshot => "snapshot",
         };
         let uncommitted = match source.kind {
-            Kind::Directory { uncommitted } => uncommitted,
-            Kind::Database | Kind::Snapshot => 0,
+            SourceKind::Directory { uncommitted } => uncommitted,
+            SourceKind::Database | SourceKind::Snapshot => 0,
         };
         if self.is_json {
             return self.line(json!({
@@ -65,16 +65,16 @@ impl<W: Write> Report<W> {
         self.line(format!("{side}: {path} ({kind}), revision {revision}, keys {keys}{left_out}"))
     }
 
-    pub(super) fn pair(&mut self, subject: Subject, pair: &Pair) -> Result<(), Failure> {
+    pub(super) fn pair(&mut self, subject: ItemKind, pair: &ItemPair) -> Result<(), Failure> {
         let is_equal =
-            matches!(pair, Pair::InBoth { first, second } if first.fields == second.fields);
+            matches!(pair, ItemPair::InBoth { first, second } if first.fields == second.fields);
         let count = match pair {
-            _ if subject != Subject::Key && is_equal => return Ok(()),
-            _ if subject != Subject::Key => &mut self.others,
+            _ if subject != ItemKind::Key && is_equal => return Ok(()),
+            _ if subject != ItemKind::Key => &mut self.other_differences,
             _ if is_equal => &mut self.keys.equal,
-            Pair::OnlyInFirst(_) => &mut self.keys.only_in_first,
-            Pair::OnlyInSecond(_) => &mut self.keys.only_in_second,
-            Pair::InBoth { .. } => &mut self.keys.different,
+            ItemPair::OnlyInFirst(_) => &mut self.keys.only_in_first,
+            ItemPair::OnlyInSecond(_) => &mut self.keys.only_in_second,
+            ItemPair::InBoth { .. } => &mut self.keys.different,
         };
         *count += 1;
         match is_equal {
@@ -87,7 +87,7 @@ impl<W: Write> Report<W> {
     /// Prints the counts, and returns whether the sources are equal.
     pub(super) fn finish(mut self) -> Result<bool, Failure> {
         let KeyCounts { equal, only_in_first, only_in_second, different } = self.keys;
-        let others = self.others;
+        let others = self.other_differences;
         let is_equal = only_in_first + only_in_second + different + others == 0;
         if self.is_json {
             self.line(json!({
@@ -103,14 +103,14 @@ impl<W: Write> Report<W> {
                  different {different}, equal {equal}; other differences {others}"
             ))?;
         }
-        self.out.flush().map_err(unwritten).map(|()| is_equal)
+        self.out.flush().map_err(write_failure).map(|()| is_equal)
     }
 
     fn line(&mut self, line: impl std::fmt::Display) -> Result<(), Failure> {
-        writeln!(self.out, "{line}").map_err(unwritten)
+        writeln!(self.out, "{line}").map_err(write_failure)
     }
 
-    fn pair_as_text(&self, subject: Subject, pair: &Pair) -> String {
+    fn pair_as_text(&self, subject: ItemKind, pair: &ItemPair) -> String {
         let alone = |side: &str, item: &Item| {
             let is_wanted = |field: &&Field| matches!(field.name, "value" | "mod_revision" | "ttl");
             let shown = |field: &Field| Some(format!(", {} {}", field.name, self.text(field)?));
@@ -118,9 +118,9 @@ impl<W: Write> Report<W> {
             format!("{}: only in {side}{fields}", title(subject, item))
         };
         match pair {
-            Pair::OnlyInFirst(item) => alone("first", item),
-            Pair::OnlyInSecond(item) => alone("second", item),
-            Pair::InBoth { first, second } => {
+            ItemPair::OnlyInFirst(item) => alone("first", item),
+            ItemPair::OnlyInSecond(item) => alone("second", item),
+            ItemPair::InBoth { first, second } => {
                 let fields = first.fields.iter().zip(&second.fields);
                 let fields = fields.filter(|(one, other)| one != other).map(|(one, other)| {
                     match self.text(one).zip(self.text(other)) {
@@ -135,29 +135,29 @@ impl<W: Write> Report<W> {
 
     fn text(&self, field: &Field) -> Option<String> {
         match &field.content {
-            Content::Number(number) => Some(number.to_string()),
-            Content::Lease(0) => Some("none".to_owned()),
-            Content::Lease(id) => Some(format!("{id:016x}")),
-            Content::Switch(is_on) => Some(if *is_on { "on" } else { "off" }.to_owned()),
-            Content::Value(value) => self.shows_values.then(|| quote(value)),
-            Content::Hidden(_) => None,
+            FieldValue::Number(number) => Some(number.to_string()),
+            FieldValue::Lease(0) => Some("none".to_owned()),
+            FieldValue::Lease(id) => Some(format!("{id:016x}")),
+            FieldValue::Bool(is_on) => Some(if *is_on { "on" } else { "off" }.to_owned()),
+            FieldValue::Value(value) => self.shows_values.then(|| quote(value)),
+            FieldValue::Hidden(_) => None,
         }
     }
 
     /// Names and values are in base64, as in etcdctl's JSON.
-    fn pair_as_json(&self, subject: Subject, pair: &Pair) -> Value {
-        let (Pair::OnlyInFirst(named)
-        | Pair::OnlyInSecond(named)
-        | Pair::InBoth { first: named, .. }) = pair;
+    fn pair_as_json(&self, subject: ItemKind, pair: &ItemPair) -> Value {
+        let (ItemPair::OnlyInFirst(named)
+        | ItemPair::OnlyInSecond(named)
+        | ItemPair::InBoth { first: named, .. }) = pair;
         let name = match subject {
-            Subject::Lease => lease_id(named),
+            ItemKind::Lease => lease_id(named),
             _ => BASE64_STANDARD.encode(&named.name),
         };
         let mut line = json!({ "subject": subject, "name": name, "first": null, "second": null });
         match pair {
-            Pair::OnlyInFirst(item) => line["first"] = self.item_as_json(item),
-            Pair::OnlyInSecond(item) => line["second"] = self.item_as_json(item),
-            Pair::InBoth { first, second } => {
+            ItemPair::OnlyInFirst(item) => line["first"] = self.item_as_json(item),
+            ItemPair::OnlyInSecond(item) => line["second"] = self.item_as_json(item),
+            ItemPair::InBoth { first, second } => {
                 line["first"] = self.item_as_json(first);
                 line["second"] = self.item_as_json(second);
                 let fields = first.fields.iter().zip(&second.fields);
@@ -171,11 +171,13 @@ impl<W: Write> Report<W> {
     fn item_as_json(&self, item: &Item) -> Value {
         let shown = |field: &Field| {
             let content = match &field.content {
-                Content::Number(number) => json!(number),
-                Content::Lease(id) => json!(format!("{id:016x}")),
-                Content::Switch(is_on) => json!(is_on),
-                Content::Value(value) if self.shows_values => json!(BASE64_STANDARD.encode(value)),
-                Content::Value(_) | Content::Hidden(_) => return None,
+                FieldValue::Number(number) => json!(number),
+                FieldValue::Lease(id) => json!(format!("{id:016x}")),
+                FieldValue::Bool(is_on) => json!(is_on),
+                FieldValue::Value(value) if self.shows_values => {
+                    json!(BASE64_STANDARD.encode(value))
+                }
+                FieldValue::Value(_) | FieldValue::Hidden(_) => return None,
             };
             Some((field.name.to_owned(), content))
         };
@@ -183,13 +185,13 @@ impl<W: Write> Report<W> {
     }
 }
 
-fn title(subject: Subject, item: &Item) -> String {
+fn title(subject: ItemKind, item: &Item) -> String {
     match subject {
-        Subject::Key => format!("key {}", quote(&item.name)),
-        Subject::Lease => format!("lease {}", lease_id(item)),
-        Subject::User => format!("user {}", quote(&item.name)),
-        Subject::Role => format!("role {}", quote(&item.name)),
-        Subject::Store => "store".to_owned(),
+        ItemKind::Key => format!("key {}", quote(&item.name)),
+        ItemKind::Lease => format!("lease {}", lease_id(item)),
+        ItemKind::User => format!("user {}", quote(&item.name)),
+        ItemKind::Role => format!("role {}", quote(&item.name)),
+        ItemKind::Store => "store".to_owned(),
     }
 }
 
@@ -197,10 +199,10 @@ fn lease_id(lease: &Item) -> String {
     lease.name.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn unwritten(error: io::Error) -> Failure {
+fn write_failure(error: io::Error) -> Failure {
     match error.kind() {
-        // A reader such as `head` has all that it wants.
-        io::ErrorKind::BrokenPipe => Failure::silent(FAILED),
+        // A reader such as `head` has closed the pipe, so fail silently.
+        io::ErrorKind::BrokenPipe => Failure::silent(EXIT_FAILED),
         _ => Failure::error(format!("cannot print the differences: {error}")),
     }
 }

@@ -1,4 +1,5 @@
-//! A stopped member's data directory as the source, such as an `old-*` that a restore has kept.
+//! Reads a stopped member's data directory as the source of a restore, such as an `old-*` directory
+//! kept by an earlier restore.
 
 use std::path::Path;
 
@@ -7,20 +8,21 @@ use coracle_native::disk::belongs_to_log;
 
 use crate::utl::DataDir;
 use crate::utl::backup::{warn, write_snapshot};
-use crate::utl::data_dir::files;
-use crate::utl::source::{StoppedMember, overlay};
+use crate::utl::data_dir::list_files;
+use crate::utl::source::{StoppedMember, open_overlay};
 
 /// Writes the database of `dir` and the committed entries of its log to the snapshot `file`.
 pub(super) fn export(dir: &DataDir, file: &Path) -> Result<()> {
     // The database alone may lack acknowledged writes.
-    let has_log = !files(&dir.wal, belongs_to_log)?.is_empty() || dir.log_placeholder().exists();
+    let has_log =
+        !list_files(&dir.wal, belongs_to_log)?.is_empty() || dir.log_placeholder().exists();
     ensure!(
         has_log || !dir.has_own_database()?,
         "{} has no WAL; copy the directory of the same name from the member's --wal-dir to {}",
         dir.root.display(),
         dir.wal.display()
     );
-    let replayed = StoppedMember::read(dir, overlay(dir)?)?.replayed;
+    let replayed = StoppedMember::read(dir, open_overlay(dir)?)?.replayed;
     if replayed.uncommitted() > 0 {
         warn(&format!(
             "skipping WAL entries that this member did not know to be committed (entries: {}); \
@@ -28,5 +30,5 @@ pub(super) fn export(dir: &DataDir, file: &Path) -> Result<()> {
             replayed.uncommitted()
         ));
     }
-    write_snapshot(&replayed.applier.backend, file)
+    write_snapshot(&replayed.state.backend, file)
 }

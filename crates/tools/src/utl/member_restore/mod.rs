@@ -1,4 +1,4 @@
-//! `coracle restore`: gives one member the state of a backup, a snapshot or a data directory.
+//! `coracle restore`: restores one member from a backup, a snapshot or a data directory.
 //!
 //! A stopped member gets its data [replaced](replace). A member that waits for a state gets a
 //! [handover](handover). The caller finds the member's settings.
@@ -14,37 +14,52 @@ use std::io::Write;
 
 use anyhow::Result;
 use coracle_backup::destination::Address;
-use coracle_ctl::args::{Flag, Kind, Parsed};
+use coracle_ctl::args::{Flag, FlagKind, ParsedArgs};
 
 pub use self::handover::hand_over;
 pub use self::owner::Owner;
 pub use self::replace::restore_member;
-use self::revisions::Evidence;
-use self::state::Source;
+use self::revisions::RevisionEvidence;
+use self::state::RestoreSource;
 use super::DataDir;
-use super::restore::any_cluster;
+use super::restore::placeholder_cluster;
 
-/// The flags that are not those of `serve`.
+/// The flags that `restore` has in addition to those of `serve`.
 pub static RESTORE_FLAGS: [Flag; 11] = [
-    Flag::new("time", Kind::Text, "", "Restore a backup to this time, such as 14:05 or 10m ago"),
-    Flag::new("rev", Kind::Int64, "0", "Restore a backup to this revision"),
-    Flag::new("index", Kind::Uint64, "0", "Restore a backup up to this log index"),
-    Flag::new("history", Kind::Text, "", "Backup generation to use, as shown by `utl backup list`"),
-    Flag::new("identity", Kind::Text, "", "Private key file for an encrypted backup"),
-    Flag::new("new-revision", Kind::Int64, "0", "Bump the revision to this value"),
+    Flag::new(
+        "time",
+        FlagKind::Text,
+        "",
+        "Restore a backup to this time, such as 14:05 or 10m ago",
+    ),
+    Flag::new("rev", FlagKind::Int64, "0", "Restore a backup to this revision"),
+    Flag::new("index", FlagKind::Uint64, "0", "Restore a backup up to this log index"),
+    Flag::new(
+        "history",
+        FlagKind::Text,
+        "",
+        "Backup generation to use, as shown by `utl backup list`",
+    ),
+    Flag::new("identity", FlagKind::Text, "", "Private key file for an encrypted backup"),
+    Flag::new("new-revision", FlagKind::Int64, "0", "Bump the revision to this value"),
     Flag::switch("keep-revisions", "Do not bump the revision or compact"),
-    Flag::new("restore-id", Kind::Text, "", "Unique ID of this restore; must match on all members"),
+    Flag::new(
+        "restore-id",
+        FlagKind::Text,
+        "",
+        "Unique ID of this restore; must match on all members",
+    ),
     Flag::switch("skip-hash-check", "Accept a copy of etcd's database, which has no checksum"),
     Flag::new(
         "unit",
-        Kind::Text,
+        FlagKind::Text,
         "coracle",
         "systemd unit with the member's settings; empty for none",
     ),
     Flag::switch("dry-run", "Restore into $TMPDIR without changing anything"),
 ];
 
-/// What the member's next start will use.
+/// The settings that the member will use at its next start.
 pub struct MemberSettings {
     /// Where the settings are from, such as `coracle.service`.
     pub origin: String,
@@ -61,21 +76,27 @@ pub struct MemberSettings {
     pub has_join: bool,
     pub backup_to: Option<Address>,
     pub backup_identity: String,
-    /// The service's user. Without one, the owner of the present data counts.
+    /// The service's user. If `None`, the owner of the existing data is used.
     pub owner: Option<Owner>,
 }
 
 /// `--dry-run` without a member's settings: only reads the source.
-pub fn check_source(parsed: &Parsed) -> Result<()> {
+pub fn check_source(parsed: &ParsedArgs) -> Result<()> {
     let scratch = std::env::temp_dir();
-    let source = Source::open(parsed, "", &scratch)?;
-    source.finish(source.read(&any_cluster()?, &scratch)?, "", &Evidence::default())?;
-    say("Dry run: nothing was changed. No member's settings were found, so none were checked.");
+    let source = RestoreSource::open(parsed, "", &scratch)?;
+    source.finish(
+        source.read(&placeholder_cluster()?, &scratch)?,
+        "",
+        &RevisionEvidence::default(),
+    )?;
+    print_line(
+        "Dry run: nothing was changed. No member's settings were found, so none were checked.",
+    );
     Ok(())
 }
 
-/// Prints a line at once, because a restore may take minutes.
-fn say(line: &str) {
+/// Prints a line immediately, because a restore may take minutes.
+fn print_line(line: &str) {
     // The restore must finish even if the terminal has gone.
-    _ = writeln!(std::io::stdout(), "{}", coracle_api::hidden::visible(line));
+    _ = writeln!(std::io::stdout(), "{}", coracle_api::hidden::escape_hidden(line));
 }

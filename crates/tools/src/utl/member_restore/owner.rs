@@ -1,4 +1,4 @@
-//! Gives restored files to the member's user. Operators restore as root.
+//! Changes the owner of restored files to the member's user, because operators restore as root.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown, lchown};
@@ -13,7 +13,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    pub fn of(path: &Path) -> Option<Owner> {
+    pub fn of_path(path: &Path) -> Option<Owner> {
         fs::metadata(path).ok().map(|it| Owner { user: it.uid(), group: it.gid() })
     }
 
@@ -28,8 +28,9 @@ impl Owner {
         Ok(())
     }
 
-    /// Changes one of the member's directories, which may be a symbolic link to another disk.
-    pub(super) fn take(self, directory: &Path) -> Result<()> {
+    /// Changes the owner of one of the member's directories, which may be a symbolic link to
+    /// another disk.
+    pub(super) fn chown_dir(self, directory: &Path) -> Result<()> {
         if !rustix::process::geteuid().is_root() {
             return Ok(());
         }
@@ -37,14 +38,14 @@ impl Owner {
             .with_context(|| format!("cannot change the owner of {}", directory.display()))
     }
 
-    /// Changes `path` and all below it. Each directory comes after its content, so the new owner
-    /// cannot replace an entry meanwhile.
-    pub(super) fn take_all(self, path: &Path) -> Result<()> {
+    /// Changes the owner of `path` recursively. Each directory comes after its content, so the new
+    /// owner cannot replace an entry meanwhile.
+    pub(super) fn chown_recursively(self, path: &Path) -> Result<()> {
         if !rustix::process::geteuid().is_root() {
             return Ok(());
         }
         if fs::symlink_metadata(path)?.is_dir() {
-            fs::read_dir(path)?.try_for_each(|entry| self.take_all(&entry?.path()))?;
+            fs::read_dir(path)?.try_for_each(|entry| self.chown_recursively(&entry?.path()))?;
         }
         lchown(path, Some(self.user), Some(self.group))
             .with_context(|| format!("cannot change the owner of {}", path.display()))?;

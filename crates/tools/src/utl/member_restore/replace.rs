@@ -9,15 +9,15 @@ use anyhow::{Result, anyhow, bail, ensure};
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::{NativeDisk, belongs_to_log};
 
-use super::revisions::{Evidence, kept_revision};
-use super::state::{Finished, Source};
-use super::{MemberSettings, Owner, say};
-use crate::utl::data_dir::{files, restore_folder};
-use crate::utl::source::{StoppedMember, count_keys, overlay, stored_revision};
-use crate::utl::staging::{STAGING, Staged, finish_restore, staging_folder};
+use super::revisions::{RevisionEvidence, highest_old_revision};
+use super::state::{FinalizedState, RestoreSource};
+use super::{MemberSettings, Owner, print_line};
+use crate::utl::data_dir::{create_restore_dir, list_files};
+use crate::utl::source::{StoppedMember, count_keys, open_overlay, stored_revision};
+use crate::utl::staging::{STAGING_DIR, StagedState, create_staging_dir, finish_restore};
 use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
 
 /// What is in the member's directories before the restore.
@@ -26,43 +26,49 @@ struct OldData {
     description: String,
     cluster_id: Option<u64>,
     has_started: bool,
-    /// Its revision, if a cluster has run on it.
+    /// The data's revision, if a cluster has run on it.
     served_revision: Option<i64>,
-    /// A member has run on it, but its log is not in the log's directory.
+    /// Whether a member has run on the data, but its WAL is not in the WAL directory.
     lacks_log: bool,
-    /// Its revision, if it is a restored state that has never had a leader.
+    /// The data's revision if it is a restored state that has never had a leader; otherwise 0.
     unused_revision: i64,
     is_running: bool,
     members: Vec<Member>,
 }
 
-pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> {
+pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<()> {
     let MemberSettings { dir, name, origin, .. } = settings;
-    let is_dry_run = parsed.is_on("dry-run");
+    let is_dry_run = parsed.is_enabled("dry-run");
     let members = settings.members()?;
-    let cluster =
-        restore::cluster_of(&members, &settings.token, name, settings.own_urls(&members))?;
-    let source = Source::open(parsed, &settings.backup_identity, &std::env::temp_dir())?;
+    let cluster = restore::cluster_from_members(
+        &members,
+        &settings.token,
+        name,
+        settings.own_urls(&members),
+    )?;
+    let source = RestoreSource::open(parsed, &settings.backup_identity, &std::env::temp_dir())?;
     settings.owner.map_or(Ok(()), Owner::check_permitted)?;
     let old = match OldData::read(dir) {
-        Err(error) if is_dry_run && error.kind() == ErrorKind::WouldBlock => {
-            OldData { is_running: true, ..OldData::described("the data of a running member") }
-        }
-        read => read.map_err(|error| unusable(dir, error))?,
+        Err(error) if is_dry_run && error.kind() == ErrorKind::WouldBlock => OldData {
+            is_running: true,
+            ..OldData::with_description("the data of a running member")
+        },
+        read => read.map_err(|error| unusable_dir_error(dir, error))?,
     };
     settings.check_directories(&old, &source, members.len())?;
     let names = BTreeSet::from_iter(members.iter().map(|(name, _)| name.as_str()));
-    say(&format!("Member:     {name}, with the settings of {origin}"));
-    say(&format!("Cluster:    {}", Vec::from_iter(names.iter().copied()).join(", ")));
-    say(&format!("Replaces:   {} in {}", old.description, dir.root.display()));
+    print_line(&format!("Member:     {name}, with the settings of {origin}"));
+    print_line(&format!("Cluster:    {}", Vec::from_iter(names.iter().copied()).join(", ")));
+    print_line(&format!("Replaces:   {} in {}", old.description, dir.root.display()));
 
-    let locked = (!is_dry_run).then(|| Locked::open(settings)).transpose()?;
-    let scratch = if is_dry_run { std::env::temp_dir() } else { staging_folder(dir)? };
+    let locked = (!is_dry_run).then(|| LockedDirs::open(settings)).transpose()?;
+    let scratch = if is_dry_run { std::env::temp_dir() } else { create_staging_dir(dir)? };
     let state = source.read(&cluster, &scratch)?;
-    settings.check_alone(&state.members)?;
+    settings.check_single_member(&state.members)?;
     let peer_urls = Vec::from_iter(members.iter().map(|(_, url)| url.clone()));
     source.check_destination(&state, &peer_urls, settings.backup_to.as_ref())?;
-    // Members that still have their data agree on this ID without being told.
+    // Default to the old cluster ID, on which members that still have their data agree without
+    // coordination.
     let restore_id = match parsed.text("restore-id") {
         "" => format!("{:x}", old.cluster_id.unwrap_or_else(|| RandomState::new().hash_one(()))),
         given => given.to_owned(),
@@ -70,15 +76,15 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     let mut arguments = state.arguments.clone();
     let finished = source.finish(state, &restore_id, &old.evidence(settings))?;
     old.check_superseded(&finished)?;
-    say(&finished.describe_revision());
-    let Finished { backend, new_revision, folder } = finished;
+    print_line(&finished.describe_revision());
+    let FinalizedState { backend, new_revision, temp_dir } = finished;
     backend.close()?;
     drop(backend);
     let Some(locked) = locked else {
-        say("Dry run: nothing was changed.");
+        print_line("Dry run: nothing was changed.");
         return Ok(());
     };
-    locked.commit(Staged { dir: dir.clone(), folder })?;
+    locked.commit(StagedState { dir: dir.clone(), temp_dir })?;
 
     arguments
         .push(new_revision.map_or("--keep-revisions".into(), |it| format!("--new-revision={it}")));
@@ -88,7 +94,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     arguments.push(format!("--initial-cluster-token={}", settings.token));
     arguments.extend(parsed.is_set("unit").then(|| format!("--unit={}", parsed.text("unit"))));
     for left in old.members.iter().filter(|it| !it.name.is_empty() && !names.contains(&*it.name)) {
-        say(&format!(
+        print_line(&format!(
             "{} is not in the restored cluster. To add it again, empty its data directory.",
             left.name
         ));
@@ -96,9 +102,9 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     let others = Vec::from_iter(names.into_iter().filter(|other| other != name));
     let is_printed_command = parsed.is_set("restore-id") && parsed.is_set("new-revision");
     if is_printed_command {
-        say("Start the members once all of them have been restored.");
+        print_line("Start the members once all of them have been restored.");
     } else {
-        print_next_steps(settings, &others, source.copied(), &arguments);
+        print_next_steps(settings, &others, source.kind_to_copy(), &arguments);
     }
     Ok(())
 }
@@ -110,17 +116,17 @@ fn print_next_steps(
     arguments: &[String],
 ) {
     if others.is_empty() {
-        return say("Now start the member.");
+        return print_line("Now start the member.");
     }
     let copy = copied.map(|it| format!(" copy the {it} to the same path, and")).unwrap_or_default();
     let own = match settings.is_from_unit {
         true => "",
         false => " with that member's --name, --data-dir and any --wal-dir",
     };
-    say(&format!("On {},{copy} run this{own}:", others.join(", ")));
+    print_line(&format!("On {},{copy} run this{own}:", others.join(", ")));
     let words = Vec::from_iter(arguments.iter().map(|word| shell_word(word)));
-    say(&format!("  coracle restore {}", words.join(" ")));
-    say("Start the members once all of them have been restored.");
+    print_line(&format!("  coracle restore {}", words.join(" ")));
+    print_line("Start the members once all of them have been restored.");
 }
 
 impl MemberSettings {
@@ -142,7 +148,8 @@ impl MemberSettings {
         Ok(members)
     }
 
-    /// A member that has data needs no `--initial-advertise-peer-urls`, so the list may supply it.
+    /// This member's peer URLs. A member that has data needs no `--initial-advertise-peer-urls`, so
+    /// they may come from `members`.
     fn own_urls(&self, members: &[(String, String)]) -> Vec<String> {
         if self.peer_urls != [DEFAULT_PEER_URL] {
             return self.peer_urls.clone();
@@ -150,7 +157,12 @@ impl MemberSettings {
         members.iter().filter(|(name, _)| *name == self.name).map(|(_, url)| url.clone()).collect()
     }
 
-    fn check_directories(&self, old: &OldData, source: &Source, members: usize) -> Result<()> {
+    fn check_directories(
+        &self,
+        old: &OldData,
+        source: &RestoreSource,
+        members: usize,
+    ) -> Result<()> {
         let DataDir { root, snap, wal } = &self.dir;
         ensure!(
             self.knows_wal_dir || !old.lacks_log,
@@ -174,7 +186,7 @@ impl MemberSettings {
 
     /// Without `--initial-cluster`, the result is a cluster of one. Fails unless the `saved`
     /// members agree with that.
-    fn check_alone(&self, saved: &[Member]) -> Result<()> {
+    fn check_single_member(&self, saved: &[Member]) -> Result<()> {
         let is_same = |only: &Member| {
             (self.name != DEFAULT_NAME || only.name == DEFAULT_NAME)
                 && (self.peer_urls != [DEFAULT_PEER_URL] || only.peer_ur_ls == [DEFAULT_PEER_URL])
@@ -195,40 +207,44 @@ impl MemberSettings {
 }
 
 impl OldData {
-    fn described(description: &str) -> OldData {
+    fn with_description(description: &str) -> OldData {
         OldData { description: description.to_owned(), ..OldData::default() }
     }
 
-    /// Fails with [`ErrorKind::WouldBlock`] while a member is running.
+    /// Inspects the existing data. Fails with [`ErrorKind::WouldBlock`] while a member is running.
     fn read(dir: &DataDir) -> io::Result<OldData> {
-        let disk = overlay(dir)?;
-        let has_log = !files(&dir.wal, belongs_to_log)?.is_empty();
+        let disk = open_overlay(dir)?;
+        let has_log = !list_files(&dir.wal, belongs_to_log)?.is_empty();
         if dir.has_etcds_database() {
             let database = std::fs::File::open(dir.database())?;
             // A running etcd holds this lock.
             database.try_lock_shared()?;
             let lacks_log = !dir.wal.exists();
             let served_revision = stored_revision(dir);
-            return Ok(OldData { lacks_log, served_revision, ..OldData::described("etcd data") });
+            return Ok(OldData {
+                lacks_log,
+                served_revision,
+                ..OldData::with_description("etcd data")
+            });
         }
         if !has_log && dir.own_files()?.is_empty() {
-            return Ok(OldData::described("nothing"));
+            return Ok(OldData::with_description("nothing"));
         }
         // Corrupt data is a common reason for a restore.
-        let Ok(StoppedMember { own, replayed, .. }) = StoppedMember::read(dir, disk) else {
-            let unreadable = OldData::described("unreadable data");
+        let Ok(StoppedMember { identity, replayed, .. }) = StoppedMember::read(dir, disk) else {
+            let unreadable = OldData::with_description("unreadable data");
             let served_revision = stored_revision(dir);
             return Ok(OldData { lacks_log: !has_log, served_revision, ..unreadable });
         };
         let has_had_leader = replayed.last_term() > 0;
-        let store = &replayed.applier.store;
+        let store = &replayed.state.store;
         let (revision, keys) = (store.current_revision(), count_keys(store));
         Ok(OldData {
             description: format!(
                 "revision {revision} of cluster {:x} (keys: {keys})",
-                own.cluster_id
+                identity.cluster_id
             ),
-            cluster_id: Some(own.cluster_id),
+            cluster_id: Some(identity.cluster_id),
             served_revision: has_had_leader.then_some(revision),
             has_started: has_log,
             lacks_log: false,
@@ -238,19 +254,19 @@ impl OldData {
         })
     }
 
-    fn evidence<'a>(&self, settings: &'a MemberSettings) -> Evidence<'a> {
-        Evidence {
-            served: self.served_revision,
-            kept: kept_revision(&settings.dir),
-            unused: self.unused_revision,
+    fn evidence<'a>(&self, settings: &'a MemberSettings) -> RevisionEvidence<'a> {
+        RevisionEvidence {
+            served_revision: self.served_revision,
+            old_data_revision: highest_old_revision(&settings.dir),
+            unused_revision: self.unused_revision,
             backup_to: settings.backup_to.as_ref(),
             is_complete: !self.is_running,
         }
     }
 
-    /// Fails if a printed command is used again after the cluster has run. With the same cluster
-    /// ID, a member that was left out would undo the restore.
-    fn check_superseded(&self, new: &Finished) -> Result<()> {
+    /// Fails if the command printed by an earlier restore is reused after the cluster has run. With
+    /// the same cluster ID, a member that was left out would undo the restore.
+    fn check_superseded(&self, new: &FinalizedState) -> Result<()> {
         const FIX: &str = "run the command here without --restore-id and --new-revision, and then \
                            the one that it prints on all other members";
         let cluster_id = MemberIdentity::load(&new.backend)?.map(|own| own.cluster_id);
@@ -267,7 +283,7 @@ impl OldData {
     }
 }
 
-fn unusable(dir: &DataDir, error: io::Error) -> anyhow::Error {
+fn unusable_dir_error(dir: &DataDir, error: io::Error) -> anyhow::Error {
     let root = dir.root.display();
     match error.kind() {
         ErrorKind::WouldBlock => anyhow!("a member is running in {root}; stop all members first"),
@@ -275,64 +291,75 @@ fn unusable(dir: &DataDir, error: io::Error) -> anyhow::Error {
     }
 }
 
-/// The member's directories, in which no member can start.
-struct Locked {
+/// The member's directories, locked so that no member can start in them.
+struct LockedDirs {
     owner: Option<Owner>,
-    /// The directories that get the owner. A failed restore leaves them to their present one.
-    own: Vec<PathBuf>,
+    /// The directories whose owner is changed at the commit. A failed restore leaves their owner
+    /// unchanged.
+    dirs_to_chown: Vec<PathBuf>,
     staging: PathBuf,
-    /// If the process is killed, this keeps an empty member from bootstrapping a cluster.
+    /// If the process is killed, this restore marker keeps an empty member from bootstrapping a
+    /// cluster.
     _marker: tempfile::TempDir,
     _disk: NativeDisk,
 }
 
-impl Locked {
-    fn open(settings: &MemberSettings) -> Result<Locked> {
+impl LockedDirs {
+    fn open(settings: &MemberSettings) -> Result<LockedDirs> {
         let dir = &settings.dir;
         let member = dir.root.join("member");
-        let owner = settings.owner.or_else(|| Owner::of(&member)).or_else(|| Owner::of(&dir.root));
+        let owner = settings
+            .owner
+            .or_else(|| Owner::of_path(&member))
+            .or_else(|| Owner::of_path(&dir.root));
         let is_new = |path: &&Path| !path.exists();
         let new = Vec::from_iter(dir.snap.ancestors().chain(dir.wal.ancestors()).filter(is_new));
-        let mut own = vec![member.clone(), dir.snap.clone(), dir.wal.clone()];
+        let mut dirs_to_chown = vec![member.clone(), dir.snap.clone(), dir.wal.clone()];
         // A directory with only other files may be shared, as /srv is.
         let mut entries = std::fs::read_dir(&dir.root).into_iter().flatten().flatten();
         if member.exists() || entries.all(|entry| entry.file_name() == "lost+found") {
-            own.push(dir.root.clone());
+            dirs_to_chown.push(dir.root.clone());
         }
         let disk = NativeDisk::open_with_wal(&dir.root, &dir.wal, true);
-        let disk = disk.map_err(|error| unusable(dir, error))?;
+        let disk = disk.map_err(|error| unusable_dir_error(dir, error))?;
         if let Some(owner) = owner {
-            new.into_iter().try_for_each(|directory| owner.take(directory))?;
+            new.into_iter().try_for_each(|directory| owner.chown_dir(directory))?;
             for directory in [&dir.snap, &dir.wal] {
-                let locks = files(directory, |name| name == coracle_native::disk::LOCK_FILE)?;
-                locks.iter().try_for_each(|lock| owner.take_all(lock))?;
+                let locks = list_files(directory, |name| name == coracle_native::disk::LOCK_FILE)?;
+                locks.iter().try_for_each(|lock| owner.chown_recursively(lock))?;
             }
         }
         finish_restore(dir)?;
-        let staging = dir.snap.join(STAGING);
-        Ok(Locked { owner, own, staging, _marker: restore_folder(&dir.root)?, _disk: disk })
+        let staging = dir.snap.join(STAGING_DIR);
+        Ok(LockedDirs {
+            owner,
+            dirs_to_chown,
+            staging,
+            _marker: create_restore_dir(&dir.root)?,
+            _disk: disk,
+        })
     }
 
-    fn commit(self, staged: Staged) -> Result<()> {
+    fn commit(self, staged: StagedState) -> Result<()> {
         let dir = staged.dir.clone();
         if let Some(owner) = self.owner {
-            owner.take_all(staged.folder.path())?;
-            self.own.iter().try_for_each(|directory| owner.take(directory))?;
+            owner.chown_recursively(staged.temp_dir.path())?;
+            self.dirs_to_chown.iter().try_for_each(|directory| owner.chown_dir(directory))?;
         }
         let kept = swap::commit(staged)?;
         ReceivedSnapshot::remove_all(&dir)?;
         let kept = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
         match kept.is_empty() {
-            true => say("Restored."),
-            false => say(&format!("Restored. The old files are in {}.", kept.join(" and "))),
+            true => print_line("Restored."),
+            false => print_line(&format!("Restored. The old files are in {}.", kept.join(" and "))),
         }
         Ok(())
     }
 }
 
-impl Drop for Locked {
+impl Drop for LockedDirs {
     fn drop(&mut self) {
-        // A refused restore leaves this directory empty.
+        // A rejected restore leaves this directory empty.
         _ = std::fs::remove_dir(&self.staging);
     }
 }

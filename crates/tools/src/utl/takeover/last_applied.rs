@@ -1,10 +1,11 @@
-//! Finds out whether etcd's database may lack the entry that it names as its last one.
+//! Determines whether etcd's database may lack the effects of the entry that it records as last
+//! applied.
 //!
 //! etcd 3.5.0 to 3.5.2 record an entry's index before they apply the entry. If they write the
 //! database in between and are then killed, the entry's changes are only in the log.
 //!
-//! An entry that has changed keys has made the database's newest revision. Any other entry was
-//! either skipped or changed no key, so it can be applied again to the same keys.
+//! An entry that changed keys produced the database's newest revision. Any other entry was either
+//! skipped or changed no key, so it can be applied again to the same keys.
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::auth_command::Request as Auth;
@@ -18,11 +19,11 @@ use coracle_core::mvcc::Revision;
 use coracle_core::node::NodeConfig;
 use prost::Message;
 
-use super::database::Facts;
-use super::log::{Log, REQUEST};
+use super::database::DatabaseMeta;
+use super::log::{ENTRY_NORMAL, EtcdWal};
 use super::requests::translate;
 
-/// One revision can delete millions of keys. Only so many are compared with the entry.
+/// Maximum deletions to compare with the entry. One revision can delete millions of keys.
 const DELETIONS_MAX: usize = 1_000;
 
 /// The changes of the last revision in a database, as encoded [`KeyValue`]s.
@@ -34,8 +35,8 @@ pub(super) struct NewestRevision {
 }
 
 impl NewestRevision {
-    /// Takes the next record of the bucket `key`.
-    pub(super) fn take(&mut self, key: &[u8], value: &Bytes) {
+    /// Adds the next record of the `key` bucket.
+    pub(super) fn add_record(&mut self, key: &[u8], value: &Bytes) {
         let Some(revision) = Revision::from_stored_key(key) else { return };
         if revision.main != self.main {
             *self = NewestRevision { main: revision.main, ..NewestRevision::default() };
@@ -111,16 +112,16 @@ fn writes(put: &PutRequest, stored: &KeyValue) -> bool {
         && (put.ignore_lease || put.lease == stored.lease)
 }
 
-/// The command of the entry `facts.applied`, if it changes the database only where etcd has
-/// skipped it.
-pub(super) fn to_repeat(
-    log: &Log,
-    facts: &Facts,
+/// The command of the last applied entry, if reapplying it changes the database only in the case
+/// that etcd skipped it.
+pub(super) fn command_to_reapply(
+    log: &EtcdWal,
+    meta: &DatabaseMeta,
     newest: &NewestRevision,
     node: &NodeConfig,
 ) -> Option<Command> {
-    let entry = log.entries.iter().rfind(|entry| entry.index == facts.applied)?;
-    if entry.kind != REQUEST || !facts.is_last_applied_by_3_5(entry.term) {
+    let entry = log.entries.iter().rfind(|entry| entry.index == meta.applied_index)?;
+    if entry.kind != ENTRY_NORMAL || !meta.is_last_applied_by_3_5(entry.term) {
         return None;
     }
     let command = translate(&entry.data, node).ok()??;
@@ -133,16 +134,16 @@ pub(super) fn to_repeat(
     let may_be_ahead = log
         .entries
         .iter()
-        .filter(|later| later.index > facts.applied && later.kind == REQUEST)
+        .filter(|later| later.index > meta.applied_index && later.kind == ENTRY_NORMAL)
         .filter_map(|later| translate(&later.data, node).ok()??.request)
         .any(may_be_contained);
-    let can_repeat = match request {
+    let can_reapply = match request {
         Request::Put(_) | Request::Txn(_) => !newest.can_result_from(request),
-        // Each repetition of these raises the revision of the users and roles.
+        // These are not idempotent: each application raises the auth revision.
         Request::Auth(AuthCommand {
             request: Some(Auth::UserChangePassword(_) | Auth::RoleGrantPermission(_)),
         }) => false,
-        // These fail or change nothing the second time.
+        // These requests fail or change nothing when applied a second time.
         Request::DeleteRange(_)
         | Request::Compaction(_)
         | Request::LeaseGrant(_)
@@ -150,10 +151,11 @@ pub(super) fn to_repeat(
         | Request::Auth(_) => true,
         _ => false,
     };
-    (can_repeat && !may_be_ahead && !uses_negative_lease(request)).then_some(command)
+    (can_reapply && !may_be_ahead && !uses_negative_lease(request)).then_some(command)
 }
 
-/// etcd 3.5.1 does not load such a lease at a start, and then refuses what Coracle would accept.
+/// Whether `request` uses a negative lease ID. etcd 3.5.1 does not load such a lease at startup,
+/// and then rejects requests that Coracle would accept.
 fn uses_negative_lease(request: &Request) -> bool {
     let is_negative = |op: &Op| matches!(op, Op::RequestPut(put) if put.lease < 0);
     matches!(request, Request::LeaseRevoke(lease) if lease.id < 0)

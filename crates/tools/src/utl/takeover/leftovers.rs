@@ -1,4 +1,5 @@
-//! Data directories that have only a part of one program's files, or the files of both.
+//! Handles data directories that have an incomplete set of etcd's or Coracle's files, or the files
+//! of both.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use coracle_core::node::NodeConfig;
 use coracle_core::platform::Disk;
 use coracle_core::raft::storage::snapshot::load_first_term;
 
-use super::log::REQUEST;
+use super::log::ENTRY_NORMAL;
 use super::requests::translate;
 use super::state::EtcdData;
 use crate::utl::{DataDir, Failure, snapshot_file};
@@ -37,15 +38,15 @@ pub(super) fn reject_incomplete(dir: &DataDir) -> Result<(), Failure> {
     }
 }
 
-/// Decides about a directory with the databases of both programs, as earlier releases and a backup
-/// that is copied over it leave it. Returns false if Coracle's database never belonged to a member.
+/// Resolves a directory that has both etcd's and Coracle's databases, as left by earlier releases
+/// or by a backup copied over it. Returns false if Coracle's database never belonged to a member.
 pub(in crate::utl) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Result<bool, Failure> {
-    if dir.staging().exists() {
+    if dir.staging_dir().exists() {
         return Ok(false);
     }
-    // A damaged placeholder: no database of etcd is so small, or lacks a log.
+    // This is a corrupt placeholder: no etcd database is that small and has no WAL.
     if dir.database().metadata()?.len() < 4096 && dir.etcds_raft_files()?.is_empty() {
-        return Ok(dir.claim().map(|()| true)?);
+        return Ok(dir.lock_out_etcd().map(|()| true)?);
     }
     let choice = |cause: &str| {
         Failure::error(format!(
@@ -58,7 +59,7 @@ pub(in crate::utl) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Resul
         ))
     };
     let etcd = EtcdData::open(dir)
-        .map_err(|refusal| choice(&format!("etcd's cannot be read ({})", refusal.cause())))?;
+        .map_err(|rejection| choice(&format!("etcd's cannot be read ({})", rejection.cause())))?;
     let backend = Arc::new(Backend::open(disk, BackendOptions::default())?);
     let is_member = MemberIdentity::load(&backend)?.is_some();
     let is_contained = etcd.is_contained_in(&backend)?;
@@ -67,7 +68,7 @@ pub(in crate::utl) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Resul
         if !is_contained {
             return Err(choice("etcd's has writes that Coracle's lacks"));
         }
-        dir.claim()?;
+        dir.lock_out_etcd()?;
     }
     Ok(is_member)
 }
@@ -76,7 +77,7 @@ impl EtcdData {
     /// Whether `backend` has etcd's last change of a key, or has compacted that revision.
     fn is_contained_in(&self, backend: &Arc<Backend>) -> Result<bool, Failure> {
         let mut last = None;
-        snapshot_file::for_each(&self.database.file, |bucket, entry| {
+        snapshot_file::for_each_entry(&self.database.file, |bucket, entry| {
             if bucket == Bucket::Key.name() {
                 last = entry;
             }
@@ -95,8 +96,8 @@ impl EtcdData {
         let node = NodeConfig::single("", "");
         let last_write = self.log.entries.iter().rfind(|entry| {
             let request = translate(&entry.data, &node).map(|command| command?.request);
-            entry.kind == REQUEST
-                && entry.index > self.database.facts.applied
+            entry.kind == ENTRY_NORMAL
+                && entry.index > self.database.meta.applied_index
                 && !matches!(request, Ok(None | Some(Request::MemberPublish(_))))
         });
         // An etcd that has run after the takeover has written in a later term.

@@ -1,56 +1,57 @@
-//! Raft's state according to the records of etcd's log.
+//! Rebuilds Raft's state from the records of etcd's WAL.
 
 use std::path::PathBuf;
 
 use bytes::Bytes;
 use prost::Message;
 
-use super::requests::v2_publication;
-use super::wal::each_record;
+use super::requests::parse_v2_publish;
+use super::wal::for_each_record;
 use crate::utl::etcd_records::{
     CHECKSUM, ENTRY, HardState, LogEntry, LogRecord, LogSnapshot, METADATA, Metadata, SNAPSHOT,
     STATE,
 };
 
 /// The values of [`LogEntry::kind`].
-pub(super) const REQUEST: i32 = 0;
-pub(super) const CHANGE: i32 = 1;
+pub(super) const ENTRY_NORMAL: i32 = 0;
+pub(super) const ENTRY_CONF_CHANGE: i32 = 1;
 
-/// How much of the applied entries is kept for members that lag. The number is etcd's.
+/// Limits on the applied entries that are kept for lagging members. The entry count is etcd's.
 const CATCHUP_ENTRIES: u64 = 5_000;
 const CATCHUP_BYTES: usize = 32 << 20;
 
 #[derive(Default)]
-pub(super) struct Log {
-    /// `None` if there is no log.
+pub(super) struct EtcdWal {
+    /// The member and cluster that the WAL belongs to, or `None` if there is no WAL.
     pub(super) owner: Option<Metadata>,
     pub(super) state: HardState,
     /// The committed snapshots, the newest last.
     pub(super) snapshots: Vec<LogSnapshot>,
-    /// Consecutive entries.
+    /// The log's entries, with consecutive indexes.
     pub(super) entries: Vec<LogEntry>,
-    /// Of so many first entries, only those about members still have their data.
-    pub(super) emptied: usize,
-    /// The data of the other entries that the database contains.
+    /// The number of leading entries whose data was dropped to save memory. Entries about members
+    /// keep their data.
+    pub(super) stripped_count: usize,
+    /// The total data size of the applied entries that have not been stripped.
     applied_bytes: usize,
 }
 
-impl Log {
+impl EtcdWal {
     /// Reads the log in the files `paths`. The database contains all entries up to `applied`.
-    pub(super) fn read(paths: &[PathBuf], applied: u64) -> Result<Log, String> {
-        let mut log = Log::default();
-        each_record(paths, |record| log.take_record(record, applied))?;
+    pub(super) fn read(paths: &[PathBuf], applied: u64) -> Result<EtcdWal, String> {
+        let mut log = EtcdWal::default();
+        for_each_record(paths, |record| log.apply_record(record, applied))?;
         // etcd records a received snapshot before the commit index that makes it valid.
         log.snapshots.retain(|snapshot| snapshot.index <= log.state.commit);
         log.snapshots.sort_by_key(|snapshot| snapshot.index);
         Ok(log)
     }
 
-    fn take_record(&mut self, record: LogRecord, applied: u64) -> Result<(), String> {
+    fn apply_record(&mut self, record: LogRecord, applied: u64) -> Result<(), String> {
         let invalid = |_| "an invalid record".to_owned();
         // No checksum covers a record's kind, so its content must also be plausible.
         let is_plausible = match record.kind {
-            ENTRY => self.take_entry(LogEntry::decode(record.data).map_err(invalid)?, applied),
+            ENTRY => self.append_entry(LogEntry::decode(record.data).map_err(invalid)?, applied),
             STATE => {
                 let before = std::mem::replace(
                     &mut self.state,
@@ -71,14 +72,15 @@ impl Log {
         if is_plausible { Ok(()) } else { Err("a record contradicts those before it".to_owned()) }
     }
 
-    fn take_entry(&mut self, mut entry: LogEntry, applied: u64) -> bool {
+    fn append_entry(&mut self, mut entry: LogEntry, applied: u64) -> bool {
         if entry.index <= self.state.commit
-            || !(entry.kind == REQUEST || (entry.kind == CHANGE && !entry.data.is_empty()))
+            || !(entry.kind == ENTRY_NORMAL
+                || (entry.kind == ENTRY_CONF_CHANGE && !entry.data.is_empty()))
         {
             return false;
         }
         // An entry replaces those with the same or a higher index. After a received snapshot, it
-        // replaces all.
+        // replaces the whole log.
         while self.entries.pop_if(|last| last.index >= entry.index).is_some() {}
         let is_replaced = |last: &LogEntry| {
             self.snapshots.last().is_some_and(|it| {
@@ -92,34 +94,34 @@ impl Log {
         {
             (self.entries, self.applied_bytes) = (Vec::new(), 0);
         }
-        // A slice would keep the whole file in memory.
+        // Copy the data, because a slice would keep the whole file in memory.
         entry.data = Bytes::copy_from_slice(&entry.data);
         self.applied_bytes += if entry.index <= applied { entry.data.len() } else { 0 };
-        self.emptied = self.emptied.min(self.entries.len());
+        self.stripped_count = self.stripped_count.min(self.entries.len());
         self.entries.push(entry);
-        self.empty_old_entries(applied);
+        self.strip_old_entries(applied);
         true
     }
 
-    fn empty_old_entries(&mut self, applied: u64) {
-        while let Some(old) = self.entries.get_mut(self.emptied).filter(|old| old.index <= applied)
+    fn strip_old_entries(&mut self, applied: u64) {
+        while let Some(old) =
+            self.entries.get_mut(self.stripped_count).filter(|old| old.index <= applied)
             && (applied - old.index >= CATCHUP_ENTRIES || self.applied_bytes > CATCHUP_BYTES)
         {
-            (self.emptied, self.applied_bytes) =
-                (self.emptied + 1, self.applied_bytes - old.data.len());
-            if old.kind != CHANGE && v2_publication(&old.data).is_none() {
+            (self.stripped_count, self.applied_bytes) =
+                (self.stripped_count + 1, self.applied_bytes - old.data.len());
+            if old.kind != ENTRY_CONF_CHANGE && parse_v2_publish(&old.data).is_none() {
                 old.data = Bytes::new();
             }
         }
     }
 
-    /// The entries that continue the history up to the entry `index` of `term`. Fails if some are
-    /// missing in between.
-    pub(super) fn after(&self, index: u64, term: u64) -> Result<&[LogEntry], String> {
+    /// The entries that follow the entry `index` of `term`. Fails if there is a gap.
+    pub(super) fn entries_after(&self, index: u64, term: u64) -> Result<&[LogEntry], String> {
         let (before, after) =
             self.entries.split_at(self.entries.partition_point(|entry| entry.index <= index));
         match (before.last(), after.first()) {
-            // These are from a deposed leader.
+            // The later entries are from a deposed leader.
             (Some(last), _) if last.term != term => Ok(&[]),
             (None, Some(first)) if first.index != index + 1 => Err(format!(
                 "its log starts at entry {}, and its last intact *.snap file ends at entry {index}",
@@ -135,7 +137,10 @@ mod tests {
     use super::*;
 
     fn entry(term: u64, index: u64) -> (i64, Vec<u8>) {
-        (ENTRY, LogEntry { kind: REQUEST, term, index, data: vec![7; 150].into() }.encode_to_vec())
+        (
+            ENTRY,
+            LogEntry { kind: ENTRY_NORMAL, term, index, data: vec![7; 150].into() }.encode_to_vec(),
+        )
     }
 
     fn state(term: u64, commit: u64) -> (i64, Vec<u8>) {
@@ -154,12 +159,12 @@ mod tests {
         framed.collect()
     }
 
-    fn read(files: &[&[u8]]) -> Result<Log, String> {
-        let folder = tempfile::tempdir().unwrap();
+    fn read(files: &[&[u8]]) -> Result<EtcdWal, String> {
+        let dir = tempfile::tempdir().unwrap();
         let paths: Vec<_> =
-            (0..files.len()).map(|number| folder.path().join(number.to_string())).collect();
+            (0..files.len()).map(|number| dir.path().join(number.to_string())).collect();
         paths.iter().zip(files).for_each(|(path, file)| std::fs::write(path, file).unwrap());
-        Log::read(&paths, 0)
+        EtcdWal::read(&paths, 0)
     }
 
     fn ids(entries: &[LogEntry]) -> Vec<(u64, u64)> {
@@ -174,11 +179,11 @@ mod tests {
             vec![entry(1, 1), entry(1, 2), entry(1, 3), entry(2, 2), entry(2, 3), snapshot];
         let log = read(&[&file(&mut 0, &records)]).unwrap();
         assert_eq!((ids(&log.entries), log.snapshots.len()), (vec![(1, 1), (2, 2), (2, 3)], 0));
-        assert_eq!(log.after(2, 3), Ok(&[][..]));
+        assert_eq!(log.entries_after(2, 3), Ok(&[][..]));
         records.extend([state(3, 2), entry(3, 3)]);
         let log = read(&[&file(&mut 0, &records)]).unwrap();
-        assert_eq!((ids(log.after(2, 3).unwrap()), log.snapshots.len()), (vec![(3, 3)], 1));
-        assert!(log.after(0, 0).is_err());
+        assert_eq!((ids(log.entries_after(2, 3).unwrap()), log.snapshots.len()), (vec![(3, 3)], 1));
+        assert!(log.entries_after(0, 0).is_err());
     }
 
     #[test]
@@ -203,7 +208,7 @@ mod tests {
         let whole = read(&[&bytes]).unwrap();
         for bit in bits {
             bytes[bit / 8] ^= 1 << (bit % 8);
-            if let Ok(log @ Log { owner: Some(_), .. }) = read(&[&bytes]) {
+            if let Ok(log @ EtcdWal { owner: Some(_), .. }) = read(&[&bytes]) {
                 assert!(log.entries == whole.entries && log.state == whole.state, "bit {bit}");
             }
             bytes[bit / 8] ^= 1 << (bit % 8);

@@ -1,4 +1,4 @@
-//! etcd's table of members, and its rules for changing it.
+//! etcd's member table, and its rules for membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ const UPDATE: i32 = 2;
 const ADD_LEARNER: i32 = 3;
 
 #[derive(Clone, Default)]
-pub(super) struct Table {
+pub(super) struct MemberTable {
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) removed: BTreeSet<u64>,
 }
@@ -24,7 +24,7 @@ pub(super) struct Table {
 /// A member, or a part of it, as JSON.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Record {
+struct MemberRecord {
     id: u64,
     #[serde(rename = "peerURLs")]
     peer_urls: Option<Vec<String>>,
@@ -37,7 +37,7 @@ struct Record {
 
 /// The member in `json`, and whether the record promotes it.
 pub(in crate::utl) fn parse(json: &[u8]) -> Option<(Member, bool)> {
-    let Record { id, peer_urls, name, client_urls, is_learner, is_promote } =
+    let MemberRecord { id, peer_urls, name, client_urls, is_learner, is_promote } =
         serde_json::from_slice(json).ok()?;
     let (peer_ur_ls, client_ur_ls) =
         (peer_urls.unwrap_or_default(), client_urls.unwrap_or_default());
@@ -48,14 +48,14 @@ pub(super) fn parse_id(hex: &[u8]) -> Option<u64> {
     u64::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok()
 }
 
-impl Table {
-    /// The table in the store of API version 2, which a file `*.snap` contains.
-    pub(super) fn of_v2_store(json: &str) -> Option<Table> {
+impl MemberTable {
+    /// Parses the member table from the JSON of etcd's v2 store, which a `*.snap` file contains.
+    pub(super) fn from_v2_store(json: &str) -> Option<MemberTable> {
         let store: Value = serde_json::from_str(json).ok()?;
-        let folder =
+        let dir =
             |name: &str| store["Root"]["Children"]["0"]["Children"][name]["Children"].as_object();
-        let mut table = Table::default();
-        for (id, node) in folder("members")? {
+        let mut table = MemberTable::default();
+        for (id, node) in dir("members")? {
             let part =
                 |name: &str| Some(parse(node["Children"][name]["Value"].as_str()?.as_bytes())?.0);
             let (id, Member { name, client_ur_ls, .. }) =
@@ -64,15 +64,15 @@ impl Table {
                 part("raftAttributes").map(|raft| (id, Member { id, name, client_ur_ls, ..raft })),
             );
         }
-        for (id, _) in folder("removed_members").into_iter().flatten() {
+        for (id, _) in dir("removed_members").into_iter().flatten() {
             table.removed.insert(parse_id(id.as_bytes())?);
         }
         Some(table)
     }
 
-    /// Takes the roles from Raft. After `member update`, etcd up to 3.6.11 lists a learner as a
-    /// voter.
-    pub(super) fn correct(&mut self, raft: &ConfState) {
+    /// Corrects the members' roles from Raft's membership. After `member update`, etcd up to 3.6.11
+    /// lists a learner as a voter.
+    pub(super) fn apply_conf_state(&mut self, raft: &ConfState) {
         self.members.retain(|id, member| {
             member.is_learner = raft.learners.contains(id);
             member.is_learner || raft.voters.contains(id)
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn fs_01_the_voters_are_taken_from_etcds_log() {
-        let mut table = Table::default();
+        let mut table = MemberTable::default();
         for (kind, node_id, context, expected) in [
             (ADD, 1, r#"{"peerURLs":["a"]}"#, "1a"),
             (ADD, 2, r#"{"peerURLs":["a"]}"#, "1a"),

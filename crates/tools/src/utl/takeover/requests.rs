@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use coracle_core::api::coraclepb::auth_command::Request as Auth;
 use coracle_core::api::coraclepb::command::Request;
-use coracle_core::api::coraclepb::{Asker, AuthCommand, Command, MemberPublish};
+use coracle_core::api::coraclepb::{AuthCommand, Command, MemberPublish, Requester};
 use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
 use coracle_core::node::NodeConfig;
 use prost::Message;
@@ -14,39 +14,44 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use super::members;
 use crate::utl::etcd_records::RequestHeader;
 
-const V2: u32 = 2;
-const HEADER: u32 = 100;
-/// etcd's default.
+const V2_FIELD: u32 = 2;
+const HEADER_FIELD: u32 = 100;
+/// etcd's default bcrypt cost.
 const BCRYPT_COST: u32 = 10;
 
 /// The entry cannot be decoded, or has a request of a newer etcd.
-pub(super) struct Unknown;
+pub(super) struct UnknownRequest;
 
-/// `None` for a request that changes nothing which Coracle keeps.
-pub(super) fn translate(data: &Bytes, node: &NodeConfig) -> Result<Option<Command>, Unknown> {
+/// Translates an entry's data. Returns `None` for a request that changes no state that Coracle
+/// keeps.
+pub(super) fn translate(
+    data: &Bytes,
+    node: &NodeConfig,
+) -> Result<Option<Command>, UnknownRequest> {
     let (mut rest, mut header, mut found) = (data.clone(), RequestHeader::default(), None);
     while !rest.is_empty() {
-        let (field, wire_type) = decode_key(&mut rest).map_err(|_| Unknown)?;
-        let length = decode_varint(&mut rest).map_err(|_| Unknown)?;
+        let (field, wire_type) = decode_key(&mut rest).map_err(|_| UnknownRequest)?;
+        let length = decode_varint(&mut rest).map_err(|_| UnknownRequest)?;
         match (wire_type, field) {
             (WireType::Varint, _) => {}
-            _ if length > rest.len() as u64 => return Err(Unknown),
-            (_, V2) => {
-                found = v2_publication(data).map(Request::MemberPublish);
+            _ if length > rest.len() as u64 => return Err(UnknownRequest),
+            (_, V2_FIELD) => {
+                found = parse_v2_publish(data).map(Request::MemberPublish);
                 break;
             }
-            (_, HEADER) => header = decode(rest.split_to(length as usize))?,
-            _ => found = request(field, rest.split_to(length as usize))?,
+            (_, HEADER_FIELD) => header = decode(rest.split_to(length as usize))?,
+            _ => found = decode_request(field, rest.split_to(length as usize))?,
         }
     }
     let Some(mut request) = found else { return Ok(None) };
     match &mut request {
-        // Coracle does this before it proposes the request, and etcd when it applies it.
-        Request::LeaseGrant(grant) => grant.ttl = grant.ttl.max(shortest_ttl(node)),
+        // Coracle enforces the minimum TTL before it proposes the request, but etcd when it applies
+        // it.
+        Request::LeaseGrant(grant) => grant.ttl = grant.ttl.max(min_lease_ttl(node)),
         Request::Alarm(alarm) if alarm.action() == AlarmAction::Get => return Ok(None),
         _ => {}
     }
-    // etcd applies all others without a check, and proposes some without a user.
+    // etcd applies all other requests without a permission check, and proposes some without a user.
     let is_checked = matches!(
         request,
         Request::Put(_)
@@ -55,22 +60,30 @@ pub(super) fn translate(data: &Bytes, node: &NodeConfig) -> Result<Option<Comman
             | Request::LeaseRevoke(_)
             | Request::Auth(_)
     );
-    let asker =
-        Asker { user: header.username, auth_revision: header.auth_revision, internal: !is_checked };
-    Ok(Some(Command { id: 0, request: Some(request), asker: Some(asker), ..Command::default() }))
+    let requester = Requester {
+        user: header.username,
+        auth_revision: header.auth_revision,
+        internal: !is_checked,
+    };
+    Ok(Some(Command {
+        id: 0,
+        request: Some(request),
+        asker: Some(requester),
+        ..Command::default()
+    }))
 }
 
-/// etcd counts whole heartbeats.
-fn shortest_ttl(node: &NodeConfig) -> i64 {
+/// etcd's minimum lease TTL in seconds, which it computes in whole heartbeat intervals.
+fn min_lease_ttl(node: &NodeConfig) -> i64 {
     let tick = node.heartbeat_interval.as_millis().max(1);
     (node.election_timeout.as_millis() / tick * 3 / 2 * tick).div_ceil(1000) as i64
 }
 
-fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Unknown> {
-    M::decode(bytes).map_err(|_| Unknown)
+fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, UnknownRequest> {
+    M::decode(bytes).map_err(|_| UnknownRequest)
 }
 
-fn request(field: u32, body: Bytes) -> Result<Option<Request>, Unknown> {
+fn decode_request(field: u32, body: Bytes) -> Result<Option<Request>, UnknownRequest> {
     Ok(Some(match field {
         4 => Request::Put(decode(body)?),
         5 => Request::DeleteRange(decode(body)?),
@@ -84,13 +97,13 @@ fn request(field: u32, body: Bytes) -> Result<Option<Request>, Unknown> {
             let AttributesSet { id, attributes: Attributes { name, client_urls } } = decode(body)?;
             Request::MemberPublish(MemberPublish { id, name, client_urls })
         }
-        // Reads, log-ins, and the cluster's version, which Coracle determines anew.
+        // Reads, logins, and the cluster version, which Coracle recomputes.
         3 | 1012 | 1013 | 1102 | 1106 | 1107 | 1202 | 1300 | 1302 | 9900 => return Ok(None),
         _ => Request::Auth(AuthCommand { request: Some(auth_request(field, body)?) }),
     }))
 }
 
-fn auth_request(field: u32, body: Bytes) -> Result<Auth, Unknown> {
+fn auth_request(field: u32, body: Bytes) -> Result<Auth, UnknownRequest> {
     let mut request = match field {
         1000 => Auth::Enable(decode(body)?),
         1011 => Auth::Disable(decode(body)?),
@@ -103,7 +116,7 @@ fn auth_request(field: u32, body: Bytes) -> Result<Auth, Unknown> {
         1201 => Auth::RoleDelete(decode(body)?),
         1203 => Auth::RoleGrantPermission(decode(body)?),
         1204 => Auth::RoleRevokePermission(decode(body)?),
-        _ => return Err(Unknown),
+        _ => return Err(UnknownRequest),
     };
     let (password, hash) = match &mut request {
         Auth::UserAdd(user) => (&mut user.password, &mut user.hashed_password),
@@ -113,15 +126,19 @@ fn auth_request(field: u32, body: Bytes) -> Result<Auth, Unknown> {
     // etcd 3.4 logs the password, and later releases its hash in base64.
     let password = std::mem::take(password);
     *hash = if hash.is_empty() && !password.is_empty() {
-        bcrypt::hash(password, BCRYPT_COST).map_err(|_| Unknown)?
+        bcrypt::hash(password, BCRYPT_COST).map_err(|_| UnknownRequest)?
     } else {
-        STANDARD.decode(&*hash).ok().and_then(|hash| String::from_utf8(hash).ok()).ok_or(Unknown)?
+        STANDARD
+            .decode(&*hash)
+            .ok()
+            .and_then(|hash| String::from_utf8(hash).ok())
+            .ok_or(UnknownRequest)?
     };
     Ok(request)
 }
 
-/// Up to etcd 3.5, a member publishes its name with a request of API version 2.
-pub(super) fn v2_publication(data: &Bytes) -> Option<MemberPublish> {
+/// Parses the v2 API request with which a member publishes its name up to etcd 3.5.
+pub(super) fn parse_v2_publish(data: &Bytes) -> Option<MemberPublish> {
     let V2Request { path, value } = V2Request::decode(data.clone()).ok()?;
     let id = members::parse_id(
         path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?.as_bytes(),

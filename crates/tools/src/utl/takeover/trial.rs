@@ -1,17 +1,17 @@
-//! Applies etcd's last entries on trial, to give each the outcome that it has in etcd.
+//! Trial-applies etcd's last entries, to give each the outcome that it has in etcd.
 //!
-//! Another member's database may already contain an entry, so both programs must agree about it.
-//! They differ only in permissions and alarms. Where releases of etcd disagree with each other, the
-//! outcome is unknown.
+//! Another member's database may already contain an entry, so etcd and Coracle must agree on its
+//! outcome. They differ only in permissions and alarms. Where etcd's releases disagree with each
+//! other, the outcome is unknown.
 
 use std::sync::Arc;
 
 use coracle_core::api::coraclepb::auth_command::Request as Auth;
 use coracle_core::api::coraclepb::command::Request;
-use coracle_core::api::coraclepb::{Asker, AuthCommand, Command};
+use coracle_core::api::coraclepb::{AuthCommand, Command, Requester};
 use coracle_core::api::etcdserverpb::TxnRequest;
 use coracle_core::api::etcdserverpb::request_op::Request as Op;
-use coracle_core::apply::{Applier, Permit};
+use coracle_core::apply::{Authorizer, ReplicatedState};
 use coracle_core::auth::Identity;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::Members;
@@ -20,21 +20,21 @@ use coracle_core::platform::Disk;
 use coracle_core::quota::Quota;
 use coracle_core::watch::WatchOptions;
 
-use super::Refusal;
-use super::database::Facts;
+use super::Rejection;
+use super::database::DatabaseMeta;
 
-/// Stores the effects of `repeated`, the database's last entry, and of the first `kept` of
+/// Stores the effects of `reapplied`, the database's last entry, and of the first `kept` of
 /// `entries` in the imported database on `disk`. Removes the commands that fail from `entries`.
 pub(super) fn run(
     disk: Arc<dyn Disk>,
-    facts: &Facts,
-    mut repeated: Option<Command>,
+    meta: &DatabaseMeta,
+    mut reapplied: Option<Command>,
     entries: &mut [(u64, Option<Command>)],
     kept: usize,
-) -> Result<(), Refusal> {
-    // Loading all keys prolongs the time without writes.
-    let stores = repeated.is_some() || kept > 0;
-    if !stores && !entries.iter().any(|(_, command)| is_needed(command, facts)) {
+) -> Result<(), Rejection> {
+    // Skip the trial if possible, because loading all keys prolongs the downtime.
+    let stores = reapplied.is_some() || kept > 0;
+    if !stores && !entries.iter().any(|(_, command)| is_needed(command, meta)) {
         return Ok(());
     }
     let backend = Arc::new(Backend::open(
@@ -42,75 +42,88 @@ pub(super) fn run(
         BackendOptions { trusts_disk: true, ..BackendOptions::default() },
     )?);
     let members = Arc::new(Members::open(backend.clone())?);
-    let applier = Applier::open(backend.clone(), members, Quota::new(-1), WatchOptions::default())?;
-    let mut commands = (facts.applied + 1..).zip(entries.iter_mut().map(|(_, command)| command));
+    let state =
+        ReplicatedState::open(backend.clone(), members, Quota::new(-1), WatchOptions::default())?;
+    let mut commands =
+        (meta.applied_index + 1..).zip(entries.iter_mut().map(|(_, command)| command));
     let batch = backend.batch();
-    let revision = applier.store.current_revision();
-    match settle(&applier, facts.applied, &mut repeated) {
-        // A disputed request has changed nothing here, and etcd would not apply it again either.
-        Ok(()) | Err(Refusal::Unsettled(_)) => {}
-        Err(refusal) => return Err(refusal),
+    let revision = state.store.current_revision();
+    match apply_as_etcd(&state, meta.applied_index, &mut reapplied) {
+        // A request that etcd releases disagree on has changed nothing here, and etcd would not
+        // reapply it either.
+        Ok(()) | Err(Rejection::NeedsEtcdRun(_)) => {}
+        Err(rejection) => return Err(rejection),
     }
-    if applier.store.current_revision() > revision {
-        tracing::warn!(index = facts.applied, "recovered a write that etcd had only in its log");
+    if state.store.current_revision() > revision {
+        tracing::warn!(
+            index = meta.applied_index,
+            "recovered a write that etcd had only in its log"
+        );
     }
     commands
         .by_ref()
         .take(kept)
-        .try_for_each(|(index, command)| settle(&applier, index, command))?;
+        .try_for_each(|(index, command)| apply_as_etcd(&state, index, command))?;
     batch.end();
     backend.flush()?;
     // This batch never ends, so none of its writes becomes durable.
     let _trial = backend.batch();
-    commands.try_for_each(|(index, command)| settle(&applier, index, command))
+    commands.try_for_each(|(index, command)| apply_as_etcd(&state, index, command))
 }
 
-/// Whether permissions or alarms matter for this entry, or for those next to it.
-pub(super) fn is_needed(entry: &Option<Command>, facts: &Facts) -> bool {
+/// Whether this entry needs a trial, because permissions or alarms affect it or its neighbours.
+pub(super) fn is_needed(entry: &Option<Command>, meta: &DatabaseMeta) -> bool {
     entry.as_ref().is_some_and(|command| {
-        facts.restricts_requests
+        meta.restricts_requests
             || matches!(command.request, Some(Request::Auth(_) | Request::Alarm(_)))
     })
 }
 
-fn settle(applier: &Applier, index: u64, entry: &mut Option<Command>) -> Result<(), Refusal> {
-    let Some(Command { request: Some(request), asker, .. }) = entry.take() else { return Ok(()) };
-    let who = Identity::from_asker(asker);
-    let permit = Permit { auth: &applier.auth, leases: &*applier.lessor, who: &who };
-    let permitted = match &request {
-        // etcd checks only the keys.
-        Request::LeaseRevoke(lease) if applier.lessor.key_count(lease.id) == 0 => Ok(()),
-        // Only later releases accept an administrator whose token is outdated.
-        Request::LeaseRevoke(_)
-            if applier.auth.is_enabled()
-                && applier.auth.is_old(&who)
-                && applier.auth.check_admin(&who).is_ok() =>
-        {
-            return Err(disputed(index));
-        }
-        request => permit.command(request),
+fn apply_as_etcd(
+    state: &ReplicatedState,
+    index: u64,
+    entry: &mut Option<Command>,
+) -> Result<(), Rejection> {
+    let Some(Command { request: Some(request), asker: requester, .. }) = entry.take() else {
+        return Ok(());
     };
-    let internal = Some(Asker { internal: true, ..Asker::default() });
+    let who = Identity::from_requester(requester);
+    let permit = Authorizer { auth: &state.auth, leases: &*state.lessor, who: &who };
+    let permitted = match &request {
+        // etcd checks permissions only for the lease's keys.
+        Request::LeaseRevoke(lease) if state.lessor.key_count(lease.id) == 0 => Ok(()),
+        // Only later etcd releases accept an administrator whose token is outdated.
+        Request::LeaseRevoke(_)
+            if state.auth.is_enabled()
+                && state.auth.is_stale(&who)
+                && state.auth.check_admin(&who).is_ok() =>
+        {
+            return Err(disputed_entry_error(index));
+        }
+        request => permit.check_command(request),
+    };
+    let internal = Some(Requester { internal: true, ..Requester::default() });
     let command =
         Command { id: 0, request: Some(request.clone()), asker: internal, ..Command::default() };
     let outcome = if permitted.is_ok() {
-        applier.apply_unawaited(index, command.clone())?
+        state.apply_unawaited(index, command.clone())?
     } else {
         permitted.clone()
     };
     let is_disputed = match (&request, &outcome) {
-        // DIFF-U1.
+        // etcd skips some permission checks in transactions (DIFF-U1).
         (Request::Txn(txn), _) if permitted.is_err() => {
             let checked = always_checked(txn);
-            checked != *txn && (checked == TxnRequest::default() || permit.txn(&checked).is_ok())
+            checked != *txn
+                && (checked == TxnRequest::default() || permit.check_txn(&checked).is_ok())
         }
-        // DIFF-A1.
+        // etcd accepts puts in nested transactions during `NOSPACE` (DIFF-A1).
         (Request::Txn(txn), Err(Error::NoSpace)) => !txn
             .success
             .iter()
             .chain(&txn.failure)
             .any(|op| matches!(op.request, Some(Op::RequestPut(_)))),
-        // DIFF-U3.
+        // etcd accepts permissions with no key or an inverted range (DIFF-U3).
         (
             Request::Auth(AuthCommand { request: Some(Auth::RoleGrantPermission(_)) }),
             Err(Error::InvalidAuthMgmt),
@@ -118,7 +131,7 @@ fn settle(applier: &Applier, index: u64, entry: &mut Option<Command>) -> Result<
         _ => false,
     };
     *entry = outcome.is_ok().then_some(command);
-    if is_disputed { Err(disputed(index)) } else { Ok(()) }
+    if is_disputed { Err(disputed_entry_error(index)) } else { Ok(()) }
 }
 
 /// The parts of a transaction whose permissions every release of etcd checks.
@@ -136,8 +149,8 @@ fn always_checked(txn: &TxnRequest) -> TxnRequest {
     txn
 }
 
-fn disputed(index: u64) -> Refusal {
-    Refusal::Unsettled(format!(
+fn disputed_entry_error(index: u64) -> Rejection {
+    Rejection::NeedsEtcdRun(format!(
         "entry {index} is only in its log, and some etcd releases permit that request while others \
          reject it"
     ))

@@ -1,7 +1,7 @@
 //! Reads the records of etcd's write-ahead log, and checks their chain of checksums.
 //!
 //! Only the end of the last file may be incomplete. The rule for that is stricter than etcd's,
-//! which cuts its log at any invalid record that contains a sector of zeros.
+//! which truncates its log at any invalid record that contains a sector of zeros.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,8 +15,8 @@ use crate::utl::etcd_records::{CHECKSUM, LogRecord};
 const FRAME_BYTES: usize = 8;
 const SECTOR_BYTES: usize = 512;
 
-/// Calls `visit` for each record of the files `paths`. An error names the place.
-pub(super) fn each_record(
+/// Calls `visit` for each record of the files `paths`. An error names the file and offset.
+pub(super) fn for_each_record(
     paths: &[PathBuf],
     mut visit: impl FnMut(LogRecord) -> Result<(), String>,
 ) -> Result<(), String> {
@@ -27,20 +27,20 @@ pub(super) fn each_record(
         );
         let (mut at, written) = (0, written_bytes(&file));
         while at < written {
-            let damaged =
+            let corrupt =
                 |cause: String| format!("{} is corrupt at offset {at} ({cause})", path.display());
-            let (size, end) = frame(&file, at);
-            match record(&file, at, size, crc) {
+            let (size, end) = parse_frame(&file, at);
+            match parse_record(&file, at, size, crc) {
                 Ok(record) => {
                     crc = Some(record.crc);
-                    visit(record).map_err(damaged)?;
+                    visit(record).map_err(corrupt)?;
                 }
                 Err(_) if Some(path) == paths.last() && is_torn(&file, at, written) => {
                     let path = path.display().to_string();
                     tracing::warn!(path, offset = at, "etcd's last write to its log is incomplete");
                     break;
                 }
-                Err(cause) => return Err(damaged(cause)),
+                Err(cause) => return Err(corrupt(cause)),
             }
             at = end;
         }
@@ -51,7 +51,7 @@ pub(super) fn each_record(
     Ok(())
 }
 
-/// The length without the zeros that etcd allocates ahead.
+/// The file's length without the zeros that etcd preallocates.
 fn written_bytes(mut file: &[u8]) -> usize {
     while let Some(rest) = file.strip_suffix(&[0; 4096]) {
         file = rest;
@@ -61,15 +61,21 @@ fn written_bytes(mut file: &[u8]) -> usize {
 
 /// The size of the record at `at`, and the offset of the next one. The highest byte of a frame has
 /// the padding.
-fn frame(file: &[u8], at: usize) -> (usize, usize) {
+fn parse_frame(file: &[u8], at: usize) -> (usize, usize) {
     let frame = file[at..].first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
     let size = (frame & (u64::MAX >> 8)).min(i32::MAX as u64) as usize;
     let padding = if frame >> 63 == 1 { (frame >> 56) & 7 } else { 0 };
     (size, at + FRAME_BYTES + size + padding as usize)
 }
 
-/// `crc` is that of the record before; the oldest file begins with that of a deleted one.
-fn record(file: &Bytes, at: usize, size: usize, crc: Option<u32>) -> Result<LogRecord, String> {
+/// Parses and verifies the record at `at`. `crc` is the previous record's checksum, or `None` at
+/// the start of the oldest file, whose predecessor may be deleted.
+fn parse_record(
+    file: &Bytes,
+    at: usize,
+    size: usize,
+    crc: Option<u32>,
+) -> Result<LogRecord, String> {
     let bytes = file
         .get(at + FRAME_BYTES..at + FRAME_BYTES + size)
         .filter(|_| size > 0)
@@ -85,12 +91,13 @@ fn record(file: &Bytes, at: usize, size: usize, crc: Option<u32>) -> Result<LogR
 
 /// Whether the record at `at` lacks its last sectors, and nothing follows it.
 fn is_torn(file: &[u8], at: usize, written: usize) -> bool {
-    let (size, end) = frame(file, at);
-    // A damaged length could also reach into the zeros, so the record's own must confirm it.
+    let (size, end) = parse_frame(file, at);
+    // A corrupt frame length could also reach into the zeros, so the record's own length field must
+    // confirm it.
     let own_size = || {
         let whole = file.get(at + FRAME_BYTES..written)?;
         let mut rest = whole;
-        // The sixth number is the length of the data, after the kind, the checksum and three tags.
+        // The sixth varint is the length of the data, after the kind, the checksum and three tags.
         let data = (0..6).try_fold(0, |_, _| decode_varint(&mut rest).ok())?;
         Some(data.saturating_add((whole.len() - rest.len()) as u64))
     };

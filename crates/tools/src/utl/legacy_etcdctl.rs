@@ -1,4 +1,4 @@
-//! Commands for files that `etcdctl` had until 3.6 moved them to `etcdutl`: `snapshot status`,
+//! The offline commands that `etcdctl` had until 3.6 moved them to `etcdutl`: `snapshot status`,
 //! `snapshot restore` and `defrag --data-dir`. Scripts still use them.
 
 use coracle_ctl::{FlagOutline, outline};
@@ -24,11 +24,12 @@ pub fn from_etcdctl_arguments(arguments: &[String]) -> Option<Vec<String>> {
             words.extend(value.cloned());
         }
     }
-    let path = super::descend(&mut words.iter().map(|word| word.clone().into_bytes()).collect());
-    let is_of_a_directory = || words.iter().any(|word| word.starts_with("--data-dir"));
+    let path =
+        super::resolve_command(&mut words.iter().map(|word| word.clone().into_bytes()).collect());
+    let has_data_dir = || words.iter().any(|word| word.starts_with("--data-dir"));
     match Vec::from_iter(path.iter().skip(1).map(|command| command.name))[..] {
         ["snapshot", "status" | "restore"] => Some(words),
-        ["defrag"] if is_of_a_directory() => Some(words),
+        ["defrag"] if has_data_dir() => Some(words),
         _ => None,
     }
 }
@@ -48,7 +49,7 @@ fn short(flag: &FlagOutline) -> String {
 mod tests {
     use super::*;
 
-    fn asked(line: &str) -> Option<String> {
+    fn converted(line: &str) -> Option<String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         from_etcdctl_arguments(&words).map(|words| words.join(" "))
     }
@@ -75,7 +76,7 @@ mod tests {
             ("put snapshot status", None),
             ("--user snapshot get status", None),
         ] {
-            assert_eq!(asked(line).as_deref(), instead, "{line}");
+            assert_eq!(converted(line).as_deref(), instead, "{line}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Downloads the next logs while one is applied. A backup has a small log for every few seconds,
-//! so the delay of each request would otherwise be nearly the whole time of a restore.
+//! Prefetches the next logs while one is applied. A backup has a small log for every few seconds,
+//! so request latency would otherwise dominate the time of a restore.
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
@@ -9,18 +9,18 @@ use std::thread::{self, JoinHandle};
 use anyhow::{Result, anyhow};
 use coracle_backup::destination::{Destination, Reader};
 
-/// So many files are downloaded at once, and of each at most so many bytes before it is opened.
-const FILES: usize = 32;
-const BYTES: u64 = 1 << 20;
+/// How many files are prefetched concurrently, and how many bytes of each.
+const PREFETCH_FILES: usize = 32;
+const PREFETCH_BYTES: u64 = 1 << 20;
 
-pub(super) struct Ahead {
+pub(super) struct Prefetcher {
     destination: Arc<dyn Destination>,
     downloads: BTreeMap<String, JoinHandle<Result<Option<Reader>>>>,
 }
 
-impl Ahead {
-    pub(super) fn new(destination: Arc<dyn Destination>) -> Ahead {
-        Ahead { destination, downloads: BTreeMap::new() }
+impl Prefetcher {
+    pub(super) fn new(destination: Arc<dyn Destination>) -> Prefetcher {
+        Prefetcher { destination, downloads: BTreeMap::new() }
     }
 
     /// As [`Destination::open`]. `following` are the files that will probably be opened next.
@@ -31,9 +31,11 @@ impl Ahead {
     ) -> Result<Option<Reader>> {
         let mut former = std::mem::take(&mut self.downloads);
         let wanted = former.remove(name);
-        for next in following.take(FILES) {
-            // Without a thread, the file is downloaded when it is opened.
-            if let Some(download) = former.remove(&next).or_else(|| self.begin(next.clone())) {
+        for next in following.take(PREFETCH_FILES) {
+            // If no thread can be spawned, the file is downloaded when it is opened.
+            if let Some(download) =
+                former.remove(&next).or_else(|| self.start_download(next.clone()))
+            {
                 self.downloads.insert(next, download);
             }
         }
@@ -43,14 +45,14 @@ impl Ahead {
         }
     }
 
-    fn begin(&self, name: String) -> Option<JoinHandle<Result<Option<Reader>>>> {
+    fn start_download(&self, name: String) -> Option<JoinHandle<Result<Option<Reader>>>> {
         let destination = self.destination.clone();
         let download = move || {
             let Some(mut file) = destination.open(&name)? else { return Ok(None) };
             let mut first = Vec::new();
-            match (&mut file).take(BYTES).read_to_end(&mut first) {
+            match (&mut file).take(PREFETCH_BYTES).read_to_end(&mut first) {
                 Ok(_) => Ok(Some(Box::new(Cursor::new(first).chain(file)) as Reader)),
-                // The caller reads it again, and then learns where it fails.
+                // Reopen the file, so that the caller's own read reports where it fails.
                 Err(_) => destination.open(&name),
             }
         };
