@@ -1,9 +1,10 @@
-//! A replacement for the crate of this name, for projects that embed a member and patch it in.
+//! A drop-in replacement for the `base2histogram` crate, for projects that embed a member and apply
+//! it with `[patch]`.
 //!
 //! With the openraft of Coracle 0.4.0 and earlier, the original crate allocated 26 MB, and the
 //! manual advised that patch. openraft no longer creates these histograms, so Coracle does not use
-//! this crate. It has the functions that openraft names, and `cargo xtask test library` checks that
-//! openraft compiles with it.
+//! this crate. It provides the functions that openraft references, and `cargo xtask test library`
+//! checks that openraft compiles with it.
 
 #![no_std]
 
@@ -14,10 +15,10 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;
 
-/// One bucket for zero, and one for each length of a number in bits.
+/// One bucket for zero, and one for each bit length.
 const BUCKETS: usize = u64::BITS as usize + 1;
 
-/// How often numbers of each magnitude were recorded.
+/// A histogram with power-of-two buckets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     buckets: [u64; BUCKETS],

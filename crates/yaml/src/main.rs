@@ -1,10 +1,12 @@
-//! Passes the events of a YAML parser to `www/values/yaml.js`, as a WebAssembly program of its own.
+//! A standalone WebAssembly program that passes the events of a YAML parser to
+//! `www/values/yaml.js`.
 
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use wasm_bindgen::prelude::wasm_bindgen;
 
-/// The events of `text` as JSON; `None` if it is not YAML. An event has its kind, its first and its
-/// next character's position, and the value of a scalar. Aliases are not expanded.
+/// Parses `text` and returns its events as JSON, or `None` if it is not valid YAML. Each event has
+/// its kind, its start and exclusive end position, and its value if it is a scalar. Aliases are not
+/// expanded.
 #[wasm_bindgen]
 pub fn events(text: &str) -> Option<String> {
     let mut events = Vec::new();
