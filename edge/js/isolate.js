@@ -11,7 +11,7 @@ const GONE_MILLIS = 60_000;
 /** What a member is expected to need until it has started: an empty one's memory and a margin. */
 const START_BYTES = 8 * 1024 * 1024;
 /** A member that is still busy this long after its start is not expected to make room soon. It is
- * longer than a member stays awake after a write (edge/src/sleep.rs). */
+ * longer than a member stays awake after a write (edge/src/hibernation.rs). */
 const BRIEF_MILLIS = 7_000;
 /** A waiting member polls, because the platform ties a promise to the object that has made it. */
 const POLL_MILLIS = 20;

@@ -1,4 +1,5 @@
-//! The body of a request, which the host passes on only as fast as the member wants it.
+//! Request bodies, with backpressure: the host passes data on only as fast as the member consumes
+//! it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,44 +8,45 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
 use coracle_core::limits::{GRPC_OVERHEAD_BYTES, MAX_REQUEST_BYTES};
-use coracle_gateway::Reader;
+use coracle_gateway::JsonSplitter;
 use futures_channel::mpsc;
 use futures_util::StreamExt;
 
-use crate::budget::{Hold, SMALL_BYTES};
-use crate::calls::Call;
-use crate::http::within;
-use crate::memory::{COPIES, Memory};
+use crate::budget::{Reservation, SMALL_BYTES};
+use crate::call_metrics::Call;
+use crate::http::with_timeout;
+use crate::memory::{CONVERSION_FACTOR, MemoryTracker};
 
-/// The largest message, in bytes.
+/// Maximum size of an encoded message, in bytes.
 const MESSAGE_MAX: usize = MAX_REQUEST_BYTES + GRPC_OVERHEAD_BYTES;
-/// The same in JSON: base64 needs a third more, and the names need space too.
+/// Maximum size of a message in JSON: base64 adds a third, and the field names need space too.
 const JSON_MAX: usize = 2 * MESSAGE_MAX;
-/// How much of a large body may wait for the member, in bytes.
+/// How many bytes of a large body may be buffered for the member.
 const LARGE_WINDOW: usize = 512 * 1024;
-/// A client must send the next piece of a large request within this time, because others wait.
-const PIECE_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for the next chunk of a large request, because other requests may be waiting for its
+/// memory.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the host and the member know about the flow of one body, in bytes.
+/// Flow-control state of one body, shared by the host and the member. Sizes are in bytes.
 #[derive(Default)]
-pub(crate) struct Flow {
-    /// Passed on, and not read yet.
+pub(crate) struct BodyFlow {
+    /// Bytes that the host has passed on and the member has not read yet.
     pub(crate) unread: AtomicUsize,
-    /// Read, but not yet a whole request.
+    /// Bytes that were read but do not form a complete request yet.
     buffered: AtomicUsize,
-    /// How much may be unread besides [`SMALL_BYTES`].
+    /// How many bytes may be unread in addition to [`SMALL_BYTES`].
     window: AtomicUsize,
     /// The length of the next request; 0 if the host does not know it.
-    pub(crate) announced: AtomicUsize,
+    pub(crate) announced_length: AtomicUsize,
 }
 
-impl Flow {
-    /// Whether no part of a request waits, which the end of the object would lose.
+impl BodyFlow {
+    /// Whether no partial request is buffered, which would be lost if the object were evicted.
     pub(crate) fn is_empty(&self) -> bool {
         self.unread.load(Ordering::Relaxed) + self.buffered.load(Ordering::Relaxed) == 0
     }
 
-    /// How much more the host may pass on.
+    /// How many more bytes the host may pass on.
     pub(crate) fn room(&self) -> usize {
         let window = SMALL_BYTES + self.window.load(Ordering::Relaxed);
         window.saturating_sub(self.unread.load(Ordering::Relaxed))
@@ -53,48 +55,48 @@ impl Flow {
 
 /// A request's body, which may not have arrived completely.
 pub(crate) struct Body {
-    pieces: mpsc::UnboundedReceiver<Bytes>,
-    flow: Arc<Flow>,
-    reader: Reader,
+    chunks: mpsc::UnboundedReceiver<Bytes>,
+    flow: Arc<BodyFlow>,
+    reader: JsonSplitter,
     ended: bool,
-    /// `None` if the caller may send only small requests.
-    memory: Option<Arc<Memory>>,
-    /// The memory for a large request.
-    hold: Option<Hold>,
-    /// The length of JSON for which `hold` was taken; 0 if that was for the previous request.
-    covered: usize,
+    /// The member's memory accounting; `None` if the caller may send only small requests.
+    memory: Option<Arc<MemoryTracker>>,
+    /// The memory reserved for a large request.
+    reservation: Option<Reservation>,
+    /// The JSON length that `reservation` covers; 0 if it was made for the previous request.
+    reserved_length: usize,
 }
 
 impl Body {
-    pub(crate) fn new(pieces: mpsc::UnboundedReceiver<Bytes>, flow: Arc<Flow>) -> Body {
-        let (reader, ended, memory, hold, covered) = Default::default();
-        Body { pieces, flow, reader, ended, memory, hold, covered }
+    pub(crate) fn new(chunks: mpsc::UnboundedReceiver<Bytes>, flow: Arc<BodyFlow>) -> Body {
+        let (reader, ended, memory, reservation, reserved_length) = Default::default();
+        Body { chunks, flow, reader, ended, memory, reservation, reserved_length }
     }
 
-    /// Accepts large requests, when `memory` has room for them.
-    pub(crate) fn allow_large(&mut self, memory: Arc<Memory>) {
+    /// Allows large requests, which wait until `memory` has room for them.
+    pub(crate) fn allow_large(&mut self, memory: Arc<MemoryTracker>) {
         self.memory = Some(memory);
     }
 
-    /// Whether the client has sent nothing that is not handled yet, and may send more.
+    /// Whether everything that the client has sent has been handled, and it may send more.
     pub(crate) fn is_between_requests(&self) -> bool {
         self.reader.buffered() == 0 && !self.ended
     }
 
-    /// The next piece of a file, or `None` at its end.
+    /// The next chunk of an uploaded file, or `None` at its end.
     pub(crate) async fn next_upload(&mut self) -> Option<Bytes> {
         self.flow.window.store(LARGE_WINDOW, Ordering::Relaxed);
-        self.next_piece().await
+        self.next_chunk().await
     }
 
-    async fn next_piece(&mut self) -> Option<Bytes> {
-        let piece = self.pieces.next().await?;
-        self.flow.unread.fetch_sub(piece.len(), Ordering::Relaxed);
-        Some(piece)
+    async fn next_chunk(&mut self) -> Option<Bytes> {
+        let chunk = self.chunks.next().await?;
+        self.flow.unread.fetch_sub(chunk.len(), Ordering::Relaxed);
+        Some(chunk)
     }
 
-    /// The next encoded request of `call`; `None` at the end of the body. Its memory counts until
-    /// the next call. Dropping the future loses nothing.
+    /// The next encoded request of `call`; `None` at the end of the body. Its memory stays reserved
+    /// until this method is called again. Cancel-safe.
     pub(crate) async fn next(&mut self, call: &Call<'_>) -> Result<Option<Bytes>, Error> {
         let next = self.read(call).await;
         if next.is_err() {
@@ -104,9 +106,9 @@ impl Body {
     }
 
     async fn read(&mut self, call: &Call<'_>) -> Result<Option<Bytes>, Error> {
-        // What has arrived of the following requests stays in the budget too.
-        if self.covered == 0 && self.reader.buffered() < SMALL_BYTES {
-            self.hold = None;
+        // Keep the reservation while much data of later requests is buffered.
+        if self.reserved_length == 0 && self.reader.buffered() < SMALL_BYTES {
+            self.reservation = None;
         }
         let json = loop {
             let value = self.reader.take();
@@ -116,30 +118,31 @@ impl Body {
                 break value;
             }
             if self.ended {
-                match self.reader.rest() {
+                match self.reader.take_remainder() {
                     Some(rest) => break rest,
                     None => return Ok(None),
                 }
             }
             if length == 0 {
                 // Only white space was left.
-                (self.hold, self.covered) = (None, 0);
-            } else if length >= SMALL_BYTES && length > self.covered {
+                (self.reservation, self.reserved_length) = (None, 0);
+            } else if length >= SMALL_BYTES && length > self.reserved_length {
                 self.wait_for_memory(length).await?;
             }
-            // The window ends with the request, because the next one has no memory yet.
-            let window = self.covered.saturating_sub(length).min(LARGE_WINDOW);
+            // The window stops at the end of this request, because the next one has no reservation
+            // yet.
+            let window = self.reserved_length.saturating_sub(length).min(LARGE_WINDOW);
             self.flow.window.store(window, Ordering::Relaxed);
-            let limit = self.hold.as_ref().map(|_| PIECE_LIMIT);
-            match within(limit, async { Ok(self.next_piece().await) }).await? {
-                Some(piece) => {
-                    let pushed = self.reader.push(&piece, JSON_MAX);
+            let limit = self.reservation.as_ref().map(|_| CHUNK_TIMEOUT);
+            match with_timeout(limit, async { Ok(self.next_chunk().await) }).await? {
+                Some(chunk) => {
+                    let pushed = self.reader.push(&chunk, JSON_MAX);
                     pushed.map_err(|text| Error::Other(Code::ResourceExhausted, text))?;
                 }
                 None => self.ended = true,
             }
         };
-        self.covered = 0;
+        self.reserved_length = 0;
         self.flow.window.store(0, Ordering::Relaxed);
         let request = call.read(&json)?;
         if request.len() > MESSAGE_MAX {
@@ -151,22 +154,22 @@ impl Body {
         Ok(Some(request))
     }
 
-    /// Takes the memory for a request of which `length` bytes have arrived.
+    /// Reserves memory for a request of which `length` bytes have arrived.
     async fn wait_for_memory(&mut self, length: usize) -> Result<(), Error> {
         let Some(memory) = &self.memory else {
             let text = format!("a request without credentials may have {SMALL_BYTES} bytes");
             return Err(Error::Other(Code::ResourceExhausted, text));
         };
-        // Two requests that wait with their holds could block each other.
-        (self.hold, self.covered) = (None, 0);
-        // A request that continues in further messages of a socket is longer than announced.
-        let announced =
-            Some(self.flow.announced.load(Ordering::Relaxed)).filter(|it| *it >= length);
-        let bytes = COPIES * announced.unwrap_or(MESSAGE_MAX).min(JSON_MAX);
-        let hold = memory.requests.acquire(bytes).await?;
+        // Release first: two requests that wait while holding reservations could deadlock.
+        (self.reservation, self.reserved_length) = (None, 0);
+        // A request that continues in further WebSocket messages is longer than announced.
+        let announced_length =
+            Some(self.flow.announced_length.load(Ordering::Relaxed)).filter(|it| *it >= length);
+        let bytes = CONVERSION_FACTOR * announced_length.unwrap_or(MESSAGE_MAX).min(JSON_MAX);
+        let reservation = memory.requests.acquire(bytes).await?;
         memory.check_requests()?;
-        self.hold = Some(hold);
-        self.covered = announced.unwrap_or(JSON_MAX);
+        self.reservation = Some(reservation);
+        self.reserved_length = announced_length.unwrap_or(JSON_MAX);
         Ok(())
     }
 }

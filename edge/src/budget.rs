@@ -1,4 +1,4 @@
-//! Makes large requests and responses wait while others take the memory for them.
+//! Memory budgets: large requests and responses wait while others hold the memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,25 +12,26 @@ use openraft_rt::AsyncRuntime;
 
 /// A call that needs no more bytes than this does not wait.
 pub(crate) const SMALL_BYTES: usize = 8 * 1024;
-/// The longest wait.
-const WAIT_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for acquiring a reservation.
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Admits holders while they have less than its size together, so the last one may exceed it.
-pub(crate) struct Budget {
+/// A byte budget that admits reservations while their total is below its size, so the last one may
+/// exceed it.
+pub(crate) struct MemoryBudget {
     size: usize,
     used: AtomicUsize,
     waiting: Mutex<Vec<Waker>>,
 }
 
-/// A share of a budget, which is returned on drop.
-pub(crate) struct Hold {
-    budget: Arc<Budget>,
+/// A share of a budget, which is released on drop.
+pub(crate) struct Reservation {
+    budget: Arc<MemoryBudget>,
     bytes: usize,
 }
 
-impl Budget {
-    pub(crate) fn new(size: usize) -> Arc<Budget> {
-        Arc::new(Budget { size, used: AtomicUsize::new(0), waiting: Mutex::default() })
+impl MemoryBudget {
+    pub(crate) fn new(size: usize) -> Arc<MemoryBudget> {
+        Arc::new(MemoryBudget { size, used: AtomicUsize::new(0), waiting: Mutex::default() })
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -41,7 +42,7 @@ impl Budget {
         self.used() >= self.size
     }
 
-    /// Ready while the budget admits a holder.
+    /// Ready while the budget has room for another reservation.
     pub(crate) fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
         if !self.is_exhausted() {
             return Poll::Ready(());
@@ -53,23 +54,23 @@ impl Budget {
         Poll::Pending
     }
 
-    /// Takes `bytes` without waiting, because they are allocated already.
-    pub(crate) fn hold(self: &Arc<Self>, bytes: usize) -> Hold {
+    /// Reserves `bytes` without waiting, because they are already allocated.
+    pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.used.fetch_add(bytes, Ordering::Relaxed);
-        Hold { budget: self.clone(), bytes }
+        Reservation { budget: self.clone(), bytes }
     }
 
-    /// Waits for room, and takes `bytes`.
-    pub(crate) async fn acquire(self: &Arc<Self>, bytes: usize) -> Result<Hold, Error> {
+    /// Waits for room, and reserves `bytes`.
+    pub(crate) async fn acquire(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Error> {
         let room = std::future::poll_fn(|cx| self.poll_room(cx));
         let text = "other large requests take the store's memory: try again";
         let busy = |_| Error::Other(Code::Unavailable, text.to_owned());
-        StepRuntime::timeout(WAIT_LIMIT, room).await.map_err(busy)?;
-        Ok(self.hold(bytes))
+        StepRuntime::timeout(ACQUIRE_TIMEOUT, room).await.map_err(busy)?;
+        Ok(self.reserve(bytes))
     }
 }
 
-impl Drop for Hold {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
         if !self.budget.is_exhausted() {

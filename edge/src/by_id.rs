@@ -2,8 +2,8 @@
 //!
 //! An object that forwards requests needs its name to find the store's members. If it was woken by
 //! its ID, it forwards to the store that is named after that ID. Earlier releases kept the stores
-//! from `newUniqueId` there. But if that store has no data, the ID may just as well stand for a
-//! name, whose data is elsewhere (`js/identity.js`).
+//! from `newUniqueId` there. But if that store has no data, the ID may just as well be derived from
+//! a name, whose data is elsewhere (`js/identity.js`).
 
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::auth::Caller;
@@ -20,17 +20,19 @@ fn rejection() -> Error {
     Error::Other(Code::FailedPrecondition, text.to_owned())
 }
 
-/// Call this before the member starts, which would create the store.
+/// Rejects the request if the store has no files. Call this before the member starts, which would
+/// create the store.
 pub(crate) fn require_files(context: &Context) -> Result<(), Error> {
     if context.disk.list().is_ok_and(|files| files.is_empty()) { Err(rejection()) } else { Ok(()) }
 }
 
-/// In earlier releases, a read by ID was enough to create the store, so files prove nothing.
+/// Rejects the request if the store has no data. In earlier releases, a read by ID was enough to
+/// create the store, so its files prove nothing.
 pub(crate) async fn require_data(node: &EdgeNode) -> Result<(), Error> {
     if has_data(node) {
         return Ok(());
     }
-    // This member may lag behind the others.
+    // This member may lag behind the others, so catch up with a linearizable read.
     let barrier = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
     node.range(&Caller::Internal, barrier).await?;
     if has_data(node) { Ok(()) } else { Err(rejection()) }

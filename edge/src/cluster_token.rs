@@ -1,10 +1,10 @@
-//! Gives each new store with a name a random cluster token, from which its cluster ID follows.
+//! Gives each new named store a random cluster token, from which its cluster ID is derived.
 //!
-//! Such a store can be deleted and made again. With the same ID, a watch would continue in the
-//! history of the new store.
+//! A named store can be deleted and recreated. If it kept its cluster ID, a watch would resume in
+//! the history of the new store.
 //!
-//! Three members must agree on the token before they start. An empty member takes the token of
-//! another one. Only the first member chooses a token, and only after both others have answered
+//! Three members must agree on the token before they start. An empty member adopts the token of
+//! another member. Only the first member chooses a token, and only after both others have replied
 //! that they have none.
 
 use std::time::Duration;
@@ -19,55 +19,56 @@ use crate::member::{Context, config};
 use crate::peers::Content;
 use crate::platform::random;
 
-const NOTE: &str = "cluster-token";
-/// The answer of a member without a token. An earlier release answers with no bytes.
-const NONE: &[u8] = b"?";
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
-/// The pause between two rounds of questions doubles from the first value to the second.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const METADATA_KEY: &str = "cluster-token";
+/// The response of a member without a token. An earlier release responds with no bytes.
+const NO_TOKEN: &[u8] = b"?";
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bounds of the exponential backoff between two rounds of token requests.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// The token of all stores that earlier releases have made.
-fn fixed(context: &Context) -> String {
+/// The fixed token of all stores that earlier releases created.
+fn legacy_token(context: &Context) -> String {
     config(&context.settings).initial_cluster_token
 }
 
-fn known(context: &Context) -> Option<String> {
-    if let Some(note) = context.disk.rows().read_note(NOTE) {
-        return Some(String::from_utf8_lossy(&note).into_owned());
+fn local_token(context: &Context) -> Option<String> {
+    if let Some(stored) = context.disk.rows().read_metadata(METADATA_KEY) {
+        return Some(String::from_utf8_lossy(&stored).into_owned());
     }
     let is_blank = context.disk.list().is_ok_and(|files| files.is_empty());
-    (!is_blank || !context.settings.is_named).then(|| fixed(context))
+    (!is_blank || !context.settings.is_named).then(|| legacy_token(context))
 }
 
-/// The answer to [`Content::ClusterToken`].
-pub(crate) fn answer(context: &Context) -> Vec<u8> {
-    known(context).map_or_else(|| NONE.to_vec(), String::into_bytes)
+/// The response to [`Content::ClusterToken`].
+pub(crate) fn response(context: &Context) -> Vec<u8> {
+    local_token(context).map_or_else(|| NO_TOKEN.to_vec(), String::into_bytes)
 }
 
-/// The token with which the member starts. A new one is stored before any other member hears of it.
-pub(crate) async fn agree(context: &Context) -> String {
-    let mut pause = PAUSE_MIN;
+/// Returns the token with which the member starts. A new token is stored before any other member
+/// learns of it.
+pub(crate) async fn agree_on_token(context: &Context) -> String {
+    let mut backoff = BACKOFF_MIN;
     loop {
-        if let Some(token) = known(context) {
+        if let Some(token) = local_token(context) {
             return token;
         }
-        match ask_or_choose(context).await {
-            Some(token) => context.disk.rows().write_note(NOTE, token.as_bytes()),
-            None => StepRuntime::sleep(pause).await,
+        match fetch_or_choose(context).await {
+            Some(token) => context.disk.rows().write_metadata(METADATA_KEY, token.as_bytes()),
+            None => StepRuntime::sleep(backoff).await,
         }
-        pause = PAUSE_MAX.min(2 * pause);
+        backoff = BACKOFF_MAX.min(2 * backoff);
     }
 }
 
-async fn ask_or_choose(context: &Context) -> Option<String> {
-    let ask = |to| context.peers.send(to, Content::ClusterToken(()), ANSWER_LIMIT);
-    let mut answers: FuturesUnordered<_> = context.others().map(ask).collect();
+async fn fetch_or_choose(context: &Context) -> Option<String> {
+    let request = |to| context.peers.send(to, Content::ClusterToken(()), RESPONSE_TIMEOUT);
+    let mut responses: FuturesUnordered<_> = context.peer_numbers().map(request).collect();
     let mut may_choose = context.settings.number == 1;
-    while let Some(answer) = answers.next().await {
-        match answer.as_deref() {
-            Ok(NONE) => {}
-            Ok([]) => return Some(fixed(context)),
+    while let Some(response) = responses.next().await {
+        match response.as_deref() {
+            Ok(NO_TOKEN) => {}
+            Ok([]) => return Some(legacy_token(context)),
             Ok(token) => return Some(String::from_utf8_lossy(token).into_owned()),
             Err(_) => may_choose = false,
         }

@@ -1,5 +1,5 @@
-//! Automatic compaction. The node's own schedule begins anew at each start, so it would never be
-//! due in a member that sleeps; this one is stored.
+//! Automatic compaction with a persistent schedule. The node's own schedule resets at each start,
+//! so it would never be due in a member that hibernates.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use openraft_rt::AsyncRuntime;
 
 use crate::member::{Context, EdgeNode};
 
-const NOTE: &str = "compaction";
+const METADATA_KEY: &str = "compaction";
 const TICK: Duration = Duration::from_secs(1);
-/// As in etcd: the time between two compactions by revision, and the longest between two periodic
-/// ones, in milliseconds.
+/// As in etcd: the interval of compaction by revision, and the maximum interval of periodic
+/// compaction, in milliseconds.
 const REVISION_INTERVAL: u64 = 300_000;
 const HOUR: u64 = 3_600_000;
-/// The revision is recorded so many times within the retention.
+/// How many times the revision is sampled within the retention period.
 const SAMPLES: u64 = 10;
 
 /// How much history the store keeps.
@@ -28,17 +28,17 @@ pub enum Retention {
     Revisions(i64),
 }
 
-/// Times are Unix milliseconds.
+/// The persistent compaction schedule. Times are Unix milliseconds.
 #[derive(Clone, Default, PartialEq, serde::Deserialize, serde::Serialize)]
 struct Schedule {
     compacted_at: u64,
-    /// Times with the store's revision at each, the oldest first.
+    /// Samples of (time, store revision), oldest first.
     samples: Vec<(u64, i64)>,
 }
 
 impl Schedule {
-    /// Records the store's revision, and returns the one to compact to if that is due.
-    fn due(
+    /// Samples the store's revision, and returns the revision to compact to if a compaction is due.
+    fn due_revision(
         &mut self,
         retention: Retention,
         now: u64,
@@ -62,24 +62,26 @@ impl Schedule {
     }
 }
 
-/// Compacts while this member leads. The others keep their schedules, so that they can continue.
+/// Compacts while this member is the leader. Followers keep their schedules current, so that they
+/// can take over.
 pub(crate) async fn run(context: Arc<Context>, node: Arc<EdgeNode>, retention: Retention) {
     let rows = context.disk.rows();
-    let stored = rows.read_note(NOTE).and_then(|json| serde_json::from_slice(&json).ok());
+    let stored =
+        rows.read_metadata(METADATA_KEY).and_then(|json| serde_json::from_slice(&json).ok());
     let mut schedule: Schedule = stored.unwrap_or_default();
     loop {
         let (before, info, now) =
             (schedule.clone(), node.info(), context.unix_millis(context.now()));
-        let due = schedule.due(retention, now, (info.compact_revision, info.revision));
+        let due = schedule.due_revision(retention, now, (info.compact_revision, info.revision));
         if let Some(revision) = due.filter(|_| info.is_leader) {
             let request = CompactionRequest { revision, physical: false };
-            // After a failure, the next tick tries again.
+            // After a failure, the next tick retries.
             if node.compact(&Caller::Internal, request).await.is_ok() {
                 schedule.compacted_at = now;
             }
         }
         if schedule != before {
-            rows.write_note(NOTE, serde_json::json!(schedule).to_string().as_bytes());
+            rows.write_metadata(METADATA_KEY, serde_json::json!(schedule).to_string().as_bytes());
         }
         StepRuntime::sleep(TICK).await;
     }

@@ -17,33 +17,34 @@ use std::sync::{Arc, MutexGuard};
 use coracle_core::platform::{Disk, File};
 use coracle_core::sync::Mutex;
 
-use crate::notes;
-use crate::restore::{is_complete, is_staged, surviving};
+use crate::metadata;
+use crate::restore::{files_to_keep, is_complete, is_staged};
 
-/// The size of a page in bytes, which is also that of the state's database.
+/// The size of a page in bytes, which is also the backend's page size.
 pub const PAGE_BYTES: usize = 4096;
-/// The rows of file N begin at N times this: 64 GiB of pages, more than an object may store.
+/// The row IDs of file N start at N times this value: 64 GiB of pages, more than an object may
+/// store.
 const PAGES_PER_FILE: u64 = 1 << 24;
-/// The highest number of a file. Up to here, JavaScript represents the numbers of rows exactly.
+/// The highest file number. Up to it, JavaScript can represent the row IDs exactly.
 const MAX_FILES: u64 = 1 << 28;
-/// How many unchanged pages are kept in memory. They serve the end of the log, and the small reads
-/// of a start.
-const MAX_KEPT: usize = 128;
-/// With more changed pages than this, they are written before the end of the step.
-const MAX_CHANGED: usize = 128;
+/// Capacity of the cache of clean pages. It serves the tail of the log, and the small reads at
+/// startup.
+const MAX_CACHED_PAGES: usize = 128;
+/// With more dirty pages than this, they are flushed before the end of the step.
+const MAX_DIRTY_PAGES: usize = 128;
 
 type Page = Box<[u8; PAGE_BYTES]>;
 
-/// The database of a [`PageDisk`]. Its calls cannot fail, because the platform ends an object whose
-/// storage fails.
-pub trait Rows: Send + Sync + 'static {
-    /// Reads row `id` into the beginning of `page`, which contains only zeroes.
+/// The database behind a [`PageDisk`]. Its calls cannot fail, because the platform terminates an
+/// object whose storage fails.
+pub trait RowStore: Send + Sync + 'static {
+    /// Reads row `id` into the start of `page`, which must be zeroed.
     fn read_page(&self, id: u64, page: &mut [u8]);
 
     /// Writes or replaces row `id`.
     fn write_page(&self, id: u64, data: &[u8]);
 
-    /// Removes the rows `ids`, as far as they exist.
+    /// Removes the rows in `ids` that exist.
     fn remove_pages(&self, ids: Range<u64>);
 
     /// Returns the records of all files.
@@ -54,33 +55,33 @@ pub trait Rows: Send + Sync + 'static {
 
     fn remove_file(&self, name: &str);
 
-    /// Reads a note: a row with a name, beside the files.
-    fn read_note(&self, name: &str) -> Option<Vec<u8>>;
+    /// Reads a metadata entry: a named row, stored separately from the files in the table `notes`.
+    fn read_metadata(&self, name: &str) -> Option<Vec<u8>>;
 
-    /// Writes or replaces a note.
-    fn write_note(&self, name: &str, data: &[u8]);
+    /// Writes or replaces a metadata entry.
+    fn write_metadata(&self, name: &str, data: &[u8]);
 
-    /// The names of the notes that begin with `prefix`.
-    fn note_names(&self, prefix: &str) -> Vec<String>;
+    /// The names of the metadata entries that start with `prefix`.
+    fn metadata_names(&self, prefix: &str) -> Vec<String>;
 
-    /// Removes the notes that begin with `prefix`.
-    fn remove_notes(&self, prefix: &str);
+    /// Removes the metadata entries whose names start with `prefix`.
+    fn remove_metadata(&self, prefix: &str);
 }
 
 /// The record of a file in the database.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
 pub struct FileRow {
     pub name: String,
-    /// The first page of the file is the row with this number times [`PAGES_PER_FILE`].
+    /// The file number. The ID of the file's first row is this number times [`PAGES_PER_FILE`].
     pub number: u64,
     pub length: u64,
 }
 
-/// A [`Disk`] that stores its files in [`Rows`].
+/// A [`Disk`] that stores its files in [`RowStore`].
 pub struct PageDisk(Arc<Shared>);
 
 struct Shared {
-    rows: Box<dyn Rows>,
+    rows: Box<dyn RowStore>,
     state: Mutex<State>,
 }
 
@@ -88,14 +89,14 @@ struct Shared {
 struct State {
     files: BTreeMap<String, Arc<PageFile>>,
     next_number: u64,
-    /// Changed pages that are not written yet.
-    changed: BTreeMap<u64, Page>,
-    /// Unchanged pages.
-    kept: BTreeMap<u64, Page>,
-    /// Rows to remove before `changed` is written.
+    /// Dirty pages, which are not written yet.
+    dirty: BTreeMap<u64, Page>,
+    /// Cached clean pages.
+    cached: BTreeMap<u64, Page>,
+    /// Rows to remove before `dirty` is written.
     removed: Vec<Range<u64>>,
     /// Names of files whose records must be written or removed.
-    renamed: Vec<String>,
+    dirty_files: Vec<String>,
     /// Whether commits leave the changes in memory.
     is_deferring: bool,
 }
@@ -117,26 +118,26 @@ impl Shared {
 
 impl State {
     /// Returns the current content of page `id`.
-    fn page(&mut self, rows: &dyn Rows, id: u64) -> &[u8; PAGE_BYTES] {
-        if !self.changed.contains_key(&id) && !self.kept.contains_key(&id) {
+    fn page(&mut self, rows: &dyn RowStore, id: u64) -> &[u8; PAGE_BYTES] {
+        if !self.dirty.contains_key(&id) && !self.cached.contains_key(&id) {
             let page = self.read(rows, id);
-            self.keep(id, page);
+            self.cache(id, page);
         }
-        self.changed.get(&id).unwrap_or_else(|| &self.kept[&id])
+        self.dirty.get(&id).unwrap_or_else(|| &self.cached[&id])
     }
 
-    fn page_to_change(&mut self, rows: &dyn Rows, id: u64) -> &mut [u8; PAGE_BYTES] {
-        if !self.changed.contains_key(&id) {
-            if self.changed.len() >= MAX_CHANGED {
+    fn page_mut(&mut self, rows: &dyn RowStore, id: u64) -> &mut [u8; PAGE_BYTES] {
+        if !self.dirty.contains_key(&id) {
+            if self.dirty.len() >= MAX_DIRTY_PAGES {
                 self.write_pages(rows);
             }
-            let page = self.kept.remove(&id).unwrap_or_else(|| self.read(rows, id));
-            self.changed.insert(id, page);
+            let page = self.cached.remove(&id).unwrap_or_else(|| self.read(rows, id));
+            self.dirty.insert(id, page);
         }
-        self.changed.get_mut(&id).expect("it was just put there")
+        self.dirty.get_mut(&id).expect("it was just put there")
     }
 
-    fn read(&self, rows: &dyn Rows, id: u64) -> Page {
+    fn read(&self, rows: &dyn RowStore, id: u64) -> Page {
         let mut page = Box::new([0; PAGE_BYTES]);
         if !self.removed.iter().any(|removed| removed.contains(&id)) {
             rows.read_page(id, &mut page[..]);
@@ -144,30 +145,30 @@ impl State {
         page
     }
 
-    fn keep(&mut self, id: u64, page: Page) {
-        if self.kept.len() >= MAX_KEPT {
-            self.kept.clear();
+    fn cache(&mut self, id: u64, page: Page) {
+        if self.cached.len() >= MAX_CACHED_PAGES {
+            self.cached.clear();
         }
-        self.kept.insert(id, page);
+        self.cached.insert(id, page);
     }
 
-    fn write_pages(&mut self, rows: &dyn Rows) {
+    fn write_pages(&mut self, rows: &dyn RowStore) {
         // Once some changes are written, the same transaction must write the others.
         self.is_deferring = false;
         for ids in std::mem::take(&mut self.removed) {
             rows.remove_pages(ids);
         }
-        for (id, page) in std::mem::take(&mut self.changed) {
+        for (id, page) in std::mem::take(&mut self.dirty) {
             match page.iter().rposition(|byte| *byte != 0) {
                 Some(last) => rows.write_page(id, &page[..=last]),
                 None => rows.remove_pages(id..id + 1),
             }
-            self.keep(id, page);
+            self.cache(id, page);
         }
     }
 
     fn remove(&mut self, ids: Range<u64>) {
-        for pages in [&mut self.changed, &mut self.kept] {
+        for pages in [&mut self.dirty, &mut self.cached] {
             let mut behind = pages.split_off(&ids.start);
             pages.append(&mut behind.split_off(&ids.end));
         }
@@ -177,22 +178,23 @@ impl State {
 
 impl PageDisk {
     /// Opens the disk whose files are in `rows`.
-    pub fn open(rows: Box<dyn Rows>) -> PageDisk {
+    pub fn open(rows: Box<dyn RowStore>) -> PageDisk {
         let found = rows.files();
         let names: Vec<String> = found.iter().map(|file| file.name.clone()).collect();
         if is_complete(&found) {
-            notes::reset_after_restoration(&*rows);
+            metadata::reset_after_restore(&*rows);
         }
-        let mut files = surviving(found);
+        let mut files = files_to_keep(found);
         files.sort_by_key(|file| file.number);
         let shared = Arc::new(Shared { rows, state: Mutex::default() });
         let mut state = shared.lock();
         if files.len() != names.len() {
-            // A snapshot was restored, or a restoration was interrupted.
-            state.renamed = names;
-            state.renamed.extend(files.iter().map(|file| file.name.clone()));
+            // A snapshot was restored, or a restore was interrupted.
+            state.dirty_files = names;
+            state.dirty_files.extend(files.iter().map(|file| file.name.clone()));
         }
-        // If the object ended while a removed file was still open, the file's pages are left.
+        // If the object was evicted while a removed file was still open, the file's pages are
+        // orphaned.
         let mut unused = 0;
         for FileRow { name, number, length } in files {
             state.removed.push(unused * PAGES_PER_FILE..number * PAGES_PER_FILE);
@@ -207,23 +209,23 @@ impl PageDisk {
         PageDisk(shared)
     }
 
-    /// Returns the names of all files, including those of a restoration, which the member does not
-    /// see.
+    /// Returns the names of all files, including the staged files of a restore, which the member
+    /// does not see.
     pub(crate) fn all_names(&self) -> Vec<String> {
         self.0.lock().files.keys().cloned().collect()
     }
 
-    /// The database, for its notes.
-    pub(crate) fn rows(&self) -> &dyn Rows {
+    /// The underlying database, for access to metadata.
+    pub(crate) fn rows(&self) -> &dyn RowStore {
         &*self.0.rows
     }
 
     /// Keeps changes in memory until [`PageDisk::stop_deferring`] is called, a file is created or
     /// removed, or too many pages have changed. It has no effect if files were just renamed, as
-    /// after a restoration.
+    /// after a restore.
     pub(crate) fn defer(&self) {
         let mut state = self.0.lock();
-        state.is_deferring = state.renamed.is_empty();
+        state.is_deferring = state.dirty_files.is_empty();
     }
 
     pub(crate) fn stop_deferring(&self) {
@@ -241,7 +243,7 @@ impl PageDisk {
             return;
         }
         state.write_pages(rows);
-        let mut names = std::mem::take(&mut state.renamed);
+        let mut names = std::mem::take(&mut state.dirty_files);
         names.sort_unstable();
         names.dedup();
         for name in names {
@@ -254,7 +256,7 @@ impl PageDisk {
 }
 
 impl Drop for PageDisk {
-    /// Ends the circle of references between the disk and its files, so that both are freed.
+    /// Breaks the reference cycle between the disk and its files, so that both are freed.
     fn drop(&mut self) {
         let files = std::mem::take(&mut self.0.lock().files);
         drop(files);
@@ -273,7 +275,7 @@ impl Disk for PageDisk {
         let file = Arc::new(PageFile::new(&self.0, name, state.next_number, 0));
         state.next_number += 1;
         state.files.insert(name.to_owned(), file.clone());
-        state.renamed.push(name.to_owned());
+        state.dirty_files.push(name.to_owned());
         state.is_deferring = false;
         Ok(file)
     }
@@ -289,10 +291,10 @@ impl Disk for PageDisk {
         let Some(file) = state.files.remove(name) else {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}")));
         };
-        state.renamed.push(name.to_owned());
+        state.dirty_files.push(name.to_owned());
         state.is_deferring = false;
         file.is_unlinked.store(true, Ordering::Relaxed);
-        // If no other part of the program has the file open, dropping `file` takes the lock.
+        // Unlock first: if the file is not open elsewhere, dropping `file` takes the lock.
         drop(state);
         Ok(())
     }
@@ -321,12 +323,12 @@ impl PageFile {
         if self.length.swap(length, Ordering::Relaxed) != length
             && !self.is_unlinked.load(Ordering::Relaxed)
         {
-            state.renamed.push(self.name.clone());
+            state.dirty_files.push(self.name.clone());
         }
     }
 
     /// Returns the row of the page that contains `offset`, and the position within that page.
-    fn place(&self, offset: u64) -> (u64, usize) {
+    fn locate(&self, offset: u64) -> (u64, usize) {
         let page = offset / PAGE_BYTES as u64;
         (self.number * PAGES_PER_FILE + page, (offset % PAGE_BYTES as u64) as usize)
     }
@@ -348,7 +350,7 @@ impl File for PageFile {
         let mut state = self.shared.lock();
         let mut done = 0;
         while done < count {
-            let (id, start) = self.place(offset + done as u64);
+            let (id, start) = self.locate(offset + done as u64);
             let part = (count - done).min(PAGE_BYTES - start);
             let page = state.page(&*self.shared.rows, id);
             buffer[done..done + part].copy_from_slice(&page[start..start + part]);
@@ -365,9 +367,9 @@ impl File for PageFile {
         let mut state = self.shared.lock();
         let mut done = 0;
         while done < data.len() {
-            let (id, start) = self.place(offset + done as u64);
+            let (id, start) = self.locate(offset + done as u64);
             let part = (data.len() - done).min(PAGE_BYTES - start);
-            let page = state.page_to_change(&*self.shared.rows, id);
+            let page = state.page_mut(&*self.shared.rows, id);
             page[start..start + part].copy_from_slice(&data[done..done + part]);
             done += part;
         }
@@ -378,10 +380,10 @@ impl File for PageFile {
     fn set_len(&self, length: u64) -> io::Result<()> {
         let mut state = self.shared.lock();
         if length < self.length() {
-            let (id, start) = self.place(length);
-            // If the file grows again, the part that was cut off must contain zeroes.
+            let (id, start) = self.locate(length);
+            // Zero the truncated part, in case the file grows again.
             if start > 0 {
-                state.page_to_change(&*self.shared.rows, id)[start..].fill(0);
+                state.page_mut(&*self.shared.rows, id)[start..].fill(0);
             }
             let first = id + u64::from(start > 0);
             state.remove(first..(self.number + 1) * PAGES_PER_FILE);

@@ -1,12 +1,13 @@
 //! Keeps a member within the memory that the other stores in its isolate leave to it.
 //!
-//! Each member *claims* what it has, and what it may need without being able to refuse, such as the
-//! memory for the end of a lease. Before each step, `js/isolate.js` tells a member its *allowance*:
-//! what the claims of the other stores leave. A start, a write that adds data, and a large request
-//! happen only if the member's claim stays within its allowance.
+//! Each member *claims* the memory that it uses, plus what it may need for work that it cannot
+//! reject, such as a lease expiry. Before each step, `js/isolate.js` tells a member its
+//! *allowance*: the memory left after the other stores' claims. A start, a write that adds data, or
+//! a large request proceeds only if the member's claim stays within its allowance.
 //!
-//! A member cannot refuse entries that its store has accepted. So one that reaches its allowance
-//! tells the other members, which may be in other isolates, and they refuse to add data too.
+//! A member cannot reject entries that its store has accepted. So a member that reaches its
+//! allowance notifies the other members, which may be in other isolates, and they too reject writes
+//! that add data.
 
 use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,44 +18,46 @@ use coracle_core::platform::step::StepRuntime;
 use coracle_core::sync::Mutex;
 use openraft_rt::AsyncRuntime;
 
-/// How often a member that cannot start looks at its allowance.
-const START_INTERVAL: Duration = Duration::from_millis(250);
-/// How often a member tells the others that it has reached its allowance, and how long that counts.
+/// How often a member that is waiting for memory to start rechecks its allowance.
+const START_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a member notifies its peers that it has reached its allowance, and how long a notice
+/// stays valid.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const NOTICE_TTL: Duration = Duration::from_secs(2);
 
-/// The refusal. Its code tells clients that another attempt may succeed.
-pub(crate) fn crowded() -> Error {
+/// The error for a request rejected because the isolate lacks memory. Its code tells clients that a
+/// retry may succeed.
+pub(crate) fn isolate_full_error() -> Error {
     let text = "other stores take the memory of this store's isolate, so nothing was done: \
                 try again later";
     Error::Other(Code::Unavailable, text.to_owned())
 }
 
-/// All sizes are in bytes.
-pub(crate) struct Isolate {
+/// This member's view of the memory in its isolate. All sizes are in bytes.
+pub(crate) struct IsolateMemory {
     allowance: AtomicUsize,
-    /// What the member waits for before it starts; otherwise 0.
-    awaited: AtomicUsize,
+    /// The claim that the member is waiting for before it can start; otherwise 0.
+    awaited_claim: AtomicUsize,
     /// The number of the member's keys after its last step.
     keys: AtomicUsize,
-    notices: Mutex<Notices>,
+    notices: Mutex<PressureNotices>,
 }
 
-/// Times since the member's start.
+/// The state of memory pressure notices. Times are relative to the member's start.
 #[derive(Default)]
-struct Notices {
+struct PressureNotices {
     next_at: Duration,
-    /// The end of the newest notice from another member.
-    crowded_until: Duration,
+    /// When the newest notice from another member expires.
+    pressure_until: Duration,
 }
 
-impl Isolate {
-    pub(crate) fn new() -> Isolate {
-        let (awaited, keys, notices) = Default::default();
-        Isolate { allowance: AtomicUsize::new(usize::MAX), awaited, keys, notices }
+impl IsolateMemory {
+    pub(crate) fn new() -> IsolateMemory {
+        let (awaited_claim, keys, notices) = Default::default();
+        IsolateMemory { allowance: AtomicUsize::new(usize::MAX), awaited_claim, keys, notices }
     }
 
-    /// `None` if no other store is in the isolate.
+    /// Sets the member's allowance; `None` if no other store is in the isolate.
     pub(crate) fn set_allowance(&self, bytes: Option<usize>) {
         self.allowance.store(bytes.unwrap_or(usize::MAX), Ordering::Relaxed);
     }
@@ -71,11 +74,11 @@ impl Isolate {
         self.keys.load(Ordering::Relaxed)
     }
 
-    fn notices(&self) -> MutexGuard<'_, Notices> {
+    fn notices(&self) -> MutexGuard<'_, PressureNotices> {
         self.notices.lock()
     }
 
-    /// Whether the member may send a notice. If so, it counts as sent.
+    /// Whether a notice is due. If so, records it as sent.
     pub(crate) fn take_notice(&self, now: Duration) -> bool {
         let next_at = &mut self.notices().next_at;
         let is_due = now >= *next_at;
@@ -86,23 +89,23 @@ impl Isolate {
     }
 
     pub(crate) fn receive_notice(&self, now: Duration) {
-        self.notices().crowded_until = now + NOTICE_TTL;
+        self.notices().pressure_until = now + NOTICE_TTL;
     }
 
-    /// Refuses to add data while another member of the store has reached its allowance.
+    /// Rejects writes that add data while another member of the store has reached its allowance.
     pub(crate) fn check_peers(&self, now: Duration) -> Result<(), Error> {
-        if now < self.notices().crowded_until { Err(crowded()) } else { Ok(()) }
+        if now < self.notices().pressure_until { Err(isolate_full_error()) } else { Ok(()) }
     }
 
-    pub(crate) fn awaited(&self) -> usize {
-        self.awaited.load(Ordering::Relaxed)
+    pub(crate) fn awaited_claim(&self) -> usize {
+        self.awaited_claim.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn wait_for(&self, claim: usize) {
-        self.awaited.store(claim, Ordering::Relaxed);
+    pub(crate) async fn wait_for_allowance(&self, claim: usize) {
+        self.awaited_claim.store(claim, Ordering::Relaxed);
         while claim > self.allowance() {
-            StepRuntime::sleep(START_INTERVAL).await;
+            StepRuntime::sleep(START_POLL_INTERVAL).await;
         }
-        self.awaited.store(0, Ordering::Relaxed);
+        self.awaited_claim.store(0, Ordering::Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! The member of an object, as a function of its inputs and the time.
+//! The member in a Durable Object, as a function of its inputs and the time.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,57 +20,60 @@ use futures_util::future::{AbortHandle, Abortable, Shared};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 
-use crate::body::{Body, Flow};
-use crate::calls::Calls;
+use crate::body::{Body, BodyFlow};
+use crate::call_metrics::CallMetrics;
 pub use crate::compaction::Retention;
-use crate::disk::{PageDisk, Rows};
-use crate::http::{self, Head};
-use crate::isolate::crowded;
-use crate::memory::{Gauge, Memory, Plan};
-use crate::notes::{self, Notes, Summary};
-use crate::outbox::{CallId, Outbox, Output, Reply};
+use crate::disk::{PageDisk, RowStore};
+use crate::hibernation::{self, HibernationPolicy};
+use crate::http::{self, RequestHead};
+use crate::isolate::isolate_full_error;
+use crate::memory::{MemoryGauge, MemoryPlan, MemoryTracker};
+use crate::metadata::{self, MetadataWriter, StatusSummary};
+use crate::outbox::{CallId, Outbox, Output, Responder};
 use crate::peers::{self, Peers, peer_url};
-use crate::platform::{Edge, random};
-use crate::restore::{self, Present};
-use crate::sleep::{self, Sleep};
+use crate::platform::{EdgePlatform, random};
+use crate::restore::{self, ActiveRestore};
 use crate::streams::SharedStream;
 use crate::{cluster_token, compaction};
 
 /// The node of a member at the edge.
 pub(crate) type EdgeNode = coracle_step_node::StepNode;
 
-/// The tag of the node's tasks. An object has only one node.
-pub(crate) const TAG: Tag = 1;
+/// The executor tag of the node's tasks. An object has only one node.
+pub(crate) const NODE_TAG: Tag = 1;
 
-/// Small files, because a start reads the files that are still needed.
-const WAL: WalOptions = WalOptions { segment_bytes: 256 * 1024, preallocate_bytes: 64 * 1024 };
-/// All values stay in one file, because each further file adds a written row to each flush.
+/// Small WAL segments, because a start reads all segments that are still needed.
+const WAL_OPTIONS: WalOptions =
+    WalOptions { segment_bytes: 256 * 1024, preallocate_bytes: 64 * 1024 };
+/// Disables separate storage of large values, because each additional file adds a row write to each
+/// flush.
 const LARGE_VALUE_BYTES: usize = usize::MAX;
-/// Log entries between two snapshots, and entries that remain for members that lag behind.
+/// Log entries between two snapshots, and entries retained for members that lag behind.
 const SNAPSHOT_ENTRIES: u64 = 2_000;
 const CATCHUP_ENTRIES: u64 = 500;
 /// How long a token lives after its last use; etcd's default.
 pub(crate) const TOKEN_TTL: Duration = Duration::from_secs(300);
-/// The time between two writes of the state. Each write changes about twelve rows, which cost
-/// money. The log contains the changes meanwhile.
-const STATE_INTERVAL: Duration = Duration::from_secs(2);
-/// For a store with one member: the longest interval that its election timeout permits.
-const QUIET_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(450);
-/// Long, because messages between objects are requests, which cost money.
+/// The interval between two backend flushes. Each flush writes about twelve rows, which cost money.
+/// Meanwhile, the changes are in the log.
+const BACKEND_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+/// The heartbeat interval of a single-member store: the longest that its election timeout permits.
+const SINGLE_MEMBER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(450);
+/// The heartbeat interval of a three-member store. It is long, because messages between objects are
+/// billed as requests.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
-/// openraft pauses this long between two writes. The host's clock has milliseconds, and stands
-/// still in the store for tests, so a step does not wait for it.
-const PAUSE: Duration = Duration::from_micros(1);
+/// openraft pauses this long between two writes. The host's clock has millisecond resolution, and
+/// is frozen in the test store, so a step skips this pause instead of waiting.
+const RAFT_WRITE_PAUSE: Duration = Duration::from_micros(1);
 /// How often the members measure the round-trip time between them.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a request waits for a member that has no memory to start.
-const MEMORY_LIMIT: Duration = Duration::from_secs(1);
+const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings from the host.
 #[derive(Clone, Debug, Default, serde::Deserialize)]
-pub struct Settings {
-    /// The number of members, and the number of this one, from 1.
+pub struct MemberSettings {
+    /// The number of members, and this member's number, starting at 1.
     pub members: u32,
     pub number: u32,
     /// The URL for clients.
@@ -80,7 +83,7 @@ pub struct Settings {
     pub secret: String,
     /// Whether the store has a name. A caller then needs the secret to create it.
     pub is_named: bool,
-    /// Without it, the store is not compacted automatically.
+    /// The retention for automatic compaction; `None` disables it.
     pub retention: Option<Retention>,
 }
 
@@ -89,51 +92,54 @@ pub struct Member {
     executor: Executor,
     outbox: Outbox,
     context: Arc<Context>,
-    calls: BTreeMap<CallId, Call>,
-    stopped: Arc<Mutex<Option<String>>>,
-    notes: Notes,
-    sleep: Sleep,
-    is_asleep: bool,
+    calls: BTreeMap<CallId, OpenCall>,
+    stop_reason: Arc<Mutex<Option<String>>>,
+    metadata: MetadataWriter,
+    hibernation: HibernationPolicy,
+    is_hibernating: bool,
     /// Whether a request has arrived since the last step.
-    is_asked: bool,
+    has_new_request: bool,
 }
 
 /// The data that all requests share.
 pub(crate) struct Context {
-    pub(crate) settings: Settings,
+    pub(crate) settings: MemberSettings,
     /// Resolves when the node can serve requests.
     node: Shared<oneshot::Receiver<Arc<EdgeNode>>>,
-    /// Until the node is needed: what starts it, and what is known without it.
-    unstarted: Mutex<Option<(oneshot::Sender<()>, Option<Summary>)>>,
-    /// The streams on sockets that the member may sleep with.
+    /// Until the node is needed: the sender that starts it, and the summary that is available
+    /// without it.
+    pending_start: Mutex<Option<(oneshot::Sender<()>, Option<StatusSummary>)>>,
+    /// The WebSocket streams that can survive hibernation.
     streams: Mutex<BTreeMap<CallId, SharedStream>>,
     pub(crate) disk: Arc<PageDisk>,
     pub(crate) peers: Peers,
     pub(crate) health: HealthCounters,
-    pub(crate) calls: Calls,
-    /// The time at which the member started.
-    pub(crate) began_millis: u64,
-    /// For the only member: the end of its log before it served the first request.
+    pub(crate) calls: CallMetrics,
+    /// When the member started, in Unix milliseconds.
+    pub(crate) start_millis: u64,
+    /// In a single-member store: the last log index before the first request was served.
     pub(crate) log_end_at_start: OnceLock<u64>,
-    pub(crate) memory: Arc<Memory>,
+    pub(crate) memory: Arc<MemoryTracker>,
     pub(crate) executor: Executor,
-    restoration: Mutex<Option<Present>>,
+    active_restore: Mutex<Option<ActiveRestore>>,
     /// Set when a snapshot was restored, so that the member must be restarted. Its later outputs
     /// are based on the replaced data, and are dropped.
-    replaced_after: OnceLock<Last>,
+    final_output: OnceLock<FinalOutput>,
 }
 
-/// The last output of a member whose data was replaced.
-pub(crate) enum Last {
-    Answer(CallId),
-    PeerAnswer(u64),
+/// Identifies the last output to send after a restore has replaced the member's data.
+pub(crate) enum FinalOutput {
+    Response(CallId),
+    PeerResponse(u64),
 }
 
-impl Last {
-    fn is(&self, output: &Output) -> bool {
+impl FinalOutput {
+    fn matches(&self, output: &Output) -> bool {
         match (self, output) {
-            (Last::Answer(last), Output::Answer { call, .. }) => last == call,
-            (Last::PeerAnswer(last), Output::PeerAnswer { message, .. }) => last == message,
+            (FinalOutput::Response(last), Output::Response { call, .. }) => last == call,
+            (FinalOutput::PeerResponse(last), Output::PeerResponse { message, .. }) => {
+                last == message
+            }
             _ => false,
         }
     }
@@ -144,29 +150,30 @@ impl Context {
     pub(crate) async fn node(&self) -> Result<Arc<EdgeNode>, Error> {
         self.start();
         while self.node.peek().is_none() {
-            let is_late = StepRuntime::timeout(MEMORY_LIMIT, self.node.clone()).await.is_err();
-            if is_late && self.memory.isolate.awaited() > 0 {
-                return Err(crowded());
+            let is_late =
+                StepRuntime::timeout(MEMORY_WAIT_TIMEOUT, self.node.clone()).await.is_err();
+            if is_late && self.memory.isolate.awaited_claim() > 0 {
+                return Err(isolate_full_error());
             }
         }
         self.node.clone().await.map_err(|_| Error::Stopped)
     }
 
     pub(crate) fn start(&self) {
-        if let Some((start, _)) = self.unstarted.lock().take() {
+        if let Some((start, _)) = self.pending_start.lock().take() {
             // Fails if the member is being dropped.
             let _ = start.send(());
         }
     }
 
-    /// Whether this is one of several members, and runs without a leader.
+    /// Whether this member is running in a multi-member store that has no leader.
     pub(crate) fn lacks_leader(&self) -> bool {
         self.settings.members > 1 && matches!(self.node.peek(), Some(Ok(it)) if !it.has_leader())
     }
 
-    /// What is known about a node that has not started.
-    pub(crate) fn summary(&self) -> Option<Summary> {
-        self.unstarted.lock().as_ref()?.1.clone()
+    /// The stored summary, available only while the node has not started.
+    pub(crate) fn summary(&self) -> Option<StatusSummary> {
+        self.pending_start.lock().as_ref()?.1.clone()
     }
 
     pub(crate) fn register_stream(&self, call: CallId) -> SharedStream {
@@ -175,11 +182,11 @@ impl Context {
 
     /// Converts the member's time to Unix milliseconds, rounded up.
     pub(crate) fn unix_millis(&self, time: Duration) -> u64 {
-        self.began_millis + time.as_micros().div_ceil(1000) as u64
+        self.start_millis + time.as_micros().div_ceil(1000) as u64
     }
 
     /// The numbers of the other members.
-    pub(crate) fn others(&self) -> impl Iterator<Item = u32> + use<> {
+    pub(crate) fn peer_numbers(&self) -> impl Iterator<Item = u32> + use<> {
         let own = self.settings.number;
         (1..=self.settings.members).filter(move |number| *number != own)
     }
@@ -189,26 +196,31 @@ impl Context {
         self.executor.now()
     }
 
-    pub(crate) fn restoration(&self) -> MutexGuard<'_, Option<Present>> {
-        self.restoration.lock()
+    pub(crate) fn active_restore(&self) -> MutexGuard<'_, Option<ActiveRestore>> {
+        self.active_restore.lock()
     }
 
-    pub(crate) fn replace_after(&self, last: Last) {
-        // Fails if it is set already, which has the same effect.
-        let _ = self.replaced_after.set(last);
+    pub(crate) fn restart_after(&self, last: FinalOutput) {
+        // Fails if a final output is already set, which has the same effect.
+        let _ = self.final_output.set(last);
     }
 }
 
-struct Call {
+struct OpenCall {
     body: mpsc::UnboundedSender<Bytes>,
-    flow: Arc<Flow>,
+    flow: Arc<BodyFlow>,
     abort: AbortHandle,
 }
 
 impl Member {
     /// Opens the member whose files are in `rows`. `now_millis` is the wall-clock time. Its node
     /// starts when a request needs it, or by [`Member::start`].
-    pub fn new(rows: Box<dyn Rows>, settings: Settings, now_millis: u64, gauge: Gauge) -> Member {
+    pub fn new(
+        rows: Box<dyn RowStore>,
+        settings: MemberSettings,
+        now_millis: u64,
+        gauge: MemoryGauge,
+    ) -> Member {
         let executor = Executor::new(random());
         let disk = Arc::new(PageDisk::open(rows));
         if settings.members == 1 {
@@ -218,30 +230,30 @@ impl Member {
         let (own, identity) = oneshot::channel();
         let peers = Peers::new(outbox.clone(), identity);
         let (stored, is_blank) =
-            (Summary::read(disk.rows()), disk.list().is_ok_and(|it| it.is_empty()));
+            (StatusSummary::read(disk.rows()), disk.list().is_ok_and(|it| it.is_empty()));
         let summary =
-            if is_blank && settings.is_named { Some(Summary::BLANK) } else { stored.clone() };
-        let ((start, wanted), (started, node)) = (oneshot::channel(), oneshot::channel());
+            if is_blank && settings.is_named { Some(StatusSummary::BLANK) } else { stored.clone() };
+        let ((start, start_requested), (started, node)) = (oneshot::channel(), oneshot::channel());
         let context = Arc::new(Context {
-            memory: Arc::new(Memory::new(gauge, settings.members)),
+            memory: Arc::new(MemoryTracker::new(gauge, settings.members)),
             settings,
             node: node.shared(),
-            unstarted: Mutex::new(Some((start, summary))),
+            pending_start: Mutex::new(Some((start, summary))),
             streams: Mutex::default(),
             disk,
             peers,
             health: HealthCounters::default(),
-            calls: Calls::default(),
-            began_millis: now_millis,
+            calls: CallMetrics::default(),
+            start_millis: now_millis,
             log_end_at_start: OnceLock::new(),
             executor: executor.clone(),
-            restoration: Mutex::default(),
-            replaced_after: OnceLock::new(),
+            active_restore: Mutex::default(),
+            final_output: OnceLock::new(),
         });
-        let stopped = Arc::new(Mutex::new(None));
-        let (why, running) = (stopped.clone(), context.clone());
-        executor.spawn(TAG, async move {
-            if wanted.await.is_ok() {
+        let stop_reason = Arc::new(Mutex::new(None));
+        let (why, running) = (stop_reason.clone(), context.clone());
+        executor.spawn(NODE_TAG, async move {
+            if start_requested.await.is_ok() {
                 let reason = run(running, own, started).await.unwrap_or_else(|reason| reason);
                 *why.lock() = Some(reason);
             }
@@ -249,9 +261,19 @@ impl Member {
         if context.settings.members > 1 && !is_blank {
             context.start();
         }
-        let (calls, sleep, is_asleep, is_asked) = Default::default();
-        let notes = Notes::new(stored);
-        Member { executor, outbox, context, calls, stopped, notes, sleep, is_asleep, is_asked }
+        let (calls, hibernation, is_hibernating, has_new_request) = Default::default();
+        let metadata = MetadataWriter::new(stored);
+        Member {
+            executor,
+            outbox,
+            context,
+            calls,
+            stop_reason,
+            metadata,
+            hibernation,
+            is_hibernating,
+            has_new_request,
+        }
     }
 
     /// Starts the node without a request, because an alarm is due.
@@ -260,41 +282,43 @@ impl Member {
     }
 
     /// Handles a new request. Its body follows, and ends with [`Member::end_body`].
-    pub fn ask(&mut self, call: CallId, head: Head) {
-        let (body, pieces) = mpsc::unbounded();
+    pub fn start_request(&mut self, call: CallId, head: RequestHead) {
+        let (body, chunks) = mpsc::unbounded();
         let (abort, registration) = AbortHandle::new_pair();
-        let flow = Arc::<Flow>::default();
-        self.calls.insert(call, Call { body, flow: flow.clone(), abort });
-        // Monitors do not keep the member awake.
-        self.is_asked |= head.method != "GET";
-        let reply = Reply::new(call, self.outbox.clone(), self.context.memory.responses.clone());
-        let work = http::serve(self.context.clone(), head, Body::new(pieces, flow), reply);
-        self.executor.spawn(TAG, async move {
-            // A cancelled call needs no answer, because the client has disconnected.
+        let flow = Arc::<BodyFlow>::default();
+        self.calls.insert(call, OpenCall { body, flow: flow.clone(), abort });
+        // Monitoring (GET) requests do not keep the member awake.
+        self.has_new_request |= head.method != "GET";
+        let reply =
+            Responder::new(call, self.outbox.clone(), self.context.memory.responses.clone());
+        let work = http::serve(self.context.clone(), head, Body::new(chunks, flow), reply);
+        self.executor.spawn(NODE_TAG, async move {
+            // A cancelled call needs no response, because the client has disconnected.
             let _ = Abortable::new(work, registration).await;
         });
     }
 
-    /// Tells the length of the next request in a body, so that it waits only for that much memory.
-    pub fn announce(&mut self, call: CallId, length: usize) {
+    /// Declares the length of the next request in a body, so that the call reserves only that much
+    /// memory.
+    pub fn announce_length(&mut self, call: CallId, length: usize) {
         if let Some(call) = self.calls.get(&call) {
-            call.flow.announced.store(length, Ordering::Relaxed);
+            call.flow.announced_length.store(length, Ordering::Relaxed);
         }
     }
 
-    /// Receives a piece of a request's body.
-    pub fn body(&mut self, call: CallId, piece: Bytes) {
+    /// Receives a chunk of a request's body.
+    pub fn push_body(&mut self, call: CallId, chunk: Bytes) {
         if let Some(call) = self.calls.get(&call) {
-            self.is_asked = true;
-            call.flow.unread.fetch_add(piece.len(), Ordering::Relaxed);
+            self.has_new_request = true;
+            call.flow.unread.fetch_add(chunk.len(), Ordering::Relaxed);
             // Fails if the call has ended without reading its body.
-            let _ = call.body.unbounded_send(piece);
+            let _ = call.body.unbounded_send(chunk);
         }
     }
 
     /// How many bytes of a request's body the host should pass on before the next step; `None` if
     /// the call has ended.
-    pub fn body_room(&self, call: CallId) -> Option<usize> {
+    pub fn body_window(&self, call: CallId) -> Option<usize> {
         self.calls.get(&call).map(|call| call.flow.room())
     }
 
@@ -304,83 +328,87 @@ impl Member {
         }
     }
 
-    /// Ends a request whose client has disconnected.
+    /// Cancels a request whose client has disconnected.
     pub fn cancel(&mut self, call: CallId) {
         if let Some(call) = self.calls.remove(&call) {
             call.abort.abort();
         }
-        self.forget(call);
+        self.remove_call(call);
     }
 
-    fn forget(&mut self, call: CallId) {
+    fn remove_call(&mut self, call: CallId) {
         self.calls.remove(&call);
-        self.outbox.forget(call);
+        self.outbox.remove_window(call);
         self.context.streams.lock().remove(&call);
     }
 
-    /// Sets how many bytes of an answer the host can accept now.
-    pub fn set_room(&mut self, call: CallId, bytes: usize) {
+    /// Sets how many bytes of a response the host can accept now.
+    pub fn set_response_window(&mut self, call: CallId, bytes: usize) {
         if self.calls.contains_key(&call) {
-            self.outbox.set_room(call, bytes);
+            self.outbox.set_window(call, bytes);
         }
     }
 
-    /// Handles a message from another member. [`Output::PeerAnswer`] is the answer.
-    pub fn hear_peer(&mut self, message: u64, data: Vec<u8>) {
+    /// Handles a message from another member. The response is sent as [`Output::PeerResponse`].
+    pub fn on_peer_message(&mut self, message: u64, data: Vec<u8>) {
         let (context, outbox) = (self.context.clone(), self.outbox.clone());
-        self.executor.spawn(TAG, async move {
-            let data = peers::hear(&context, message, data.into()).await;
-            outbox.push(Output::PeerAnswer { message, data });
+        self.executor.spawn(NODE_TAG, async move {
+            let data = peers::handle_message(&context, message, data.into()).await;
+            outbox.push(Output::PeerResponse { message, data });
         });
     }
 
-    /// Receives the answer to [`Output::ToPeer`], or `None` if the message could not be delivered.
-    pub fn peer_answered(&mut self, message: u64, data: Option<Vec<u8>>) {
-        self.context.peers.answered(message, data);
+    /// Receives the response to [`Output::ToPeer`], or `None` if the message could not be
+    /// delivered.
+    pub fn on_peer_response(&mut self, message: u64, data: Option<Vec<u8>>) {
+        self.context.peers.on_response(message, data);
     }
 
-    /// Runs all tasks that are due at this wall-clock time, and writes the changed files and notes.
-    /// Returns when the member must run again without a new input; `None` if it sleeps.
+    /// Runs all tasks that are due at this wall-clock time, and writes the changed files and
+    /// metadata. Returns when the member must run again without a new input; `None` if it
+    /// hibernates.
     pub fn step(&mut self, now_millis: u64) -> Option<u64> {
-        let now = Duration::from_millis(now_millis.saturating_sub(self.context.began_millis));
-        if std::mem::take(&mut self.is_asked) {
-            self.sleep.note_request(now);
+        let now = Duration::from_millis(now_millis.saturating_sub(self.context.start_millis));
+        if std::mem::take(&mut self.has_new_request) {
+            self.hibernation.record_request(now);
         }
         self.executor.advance_to(now);
         if self.node().is_some() {
-            peers::notify_if_crowded(&self.context);
+            peers::notify_memory_pressure(&self.context);
         }
         let next = loop {
             self.executor.run_until_idle();
             match self.executor.next_timer() {
-                Some(timer) if timer <= self.executor.now() + PAUSE => {
+                Some(timer) if timer <= self.executor.now() + RAFT_WRITE_PAUSE => {
                     self.executor.advance_to(timer)
                 }
                 next => break next,
             }
         };
-        self.is_asleep = match self.node() {
+        self.is_hibernating = match self.node() {
             Some(node) if !self.is_replaced() => {
                 restore::remove_abandoned(&self.context);
                 self.context.memory.isolate.set_keys(node.reporter().key_count());
-                self.sleep.note_log(&self.context, &node);
-                let is_asleep = self.may_sleep() && self.sleep.is_due(&self.context, &node);
-                self.notes.store(&self.context, &node, is_asleep);
-                is_asleep
+                self.hibernation.record_log_end(&self.context, &node);
+                let is_hibernating =
+                    self.may_hibernate() && self.hibernation.should_hibernate(&self.context, &node);
+                self.metadata.store(&self.context, &node, is_hibernating);
+                is_hibernating
             }
-            _ => self.context.unstarted.lock().is_some(),
+            _ => self.context.pending_start.lock().is_some(),
         };
         self.context.disk.commit();
-        if self.outbox.is_crowded() {
+        if self.outbox.has_blocked_responses() {
             return Some(now_millis);
         }
-        let next = self.context.unix_millis(next.filter(|_| !self.is_asleep)?);
-        Some(self.next_chance_to_sleep(now_millis).map_or(next, |chance| chance.min(next)))
+        let next = self.context.unix_millis(next.filter(|_| !self.is_hibernating)?);
+        Some(self.next_hibernation_check(now_millis).map_or(next, |chance| chance.min(next)))
     }
 
-    /// When a step may find that the member can sleep. The platform bills the time until then.
-    fn next_chance_to_sleep(&self, now_millis: u64) -> Option<u64> {
-        let idle_at = self.sleep.idle_at();
+    /// The next time at which a step may find that the member can hibernate. The platform bills the
+    /// time until then.
+    fn next_hibernation_check(&self, now_millis: u64) -> Option<u64> {
+        let idle_at = self.hibernation.idle_at();
         if self.context.settings.members > 1 {
             None
         } else if idle_at > self.context.now() {
@@ -398,38 +426,38 @@ impl Member {
     /// Returns the outputs since the last call. The host may send them when the rows are durable.
     pub fn outputs(&mut self) -> Vec<Output> {
         let mut outputs = self.outbox.take();
-        if let Some(last) = self.context.replaced_after.get() {
-            let end = outputs.iter().position(|output| last.is(output)).map_or(0, |at| at + 1);
+        if let Some(last) = self.context.final_output.get() {
+            let end = outputs.iter().position(|output| last.matches(output)).map_or(0, |at| at + 1);
             outputs.truncate(end);
         }
         for output in &outputs {
-            if let Output::Answer { call, .. } | Output::End { call } | Output::Abort { call } =
+            if let Output::Response { call, .. } | Output::End { call } | Output::Abort { call } =
                 output
             {
-                self.forget(*call);
+                self.remove_call(*call);
             }
         }
         outputs
     }
 
-    /// Whether it is the only member, and its only open requests are idle streams on sockets.
-    /// Otherwise the host must keep the object in memory.
-    pub fn may_sleep(&self) -> bool {
+    /// Whether the member may hibernate: it is the only member, and its only open requests are idle
+    /// WebSocket streams. Otherwise the host must keep the object in memory.
+    pub fn may_hibernate(&self) -> bool {
         let streams = self.context.streams.lock();
         let is_idle = |call| streams.get(call).is_some_and(|stream| stream.lock().is_idle);
         let is_alone =
-            self.context.settings.members == 1 || self.context.unstarted.lock().is_some();
+            self.context.settings.members == 1 || self.context.pending_start.lock().is_some();
         is_alone && self.calls.iter().all(|(id, call)| is_idle(id) && call.flow.is_empty())
     }
 
-    /// The state of a stream while the member sleeps, for [`Head::saved`].
+    /// The state of a stream to keep during hibernation, for [`RequestHead::saved`].
     pub fn saved_stream(&self, call: CallId) -> Option<Vec<u8>> {
         let stream = self.context.streams.lock().get(&call)?.clone();
         let saved = stream.lock().watch.as_ref().map(|watch| watch.save().encode_to_vec());
         Some(saved.unwrap_or_default())
     }
 
-    /// When a member that sleeps must run again, in Unix milliseconds.
+    /// When a hibernating member must wake up, in Unix milliseconds.
     pub fn alarm_at(&self) -> Option<u64> {
         let streams = self.context.streams.lock();
         let due_at = |stream: &SharedStream| stream.lock().watch.as_ref()?.save().due_at();
@@ -443,13 +471,13 @@ impl Member {
     }
 
     /// The bytes that other stores in the isolate must leave to this member.
-    pub fn claim(&self) -> usize {
+    pub fn memory_claim(&self) -> usize {
         self.context.memory.claim(0)
     }
 
-    /// The same, or the bytes for which it waits before it starts.
-    pub fn need(&self) -> usize {
-        self.claim().max(self.context.memory.isolate.awaited())
+    /// The member's claim, or the larger claim that it is waiting for before it starts.
+    pub fn required_memory(&self) -> usize {
+        self.memory_claim().max(self.context.memory.isolate.awaited_claim())
     }
 
     /// Sets the bytes that other stores leave to this member; `None` if there are no others.
@@ -459,7 +487,7 @@ impl Member {
 
     /// Whether the node has started.
     pub fn has_started(&self) -> bool {
-        self.context.unstarted.lock().is_none()
+        self.context.pending_start.lock().is_none()
     }
 
     /// The store's revision, once the node runs.
@@ -470,19 +498,20 @@ impl Member {
     /// Whether a snapshot was restored. After its outputs are sent, the host must replace this
     /// member by a new one that reads the rows.
     pub fn is_replaced(&self) -> bool {
-        self.context.replaced_after.get().is_some()
+        self.context.final_output.get().is_some()
     }
 
     /// Why the member has stopped, if it has. The host must then start the object again.
-    pub fn stopped(&self) -> Option<String> {
-        self.stopped.lock().clone()
+    pub fn stop_reason(&self) -> Option<String> {
+        self.stop_reason.lock().clone()
     }
 }
 
 impl Drop for Member {
-    /// Ends the tasks and the node. They refer to each other, so they would not be freed otherwise.
+    /// Cancels the tasks and the node. They form reference cycles, so they would not be freed
+    /// otherwise.
     fn drop(&mut self) {
-        self.executor.crash(TAG);
+        self.executor.crash(NODE_TAG);
         self.context.streams.lock().clear();
     }
 }
@@ -493,14 +522,18 @@ async fn run(
     own: oneshot::Sender<MemberIdentity>,
     started: oneshot::Sender<Arc<EdgeNode>>,
 ) -> Result<String, String> {
-    context.memory.isolate.wait_for(context.memory.claim_for(notes::memory(&context))).await;
-    let edge = Edge {
+    context
+        .memory
+        .isolate
+        .wait_for_allowance(context.memory.claim_for(metadata::memory(&context)))
+        .await;
+    let edge = EdgePlatform {
         executor: context.executor.clone(),
         disk: context.disk.clone(),
         peers: context.peers.clone(),
-        began_millis: context.began_millis,
+        start_millis: context.start_millis,
     };
-    let initial_cluster_token = cluster_token::agree(&context).await;
+    let initial_cluster_token = cluster_token::agree_on_token(&context).await;
     let config = NodeConfig { initial_cluster_token, ..config(&context.settings) };
     let node =
         coracle_step_node::start(config, Arc::new(edge)).await.map_err(|it| it.to_string())?;
@@ -508,27 +541,27 @@ async fn run(
     // Sending fails if the object has just been replaced.
     let _ = own.send(identity);
     if context.settings.members == 1 {
-        let deadlines = notes::deadlines(&context);
+        let deadlines = metadata::lease_deadlines(&context);
         let earliest = deadlines.values().min().copied();
         node.hibernation().resume_leases(deadlines).await.map_err(|it| it.to_string())?;
-        // Clients see the revisions of the revocations, so these must not be undone.
+        // Clients see the revisions of these lease revocations, so they must be made durable.
         if earliest.is_some_and(|deadline| deadline <= context.now()) {
             context.disk.stop_deferring();
         }
-        context.log_end_at_start.get_or_init(|| sleep::log_end(&node));
+        context.log_end_at_start.get_or_init(|| hibernation::log_end(&node));
     } else {
-        node.lessor().record_renewals(notes::renewals(context.disk.rows()));
+        node.lessor().record_renewals(metadata::lease_renewals(context.disk.rows()));
     }
-    notes::restore_tokens(&context, &node);
+    metadata::restore_tokens(&context, &node);
     let _ = started.send(node.clone());
     if let Some(retention) = context.settings.retention {
-        context.executor.spawn(TAG, compaction::run(context.clone(), node.clone(), retention));
+        context.executor.spawn(NODE_TAG, compaction::run(context.clone(), node.clone(), retention));
     }
     let (checked, served) = (context.clone(), node.clone());
-    context.executor.spawn(TAG, async move {
+    context.executor.spawn(NODE_TAG, async move {
         // Lets `peek` find the node, and gives the metrics values before the first request.
         let _ = checked.node().await;
-        checked.health.fill(&served).await;
+        checked.health.initialize(&served).await;
     });
     Ok(match node.stopped().await {
         StopReason::Fatal(reason) | StopReason::Damaged(reason) => reason,
@@ -537,33 +570,33 @@ async fn run(
     })
 }
 
-pub(crate) fn config(settings: &Settings) -> NodeConfig {
+pub(crate) fn config(settings: &MemberSettings) -> NodeConfig {
     let members = (1..=settings.members).map(|number| (name(number), peer_url(number)));
     let mut alone = NodeConfig {
         initial_cluster: members.collect(),
         advertise_client_urls: vec![settings.url.clone()],
         snapshot_count: SNAPSHOT_ENTRIES,
         snapshot_catchup_entries: CATCHUP_ENTRIES,
-        backend_batch_interval: STATE_INTERVAL,
-        wal: WAL,
+        backend_batch_interval: BACKEND_FLUSH_INTERVAL,
+        wal: WAL_OPTIONS,
         auth_token_ttl: TOKEN_TTL,
         // A step does not yield to other work anyway.
         compaction_sleep_interval: Some(Duration::ZERO),
-        // The platform checks its own storage.
+        // Trust the disk: the platform checks its own storage.
         limits: Limits {
             large_value_bytes: LARGE_VALUE_BYTES,
             trusts_disk: true,
-            // `memory.rs` measures requests.
+            // No limit here: `memory.rs` accounts for the memory of requests.
             buffered_read_bytes: None,
             ..Limits::DEFAULT
         },
         ..NodeConfig::single(&name(settings.number), &peer_url(settings.number))
     };
-    Plan::of(settings.members).limit(&mut alone);
+    MemoryPlan::for_members(settings.members).apply_limits(&mut alone);
     match settings.members {
         // A single member sends no heartbeats, but the minimum TTL of leases depends on the
         // election timeout.
-        1 => NodeConfig { heartbeat_interval: QUIET_HEARTBEAT_INTERVAL, ..alone },
+        1 => NodeConfig { heartbeat_interval: SINGLE_MEMBER_HEARTBEAT_INTERVAL, ..alone },
         _ => NodeConfig {
             heartbeat_interval: HEARTBEAT_INTERVAL,
             election_timeout: ELECTION_TIMEOUT,

@@ -1,13 +1,13 @@
 //! Decides which requests fit into a member's memory.
 //!
-//! The platform ends an isolate that needs more than 128 MB, and WebAssembly never returns memory.
-//! So no moment may need more than the member's share, which is divided like this:
+//! The platform terminates an isolate that needs more than 128 MB, and WebAssembly never returns
+//! memory. So peak usage must never exceed the member's share, which is divided as follows:
 //!
 //! | part | limited by |
 //! |---|---|
-//! | caches and unwritten state | [`Plan::limit`] |
-//! | keys and leases, and the tombstones that deleting them takes | [`Memory::is_full`] |
-//! | requests and responses in progress | the budgets, and [`Memory::admit`] |
+//! | caches and unwritten state | [`MemoryPlan::apply_limits`] |
+//! | keys and leases, and the tombstones that deleting them takes | [`MemoryTracker::is_full`] |
+//! | requests and responses in progress | the budgets, and [`MemoryTracker::admit`] |
 //!
 //! If other stores are in the isolate, the member gets less ([`crate::isolate`]).
 
@@ -29,113 +29,115 @@ use coracle_core::node::NodeConfig;
 use coracle_core::rpcs::{self, Effect};
 use prost::Message;
 
-use crate::budget::{Budget, Hold, SMALL_BYTES};
-use crate::isolate::{Isolate, crowded};
+use crate::budget::{MemoryBudget, Reservation, SMALL_BYTES};
+use crate::isolate::{IsolateMemory, isolate_full_error};
 use crate::member::EdgeNode;
 use crate::rpc::decode;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
-/// What the members of a store may take together, if they share an isolate. The rest of the 128 MB
-/// is for JavaScript.
+/// The total memory for the members of a store, if they share an isolate. The rest of the 128 MB is
+/// for JavaScript.
 const ISOLATE_BYTES: usize = 104 * MIB;
 /// A module's stack and constants.
 const MODULE_BYTES: usize = 3 * MIB;
 
-/// Memory for each key besides its bytes: in the index, more when it is deleted, for the time of
-/// its deletion, for its event, and in a response.
+/// Overhead per key, in addition to its bytes: in the index, as a tombstone, temporarily during its
+/// deletion, for its event, and in a response.
 const INDEX_BYTES: usize = 72;
 const TOMBSTONE_BYTES: usize = 64;
 const DELETION_BYTES: usize = 220;
 const EVENT_BYTES: usize = 300;
 const RESPONSE_BYTES: usize = 160;
-/// Memory for a further change of a key, and for a lease with its deadline.
+/// Memory for each further revision of a key, and for a lease with its deadline.
 const CHANGE_BYTES: usize = 32;
 const LEASE_BYTES: usize = 384;
 /// While a message is converted, it takes this many times its size.
-pub(crate) const COPIES: usize = 3;
-/// A deletion that takes no more than this need not be split, so that a full store can be emptied.
+pub(crate) const CONVERSION_FACTOR: usize = 3;
+/// A deletion that needs no more memory than this is never rejected as too large, so that a full
+/// store can be emptied.
 const SMALL_DELETION_BYTES: usize = 2 * MIB;
-/// Requests may take this much together in a crowded isolate, so that long keys can be deleted.
-const CROWDED_REQUESTS_BYTES: usize = 256 * KIB;
-/// Values of a read are measured up to this size. A larger read is sent in pieces.
-const MEASURED_BYTES: usize = 64 * KIB;
+/// Memory that requests may use in total even when the isolate is full, so that long keys can be
+/// deleted.
+const GUARANTEED_REQUESTS_BYTES: usize = 256 * KIB;
+/// The values of a read are measured up to this size. A larger read is sent in chunks.
+const MAX_MEASURED_BYTES: usize = 64 * KIB;
 
-/// The host's measurements of the module's memory, in bytes.
+/// Functions that measure the module's memory, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Gauge {
-    /// What is allocated now.
+pub struct MemoryGauge {
+    /// Bytes currently allocated.
     pub live: fn() -> usize,
-    /// What the module has taken from the host.
+    /// The size of the module's memory, as obtained from the host.
     pub size: fn() -> usize,
 }
 
-/// Sizes for a store with some number of members, in bytes.
-pub(crate) struct Plan {
+/// How a member's memory is divided, which depends on the number of members. Sizes are in bytes.
+pub(crate) struct MemoryPlan {
     share: usize,
-    /// Each of the caches, and the writes that wait for a flush.
+    /// The size of each cache, and of the writes that wait for a flush.
     cache: usize,
-    /// Kept free for requests and responses.
+    /// Memory kept free for requests and responses.
     reserve: usize,
-    /// The budget of requests, and that of responses.
+    /// The size of each of the two budgets, for requests and for responses.
     budget: usize,
-    /// The largest response that is not sent from the disk.
-    response: usize,
-    /// The events of one revision that watchers get.
-    events: usize,
+    /// The largest response that is built in memory rather than streamed from disk.
+    max_response: usize,
+    /// The maximum number of events in one revision that watchers receive.
+    max_events: usize,
 }
 
-impl Plan {
-    pub(crate) fn of(members: u32) -> Plan {
+impl MemoryPlan {
+    pub(crate) fn for_members(members: u32) -> MemoryPlan {
         let share = ISOLATE_BYTES / members.max(1) as usize;
-        let (cache, reserve, budget, response, events) = match members {
+        let (cache, reserve, budget, max_response, max_events) = match members {
             1 => (2 * MIB, 32 * MIB, 4 * MIB, 10 * MIB, 64 * KIB),
             _ => (MIB / 2, 19 * MIB, MIB, 4 * MIB, 16 * KIB),
         };
-        Plan { share, cache, reserve, budget, response, events }
+        MemoryPlan { share, cache, reserve, budget, max_response, max_events }
     }
 
-    /// Sets the node's limits of memory.
-    pub(crate) fn limit(&self, config: &mut NodeConfig) {
+    /// Sets the node's memory limits in `config`.
+    pub(crate) fn apply_limits(&self, config: &mut NodeConfig) {
         config.backend_cache_bytes = self.cache;
         let limits = &mut config.limits;
         (limits.log_cache_bytes, limits.pending_bytes) = (self.cache, self.cache);
-        // The host keeps copies of each unanswered message.
+        // The host keeps copies of each message in flight.
         limits.replication_window_bytes = 256 * 1024;
         limits.overlapping_renewals = 128;
         (limits.watch_ring_bytes, limits.watch_batch_bytes) = (self.cache / 2, 64 * KIB);
         (limits.response_budget_bytes, limits.snapshot_chunk_bytes) = (self.budget, 256 * KIB);
-        limits.largest_response_bytes = self.response;
-        limits.largest_revision_events = self.events;
+        limits.largest_response_bytes = self.max_response;
+        limits.largest_revision_events = self.max_events;
         limits.largest_lease_weight = Some(self.largest_lease());
     }
 
-    /// The weight of a lease that can end in one revision. Puts leave a margin below it, but a
-    /// snapshot or an earlier release can bring a larger lease.
+    /// The maximum weight of a lease that can be revoked in one revision. Puts leave a margin below
+    /// it, but a snapshot or an earlier release can bring a larger lease.
     fn largest_lease(&self) -> usize {
         self.reserve / 3 * 2
     }
 
     /// The memory for keys and leases.
-    fn for_keys(&self) -> usize {
+    fn key_capacity(&self) -> usize {
         self.share - self.reserve - 5 * self.cache
     }
 }
 
-pub(crate) struct Memory {
-    pub(crate) gauge: Gauge,
-    plan: Plan,
-    pub(crate) isolate: Isolate,
-    pub(crate) requests: Arc<Budget>,
-    pub(crate) responses: Arc<Budget>,
+pub(crate) struct MemoryTracker {
+    pub(crate) gauge: MemoryGauge,
+    plan: MemoryPlan,
+    pub(crate) isolate: IsolateMemory,
+    pub(crate) requests: Arc<MemoryBudget>,
+    pub(crate) responses: Arc<MemoryBudget>,
 }
 
-/// What a request may take.
+/// The estimated memory cost of a request.
 #[derive(Default)]
-struct Need {
+struct RequestCost {
     grows: bool,
     writes: bool,
-    /// Whether it reads keys that must all be in memory to be sorted.
+    /// Whether the request reads keys that must all be in memory to be sorted.
     sorts: bool,
     deleted_keys: usize,
     deleted_bytes: usize,
@@ -146,25 +148,26 @@ fn exhausted(text: impl Into<String>) -> Error {
     Error::Other(Code::ResourceExhausted, text.into())
 }
 
-impl Memory {
-    pub(crate) fn new(gauge: Gauge, members: u32) -> Memory {
-        let plan = Plan::of(members);
-        let (requests, responses) = (Budget::new(plan.budget), Budget::new(plan.budget));
-        Memory { gauge, plan, isolate: Isolate::new(), requests, responses }
+impl MemoryTracker {
+    pub(crate) fn new(gauge: MemoryGauge, members: u32) -> MemoryTracker {
+        let plan = MemoryPlan::for_members(members);
+        let (requests, responses) =
+            (MemoryBudget::new(plan.budget), MemoryBudget::new(plan.budget));
+        MemoryTracker { gauge, plan, isolate: IsolateMemory::new(), requests, responses }
     }
 
     /// The memory that is in use, apart from requests and responses.
-    fn lasting(&self) -> usize {
+    fn baseline_bytes(&self) -> usize {
         (self.gauge.live)().saturating_sub(self.requests.used() + self.responses.used())
     }
 
-    /// What the member's data needs: its memory, a quarter for gaps, and the memory for the end of
-    /// a lease with all keys.
-    pub(crate) fn for_data(&self) -> usize {
-        self.for_lasting(self.lasting(), self.isolate.keys())
+    /// The memory that the member's data needs: its current usage, a quarter more for
+    /// fragmentation, and enough to revoke a lease that holds all keys.
+    pub(crate) fn data_bytes(&self) -> usize {
+        self.with_overhead(self.baseline_bytes(), self.isolate.keys())
     }
 
-    fn for_lasting(&self, bytes: usize, keys: usize) -> usize {
+    fn with_overhead(&self, bytes: usize, keys: usize) -> usize {
         let each = TOMBSTONE_BYTES + DELETION_BYTES + EVENT_BYTES;
         bytes / 4 * 5 + keys.saturating_mul(each).min(self.plan.reserve / 2)
     }
@@ -174,106 +177,116 @@ impl Memory {
         MODULE_BYTES.saturating_add(bytes).min(self.plan.share)
     }
 
-    /// What other stores must leave to this member if its requests take `more` bytes than now.
+    /// The memory that other stores must leave to this member if its requests take `more`
+    /// additional bytes.
     pub(crate) fn claim(&self, more: usize) -> usize {
-        let passing = self.requests.used() + self.responses.used() + more;
-        self.claim_for(self.for_data() + passing).max((self.gauge.size)())
+        let in_flight = self.requests.used() + self.responses.used() + more;
+        self.claim_for(self.data_bytes() + in_flight).max((self.gauge.size)())
     }
 
-    /// Refuses a request that takes `bytes` if other stores do not leave so much.
+    /// Rejects a request that needs `bytes` if other stores do not leave that much.
     pub(crate) fn check_isolate(&self, bytes: usize) -> Result<(), Error> {
         let claim = self.claim(bytes);
         match claim <= self.isolate.allowance().max((self.gauge.size)()) {
             true => Ok(()),
-            false => Err(crowded()),
+            false => Err(isolate_full_error()),
         }
     }
 
-    /// Refuses a request that has got its part of the budget, if other stores leave too little.
+    /// Rejects a request that has already acquired its reservation, if other stores leave too
+    /// little.
     pub(crate) fn check_requests(&self) -> Result<(), Error> {
-        if self.requests.used() <= CROWDED_REQUESTS_BYTES { Ok(()) } else { self.check_isolate(0) }
+        if self.requests.used() <= GUARANTEED_REQUESTS_BYTES {
+            Ok(())
+        } else {
+            self.check_isolate(0)
+        }
     }
 
-    /// Whether the store takes no further keys.
+    /// Whether the store has no memory for further keys.
     pub(crate) fn is_full(&self, node: &EdgeNode) -> bool {
-        // The last revision stays in memory until a later one exists. Without keys, no deletion
-        // can make one.
+        // The last revision stays in memory until a later one exists. Without keys, no deletion can
+        // create a later one.
         if node.reporter().key_count() == 0 {
             let info = node.info();
             if info.compact_revision == info.revision {
                 return false;
             }
         }
-        self.lasting() + node.reporter().key_count() * TOMBSTONE_BYTES
+        self.baseline_bytes() + node.reporter().key_count() * TOMBSTONE_BYTES
             > self.plan.share - self.plan.reserve
     }
 
-    /// Waits until the memory for a request is free, and returns it; or refuses the request. `name`
-    /// is that of its RPC.
+    /// Admission control: waits for the memory that a request needs and reserves it, or rejects the
+    /// request. `name` is the RPC's name.
     pub(crate) async fn admit(
         &self,
         node: &EdgeNode,
         name: &str,
         request: &Bytes,
         now: Duration,
-    ) -> Result<Option<Hold>, Error> {
-        let need = self.measure(node, name, request.clone())?;
-        if need.grows && self.is_full(node) {
+    ) -> Result<Option<Reservation>, Error> {
+        let cost = self.estimate_cost(node, name, request.clone())?;
+        if cost.grows && self.is_full(node) {
             return Err(exhausted(
                 "the store has no memory left for more keys: delete some, and compact; \
                  CORACLE_AUTO_COMPACTION_RETENTION compacts automatically",
             ));
         }
-        if need.grows {
+        if cost.grows {
             self.check_isolate(0)?;
             self.isolate.check_peers(now)?;
         }
-        if need.writes && need.response > self.plan.response {
+        if cost.writes && cost.response > self.plan.max_response {
             return Err(exhausted(format!(
                 "the response to this write would have more than {} MiB: read the keys in pages \
                  beforehand, and write without prev_kv and ranges",
-                self.plan.response / MIB
+                self.plan.max_response / MIB
             )));
         }
-        if need.deleted_keys > 0 {
+        if cost.deleted_keys > 0 {
             self.check_tombstones(node)?;
         }
-        let deletion = self.deletion_bytes(need.deleted_keys, need.deleted_bytes);
-        let response = match need.response {
-            ..=MEASURED_BYTES => need.response * COPIES,
-            _ if need.writes => need.response * 2,
+        let deletion = self.deletion_bytes(cost.deleted_keys, cost.deleted_bytes);
+        let response = match cost.response {
+            ..=MAX_MEASURED_BYTES => cost.response * CONVERSION_FACTOR,
+            _ if cost.writes => cost.response * 2,
             _ => self.plan.budget / 2,
         };
         if deletion + response <= SMALL_BYTES {
             return Ok(None);
         }
-        let hold = self.responses.acquire(deletion + response).await?;
-        // A part of the memory is always in gaps that are too small.
+        let reservation = self.responses.acquire(deletion + response).await?;
+        // Some of the memory is always lost to fragmentation.
         let size = self.isolate.allowance().max((self.gauge.size)()).min(self.plan.share);
         let free = (size / 8 * 7).saturating_sub((self.gauge.live)());
-        let can_be_split = need.deleted_keys > 1 && name != "LeaseRevoke";
+        let can_be_split = cost.deleted_keys > 1 && name != "LeaseRevoke";
         if can_be_split && deletion > SMALL_DELETION_BYTES && deletion + response > free {
-            let each = DELETION_BYTES + EVENT_BYTES + 2 * need.deleted_bytes / need.deleted_keys;
+            let each = DELETION_BYTES + EVENT_BYTES + 2 * cost.deleted_bytes / cost.deleted_keys;
             return Err(exhausted(format!(
                 "the store has too little memory to delete so many keys in one request: delete up \
                  to {} at a time, and compact",
                 (SMALL_DELETION_BYTES.max(free / 4) / each).max(1)
             )));
         }
-        let sorted =
-            if need.sorts && need.response > MEASURED_BYTES { self.plan.response } else { 0 };
+        let sorted = if cost.sorts && cost.response > MAX_MEASURED_BYTES {
+            self.plan.max_response
+        } else {
+            0
+        };
         // A deletion with a short response is admitted, so that a store can always be emptied.
         if response > SMALL_BYTES {
             self.check_isolate(2 * sorted)?;
         }
-        Ok(Some(hold))
+        Ok(Some(reservation))
     }
 
-    /// Refuses a deletion while the tombstones of earlier ones take the memory for it. A store
-    /// keeps room for all its tombstones, so this happens only if an earlier release has filled it.
+    /// Rejects a deletion while the tombstones of earlier deletions occupy the memory that it
+    /// needs. A store keeps room for all its tombstones, so this happens only if an earlier release
+    /// has filled it.
     fn check_tombstones(&self, node: &EdgeNode) -> Result<(), Error> {
-        // The rest is for the deletion, the compaction, and gaps.
-        if self.lasting() <= self.plan.share - self.plan.reserve / 3 * 2 {
+        // The remaining memory is for the deletion, the compaction and fragmentation.
+        if self.baseline_bytes() <= self.plan.share - self.plan.reserve / 3 * 2 {
             return Ok(());
         }
         let info = node.info();
@@ -287,15 +300,20 @@ impl Memory {
         )))
     }
 
-    /// The memory for the time of a deletion of so many keys, which have `bytes` together.
+    /// The temporary memory needed to delete `keys` keys with a total size of `bytes`.
     fn deletion_bytes(&self, keys: usize, bytes: usize) -> usize {
-        let events = if keys <= self.plan.events { keys } else { 0 };
+        let events = if keys <= self.plan.max_events { keys } else { 0 };
         keys * DELETION_BYTES + events * EVENT_BYTES + 2 * bytes
     }
 
-    fn measure(&self, node: &EdgeNode, name: &str, request: Bytes) -> Result<Need, Error> {
+    fn estimate_cost(
+        &self,
+        node: &EdgeNode,
+        name: &str,
+        request: Bytes,
+    ) -> Result<RequestCost, Error> {
         let grows = rpcs::find(name).is_some_and(|rpc| rpc.properties.effect == Effect::Grow);
-        let mut need = Need { grows, ..Need::default() };
+        let mut cost = RequestCost { grows, ..RequestCost::default() };
         let op = match name {
             "Range" => Op::RequestRange(decode(request)?),
             "Put" => Op::RequestPut(decode(request)?),
@@ -303,37 +321,40 @@ impl Memory {
             "Txn" => Op::RequestTxn(decode(request)?),
             "LeaseRevoke" => {
                 let LeaseRevokeRequest { id } = decode(request)?;
-                if node.lessor().outweighs(id, self.plan.largest_lease()) {
+                if node.lessor().key_weight_exceeds(id, self.plan.largest_lease()) {
                     return Err(exhausted(
                         "this lease has too many keys to delete them in one request: let it \
                          expire, or delete its keys in parts first",
                     ));
                 }
-                return Ok(Need { deleted_keys: node.lessor().key_count(id), ..need });
+                return Ok(RequestCost { deleted_keys: node.lessor().key_count(id), ..cost });
             }
-            _ => return Ok(need),
+            _ => return Ok(cost),
         };
-        need.writes = match &op {
+        cost.writes = match &op {
             Op::RequestRange(_) => false,
             Op::RequestTxn(txn) => !coracle_core::apply::is_read_only(txn),
             _ => true,
         };
-        self.add(node, &op, &mut need)?;
-        Ok(need)
+        self.add_op_cost(node, &op, &mut cost)?;
+        Ok(cost)
     }
 
-    /// Adds what `op` may take to `need`. Both branches of a transaction count.
-    fn add(&self, node: &EdgeNode, op: &Op, need: &mut Need) -> Result<(), Error> {
-        let most = if need.writes { self.plan.response } else { MEASURED_BYTES };
+    /// Adds the estimated cost of `op` to `cost`. Both branches of a transaction count.
+    fn add_op_cost(&self, node: &EdgeNode, op: &Op, cost: &mut RequestCost) -> Result<(), Error> {
+        let max_bytes = if cost.writes { self.plan.max_response } else { MAX_MEASURED_BYTES };
         let mut read = |key: &[u8], end: &[u8], with_values: bool, limit: i64| {
-            if need.response <= most {
-                let weight =
-                    node.inspector().weigh(key, end, if with_values { most } else { 0 })?;
+            if cost.response <= max_bytes {
+                let weight = node.inspector().measure_range(
+                    key,
+                    end,
+                    if with_values { max_bytes } else { 0 },
+                )?;
                 let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0);
                 let keys = limit.map_or(weight.keys, |limit| limit.min(weight.keys));
                 let bytes =
                     (weight.key_bytes + weight.value_bytes).min(keys.saturating_mul(2 * MIB));
-                need.response += keys * RESPONSE_BYTES + bytes;
+                cost.response += keys * RESPONSE_BYTES + bytes;
             }
             Ok::<_, Error>(())
         };
@@ -341,37 +362,38 @@ impl Memory {
             Op::RequestRange(RangeRequest { count_only: true, .. }) => {}
             Op::RequestRange(range) => {
                 read(&range.key, &range.range_end, !range.keys_only, range.limit)?;
-                need.sorts |= range.sort_target != SortTarget::Key as i32;
+                cost.sorts |= range.sort_target != SortTarget::Key as i32;
             }
             Op::RequestPut(put) => {
                 if put.prev_kv {
                     read(&put.key, &[], true, 0)?;
                 }
-                need.grows = true;
+                cost.grows = true;
                 self.check_lease(node, put)?;
             }
             Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv }) => {
                 if *prev_kv {
                     read(key, range_end, true, 0)?;
                 }
-                let weight = node.inspector().weigh(key, range_end, 0)?;
-                need.deleted_keys += weight.keys;
-                need.deleted_bytes += weight.key_bytes;
+                let weight = node.inspector().measure_range(key, range_end, 0)?;
+                cost.deleted_keys += weight.keys;
+                cost.deleted_bytes += weight.key_bytes;
             }
             Op::RequestTxn(TxnRequest { success, failure, .. }) => {
                 for op in success.iter().chain(failure).filter_map(|op| op.request.as_ref()) {
-                    self.add(node, op, need)?;
+                    self.add_op_cost(node, op, cost)?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Limits the keys of a lease, so that it ends in one revision, which watchers can get.
+    /// Limits the keys of a lease, so that it can be revoked in one revision whose events watchers
+    /// can receive.
     fn check_lease(&self, node: &EdgeNode, put: &PutRequest) -> Result<(), Error> {
         let keys = node.lessor().key_count(put.lease);
-        // The other puts of this transaction do not count yet.
-        let has_most_events = keys + MAX_TXN_OPS > self.plan.events;
+        // Leave a margin for this transaction's other puts, which are not counted yet.
+        let has_most_events = keys + MAX_TXN_OPS > self.plan.max_events;
         match has_most_events || keys.saturating_mul(key_weight(&put.key)) > self.plan.reserve / 2 {
             true => Err(exhausted(format!(
                 "this lease has {keys} keys, and the store could not delete more at once when it \
@@ -381,34 +403,34 @@ impl Memory {
         }
     }
 
-    /// Like [`Memory::for_data`], for a member that has restored a snapshot.
-    pub(crate) fn for_snapshot(&self, estimate: &IndexEstimate) -> usize {
+    /// Like [`MemoryTracker::data_bytes`], for a member that has restored a snapshot.
+    pub(crate) fn snapshot_data_bytes(&self, estimate: &IndexEstimate) -> usize {
         let index = estimate.bytes.min(self.plan.share as u64) as usize;
         let caches = estimate.stored_bytes.min(5 * self.plan.cache as u64) as usize;
-        self.for_lasting(index + caches, estimate.keys)
+        self.with_overhead(index + caches, estimate.keys)
     }
 
     /// Rejects a snapshot whose keys do not fit.
     pub(crate) fn check_snapshot(&self, estimate: &IndexEstimate) -> Result<(), String> {
-        match estimate.bytes > self.plan.for_keys() as u64 {
+        match estimate.bytes > self.plan.key_capacity() as u64 {
             true => Err(format!(
                 "its keys and their history need about {} MiB of memory, and a member has {} MiB \
                  for them: delete keys or compact before saving the snapshot",
                 estimate.bytes.div_ceil(MIB as u64),
-                self.plan.for_keys() / MIB
+                self.plan.key_capacity() / MIB
             )),
             false => Ok(()),
         }
     }
 }
 
-/// The memory that the entries of a snapshot take when it is open.
+/// An estimate of the memory that a snapshot's entries need once it is restored.
 pub(crate) struct IndexEstimate {
     bytes: u64,
     keys: usize,
     /// The size of the entries on disk, which limits what the caches can hold.
     stored_bytes: u64,
-    /// One bit for the hash of each key so far. Keys with equal bits count once, which makes the
+    /// A bitmap of the hashes of the keys seen so far. Colliding keys count once, which makes the
     /// estimate a few percent too low.
     seen: Vec<u64>,
 }
@@ -431,9 +453,9 @@ impl IndexEstimate {
 
     fn add_change(&mut self, kv: &KeyValue) -> usize {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&kv.key);
-        let (place, bit) = ((hash / 64) as usize % self.seen.len(), 1 << (hash % 64));
-        let is_new = self.seen[place] & bit == 0;
-        self.seen[place] |= bit;
+        let (index, bit) = ((hash / 64) as usize % self.seen.len(), 1 << (hash % 64));
+        let is_new = self.seen[index] & bit == 0;
+        self.seen[index] |= bit;
         self.keys += usize::from(is_new);
         let attached = if kv.lease == 0 { 0 } else { TOMBSTONE_BYTES + kv.key.len() };
         match is_new {

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use cap::Cap;
 use wasm_bindgen::prelude::*;
 
-use crate::disk::{FileRow, Rows};
+use crate::disk::{FileRow, RowStore};
 use crate::member::Member;
-use crate::memory::Gauge;
+use crate::memory::MemoryGauge;
 use crate::outbox::Output;
 
 #[wasm_bindgen]
@@ -62,7 +62,7 @@ extern "C" {
 /// The object's database.
 struct ObjectRows;
 
-impl Rows for ObjectRows {
+impl RowStore for ObjectRows {
     fn read_page(&self, id: u64, page: &mut [u8]) {
         read_page(id as f64, page);
     }
@@ -87,19 +87,19 @@ impl Rows for ObjectRows {
         remove_file(name);
     }
 
-    fn read_note(&self, name: &str) -> Option<Vec<u8>> {
+    fn read_metadata(&self, name: &str) -> Option<Vec<u8>> {
         read_note(name)
     }
 
-    fn write_note(&self, name: &str, data: &[u8]) {
+    fn write_metadata(&self, name: &str, data: &[u8]) {
         write_note(name, data);
     }
 
-    fn note_names(&self, prefix: &str) -> Vec<String> {
+    fn metadata_names(&self, prefix: &str) -> Vec<String> {
         note_names(prefix)
     }
 
-    fn remove_notes(&self, prefix: &str) {
+    fn remove_metadata(&self, prefix: &str) {
         remove_notes(prefix);
     }
 }
@@ -108,7 +108,7 @@ impl Rows for ObjectRows {
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
 const WASM_PAGE: usize = 64 * 1024;
-const GAUGE: Gauge = Gauge {
+const GAUGE: MemoryGauge = MemoryGauge {
     live: || ALLOCATOR.allocated(),
     #[cfg(not(target_arch = "wasm32"))] // Only clippy compiles this module for another target.
     size: || WASM_PAGE,
@@ -116,13 +116,13 @@ const GAUGE: Gauge = Gauge {
     size: || core::arch::wasm32::memory_size::<0>() * WASM_PAGE,
 };
 
-/// [`Member`] for JavaScript, with numbers that JavaScript can represent, and JSON.
+/// Wraps [`Member`] for JavaScript, using JSON and numbers that JavaScript can represent.
 #[wasm_bindgen(js_name = Member)]
 pub struct ObjectMember(Member);
 
 #[wasm_bindgen(js_class = Member)]
 impl ObjectMember {
-    /// `settings` is a [`crate::member::Settings`] in JSON.
+    /// `settings` is a [`crate::member::MemberSettings`] in JSON.
     #[wasm_bindgen(constructor)]
     pub fn new(settings: &str, now: f64) -> Result<ObjectMember, JsError> {
         std::panic::set_hook(Box::new(|panic| report(&panic.to_string())));
@@ -130,14 +130,14 @@ impl ObjectMember {
         Ok(ObjectMember(Member::new(Box::new(ObjectRows), settings, now as u64, GAUGE)))
     }
 
-    /// `head` is a [`crate::http::Head`] in JSON.
+    /// `head` is a [`crate::http::RequestHead`] in JSON.
     pub fn ask(&mut self, call: u32, head: &str) -> Result<(), JsError> {
-        self.0.ask(call, serde_json::from_str(head)?);
+        self.0.start_request(call, serde_json::from_str(head)?);
         Ok(())
     }
 
-    pub fn body(&mut self, call: u32, piece: Vec<u8>) {
-        self.0.body(call, Bytes::from(piece));
+    pub fn body(&mut self, call: u32, chunk: Vec<u8>) {
+        self.0.push_body(call, Bytes::from(chunk));
     }
 
     pub fn start(&mut self) {
@@ -145,12 +145,12 @@ impl ObjectMember {
     }
 
     pub fn announce(&mut self, call: u32, length: usize) {
-        self.0.announce(call, length);
+        self.0.announce_length(call, length);
     }
 
     #[wasm_bindgen(js_name = bodyRoom)]
     pub fn body_room(&self, call: u32) -> Option<usize> {
-        self.0.body_room(call)
+        self.0.body_window(call)
     }
 
     #[wasm_bindgen(js_name = endBody)]
@@ -164,17 +164,17 @@ impl ObjectMember {
 
     #[wasm_bindgen(js_name = setRoom)]
     pub fn set_room(&mut self, call: u32, bytes: usize) {
-        self.0.set_room(call, bytes);
+        self.0.set_response_window(call, bytes);
     }
 
     #[wasm_bindgen(js_name = hearPeer)]
     pub fn hear_peer(&mut self, message: f64, data: Vec<u8>) {
-        self.0.hear_peer(message as u64, data);
+        self.0.on_peer_message(message as u64, data);
     }
 
     #[wasm_bindgen(js_name = peerAnswered)]
     pub fn peer_answered(&mut self, message: f64, data: Option<Vec<u8>>) {
-        self.0.peer_answered(message as u64, data);
+        self.0.on_peer_response(message as u64, data);
     }
 
     /// Returns the time at which the member must run next, if there is one.
@@ -182,27 +182,27 @@ impl ObjectMember {
         self.0.step(now as u64).map(|next| next as f64)
     }
 
-    /// Passes the messages to `host`, one after the other.
+    /// Passes the member's outputs to `host`, in order.
     pub fn outputs(&mut self) {
         for output in self.0.outputs() {
             match output {
-                Output::Answer { call, answer: page } => {
+                Output::Response { call, response: page } => {
                     let headers = serde_json::json!(page.headers).to_string();
                     answer(call, page.status, &headers, &page.body);
                 }
                 Output::Begin { call } => begin(call),
-                Output::Piece { call, data } => piece(call, &data),
+                Output::Chunk { call, data } => piece(call, &data),
                 Output::End { call } => end(call),
                 Output::Abort { call } => abort(call),
                 Output::ToPeer { message, to, data } => to_peer(message as f64, to, &data),
-                Output::PeerAnswer { message, data } => peer_answer(message as f64, &data),
+                Output::PeerResponse { message, data } => peer_answer(message as f64, &data),
             }
         }
     }
 
     #[wasm_bindgen(js_name = maySleep)]
     pub fn may_sleep(&self) -> bool {
-        self.0.may_sleep()
+        self.0.may_hibernate()
     }
 
     #[wasm_bindgen(js_name = savedStream)]
@@ -224,17 +224,17 @@ impl ObjectMember {
         self.0.revision().map(|revision| revision as f64)
     }
 
-    /// Bytes of the module's memory, which never shrinks.
+    /// The size of the module's memory in bytes, which never shrinks.
     pub fn memory(&self) -> f64 {
         (GAUGE.size)() as f64
     }
 
     pub fn claim(&self) -> usize {
-        self.0.claim()
+        self.0.memory_claim()
     }
 
     pub fn need(&self) -> usize {
-        self.0.need()
+        self.0.required_memory()
     }
 
     #[wasm_bindgen(js_name = setAllowance)]
@@ -249,6 +249,6 @@ impl ObjectMember {
 
     /// Returns the reason why the member has stopped, if it has.
     pub fn stopped(&self) -> Option<String> {
-        self.0.stopped()
+        self.0.stop_reason()
     }
 }

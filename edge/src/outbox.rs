@@ -14,49 +14,50 @@ use coracle_gateway::pages::{JSON, content};
 use http::{HeaderValue, Response};
 use openraft_rt::AsyncRuntime;
 
-use crate::budget::Budget;
+use crate::budget::MemoryBudget;
 
-/// The largest piece of a response, in bytes. A shorter response is sent whole.
-const PIECE_BYTES: usize = 64 * 1024;
-/// Further pieces wait for the next step, in bytes.
-const STEP_BYTES: usize = 512 * 1024;
-/// A response of which the client takes nothing for this long is ended if others need its memory.
-const STALL: Duration = Duration::from_secs(5);
+/// Maximum size of a response chunk, in bytes. A shorter response is sent whole.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Maximum response bytes per step; further chunks wait for the next step.
+const MAX_BYTES_PER_STEP: usize = 512 * 1024;
+/// If the client reads nothing of a response for this long, the response is aborted when others
+/// need its memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The number that the host gave to an HTTP request.
+/// The ID that the host assigned to an HTTP request.
 pub type CallId = u32;
 
 /// A message that the host must send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// A complete response.
-    Answer {
+    Response {
         call: CallId,
-        answer: Answer,
+        response: HttpResponse,
     },
-    /// The beginning of a response that is sent in pieces.
+    /// The start of a chunked response.
     Begin {
         call: CallId,
     },
-    Piece {
+    Chunk {
         call: CallId,
         data: Bytes,
     },
     End {
         call: CallId,
     },
-    /// A response in pieces ends before it is complete.
+    /// Aborts a chunked response before it is complete.
     Abort {
         call: CallId,
     },
-    /// A message for member `to`. The answer must have the number `message`.
+    /// A message for member `to`. Its response must carry the ID `message`.
     ToPeer {
         message: u64,
         to: u32,
         data: Vec<u8>,
     },
-    /// The answer to a message that another member sent.
-    PeerAnswer {
+    /// The response to a message that another member sent.
+    PeerResponse {
         message: u64,
         data: Vec<u8>,
     },
@@ -64,19 +65,19 @@ pub enum Output {
 
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     /// The headers, by name.
     pub headers: BTreeMap<String, String>,
     pub body: Bytes,
 }
 
-impl From<Response<Bytes>> for Answer {
-    fn from(response: Response<Bytes>) -> Answer {
+impl From<Response<Bytes>> for HttpResponse {
+    fn from(response: Response<Bytes>) -> HttpResponse {
         let (head, body) = response.into_parts();
         let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let headers = head.headers.iter().map(|(name, value)| (name.to_string(), text(value)));
-        Answer { status: head.status.as_u16(), headers: headers.collect(), body }
+        HttpResponse { status: head.status.as_u16(), headers: headers.collect(), body }
     }
 }
 
@@ -87,16 +88,17 @@ pub(crate) struct Outbox(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     outputs: Vec<Output>,
-    /// The bytes of the responses among them, and the tasks that wait until they are taken.
+    /// The total response bytes in `outputs`, and the tasks that are blocked until the host takes
+    /// them.
     bytes: usize,
-    crowded: Vec<Waker>,
-    /// For each response in pieces: how many bytes the host accepts now, and the task that waits
-    /// for more.
-    rooms: BTreeMap<CallId, Room>,
+    blocked: Vec<Waker>,
+    /// The flow-control window of each chunked response: how many bytes the host accepts now, and
+    /// the task that waits for more.
+    windows: BTreeMap<CallId, ResponseWindow>,
 }
 
 #[derive(Default)]
-struct Room {
+struct ResponseWindow {
     bytes: usize,
     waiting: Option<Waker>,
 }
@@ -109,16 +111,16 @@ impl Outbox {
     pub(crate) fn push(&self, output: Output) {
         let mut state = self.lock();
         state.bytes += match &output {
-            Output::Answer { answer, .. } => answer.body.len(),
-            Output::Piece { data, .. } => data.len(),
+            Output::Response { response, .. } => response.body.len(),
+            Output::Chunk { data, .. } => data.len(),
             _ => 0,
         };
         state.outputs.push(output);
     }
 
-    /// Whether responses wait for the next step.
-    pub(crate) fn is_crowded(&self) -> bool {
-        !self.lock().crowded.is_empty()
+    /// Whether any responses are blocked until the next step.
+    pub(crate) fn has_blocked_responses(&self) -> bool {
+        !self.lock().blocked.is_empty()
     }
 
     pub(crate) fn has_outputs(&self) -> bool {
@@ -129,33 +131,36 @@ impl Outbox {
     pub(crate) fn take(&self) -> Vec<Output> {
         let mut state = self.lock();
         state.bytes = 0;
-        state.crowded.drain(..).for_each(Waker::wake);
+        state.blocked.drain(..).for_each(Waker::wake);
         std::mem::take(&mut state.outputs)
     }
 
-    /// The host accepts this many bytes of the response to `call`, or one piece if that is longer.
-    pub(crate) fn set_room(&self, call: CallId, bytes: usize) {
+    /// Sets how many bytes of the response to `call` the host accepts. One chunk is allowed even if
+    /// it is longer.
+    pub(crate) fn set_window(&self, call: CallId, bytes: usize) {
         let mut state = self.lock();
-        let room = state.rooms.entry(call).or_default();
-        room.bytes = bytes;
-        room.waiting.take_if(|_| bytes > 0).into_iter().for_each(Waker::wake);
+        let window = state.windows.entry(call).or_default();
+        window.bytes = bytes;
+        window.waiting.take_if(|_| bytes > 0).into_iter().for_each(Waker::wake);
     }
 
-    /// The call has ended.
-    pub(crate) fn forget(&self, call: CallId) {
-        self.lock().rooms.remove(&call);
+    /// Removes the window of a call that has ended.
+    pub(crate) fn remove_window(&self, call: CallId) {
+        self.lock().windows.remove(&call);
     }
 
-    /// Waits until this step can take `bytes` more, and the client of `call` too, if there is one.
-    async fn room(&self, call: Option<CallId>, bytes: usize) {
+    /// Waits until this step has room for `bytes` more, and so does the window of `call`, if given.
+    async fn wait_for_capacity(&self, call: Option<CallId>, bytes: usize) {
         poll_fn(|cx| {
-            let State { bytes: used, crowded, rooms, .. } = &mut *self.lock();
-            let room = call.map(|call| rooms.entry(call).or_default());
-            match room {
-                Some(Room { bytes: 0, waiting }) => *waiting = Some(cx.waker().clone()),
-                _ if *used >= STEP_BYTES => crowded.push(cx.waker().clone()),
-                room => {
-                    room.into_iter().for_each(|room| room.bytes = room.bytes.saturating_sub(bytes));
+            let State { bytes: used, blocked, windows, .. } = &mut *self.lock();
+            let window = call.map(|call| windows.entry(call).or_default());
+            match window {
+                Some(ResponseWindow { bytes: 0, waiting }) => *waiting = Some(cx.waker().clone()),
+                _ if *used >= MAX_BYTES_PER_STEP => blocked.push(cx.waker().clone()),
+                window => {
+                    window
+                        .into_iter()
+                        .for_each(|window| window.bytes = window.bytes.saturating_sub(bytes));
                     return Poll::Ready(());
                 }
             }
@@ -165,44 +170,44 @@ impl Outbox {
     }
 }
 
-/// Sends one response.
-pub(crate) struct Reply {
+/// Sends the response to one request.
+pub(crate) struct Responder {
     pub(crate) call: CallId,
     outbox: Outbox,
-    /// Counts what waits for the client.
-    budget: Arc<Budget>,
-    has_begun: bool,
+    /// Accounts for the response data that is waiting for the client.
+    budget: Arc<MemoryBudget>,
+    has_started: bool,
 }
 
-impl Reply {
-    pub(crate) fn new(call: CallId, outbox: Outbox, budget: Arc<Budget>) -> Reply {
-        Reply { call, outbox, budget, has_begun: false }
+impl Responder {
+    pub(crate) fn new(call: CallId, outbox: Outbox, budget: Arc<MemoryBudget>) -> Responder {
+        Responder { call, outbox, budget, has_started: false }
     }
 
-    pub(crate) fn has_begun(&self) -> bool {
-        self.has_begun
+    pub(crate) fn has_started(&self) -> bool {
+        self.has_started
     }
 
-    pub(crate) fn whole(&self, answer: impl Into<Answer>) {
-        self.outbox.push(Output::Answer { call: self.call, answer: answer.into() });
+    pub(crate) fn send_whole(&self, response: impl Into<HttpResponse>) {
+        self.outbox.push(Output::Response { call: self.call, response: response.into() });
     }
 
-    /// Sends `answer` or, if the response has begun, breaks it off.
-    pub(crate) fn fail(&self, answer: impl Into<Answer>) {
-        match self.has_begun {
+    /// Sends the error `response` or, if a response has already started, aborts it.
+    pub(crate) fn fail(&self, response: impl Into<HttpResponse>) {
+        match self.has_started {
             true => self.outbox.push(Output::Abort { call: self.call }),
-            false => self.whole(answer),
+            false => self.send_whole(response),
         }
     }
 
     /// Sends the next part of a unary response.
-    pub(crate) async fn json(&mut self, json: String, is_last: bool) -> Result<(), Error> {
-        if is_last && !self.has_begun && json.len() <= PIECE_BYTES {
-            self.outbox.room(None, 0).await;
-            self.whole(content(JSON, json));
+    pub(crate) async fn send_json(&mut self, json: String, is_last: bool) -> Result<(), Error> {
+        if is_last && !self.has_started && json.len() <= CHUNK_BYTES {
+            self.outbox.wait_for_capacity(None, 0).await;
+            self.send_whole(content(JSON, json));
             return Ok(());
         }
-        self.pieces(json).await?;
+        self.send_chunked(json).await?;
         if is_last {
             self.end();
         }
@@ -210,27 +215,31 @@ impl Reply {
     }
 
     pub(crate) fn begin(&mut self) {
-        if !std::mem::replace(&mut self.has_begun, true) {
+        if !std::mem::replace(&mut self.has_started, true) {
             self.outbox.push(Output::Begin { call: self.call });
         }
     }
 
     /// Sends `text` as fast as the client reads it.
-    pub(crate) async fn pieces(&mut self, text: String) -> Result<(), Error> {
+    pub(crate) async fn send_chunked(&mut self, text: String) -> Result<(), Error> {
         self.begin();
-        let _hold = self.budget.hold(text.capacity());
+        let _reservation = self.budget.reserve(text.capacity());
         let mut text = Bytes::from(text);
         while !text.is_empty() {
-            let data = text.split_to(text.len().min(PIECE_BYTES));
-            let room =
-                || StepRuntime::timeout(STALL, self.outbox.room(Some(self.call), data.len()));
-            while room().await.is_err() {
+            let data = text.split_to(text.len().min(CHUNK_BYTES));
+            let window = || {
+                StepRuntime::timeout(
+                    STALL_TIMEOUT,
+                    self.outbox.wait_for_capacity(Some(self.call), data.len()),
+                )
+            };
+            while window().await.is_err() {
                 if self.budget.is_exhausted() {
                     let text = "the response was ended because the client read it too slowly";
                     return Err(Error::Other(Code::ResourceExhausted, text.to_owned()));
                 }
             }
-            self.outbox.push(Output::Piece { call: self.call, data });
+            self.outbox.push(Output::Chunk { call: self.call, data });
         }
         Ok(())
     }

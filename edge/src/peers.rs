@@ -1,5 +1,5 @@
-//! The other members, which are other objects. The host delivers messages by the number of the
-//! member.
+//! Transport to the other members, which are other objects. The host routes messages by member
+//! number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use openraft_rt::AsyncRuntime;
 use prost::Message;
 
 use crate::isolate::NOTICE_TTL;
-use crate::member::{Context, TAG};
+use crate::member::{Context, NODE_TAG};
 use crate::outbox::{Outbox, Output};
 use crate::{cluster_token, restore};
 
@@ -31,13 +31,13 @@ pub(crate) fn peer_url(number: u32) -> String {
     format!("http://member-{number}:2380")
 }
 
-fn number_at(url: &str) -> Option<u32> {
+fn member_number(url: &str) -> Option<u32> {
     url.strip_prefix("http://member-")?.strip_suffix(":2380")?.parse().ok()
 }
 
 /// A message from one member to another.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Letter {
+pub(crate) struct PeerEnvelope {
     /// The IDs of the sender and of its cluster; 0 if the sender does not know them yet.
     #[prost(fixed64, tag = "1")]
     member_id: u64,
@@ -47,44 +47,46 @@ pub(crate) struct Letter {
     pub(crate) content: Option<Content>,
 }
 
-/// A request of the node, whose response is a [`PeerResponse`]; a step of the restoration with this
-/// number (see [`restore`]), whose response is an error message or empty; or a notice.
+/// The payload of a peer message: a request of the node, whose response is a [`PeerResponse`]; a
+/// step of the restore with this ID (see [`restore`]), whose response is an error message or empty;
+/// or a notice.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Content {
     #[prost(message, tag = "3")]
     Request(PeerRequest),
     #[prost(message, tag = "4")]
-    Piece(Piece),
+    Piece(SnapshotChunk),
     #[prost(fixed64, tag = "5")]
     Prepare(u64),
     #[prost(fixed64, tag = "6")]
     Adopt(u64),
     #[prost(fixed64, tag = "7")]
     Forget(u64),
-    /// The sender has reached its allowance ([`crate::isolate`]). Earlier releases ignore it.
+    /// The sender has reached its memory allowance ([`crate::isolate`]). Earlier releases ignore
+    /// this notice.
     #[prost(message, tag = "8")]
     Crowded(()),
-    /// In place of `Prepare` if the revision is raised. A member of an earlier release ignores it,
-    /// and so cannot join the new cluster with another revision.
+    /// Replaces `Prepare` if the revision is bumped. A member of an earlier release ignores it, and
+    /// so cannot join the new cluster with a different revision.
     #[prost(message, tag = "9")]
-    PrepareBumped(Bump),
-    /// The question of an empty member ([`cluster_token`]).
+    PrepareBumped(RevisionBump),
+    /// An empty member's request for the cluster token ([`cluster_token`]).
     #[prost(message, tag = "10")]
     ClusterToken(()),
 }
 
-/// By how much a restoration raises the snapshot's revision.
+/// By how much a restore bumps the snapshot's revision.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(crate) struct Bump {
+pub(crate) struct RevisionBump {
     #[prost(fixed64, tag = "1")]
     pub(crate) restoration: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) amount: u64,
 }
 
-/// A part of the snapshot that is being restored.
+/// A chunk of the snapshot that is being restored.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Piece {
+pub(crate) struct SnapshotChunk {
     #[prost(fixed64, tag = "1")]
     pub(crate) restoration: u64,
     #[prost(uint64, tag = "2")]
@@ -99,35 +101,35 @@ pub(crate) struct Peers(Arc<State>);
 
 struct State {
     outbox: Outbox,
-    own: Shared<oneshot::Receiver<MemberIdentity>>,
-    waiting: Mutex<Waiting>,
-    /// By the ID of the other member.
+    identity: Shared<oneshot::Receiver<MemberIdentity>>,
+    pending: Mutex<PendingResponses>,
+    /// Traffic counters, by the peer's member ID.
     counts: Mutex<BTreeMap<u64, PeerCounts>>,
 }
 
 #[derive(Default)]
-struct Waiting {
-    last: u64,
-    answers: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
+struct PendingResponses {
+    last_message_id: u64,
+    senders: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
 }
 
 impl Peers {
-    /// `own` resolves to the identity of this member when it is known.
-    pub(crate) fn new(outbox: Outbox, own: oneshot::Receiver<MemberIdentity>) -> Peers {
-        let (waiting, counts) = Default::default();
-        Peers(Arc::new(State { outbox, own: own.shared(), waiting, counts }))
+    /// Creates the transport. `identity` resolves to this member's identity once it is known.
+    pub(crate) fn new(outbox: Outbox, identity: oneshot::Receiver<MemberIdentity>) -> Peers {
+        let (pending, counts) = Default::default();
+        Peers(Arc::new(State { outbox, identity: identity.shared(), pending, counts }))
     }
 
-    /// Receives the answer to `message`, or `None` if the host could not deliver it.
-    pub(crate) fn answered(&self, message: u64, data: Option<Vec<u8>>) {
-        let sender = self.0.waiting.lock().answers.remove(&message);
+    /// Receives the response to `message`, or `None` if the host could not deliver it.
+    pub(crate) fn on_response(&self, message: u64, data: Option<Vec<u8>>) {
+        let sender = self.0.pending.lock().senders.remove(&message);
         if let (Some(sender), Some(data)) = (sender, data) {
             // Fails if the node has stopped waiting.
             let _ = sender.send(data);
         }
     }
 
-    /// The traffic with member `id`.
+    /// The traffic counters for member `id`.
     pub(crate) fn counts(&self, id: u64) -> PeerCounts {
         self.0.counts.lock().get(&id).copied().unwrap_or_default()
     }
@@ -144,38 +146,39 @@ impl Peers {
         limit: Duration,
     ) -> Result<Vec<u8>, TransportError> {
         let ended = || TransportError::Broken("the member's object ended".to_owned());
-        let answer = async {
+        let response = async {
             // A member that does not know its cluster yet may only ask for its token or members.
-            let own = match &content {
+            let identity = match &content {
                 Content::ClusterToken(()) => None,
-                Content::Request(request) if is_open(request) => {
-                    self.0.own.peek().and_then(|own| own.as_ref().ok()).copied()
+                Content::Request(request) if is_allowed_from_any_cluster(request) => {
+                    self.0.identity.peek().and_then(|identity| identity.as_ref().ok()).copied()
                 }
-                _ => Some(self.0.own.clone().await.map_err(|_| ended())?),
+                _ => Some(self.0.identity.clone().await.map_err(|_| ended())?),
             };
-            let (member_id, cluster_id) = own.map_or((0, 0), |own| (own.member_id, own.cluster_id));
-            let letter = Letter { member_id, cluster_id, content: Some(content) };
-            self.deliver(to, letter.encode_to_vec()).await.map_err(|_| ended())
+            let (member_id, cluster_id) =
+                identity.map_or((0, 0), |identity| (identity.member_id, identity.cluster_id));
+            let envelope = PeerEnvelope { member_id, cluster_id, content: Some(content) };
+            self.deliver(to, envelope.encode_to_vec()).await.map_err(|_| ended())
         };
-        StepRuntime::timeout(limit, answer).await.unwrap_or(Err(TransportError::Timeout(limit)))
+        StepRuntime::timeout(limit, response).await.unwrap_or(Err(TransportError::Timeout(limit)))
     }
 
-    /// Sends a step of a restoration without waiting for the response.
+    /// Sends a step of a restore without waiting for the response.
     pub(crate) fn notify(&self, to: u32, content: Content) {
-        let letter = Letter { content: Some(content), ..Letter::default() };
-        drop(self.deliver(to, letter.encode_to_vec()));
+        let envelope = PeerEnvelope { content: Some(content), ..PeerEnvelope::default() };
+        drop(self.deliver(to, envelope.encode_to_vec()));
     }
 
     fn deliver(&self, to: u32, data: Vec<u8>) -> oneshot::Receiver<Vec<u8>> {
-        let (sender, answer) = oneshot::channel();
-        let mut waiting = self.0.waiting.lock();
-        // A call that timed out has dropped the other end.
-        waiting.answers.retain(|_, sender| !sender.is_canceled());
-        waiting.last += 1;
-        let message = waiting.last;
-        waiting.answers.insert(message, sender);
+        let (sender, response) = oneshot::channel();
+        let mut pending = self.0.pending.lock();
+        // Remove the calls that timed out, whose receivers were dropped.
+        pending.senders.retain(|_, sender| !sender.is_canceled());
+        pending.last_message_id += 1;
+        let message = pending.last_message_id;
+        pending.senders.insert(message, sender);
         self.0.outbox.push(Output::ToPeer { message, to, data });
-        answer
+        response
     }
 
     async fn request(
@@ -184,20 +187,20 @@ impl Peers {
         request: PeerRequest,
         limit: Duration,
     ) -> Result<PeerResponse, TransportError> {
-        let Some(to) = target.urls.iter().find_map(|url| number_at(url)) else {
+        let Some(to) = target.urls.iter().find_map(|url| member_number(url)) else {
             let text = format!("no member at {}", target.urls.join(", "));
             return Err(TransportError::Unreachable(text));
         };
         let bytes = request.encoded_len() as u64;
-        let answer = self.send(to, Content::Request(request), limit).await;
+        let response = self.send(to, Content::Request(request), limit).await;
         self.count(target.id, |counts| {
             counts.sent += bytes;
-            counts.received += answer.as_ref().map_or(0, |data| data.len() as u64);
-            counts.disconnects += u64::from(counts.active && answer.is_err());
-            counts.active = answer.is_ok();
+            counts.received += response.as_ref().map_or(0, |data| data.len() as u64);
+            counts.disconnects += u64::from(counts.active && response.is_err());
+            counts.active = response.is_ok();
         });
-        let answer = PeerResponse::decode(Bytes::from(answer?));
-        answer.map_err(|error| {
+        let response = PeerResponse::decode(Bytes::from(response?));
+        response.map_err(|error| {
             self.count(target.id, |counts| counts.receive_failures += 1);
             TransportError::Broken(error.to_string())
         })
@@ -216,10 +219,12 @@ impl Transport for Peers {
     }
 }
 
-/// Handles a message from another member, and returns the response. `message` is its number.
-pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8> {
+/// Handles a message from another member, and returns the response. `message` is its ID.
+pub(crate) async fn handle_message(context: &Context, message: u64, data: Bytes) -> Vec<u8> {
     let length = data.len() as u64;
-    let Ok(Letter { member_id, cluster_id, content: Some(content) }) = Letter::decode(data) else {
+    let Ok(PeerEnvelope { member_id, cluster_id, content: Some(content) }) =
+        PeerEnvelope::decode(data)
+    else {
         return Vec::new();
     };
     let request = match content {
@@ -231,42 +236,44 @@ pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8
         Content::ClusterToken(()) => {
             // The first member chooses the token only once it has started.
             context.start();
-            return cluster_token::answer(context);
+            return cluster_token::response(context);
         }
-        part => return restore::take_part(context, message, part).err().unwrap_or_default().into(),
+        part => {
+            return restore::handle_step(context, message, part).err().unwrap_or_default().into();
+        }
     };
     let Ok(node) = context.node().await else { return Vec::new() };
-    if cluster_id != node.cluster_id() && !is_open(&request) {
+    if cluster_id != node.cluster_id() && !is_allowed_from_any_cluster(&request) {
         // The sender may have restored a snapshot that this member has prepared, too.
-        restore::follow(context, message, cluster_id);
+        restore::adopt_if_ready(context, message, cluster_id);
         let text = format!("this member belongs to cluster {:x}", node.cluster_id());
         let status = Status { code: Code::Unavailable as u32, message: text };
-        return PeerResponse::of(Response::Error(status)).encode_to_vec();
+        return PeerResponse::new(Response::Error(status)).encode_to_vec();
     }
-    let answer = coracle_step_node::handle_peer(&node, member_id, request).await.encode_to_vec();
+    let response = coracle_step_node::handle_peer(&node, member_id, request).await.encode_to_vec();
     context.peers.count(member_id, |counts| {
         counts.received += length;
-        counts.sent += answer.len() as u64;
+        counts.sent += response.len() as u64;
     });
-    answer
+    response
 }
 
-/// Tells the other members if this one has reached its allowance.
-pub(crate) fn notify_if_crowded(context: &Context) {
+/// Notifies the other members if this one has reached its memory allowance.
+pub(crate) fn notify_memory_pressure(context: &Context) {
     let memory = &context.memory;
     if memory.check_isolate(0).is_ok() || !memory.isolate.take_notice(context.now()) {
         return;
     }
-    for to in context.others() {
+    for to in context.peer_numbers() {
         let peers = context.peers.clone();
-        context.executor.spawn(TAG, async move {
+        context.executor.spawn(NODE_TAG, async move {
             // The next notice replaces a lost one.
             let _ = peers.send(to, Content::Crowded(()), NOTICE_TTL).await;
         });
     }
 }
 
-/// Whether members of any cluster, or of none, may send this request.
-fn is_open(request: &PeerRequest) -> bool {
+/// Whether this request is allowed from a member of any cluster, or of none.
+fn is_allowed_from_any_cluster(request: &PeerRequest) -> bool {
     matches!(request.request, Some(Request::Members(_)))
 }

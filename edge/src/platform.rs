@@ -8,28 +8,28 @@ use bytes::Bytes;
 use coracle_core::error::Error;
 use coracle_core::platform::step::{Executor, StepWorker};
 use coracle_core::platform::{
-    Disk, Passwords, Platform, Transport, Worker, hash_password, is_password,
+    Disk, PasswordHasher, Platform, Transport, Worker, hash_password, verify_password,
 };
 use futures_util::future::{BoxFuture, ready};
 
 use crate::disk::PageDisk;
-use crate::member::TAG;
-use crate::notes;
+use crate::member::NODE_TAG;
+use crate::metadata;
 use crate::peers::Peers;
 
 /// etcd's default of `--bcrypt-cost`.
 const BCRYPT_COST: u32 = 10;
 
 /// The platform of a member at the edge.
-pub(crate) struct Edge {
+pub(crate) struct EdgePlatform {
     pub(crate) executor: Executor,
     pub(crate) disk: Arc<PageDisk>,
     pub(crate) peers: Peers,
-    /// The wall clock when the executor's time began.
-    pub(crate) began_millis: u64,
+    /// The wall-clock time at which the executor's clock started, in Unix milliseconds.
+    pub(crate) start_millis: u64,
 }
 
-impl Platform for Edge {
+impl Platform for EdgePlatform {
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
     }
@@ -43,7 +43,7 @@ impl Platform for Edge {
     }
 
     fn unix_millis(&self) -> u64 {
-        self.began_millis + self.executor.now().as_millis() as u64
+        self.start_millis + self.executor.now().as_millis() as u64
     }
 
     /// Tokens are derived from these numbers, so they must not be predictable.
@@ -52,14 +52,14 @@ impl Platform for Edge {
     }
 
     fn worker(&self, _name: &str) -> Arc<dyn Worker> {
-        Arc::new(StepWorker::new(&self.executor, TAG, Arc::new(|| Duration::ZERO)))
+        Arc::new(StepWorker::new(&self.executor, NODE_TAG, Arc::new(|| Duration::ZERO)))
     }
 
     fn index_checkpoint(&self, part: usize) -> Option<Vec<u8>> {
-        self.disk.rows().read_note(&notes::index_part(part))
+        self.disk.rows().read_metadata(&metadata::index_part(part))
     }
 
-    fn passwords(&self) -> Option<Arc<dyn Passwords>> {
+    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
         Some(Arc::new(Bcrypt))
     }
 }
@@ -72,7 +72,7 @@ pub(crate) fn random() -> u64 {
 /// Runs bcrypt within a step, because there is no other thread.
 struct Bcrypt;
 
-impl Passwords for Bcrypt {
+impl PasswordHasher for Bcrypt {
     fn hash(&self, password: String) -> BoxFuture<'static, Result<String, Error>> {
         Box::pin(ready(hash(&password)))
     }
@@ -83,7 +83,7 @@ impl Passwords for Bcrypt {
         hashed: Option<Bytes>,
     ) -> BoxFuture<'static, Result<bool, Error>> {
         let verified = match hashed {
-            Some(hashed) => Ok(is_password(&password, &hashed)),
+            Some(hashed) => Ok(verify_password(&password, &hashed)),
             None => hash(&password).map(|_| false),
         };
         Box::pin(ready(verified))

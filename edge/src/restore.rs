@@ -1,9 +1,9 @@
-//! `POST /restore`: replaces the data of the store with a snapshot of an etcd or a Coracle.
+//! `POST /restore`: replaces the data of the store with an etcd or Coracle snapshot.
 //!
 //! The member writes the snapshot to a file, and converts it to a new state in files whose names
-//! have a prefix ([`Staging`]). If that succeeds, it marks the new state as complete and restarts
-//! with it ([`surviving`]). Before the mark, any failure leaves the current state unchanged.
-//! A snapshot arrives in one request, or in parts ([`upload`]).
+//! have a prefix ([`StagingDisk`]). If that succeeds, it marks the new state as complete and
+//! restarts with it ([`files_to_keep`]). Until then, any failure leaves the current state
+//! unchanged. A snapshot arrives in one request, or in parts ([`upload`]).
 //!
 //! In a store of three members, the member that received the request sends the snapshot to the
 //! other two:
@@ -15,10 +15,10 @@
 //!
 //! The new state belongs to a new cluster with its own ID. `Adopt` is sent only after all members
 //! have converted the snapshot. A member that misses `Adopt` can therefore restart safely with the
-//! new state when it receives the first message from the new cluster ([`follow`]).
+//! new state when it receives the first message from the new cluster ([`adopt_if_ready`]).
 //!
-//! Clients use revisions as fencing tokens, so the new state starts above the revision of the state
-//! that it replaces ([`needed_bump`]).
+//! Clients use revisions as fencing tokens, so the new state starts above the current revision of
+//! the state that it replaces ([`needed_bump`]).
 
 mod upload;
 
@@ -39,87 +39,88 @@ use coracle_gateway::pages::{JSON, Query, content, not_found};
 use futures_util::future::try_join_all;
 use sha2::{Digest, Sha256};
 
-use self::upload::{Finished, Upload};
+use self::upload::{FinishOutcome, Upload};
 use crate::body::Body;
 use crate::disk::{FileRow, PageDisk};
-use crate::http::{Request, within};
-use crate::isolate::crowded;
-use crate::member::{self, Context, Last};
+use crate::http::{AdmittedRequest, with_timeout};
+use crate::isolate::isolate_full_error;
+use crate::member::{self, Context, FinalOutput};
 use crate::memory::IndexEstimate;
-use crate::notes;
-use crate::outbox::Reply;
-use crate::peers::{Bump, Content, Piece};
+use crate::metadata;
+use crate::outbox::Responder;
+use crate::peers::{Content, RevisionBump, SnapshotChunk};
 use crate::platform::random;
 
-/// The prefix of the names of all files of a restoration.
-const PREFIX: &str = "restored-";
-/// The received snapshot.
-const SNAPSHOT: &str = "snapshot";
+/// The name prefix of all files staged for a restore.
+const STAGING_PREFIX: &str = "restored-";
+/// The name of the file that holds the received snapshot.
+const SNAPSHOT_FILE: &str = "snapshot";
 /// The prefix of a file that marks the new state as ready. The ID of the new cluster follows.
-const READY: &str = "ready-";
-/// The file that makes the next start use the new state.
-const COMPLETE: &str = "complete";
-/// A snapshot ends with the SHA-256 of its pages. The pages are a multiple of the sector size.
+const READY_PREFIX: &str = "ready-";
+/// The marker file that makes the next start use the new state.
+const COMPLETE_FILE: &str = "complete";
+/// A snapshot ends with the SHA-256 of its pages. The pages' total length is a multiple of the
+/// sector size.
 const SECTOR_BYTES: u64 = 512;
 const HASH_BYTES: usize = 32;
 /// The largest snapshot. Its conversion is one step, and must fit into the platform's 30 seconds of
 /// CPU time for a request.
 const SNAPSHOT_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// The size of the pieces that are sent to other members.
-const PIECE_BYTES: u64 = 256 * 1024;
-/// Time limits for one piece, and for the conversion of the snapshot. The clock stands still during
-/// a step, so the first piece's limit includes the time for checking the snapshot.
-const PIECE_LIMIT: Duration = Duration::from_secs(30);
-const PREPARE_LIMIT: Duration = Duration::from_secs(60);
-/// How long a client may pause within a request. It is shorter than [`GIVEN_UP_AFTER`].
-const STALL_LIMIT: Duration = Duration::from_secs(60);
-/// After this time without a message, another restoration may start.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(90);
+/// The size of the chunks that are sent to other members.
+const CHUNK_BYTES: u64 = 256 * 1024;
+/// Timeouts for one chunk, and for the conversion of the snapshot. The clock is frozen during a
+/// step, so the first chunk's timeout includes the time for checking the snapshot.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a client may stall within a request. It is shorter than [`ABANDON_TIMEOUT`].
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// After this time without a message, a restore counts as abandoned, and another may start.
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(90);
 /// More revisions than the old state can gain while the members receive and convert the snapshot.
 const REVISION_MARGIN: i64 = 10_000_000;
 
-/// Whether a file belongs to a restoration and not to the current state.
+/// Whether a file is staged for a restore, rather than part of the current state.
 pub(crate) fn is_staged(name: &str) -> bool {
-    name.starts_with(PREFIX)
+    name.starts_with(STAGING_PREFIX)
 }
 
 /// Whether the next start replaces the state by a restored one.
 pub(crate) fn is_complete(files: &[FileRow]) -> bool {
-    files.iter().any(|file| file.name.strip_prefix(PREFIX) == Some(COMPLETE))
+    files.iter().any(|file| file.name.strip_prefix(STAGING_PREFIX) == Some(COMPLETE_FILE))
 }
 
 /// The files that a starting member keeps, with their new names. If a new state is complete, these
 /// are its files. Otherwise they are the current ones, and those of an upload or of a new state
 /// that is ready.
-pub(crate) fn surviving(mut files: Vec<FileRow>) -> Vec<FileRow> {
+pub(crate) fn files_to_keep(mut files: Vec<FileRow>) -> Vec<FileRow> {
     let has = |start: &str| {
-        let staged = files.iter().filter_map(|file| file.name.strip_prefix(PREFIX));
+        let staged = files.iter().filter_map(|file| file.name.strip_prefix(STAGING_PREFIX));
         staged.into_iter().any(|name| name.starts_with(start))
     };
     if !is_complete(&files) {
-        let is_needed = has(READY) || has(upload::RECORD);
+        let is_needed = has(READY_PREFIX) || has(upload::UPLOAD_RECORD);
         files.retain(|file| is_needed || !is_staged(&file.name));
         return files;
     }
     files.retain_mut(|file| {
-        let Some(name) = file.name.strip_prefix(PREFIX) else { return false };
+        let Some(name) = file.name.strip_prefix(STAGING_PREFIX) else { return false };
         file.name = name.to_owned();
-        !file.name.starts_with(READY) && file.name != COMPLETE
+        !file.name.starts_with(READY_PREFIX) && file.name != COMPLETE_FILE
     });
     files
 }
 
-/// The files of the new state, without the prefix in their names.
-struct Staging(Arc<PageDisk>);
+/// A `Disk` view of the staged files of the new state, without the prefix in their names.
+struct StagingDisk(Arc<PageDisk>);
 
-impl Staging {
+impl StagingDisk {
     fn clear(&self) -> io::Result<()> {
         self.list()?.iter().try_for_each(|name| self.remove(name))
     }
 
-    /// Appends a piece to the snapshot. `offset` must be the current length.
-    fn add(&self, offset: u64, data: &[u8]) -> Result<(), String> {
-        let file = self.open(SNAPSHOT, true).map_err(|error| error.to_string())?;
+    /// Appends a chunk to the snapshot. `offset` must be the current length.
+    fn append_chunk(&self, offset: u64, data: &[u8]) -> Result<(), String> {
+        let file = self.open(SNAPSHOT_FILE, true).map_err(|error| error.to_string())?;
         let length = file.len().map_err(|error| error.to_string())?;
         if length != offset {
             return Err(format!("the snapshot goes on at {offset} after {length} bytes"));
@@ -128,35 +129,35 @@ impl Staging {
     }
 
     /// The ID of the new cluster if the new state is ready.
-    fn ready(&self) -> Option<u64> {
+    fn ready_cluster_id(&self) -> Option<u64> {
         let names = self.list().ok()?;
-        names.iter().find_map(|name| u64::from_str_radix(name.strip_prefix(READY)?, 16).ok())
+        names.iter().find_map(|name| u64::from_str_radix(name.strip_prefix(READY_PREFIX)?, 16).ok())
     }
 
-    fn complete(&self) -> io::Result<()> {
-        self.open(COMPLETE, true).map(drop)
+    fn mark_complete(&self) -> io::Result<()> {
+        self.open(COMPLETE_FILE, true).map(drop)
     }
 }
 
-impl Disk for Staging {
+impl Disk for StagingDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
-        self.0.open(&format!("{PREFIX}{name}"), create)
+        self.0.open(&format!("{STAGING_PREFIX}{name}"), create)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
         let names = self.0.all_names().into_iter();
-        Ok(names.filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
+        Ok(names.filter_map(|name| Some(name.strip_prefix(STAGING_PREFIX)?.to_owned())).collect())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.0.remove(&format!("{PREFIX}{name}"))
+        self.0.remove(&format!("{STAGING_PREFIX}{name}"))
     }
 }
 
 /// The pages of the snapshot, without the hash.
-struct Pages(Arc<dyn File>);
+struct SnapshotPages(Arc<dyn File>);
 
-impl ReadAt for Pages {
+impl ReadAt for SnapshotPages {
     fn read_exact_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.0.read_exact_at(offset, buffer)
     }
@@ -166,79 +167,87 @@ impl ReadAt for Pages {
     }
 }
 
-fn refused(error: impl ToString) -> Error {
+fn reject(error: impl ToString) -> Error {
     Error::Other(Code::InvalidArgument, format!("nothing was restored: {}", error.to_string()))
 }
 
-/// The current restoration.
-pub(crate) struct Present {
+/// The restore in progress.
+pub(crate) struct ActiveRestore {
     number: u64,
-    /// Whether this member received the request.
-    leads: bool,
-    /// The time of its last step.
-    heard: Duration,
+    /// Whether this member received the request, and so coordinates the restore.
+    is_coordinator: bool,
+    /// The time of the restore's last step.
+    last_step_at: Duration,
 }
 
-/// Starts or continues the restoration `number`. Fails if another one is running that may already
-/// be ready in all members.
-fn take_turn(context: &Context, number: u64, leads: bool) -> Result<(), String> {
-    let (mut present, now) = (context.restoration(), context.now());
-    let is_another = |present: &&Present| present.number != number;
-    let staging = Staging(context.disk.clone());
-    let is_busy = present.as_ref().filter(is_another).is_some_and(|other| {
-        now < other.heard + GIVEN_UP_AFTER && (other.leads || staging.ready().is_some())
+/// Starts or continues the restore with the ID `number`. Fails if another restore is running that
+/// may already be ready in all members.
+fn claim_restore(context: &Context, number: u64, is_coordinator: bool) -> Result<(), String> {
+    let (mut active, now) = (context.active_restore(), context.now());
+    let is_another = |active: &&ActiveRestore| active.number != number;
+    let staging = StagingDisk(context.disk.clone());
+    let is_busy = active.as_ref().filter(is_another).is_some_and(|other| {
+        now < other.last_step_at + ABANDON_TIMEOUT
+            && (other.is_coordinator || staging.ready_cluster_id().is_some())
     });
-    // A complete state is adopted only after this step.
-    if is_busy || staging.open(COMPLETE, false).is_ok() {
+    // A complete state is not adopted until after this step, so it also blocks a new restore.
+    if is_busy || staging.open(COMPLETE_FILE, false).is_ok() {
         return Err("another snapshot is being restored: try again in two minutes".to_owned());
     }
-    *present = Some(Present { number, leads, heard: now });
+    *active = Some(ActiveRestore { number, is_coordinator, last_step_at: now });
     Ok(())
 }
 
-/// The restoration that this member runs. It ends on drop, even if the client disconnects.
-struct Lead<'a> {
+/// A guard for the restore that this member coordinates. Dropping it ends the restore, even if the
+/// client disconnects.
+struct RestoreGuard<'a> {
     context: &'a Context,
     number: u64,
-    /// Whether the other members may have files that they should delete if it ends now.
+    /// Whether the other members may have staged files that they should delete if the restore ends
+    /// now.
     is_preparing: bool,
 }
 
-impl Drop for Lead<'_> {
+impl Drop for RestoreGuard<'_> {
     fn drop(&mut self) {
-        // A member that misses this keeps a converted state until the next restoration.
-        for other in self.context.others().filter(|_| self.is_preparing) {
+        // A member that misses this message keeps its converted state until the next restore.
+        for other in self.context.peer_numbers().filter(|_| self.is_preparing) {
             self.context.peers.notify(other, Content::Forget(self.number));
         }
-        self.context.restoration().take_if(|present| present.number == self.number);
+        self.context.active_restore().take_if(|active| active.number == self.number);
     }
 }
 
-impl<'a> Lead<'a> {
-    fn take(context: &'a Context, number: u64) -> Result<Lead<'a>, Error> {
-        take_turn(context, number, true).map_err(|busy| Error::Other(Code::Unavailable, busy))?;
-        Ok(Lead { context, number, is_preparing: false })
+impl<'a> RestoreGuard<'a> {
+    fn acquire(context: &'a Context, number: u64) -> Result<RestoreGuard<'a>, Error> {
+        claim_restore(context, number, true)
+            .map_err(|busy| Error::Other(Code::Unavailable, busy))?;
+        Ok(RestoreGuard { context, number, is_preparing: false })
     }
 
     /// Restores the staged snapshot in all members. This member must then be restarted.
     async fn restore(mut self, least_bump: u64) -> Result<(), Error> {
         let (context, number) = (self.context, self.number);
-        let staging = Staging(context.disk.clone());
+        let staging = StagingDisk(context.disk.clone());
         self.is_preparing = true;
-        make(context, &staging, number, least_bump).await?;
-        // From here on the restoration cannot be cancelled.
+        prepare_all(context, &staging, number, least_bump).await?;
+        // From here on the restore cannot be cancelled.
         self.is_preparing = false;
-        for other in context.others() {
+        for other in context.peer_numbers() {
             // A member that misses this message follows the others later.
-            let _ = ask(context, other, Content::Adopt(number), PIECE_LIMIT).await;
+            let _ = send_step(context, other, Content::Adopt(number), CHUNK_TIMEOUT).await;
         }
-        staging.complete().map_err(refused)
+        staging.mark_complete().map_err(reject)
     }
 }
 
 /// Handles an authorised request to `/restore`, or to a path below it.
-pub(crate) async fn serve(request: &Request<'_>, body: Body, reply: &Reply) -> Result<(), Error> {
-    let Request { context, node, head, .. } = *request;
+pub(crate) async fn serve(
+    request: &AdmittedRequest<'_>,
+    body: Body,
+    reply: &Responder,
+) -> Result<(), Error> {
+    let AdmittedRequest { context, node, head, .. } = *request;
     let query = Query(&head.query);
     let mut response = content(JSON, "{}");
     match head.path.as_str() {
@@ -246,7 +255,7 @@ pub(crate) async fn serve(request: &Request<'_>, body: Body, reply: &Reply) -> R
             let length = head.length.as_deref().and_then(|text| text.parse().ok());
             check_limit(length.unwrap_or(0))?;
             restore_body(context, body, least_bump(&query)?).await?;
-            context.replace_after(Last::Answer(reply.call));
+            context.restart_after(FinalOutput::Response(reply.call));
         }
         "/restore/begin" => {
             let id = upload::begin(context, &query)?.to_string();
@@ -254,26 +263,26 @@ pub(crate) async fn serve(request: &Request<'_>, body: Body, reply: &Reply) -> R
         }
         "/restore/part" => upload::add_part(context, &query, body).await?,
         "/restore/finish" => match upload::finish(context, node, &query).await? {
-            Finished::Now => context.replace_after(Last::Answer(reply.call)),
-            Finished::Earlier => {}
+            FinishOutcome::Restored => context.restart_after(FinalOutput::Response(reply.call)),
+            FinishOutcome::AlreadyRestored => {}
         },
         _ => response = not_found(),
     }
-    reply.whole(response);
+    reply.send_whole(response);
     Ok(())
 }
 
 fn least_bump(query: &Query<'_>) -> Result<u64, Error> {
-    let invalid = |_| refused(format!("bump-revision must be a number from 0 to {}", u32::MAX));
-    let asked = query.all("bump-revision").next().map(|text| text.parse::<u32>());
-    Ok(asked.transpose().map_err(invalid)?.unwrap_or(0).into())
+    let invalid = |_| reject(format!("bump-revision must be a number from 0 to {}", u32::MAX));
+    let requested = query.all("bump-revision").next().map(|text| text.parse::<u32>());
+    Ok(requested.transpose().map_err(invalid)?.unwrap_or(0).into())
 }
 
 fn check_limit(length: u64) -> Result<(), Error> {
     if length <= SNAPSHOT_BYTES_MAX {
         return Ok(());
     }
-    Err(refused(format!(
+    Err(reject(format!(
         "a snapshot may have at most {} MiB: delete keys or compact before saving it",
         SNAPSHOT_BYTES_MAX >> 20
     )))
@@ -284,42 +293,45 @@ fn check_length(length: u64) -> Result<(), Error> {
     check_limit(length)?;
     match length % SECTOR_BYTES == HASH_BYTES as u64 {
         true => Ok(()),
-        false => Err(refused("the snapshot has no hash at its end")),
+        false => Err(reject("the snapshot has no hash at its end")),
     }
 }
 
-async fn next_piece(body: &mut Body) -> Result<Option<Bytes>, Error> {
-    within(Some(STALL_LIMIT), async { Ok(body.next_upload().await) }).await
+async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, Error> {
+    with_timeout(Some(STALL_TIMEOUT), async { Ok(body.next_upload().await) }).await
 }
 
 /// Restores a snapshot that is the body of one request.
 async fn restore_body(context: &Context, mut body: Body, least_bump: u64) -> Result<(), Error> {
-    let (lead, staging) = (Lead::take(context, random())?, Staging(context.disk.clone()));
-    // Files of an upload or of an interrupted restoration may exist.
-    staging.clear().map_err(refused)?;
+    let (guard, staging) =
+        (RestoreGuard::acquire(context, random())?, StagingDisk(context.disk.clone()));
+    // Files of an upload or of an interrupted restore may be left over.
+    staging.clear().map_err(reject)?;
     let mut length = 0;
-    while let Some(data) = next_piece(&mut body).await? {
-        take_turn(context, lead.number, true).map_err(refused)?;
+    while let Some(data) = next_chunk(&mut body).await? {
+        claim_restore(context, guard.number, true).map_err(reject)?;
         check_limit(length + data.len() as u64)?;
-        staging.add(length, &data).map_err(refused)?;
+        staging.append_chunk(length, &data).map_err(reject)?;
         length += data.len() as u64;
     }
-    lead.restore(least_bump).await
+    guard.restore(least_bump).await
 }
 
 /// When the stored upload expires, in Unix milliseconds.
 pub(crate) fn upload_expiry(context: &Context) -> Option<u64> {
-    Upload::stored(&Staging(context.disk.clone())).map(|upload| upload.expires_at)
+    Upload::stored(&StagingDisk(context.disk.clone())).map(|upload| upload.expires_at)
 }
 
-/// Deletes the files of an expired upload, or of a restoration that has failed or was abandoned. A
+/// Deletes the files of an expired upload, or of a restore that has failed or was abandoned. A
 /// state that is ready stays, because the other members may have adopted it.
 pub(crate) fn remove_abandoned(context: &Context) {
-    let (staging, now) = (Staging(context.disk.clone()), context.now());
-    let is_running = |present: &Present| present.leads || now < present.heard + GIVEN_UP_AFTER;
-    let is_needed = context.restoration().as_ref().is_some_and(is_running)
+    let (staging, now) = (StagingDisk(context.disk.clone()), context.now());
+    let is_running = |active: &ActiveRestore| {
+        active.is_coordinator || now < active.last_step_at + ABANDON_TIMEOUT
+    };
+    let is_needed = context.active_restore().as_ref().is_some_and(is_running)
         || upload_expiry(context).is_some_and(|at| context.unix_millis(now) < at)
-        || staging.ready().is_some();
+        || staging.ready_cluster_id().is_some();
     if !is_needed {
         // Removing a listed file cannot fail.
         let _ = staging.clear();
@@ -327,31 +339,32 @@ pub(crate) fn remove_abandoned(context: &Context) {
 }
 
 /// Prepares the new state in all members.
-async fn make(
+async fn prepare_all(
     context: &Context,
-    staging: &Staging,
+    staging: &StagingDisk,
     number: u64,
     least_bump: u64,
 ) -> Result<(), Error> {
-    check(staging)?;
+    verify_hash(staging)?;
     let restored = check_memory(context, staging)?;
-    pass_on(context, staging, number).await?;
-    // The store has accepted writes until now.
+    send_to_peers(context, staging, number).await?;
+    // Read the revision only now, because the store has kept accepting writes.
     let amount = needed_bump(context.node().await?.progress().revision, restored).max(least_bump);
-    for other in context.others() {
-        take_turn(context, number, true).map_err(refused)?;
+    for other in context.peer_numbers() {
+        claim_restore(context, number, true).map_err(reject)?;
         let prepare = match amount {
             0 => Content::Prepare(number),
-            _ => Content::PrepareBumped(Bump { restoration: number, amount }),
+            _ => Content::PrepareBumped(RevisionBump { restoration: number, amount }),
         };
-        ask(context, other, prepare, PREPARE_LIMIT).await?;
+        send_step(context, other, prepare, PREPARE_TIMEOUT).await?;
     }
-    take_turn(context, number, true).map_err(refused)?;
+    claim_restore(context, number, true).map_err(reject)?;
     import(context, staging, number, amount)
 }
 
 /// By how much the revision `restored` must grow to exceed every revision of a store that is at
-/// `current`. A store that was never written has issued no token, and keeps the snapshot's history.
+/// `current`. A store that was never written has issued no fencing token, and keeps the snapshot's
+/// history.
 fn needed_bump(current: i64, restored: i64) -> u64 {
     match current {
         ..=1 => 0,
@@ -360,67 +373,77 @@ fn needed_bump(current: i64, restored: i64) -> u64 {
 }
 
 /// Sends the snapshot to the other members.
-async fn pass_on(context: &Context, staging: &Staging, number: u64) -> Result<(), Error> {
-    let file = staging.open(SNAPSHOT, false).map_err(refused)?;
-    let (mut offset, length) = (0, file.len().map_err(refused)?);
+async fn send_to_peers(context: &Context, staging: &StagingDisk, number: u64) -> Result<(), Error> {
+    let file = staging.open(SNAPSHOT_FILE, false).map_err(reject)?;
+    let (mut offset, length) = (0, file.len().map_err(reject)?);
     while offset < length && context.settings.members > 1 {
-        take_turn(context, number, true).map_err(refused)?;
-        let mut data = vec![0; PIECE_BYTES.min(length - offset) as usize];
-        file.read_exact_at(offset, &mut data).map_err(refused)?;
-        let piece = Piece { restoration: number, offset, data: data.into() };
-        let send = |other| ask(context, other, Content::Piece(piece.clone()), PIECE_LIMIT);
-        try_join_all(context.others().map(send)).await?;
-        offset += piece.data.len() as u64;
+        claim_restore(context, number, true).map_err(reject)?;
+        let mut data = vec![0; CHUNK_BYTES.min(length - offset) as usize];
+        file.read_exact_at(offset, &mut data).map_err(reject)?;
+        let chunk = SnapshotChunk { restoration: number, offset, data: data.into() };
+        let send = |other| send_step(context, other, Content::Piece(chunk.clone()), CHUNK_TIMEOUT);
+        try_join_all(context.peer_numbers().map(send)).await?;
+        offset += chunk.data.len() as u64;
     }
     Ok(())
 }
 
-/// Sends one step to member `other`.
-async fn ask(context: &Context, other: u32, part: Content, limit: Duration) -> Result<(), Error> {
-    let answer = context.peers.send(other, part, limit).await;
-    let failure = match answer {
+/// Sends one step of the restore to member `other`, and waits for its result.
+async fn send_step(
+    context: &Context,
+    other: u32,
+    part: Content,
+    limit: Duration,
+) -> Result<(), Error> {
+    let response = context.peers.send(other, part, limit).await;
+    let failure = match response {
         Ok(text) if text.is_empty() => return Ok(()),
         Ok(text) => String::from_utf8_lossy(&text).into_owned(),
         Err(error) => error.to_string(),
     };
-    Err(refused(format!("member-{other}: {failure}")))
+    Err(reject(format!("member-{other}: {failure}")))
 }
 
-/// Handles one step of a restoration that another member runs. Returns a message if it fails.
-pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Result<(), String> {
-    let staging = Staging(context.disk.clone());
+/// Handles one step of a restore that another member coordinates. Returns an error message if it
+/// fails.
+pub(crate) fn handle_step(context: &Context, message: u64, part: Content) -> Result<(), String> {
+    let staging = StagingDisk(context.disk.clone());
     let failed = |error: io::Error| error.to_string();
-    let told = |error: Error| error.message().to_owned();
-    let is_present =
-        |number| context.restoration().as_ref().is_some_and(|present| present.number == number);
+    let to_message = |error: Error| error.message().to_owned();
+    let is_active =
+        |number| context.active_restore().as_ref().is_some_and(|active| active.number == number);
     let replaced = || "another snapshot came between".to_owned();
     let prepare = |number, bump| {
         // The staged snapshot may be that of an upload to this member.
-        if !is_present(number) {
+        if !is_active(number) {
             return Err(replaced());
         }
-        take_turn(context, number, false)?;
-        check(&staging).and_then(|()| import(context, &staging, number, bump)).map_err(told)
+        claim_restore(context, number, false)?;
+        verify_hash(&staging)
+            .and_then(|()| import(context, &staging, number, bump))
+            .map_err(to_message)
     };
     match part {
         Content::Request(_) | Content::Crowded(()) | Content::ClusterToken(()) => {}
-        Content::Piece(Piece { restoration, offset, data }) => {
-            if offset > 0 && !is_present(restoration) {
+        Content::Piece(SnapshotChunk { restoration, offset, data }) => {
+            if offset > 0 && !is_active(restoration) {
                 return Err(replaced());
             }
-            take_turn(context, restoration, false)?;
+            claim_restore(context, restoration, false)?;
             if offset == 0 {
                 staging.clear().map_err(failed)?;
             }
-            staging.add(offset, &data)?;
+            staging.append_chunk(offset, &data)?;
         }
         Content::Prepare(number) => prepare(number, 0)?,
-        Content::PrepareBumped(Bump { restoration, amount }) => prepare(restoration, amount)?,
-        Content::Adopt(number) => {
-            let cluster = cluster(&config(context, number)).map_err(told)?;
-            follow(context, message, cluster_id(cluster.members()));
+        Content::PrepareBumped(RevisionBump { restoration, amount }) => {
+            prepare(restoration, amount)?
         }
-        Content::Forget(number) if is_present(number) => staging.clear().map_err(failed)?,
+        Content::Adopt(number) => {
+            let cluster = cluster(&config(context, number)).map_err(to_message)?;
+            adopt_if_ready(context, message, cluster_id(cluster.members()));
+        }
+        Content::Forget(number) if is_active(number) => staging.clear().map_err(failed)?,
         Content::Forget(_) => {}
     }
     Ok(())
@@ -428,54 +451,56 @@ pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Resul
 
 /// Restarts with the new state after the response to `message`, if that state is ready and belongs
 /// to the cluster `id`.
-pub(crate) fn follow(context: &Context, message: u64, id: u64) {
-    // The member that runs the restoration restarts after it has responded to its client.
-    let leads = context.restoration().as_ref().is_some_and(|present| present.leads);
-    let staging = Staging(context.disk.clone());
+pub(crate) fn adopt_if_ready(context: &Context, message: u64, id: u64) {
+    // The coordinator restarts only after it has responded to its client.
+    let is_coordinator =
+        context.active_restore().as_ref().is_some_and(|active| active.is_coordinator);
+    let staging = StagingDisk(context.disk.clone());
     // Creating an empty file in the database cannot fail.
-    if !leads && staging.ready() == Some(id) && staging.complete().is_ok() {
-        context.replace_after(Last::PeerAnswer(message));
+    if !is_coordinator && staging.ready_cluster_id() == Some(id) && staging.mark_complete().is_ok()
+    {
+        context.restart_after(FinalOutput::PeerResponse(message));
     }
 }
 
 /// Checks the hash of the snapshot.
-fn check(staging: &Staging) -> Result<(), Error> {
-    let file = staging.open(SNAPSHOT, true).map_err(refused)?;
-    let length = file.len().map_err(refused)?;
+fn verify_hash(staging: &StagingDisk) -> Result<(), Error> {
+    let file = staging.open(SNAPSHOT_FILE, true).map_err(reject)?;
+    let length = file.len().map_err(reject)?;
     let pages = length.saturating_sub(HASH_BYTES as u64);
     check_length(length)?;
     let (mut hash, mut buffer, mut done) = (Sha256::new(), vec![0; 64 * 1024], 0);
     while done < pages {
         let part = buffer.len().min((pages - done) as usize);
-        file.read_exact_at(done, &mut buffer[..part]).map_err(refused)?;
+        file.read_exact_at(done, &mut buffer[..part]).map_err(reject)?;
         hash.update(&buffer[..part]);
         done += part as u64;
     }
     let mut expected = [0; HASH_BYTES];
-    file.read_exact_at(pages, &mut expected).map_err(refused)?;
+    file.read_exact_at(pages, &mut expected).map_err(reject)?;
     match hash.finalize()[..] == expected {
         true => Ok(()),
-        false => Err(refused("the snapshot has another hash than the one at its end")),
+        false => Err(reject("the snapshot has another hash than the one at its end")),
     }
 }
 
 /// Rejects a snapshot with so many keys that a member could not open it. Returns its revision.
-fn check_memory(context: &Context, staging: &Staging) -> Result<i64, Error> {
-    let file = staging.open(SNAPSHOT, false).map_err(refused)?;
-    let database = Database::open(Pages(file)).map_err(refused)?;
+fn check_memory(context: &Context, staging: &StagingDisk) -> Result<i64, Error> {
+    let file = staging.open(SNAPSHOT_FILE, false).map_err(reject)?;
+    let database = Database::open(SnapshotPages(file)).map_err(reject)?;
     let mut estimate = IndexEstimate::default();
     let mut revision = 1;
-    for_each(&database, |bucket, key, value| {
+    for_each_entry(&database, |bucket, key, value| {
         if bucket == Bucket::Key.name() {
             revision = revision.max(Revision::from_stored_key(&key).map_or(0, |it| it.main));
         }
         estimate.add(bucket, value);
         Ok(())
     })?;
-    context.memory.check_snapshot(&estimate).map_err(refused)?;
-    let claim = context.memory.claim_for(context.memory.for_snapshot(&estimate));
+    context.memory.check_snapshot(&estimate).map_err(reject)?;
+    let claim = context.memory.claim_for(context.memory.snapshot_data_bytes(&estimate));
     if claim > context.memory.isolate.allowance() {
-        return Err(crowded());
+        return Err(isolate_full_error());
     }
     Ok(revision)
 }
@@ -486,49 +511,52 @@ fn config(context: &Context, number: u64) -> NodeConfig {
     NodeConfig { initial_cluster_token, ..member::config(&context.settings) }
 }
 
-/// The new cluster.
+/// Describes the new cluster that the restore bootstraps.
 fn cluster(config: &NodeConfig) -> Result<NewCluster, Error> {
     let (members, urls) = (&config.initial_cluster, &config.advertise_peer_urls);
     let token = &config.initial_cluster_token;
-    NewCluster::new(members, token, &config.name, urls).map_err(refused)
+    NewCluster::new(members, token, &config.name, urls).map_err(reject)
 }
 
-/// Converts the snapshot to the new state, and marks that as ready.
-fn import(context: &Context, staging: &Staging, number: u64, bump: u64) -> Result<(), Error> {
+/// Converts the snapshot to the new state, and marks it as ready.
+fn import(context: &Context, staging: &StagingDisk, number: u64, bump: u64) -> Result<(), Error> {
     let config = &config(context, number);
-    let file = staging.open(SNAPSHOT, false).map_err(refused)?;
-    let database = Database::open(Pages(file)).map_err(refused)?;
+    let file = staging.open(SNAPSHOT_FILE, false).map_err(reject)?;
+    let database = Database::open(SnapshotPages(file)).map_err(reject)?;
     let mut cluster = cluster(config)?;
     cluster.bump_revision = (bump > 0).then_some(bump);
-    let disk = Arc::new(Staging(staging.0.clone()));
-    let mut import = Import::with_options(disk, config.backend_options()).map_err(refused)?;
+    let disk = Arc::new(StagingDisk(staging.0.clone()));
+    let mut import = Import::with_options(disk, config.backend_options()).map_err(reject)?;
     let mut estimate = IndexEstimate::default();
-    for_each(&database, |bucket, key, value| {
+    for_each_entry(&database, |bucket, key, value| {
         estimate.add(bucket, value.clone());
-        import.entry(bucket, key, value).map_err(refused)
+        import.add_entry(bucket, key, value).map_err(reject)
     })?;
-    import.finish(&cluster).map_err(refused)?;
-    notes::store_restored_memory(context.disk.rows(), context.memory.for_snapshot(&estimate));
-    staging.remove(SNAPSHOT).map_err(refused)?;
-    let ready = format!("{READY}{:x}", cluster_id(cluster.members()));
-    staging.open(&ready, true).map_err(refused)?;
+    import.finish(&cluster).map_err(reject)?;
+    metadata::store_restored_memory(
+        context.disk.rows(),
+        context.memory.snapshot_data_bytes(&estimate),
+    );
+    staging.remove(SNAPSHOT_FILE).map_err(reject)?;
+    let ready = format!("{READY_PREFIX}{:x}", cluster_id(cluster.members()));
+    staging.open(&ready, true).map_err(reject)?;
     Ok(())
 }
 
 /// Visits all entries of all buckets. Buckets must not share pages.
-fn for_each(
-    database: &Database<Pages>,
+fn for_each_entry(
+    database: &Database<SnapshotPages>,
     mut visit: impl FnMut(&str, Bytes, Bytes) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let damaged = |error: ReadError| refused(error);
-    let mut seen = database.seen();
+    let corrupt = |error: ReadError| reject(error);
+    let mut seen = database.visited();
     for bucket in database.buckets() {
         let name = String::from_utf8_lossy(bucket.name());
-        let mut entries = database.entries_unseen(bucket, seen).map_err(damaged)?;
-        while let Some(entry) = entries.next().map_err(damaged)? {
+        let mut entries = database.entries_unvisited(bucket, seen).map_err(corrupt)?;
+        while let Some(entry) = entries.next().map_err(corrupt)? {
             visit(&name, entry.key, entry.value)?;
         }
-        seen = entries.into_seen();
+        seen = entries.into_visited();
     }
     Ok(())
 }

@@ -10,20 +10,20 @@ use prost::Message;
 
 use crate::member::EdgeNode;
 
-/// Carries out the RPC with the path `rpc`. The request and the reply are encoded.
+/// Executes the RPC with the path `rpc`. The request and the reply are encoded.
 pub(crate) async fn unary(
     node: &Arc<EdgeNode>,
-    by: &Caller,
+    caller: &Caller,
     rpc: &str,
     request: Bytes,
 ) -> Result<Vec<u8>, Error> {
     let name = rpc.rsplit('/').next().unwrap_or(rpc);
     check_membership(name)?;
-    coracle_step_node::call(node, by, name, request).await
+    coracle_step_node::call(node, caller, name, request).await
 }
 
-/// Rejects changes of the membership. The host starts one object for each number up to
-/// `CORACLE_MEMBERS`: it would not start an added member, nor stop a removed one.
+/// Rejects membership changes. The host starts one object for each number up to `CORACLE_MEMBERS`:
+/// it would not start an added member, nor stop a removed one.
 fn check_membership(name: &str) -> Result<(), Error> {
     match rpcs::find(name).is_some_and(|rpc| rpc.properties.effect == Effect::Membership) {
         true => {

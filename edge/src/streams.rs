@@ -14,7 +14,7 @@ use coracle_core::node::{KeepAliveStep, NodeWatch, SavedWatch};
 use coracle_core::platform::step::StepRuntime;
 use coracle_core::sync::Mutex;
 use coracle_gateway::pages::{JSON, content};
-use coracle_gateway::{ErrorForm, error_line, http_status};
+use coracle_gateway::{ErrorFormat, error_line, http_status};
 use futures_util::future::{Either, pending, select};
 use http::StatusCode;
 use openraft_rt::AsyncRuntime;
@@ -22,60 +22,62 @@ use prost::Message;
 
 use crate::body::Body;
 use crate::budget::SMALL_BYTES;
-use crate::calls::Call;
-use crate::http::{Request, within};
-use crate::outbox::Reply;
-use crate::ranges::encoded;
+use crate::call_metrics::Call;
+use crate::http::{AdmittedRequest, with_timeout};
+use crate::outbox::Responder;
+use crate::ranges::into_encoded;
 use crate::rpc::decode;
 
-/// The runtime notices that the client of a plain request has left only when it sends data, so a
-/// stream is never silent for longer than this.
-const HEARTBEAT: Duration = Duration::from_secs(10);
+/// The runtime notices that the client of a plain request has disconnected only when it sends data
+/// to it, so a stream is never silent for longer than this.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the member knows about a stream on a socket, so that it can sleep meanwhile.
+/// The state of a WebSocket stream that the member needs in order to hibernate.
 #[derive(Default)]
-pub(crate) struct Stream {
-    /// Whether it only waits for the client or for a write.
+pub(crate) struct StreamState {
+    /// Whether the stream is only waiting for the client or for a write.
     pub(crate) is_idle: bool,
     pub(crate) watch: Option<NodeWatch>,
 }
 
-pub(crate) type SharedStream = Arc<Mutex<Stream>>;
+pub(crate) type SharedStream = Arc<Mutex<StreamState>>;
 
-/// The lines of a response. The response begins with the first line, so that an earlier error can
-/// still set its status.
-struct Lines<'a> {
+/// Writes the lines of a streaming response. The response starts with the first line, so that an
+/// earlier error can still set its status.
+struct LineWriter<'a> {
     call: &'a Call<'a>,
-    reply: &'a mut Reply,
+    reply: &'a mut Responder,
     is_within_line: bool,
 }
 
-impl Lines<'_> {
+impl LineWriter<'_> {
     async fn send(&mut self, message: impl Message) -> Result<(), Error> {
-        self.send_piece(encoded(message), true).await
+        self.send_chunk(into_encoded(message), true).await
     }
 
-    async fn send_piece(&mut self, piece: Vec<u8>, is_last: bool) -> Result<(), Error> {
+    async fn send_chunk(&mut self, chunk: Vec<u8>, is_last: bool) -> Result<(), Error> {
         self.is_within_line = true;
-        self.reply.pieces(self.call.write(piece, is_last)?).await?;
+        self.reply.send_chunked(self.call.write(chunk, is_last)?).await?;
         self.is_within_line = !is_last;
         Ok(())
     }
 
     /// Sends a space, which JSON permits before the next line.
     async fn send_space(&mut self) -> Result<(), Error> {
-        self.reply.pieces(" ".to_owned()).await
+        self.reply.send_chunked(" ".to_owned()).await
     }
 
     async fn end(self, result: &Result<(), Error>) {
         let error = result.as_ref().err();
-        let line =
-            error.map(|error| error_line(error.code() as u32, error.message(), ErrorForm::Current));
+        let line = error
+            .map(|error| error_line(error.code() as u32, error.message(), ErrorFormat::Current));
         let line = line.unwrap_or_default();
         let mut response = content(JSON, line.clone());
         let status = http_status(error.map_or(0, |error| error.code() as u32));
         *response.status_mut() = StatusCode::from_u16(status).unwrap_or_default();
-        if !self.reply.has_begun() || self.is_within_line || self.reply.pieces(line).await.is_err()
+        if !self.reply.has_started()
+            || self.is_within_line
+            || self.reply.send_chunked(line).await.is_err()
         {
             return self.reply.fail(response);
         }
@@ -85,18 +87,18 @@ impl Lines<'_> {
 
 /// Handles a streaming RPC and sends the response. Returns its result.
 pub(crate) async fn serve(
-    request: &Request<'_>,
+    request: &AdmittedRequest<'_>,
     timeout: Option<Duration>,
     call: &Call<'_>,
     mut body: Body,
-    reply: &mut Reply,
+    reply: &mut Responder,
 ) -> Result<(), Error> {
-    // A stream with a time limit keeps the member awake.
+    // A stream with a timeout keeps the member awake.
     let stream = match request.head.is_socket && timeout.is_none() {
         true => request.context.register_stream(reply.call),
         false => SharedStream::default(),
     };
-    let mut lines = Lines { call, reply, is_within_line: false };
+    let mut lines = LineWriter { call, reply, is_within_line: false };
     let result = {
         let (body, lines) = (&mut body, &mut lines);
         let work = async {
@@ -114,37 +116,37 @@ pub(crate) async fn serve(
                 false => pending().await,
             }
         };
-        match select(pin!(within(timeout, work)), pin!(lost)).await {
+        match select(pin!(with_timeout(timeout, work)), pin!(lost)).await {
             Either::Left((result, _)) => result,
             Either::Right(_) => Err(Error::NoLeader),
         }
     };
-    *stream.lock() = Stream::default();
+    *stream.lock() = StreamState::default();
     lines.end(&result).await;
     result
 }
 
-/// Waits for [`HEARTBEAT`], or for ever on a socket.
-async fn silence(request: &Request<'_>) {
+/// Waits for [`HEARTBEAT_INTERVAL`], or forever on a WebSocket.
+async fn heartbeat_timer(request: &AdmittedRequest<'_>) {
     match request.head.is_socket {
         true => pending().await,
-        false => StepRuntime::sleep(HEARTBEAT).await,
+        false => StepRuntime::sleep(HEARTBEAT_INTERVAL).await,
     }
 }
 
-enum Next {
+enum WatchInput {
     Request(Option<WatchRequest>),
     Response(WatchResponse),
-    Silence,
+    Heartbeat,
 }
 
 async fn watch(
-    request: &Request<'_>,
+    request: &AdmittedRequest<'_>,
     stream: &SharedStream,
     body: &mut Body,
-    lines: &mut Lines<'_>,
+    lines: &mut LineWriter<'_>,
 ) -> Result<(), Error> {
-    let mut watch = request.node.watch(request.by.clone()).await;
+    let mut watch = request.node.watch(request.caller.clone()).await;
     watch.respond_in_pieces();
     if let Some(saved) = &request.head.saved {
         watch.resume(decode::<SavedWatch>(saved.clone().into())?);
@@ -155,44 +157,50 @@ async fn watch(
     };
     let (mut half_closed, mut is_silent) = (false, false);
     loop {
-        // Reads no requests while too many responses wait.
+        // Backpressure: read no requests while too many responses are queued.
         let mut reads = !half_closed;
         with(&mut |watch| reads &= !watch.is_backlogged());
         let may_idle = reads && body.is_between_requests();
         let next = {
-            let sent = async {
+            let incoming = async {
                 match reads {
                     true => body.next(lines.call).await?.map(decode).transpose(),
                     false => pending().await,
                 }
             };
             let response = poll_fn(|cx| poll_response(request, stream, may_idle, cx));
-            match select(pin!(sent), select(pin!(response), pin!(silence(request)))).await {
-                Either::Left((sent, _)) => Next::Request(sent?),
-                Either::Right((Either::Left((response, _)), _)) => Next::Response(response?),
-                Either::Right((Either::Right(_), _)) => Next::Silence,
+            match select(pin!(incoming), select(pin!(response), pin!(heartbeat_timer(request))))
+                .await
+            {
+                Either::Left((incoming, _)) => WatchInput::Request(incoming?),
+                Either::Right((Either::Left((response, _)), _)) => WatchInput::Response(response?),
+                Either::Right((Either::Right(_), _)) => WatchInput::Heartbeat,
             }
         };
         stream.lock().is_idle = false;
         match next {
             // A watcher keeps its keys in memory.
-            Next::Request(Some(sent))
-                if sent.encoded_len() > SMALL_BYTES
+            WatchInput::Request(Some(incoming))
+                if incoming.encoded_len() > SMALL_BYTES
                     && request.context.memory.is_full(request.node) =>
             {
                 let text = "the store has no memory left for a watcher with such long keys";
                 return Err(Error::Other(Code::ResourceExhausted, text.to_owned()));
             }
-            Next::Request(Some(sent)) => with(&mut |watch| watch.request(sent.clone())),
+            WatchInput::Request(Some(incoming)) => {
+                with(&mut |watch| watch.request(incoming.clone()))
+            }
             // The client sends no more requests, but still receives events.
-            Next::Request(None) => half_closed = true,
-            Next::Response(response) => {
+            WatchInput::Request(None) => half_closed = true,
+            WatchInput::Response(response) => {
                 is_silent = false;
                 send_response(stream, response, lines).await?;
             }
-            // Some clients parse each piece as JSON, so a space is only the second choice.
-            Next::Silence if std::mem::replace(&mut is_silent, true) => lines.send_space().await?,
-            Next::Silence => with(&mut |watch| {
+            // Some clients parse each chunk as JSON, so try a progress notification before a space.
+            WatchInput::Heartbeat if std::mem::replace(&mut is_silent, true) => {
+                lines.send_space().await?
+            }
+            WatchInput::Heartbeat => with(&mut |watch| {
                 let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
                 watch.request(WatchRequest { request_union: Some(progress) });
             }),
@@ -203,49 +211,49 @@ async fn watch(
 async fn send_response(
     stream: &SharedStream,
     response: WatchResponse,
-    lines: &mut Lines<'_>,
+    lines: &mut LineWriter<'_>,
 ) -> Result<(), Error> {
-    let mut piece = encoded(response);
+    let mut chunk = into_encoded(response);
     loop {
         let is_last = stream.lock().watch.as_ref().is_none_or(|watch| watch.unsent_bytes() == 0);
-        if !piece.is_empty() {
-            lines.send_piece(piece, is_last).await?;
+        if !chunk.is_empty() {
+            lines.send_chunk(chunk, is_last).await?;
         }
         match &mut stream.lock().watch {
-            Some(watch) if !is_last => piece = watch.next_piece()?,
+            Some(watch) if !is_last => chunk = watch.next_piece()?,
             _ => return Ok(()),
         }
     }
 }
 
-/// Notes whether a watch has asked to be polled again.
-struct Again {
+/// A waker that records whether a watch has asked to be polled again.
+struct RepollWaker {
     is_due: AtomicBool,
     task: Waker,
 }
 
-impl Wake for Again {
+impl Wake for RepollWaker {
     fn wake(self: Arc<Self>) {
         self.is_due.store(true, Ordering::Relaxed);
         self.task.wake_by_ref();
     }
 }
 
-/// Makes the next response when there is memory for it. It does not pause in between, because many
-/// streams would then each hold a part of one.
+/// Builds the next response once there is memory for it. It does not yield in between, because many
+/// streams would then each hold a partial response.
 fn poll_response(
-    request: &Request<'_>,
+    request: &AdmittedRequest<'_>,
     stream: &SharedStream,
     may_idle: bool,
     cx: &task::Context<'_>,
 ) -> Poll<Result<WatchResponse, Error>> {
-    let Stream { is_idle, watch } = &mut *stream.lock();
+    let StreamState { is_idle, watch } = &mut *stream.lock();
     *is_idle = false;
     task::ready!(request.context.memory.responses.poll_room(cx));
     let watch = watch.as_mut().ok_or(Error::Stopped)?;
-    let again = Arc::new(Again { is_due: AtomicBool::new(true), task: cx.waker().clone() });
-    let waker = Waker::from(again.clone());
-    while again.is_due.swap(false, Ordering::Relaxed) {
+    let repoll = Arc::new(RepollWaker { is_due: AtomicBool::new(true), task: cx.waker().clone() });
+    let waker = Waker::from(repoll.clone());
+    while repoll.is_due.swap(false, Ordering::Relaxed) {
         if let Poll::Ready(response) = watch.poll_next(&mut task::Context::from_waker(&waker)) {
             return Poll::Ready(response.ok_or(Error::Stopped));
         }
@@ -255,36 +263,36 @@ fn poll_response(
 }
 
 async fn keep_alive(
-    request: &Request<'_>,
+    request: &AdmittedRequest<'_>,
     stream: &SharedStream,
     body: &mut Body,
-    lines: &mut Lines<'_>,
+    lines: &mut LineWriter<'_>,
 ) -> Result<(), Error> {
-    let mut renewals = request.node.keep_alive(&request.by);
+    let mut renewals = request.node.keep_alive(&request.caller);
     loop {
         stream.lock().is_idle = renewals.is_idle() && body.is_between_requests();
-        let sent = async { Some(body.next(lines.call).await.transpose()?.and_then(decode)) };
-        let step = renewals.next(sent).await;
+        let incoming = async { Some(body.next(lines.call).await.transpose()?.and_then(decode)) };
+        let step = renewals.next(incoming).await;
         stream.lock().is_idle = false;
         match step? {
-            KeepAliveStep::Read => {}
-            KeepAliveStep::Answer(response) => lines.send(response).await?,
+            KeepAliveStep::RequestRead => {}
+            KeepAliveStep::Respond(response) => lines.send(response).await?,
             KeepAliveStep::End => return Ok(()),
         }
     }
 }
 
 async fn observe(
-    request: &Request<'_>,
+    request: &AdmittedRequest<'_>,
     body: &mut Body,
-    lines: &mut Lines<'_>,
+    lines: &mut LineWriter<'_>,
 ) -> Result<(), Error> {
-    let sent = body.next(lines.call).await?.unwrap_or_default();
-    let mut observer = request.node.observe(request.by.clone(), decode(sent)?);
+    let incoming = body.next(lines.call).await?.unwrap_or_default();
+    let mut observer = request.node.observe(request.caller.clone(), decode(incoming)?);
     loop {
         let mut next = pin!(observer.next());
         let leader = loop {
-            match select(next.as_mut(), pin!(silence(request))).await {
+            match select(next.as_mut(), pin!(heartbeat_timer(request))).await {
                 Either::Left((leader, _)) => break leader?,
                 Either::Right(_) => lines.send_space().await?,
             }
@@ -295,12 +303,12 @@ async fn observe(
 
 /// Sends the state as an etcd database file, at the speed of the client.
 async fn snapshot(
-    request: &Request<'_>,
+    request: &AdmittedRequest<'_>,
     body: &mut Body,
-    lines: &mut Lines<'_>,
+    lines: &mut LineWriter<'_>,
 ) -> Result<(), Error> {
     body.next(lines.call).await?;
-    let mut snapshot = request.node.snapshot(&request.by).await?;
+    let mut snapshot = request.node.snapshot(&request.caller).await?;
     while let Some(blob) = snapshot.next().await {
         lines.send(blob?).await?;
     }

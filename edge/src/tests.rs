@@ -20,10 +20,10 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use crate::budget::SMALL_BYTES;
-use crate::disk::{FileRow, PAGE_BYTES, PageDisk, Rows};
-use crate::member::{Member, Settings};
-use crate::peers::{Content, Letter};
-use crate::{Answer, Gauge, Head, Output};
+use crate::disk::{FileRow, PAGE_BYTES, PageDisk, RowStore};
+use crate::member::{Member, MemberSettings};
+use crate::peers::{Content, PeerEnvelope};
+use crate::{HttpResponse, MemoryGauge, Output, RequestHead};
 
 /// A database in memory. Clones share their content.
 #[derive(Clone, Default)]
@@ -35,11 +35,11 @@ struct Tables {
     files: BTreeMap<String, FileRow>,
     notes: BTreeMap<String, Vec<u8>>,
     pages_read: usize,
-    /// Pages and notes.
+    /// Number of page and metadata rows written.
     written: usize,
 }
 
-impl Rows for MapRows {
+impl RowStore for MapRows {
     fn read_page(&self, id: u64, page: &mut [u8]) {
         self.0.lock().pages_read += 1;
         if let Some(data) = self.0.lock().pages.get(&id) {
@@ -68,30 +68,30 @@ impl Rows for MapRows {
         self.0.lock().files.remove(name);
     }
 
-    fn read_note(&self, name: &str) -> Option<Vec<u8>> {
+    fn read_metadata(&self, name: &str) -> Option<Vec<u8>> {
         self.0.lock().notes.get(name).cloned()
     }
 
-    fn write_note(&self, name: &str, data: &[u8]) {
+    fn write_metadata(&self, name: &str, data: &[u8]) {
         self.0.lock().written += 1;
         self.0.lock().notes.insert(name.to_owned(), data.to_vec());
     }
 
-    fn note_names(&self, prefix: &str) -> Vec<String> {
+    fn metadata_names(&self, prefix: &str) -> Vec<String> {
         let notes = &self.0.lock().notes;
         notes.keys().filter(|name| name.starts_with(prefix)).cloned().collect()
     }
 
-    fn remove_notes(&self, prefix: &str) {
+    fn remove_metadata(&self, prefix: &str) {
         self.0.lock().notes.retain(|name, _| !name.starts_with(prefix));
     }
 }
 
 thread_local! {
-    /// What each member of a test takes for its allocated bytes.
+    /// The allocated bytes that the memory gauge reports to each member of a test.
     static LIVE_BYTES: Cell<usize> = const { Cell::new(0) };
 }
-const GAUGE: Gauge = Gauge { live: || LIVE_BYTES.get(), size: || 0 };
+const GAUGE: MemoryGauge = MemoryGauge { live: || LIVE_BYTES.get(), size: || 0 };
 
 fn content(file: &dyn File) -> Vec<u8> {
     let mut bytes = vec![1; file.len().unwrap() as usize];
@@ -153,27 +153,27 @@ fn a_removed_file_can_be_read_while_it_is_open_and_then_leaves_no_row() {
     assert!(left.pages.is_empty() && left.files.is_empty());
 }
 
-/// A member with its clock and clients.
-struct Store {
+/// A single-member test store, with its clock and clients.
+struct TestStore {
     member: Member,
     now: u64,
     last_call: u32,
-    settings: Settings,
+    settings: MemberSettings,
     rows: MapRows,
 }
 
-impl Store {
-    fn start(secret: &str) -> Store {
-        let settings = Settings {
+impl TestStore {
+    fn start(secret: &str) -> TestStore {
+        let settings = MemberSettings {
             members: 1,
             number: 1,
             url: "http://localhost:8787".to_owned(),
             secret: secret.to_owned(),
-            ..Settings::default()
+            ..MemberSettings::default()
         };
         let rows = MapRows::default();
         let member = Member::new(Box::new(rows.clone()), settings.clone(), 1_000_000, GAUGE);
-        Store { member, now: 1_000_000, last_call: 0, settings, rows }
+        TestStore { member, now: 1_000_000, last_call: 0, settings, rows }
     }
 
     /// Replaces the object by a new one with the same rows, without a shutdown.
@@ -183,17 +183,17 @@ impl Store {
     }
 
     /// Sends a request.
-    fn ask(&mut self, path: &str, token: &str, body: &Value) -> u32 {
+    fn send_request(&mut self, path: &str, token: &str, body: &Value) -> u32 {
         self.last_call += 1;
-        let head = Head {
+        let head = RequestHead {
             method: "POST".to_owned(),
             path: path.to_owned(),
             host: "localhost".to_owned(),
             token: (!token.is_empty()).then(|| token.to_owned()),
-            ..Head::default()
+            ..RequestHead::default()
         };
-        self.member.ask(self.last_call, head);
-        self.member.body(self.last_call, Bytes::from(body.to_string()));
+        self.member.start_request(self.last_call, head);
+        self.member.push_body(self.last_call, Bytes::from(body.to_string()));
         self.last_call
     }
 
@@ -201,7 +201,7 @@ impl Store {
     fn outputs(&mut self) -> Vec<Output> {
         for _ in 0..10_000 {
             let next = self.member.step(self.now);
-            assert_eq!(self.member.stopped(), None);
+            assert_eq!(self.member.stop_reason(), None);
             let outputs = self.member.outputs();
             if !outputs.is_empty() {
                 return outputs;
@@ -213,11 +213,11 @@ impl Store {
 
     /// Sends a request, and returns the status and the JSON of the response.
     fn call(&mut self, path: &str, token: &str, body: Value) -> (u16, Value) {
-        let call = self.ask(path, token, &body);
+        let call = self.send_request(path, token, &body);
         self.member.end_body(call);
         match &self.outputs()[..] {
-            [Output::Answer { call: answered, answer: Answer { status, body, .. } }] => {
-                assert_eq!(*answered, call);
+            [Output::Response { call: responded, response: HttpResponse { status, body, .. } }] => {
+                assert_eq!(*responded, call);
                 (*status, serde_json::from_slice(body).unwrap())
             }
             other => panic!("not one answer: {other:?}"),
@@ -226,15 +226,15 @@ impl Store {
 
     /// Saves a snapshot, as `ctl snapshot save` does.
     fn snapshot(&mut self) -> Vec<u8> {
-        let save = self.ask("/v3/maintenance/snapshot", "", &json!({}));
+        let save = self.send_request("/v3/maintenance/snapshot", "", &json!({}));
         self.member.end_body(save);
         let mut snapshot = Vec::new();
         let mut has_ended = false;
         while !has_ended {
-            self.member.set_room(save, 1 << 20);
+            self.member.set_response_window(save, 1 << 20);
             for output in self.outputs() {
                 match output {
-                    Output::Piece { data, .. } => {
+                    Output::Chunk { data, .. } => {
                         let line: Value = serde_json::from_slice(&data).unwrap();
                         let blob = line["result"]["blob"].as_str().unwrap_or_default();
                         snapshot.extend(STANDARD.decode(blob).unwrap());
@@ -246,17 +246,17 @@ impl Store {
         snapshot
     }
 
-    /// The values of `key`.
+    /// Reads the value of `key`.
     fn get(&mut self, key: &str) -> Value {
-        let (status, answer) = self.call("/v3/kv/range", "", json!({ "key": key }));
-        assert_eq!(status, 200, "{answer}");
-        answer["kvs"][0]["value"].clone()
+        let (status, response) = self.call("/v3/kv/range", "", json!({ "key": key }));
+        assert_eq!(status, 200, "{response}");
+        response["kvs"][0]["value"].clone()
     }
 }
 
 #[test]
-fn answered_writes_survive_the_end_of_the_object() {
-    let mut store = Store::start("");
+fn acknowledged_writes_survive_eviction() {
+    let mut store = TestStore::start("");
     for number in 0..200 {
         let put = json!({ "key": "YQ==", "value": format!("{number:04}") });
         assert_eq!(store.call("/v3/kv/put", "", put).0, 200);
@@ -269,26 +269,26 @@ fn answered_writes_survive_the_end_of_the_object() {
 
 #[test]
 fn requests_of_one_step_share_their_rows() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.call("/v3/kv/put", "", json!({ "key": "YQ==" }));
-    let mut answers = 0;
+    let mut responses = 0;
     for _ in 0..100 {
-        let call = store.ask("/v3/kv/put", "", &json!({ "key": "YQ==" }));
+        let call = store.send_request("/v3/kv/put", "", &json!({ "key": "YQ==" }));
         store.member.end_body(call);
     }
-    while answers < 100 {
-        answers += store.outputs().len();
+    while responses < 100 {
+        responses += store.outputs().len();
     }
     assert_eq!(store.get("YQ=="), Value::Null, "an empty value");
 }
 
 #[test]
 fn without_authentication_a_store_requires_its_secret() {
-    let mut store = Store::start("sesame");
+    let mut store = TestStore::start("sesame");
     let put = || json!({ "key": "YQ==", "value": "YQ==" });
     for token in ["", "Sesame", "Bearer", "sesame "] {
-        let (status, answer) = store.call("/v3/kv/put", token, put());
-        assert_eq!((status, &answer["code"]), (401, &json!(16)), "{token}");
+        let (status, response) = store.call("/v3/kv/put", token, put());
+        assert_eq!((status, &response["code"]), (401, &json!(16)), "{token}");
     }
     assert_eq!(store.call("/v3/kv/put", "sesame", put()).0, 200);
     assert_eq!(store.call("/v3/kv/put", "Bearer sesame", put()).0, 200);
@@ -296,38 +296,38 @@ fn without_authentication_a_store_requires_its_secret() {
     store.settings.secret = "other".to_owned();
     store.restart();
     assert_eq!(store.call("/v3/kv/put", "sesame", put()).0, 401);
-    let (_, answer) = store.call("/v3/kv/range", "other", json!({ "key": "YQ==" }));
-    assert_eq!(answer["kvs"][0]["version"], "2");
+    let (_, response) = store.call("/v3/kv/range", "other", json!({ "key": "YQ==" }));
+    assert_eq!(response["kvs"][0]["version"], "2");
 }
 
 #[test]
 fn without_a_secret_only_this_machine_is_served() {
-    let mut store = Store::start("");
-    let from = |host: &str, origin: Option<&str>| Head {
+    let mut store = TestStore::start("");
+    let from = |host: &str, origin: Option<&str>| RequestHead {
         method: "POST".to_owned(),
         path: "/v3/kv/range".to_owned(),
         host: host.to_owned(),
         origin: origin.map(str::to_owned),
-        ..Head::default()
+        ..RequestHead::default()
     };
     for (call, head, expected) in [
         (1, from("127.0.0.1", None), 200),
         (2, from("coracle.example", None), 401),
         (3, from("localhost", Some("https://example.com")), 401),
     ] {
-        store.member.ask(call, head);
-        store.member.body(call, Bytes::from_static(b"{\"key\":\"YQ==\"}"));
-        let [Output::Answer { answer, .. }] = &store.outputs()[..] else { panic!("no answer") };
-        assert_eq!(answer.status, expected, "{call}");
+        store.member.start_request(call, head);
+        store.member.push_body(call, Bytes::from_static(b"{\"key\":\"YQ==\"}"));
+        let [Output::Response { response, .. }] = &store.outputs()[..] else { panic!("no answer") };
+        assert_eq!(response.status, expected, "{call}");
     }
 }
 
 #[test]
 fn users_replace_the_secret() {
-    let mut store = Store::start("sesame");
+    let mut store = TestStore::start("sesame");
     let mut ok = |path: &str, body| {
-        let (status, answer) = store.call(path, "sesame", body);
-        assert_eq!(status, 200, "{path}: {answer}");
+        let (status, response) = store.call(path, "sesame", body);
+        assert_eq!(status, 200, "{path}: {response}");
     };
     ok("/v3/auth/user/add", json!({ "name": "root", "password": "pw" }));
     ok("/v3/auth/role/add", json!({ "name": "root" }));
@@ -336,29 +336,30 @@ fn users_replace_the_secret() {
     let range = || json!({ "key": "YQ==" });
     assert_eq!(store.call("/v3/kv/range", "sesame", range()).0, 401);
     let log_in = json!({ "name": "root", "password": "pw" });
-    let (status, answer) = store.call("/v3/auth/authenticate", "", log_in);
-    assert_eq!(status, 200, "{answer}");
-    let token = answer["token"].as_str().unwrap().to_owned();
+    let (status, response) = store.call("/v3/auth/authenticate", "", log_in);
+    assert_eq!(status, 200, "{response}");
+    let token = response["token"].as_str().unwrap().to_owned();
     assert_eq!(store.call("/v3/kv/range", &token, range()).0, 200);
 }
 
 #[test]
 fn a_snapshot_replaces_the_data() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.call("/v3/kv/put", "", put("b25l"));
     let snapshot = store.snapshot();
     store.call("/v3/kv/put", "", put("dHdv"));
-    let restore = |store: &mut Store, snapshot: &[u8]| {
+    let restore = |store: &mut TestStore, snapshot: &[u8]| {
         store.last_call += 1;
         let (method, path) = ("POST".to_owned(), "/restore".to_owned());
-        let head = Head { method, path, host: "localhost".to_owned(), ..Head::default() };
-        store.member.ask(store.last_call, head);
-        for piece in snapshot.chunks(10_000) {
-            store.member.body(store.last_call, Bytes::copy_from_slice(piece));
+        let head =
+            RequestHead { method, path, host: "localhost".to_owned(), ..RequestHead::default() };
+        store.member.start_request(store.last_call, head);
+        for chunk in snapshot.chunks(10_000) {
+            store.member.push_body(store.last_call, Bytes::copy_from_slice(chunk));
         }
         store.member.end_body(store.last_call);
         match &store.outputs()[..] {
-            [Output::Answer { answer, .. }] => answer.status,
+            [Output::Response { response, .. }] => response.status,
             other => panic!("not one answer: {other:?}"),
         }
     };
@@ -378,59 +379,77 @@ fn a_snapshot_replaces_the_data() {
     assert_eq!(store.call("/v3/kv/put", "", put("dHdv")).0, 200);
 }
 
-/// Three members. Messages between them arrive immediately.
-struct Group {
+/// A three-member test cluster. Messages between the members arrive immediately.
+struct TestCluster {
     members: Vec<Member>,
     rows: Vec<MapRows>,
     now: u64,
     last_call: u32,
-    /// The index of a member without a connection to the others.
-    cut: Option<usize>,
+    /// The index of the member that is isolated from the others.
+    isolated: Option<usize>,
     /// The index of a member that receives no `Adopt`.
-    misses_end: Option<usize>,
-    /// Calls without a response, with the index of the member.
-    asked: BTreeMap<u32, usize>,
-    answers: BTreeMap<u32, Answer>,
-    /// What has arrived of the responses in pieces.
-    pieces: BTreeMap<u32, Vec<u8>>,
+    misses_adopt: Option<usize>,
+    /// Calls in flight, each with the index of its member.
+    in_flight: BTreeMap<u32, usize>,
+    responses: BTreeMap<u32, HttpResponse>,
+    /// The chunks of each chunked response received so far.
+    chunks: BTreeMap<u32, Vec<u8>>,
 }
 
-impl Group {
-    fn start() -> Group {
+impl TestCluster {
+    fn start() -> TestCluster {
         let rows: Vec<MapRows> = (0..3).map(|_| MapRows::default()).collect();
-        let members = (0..3).map(|place| Group::begin(&rows, place, 1_000_000)).collect();
-        let (last_call, cut, misses_end, asked, answers, pieces) = Default::default();
-        Group { members, rows, now: 1_000_000, last_call, cut, misses_end, asked, answers, pieces }
+        let members =
+            (0..3).map(|index| TestCluster::start_member(&rows, index, 1_000_000)).collect();
+        let (last_call, isolated, misses_adopt, in_flight, responses, chunks) = Default::default();
+        TestCluster {
+            members,
+            rows,
+            now: 1_000_000,
+            last_call,
+            isolated,
+            misses_adopt,
+            in_flight,
+            responses,
+            chunks,
+        }
     }
 
-    fn begin(rows: &[MapRows], place: usize, now: u64) -> Member {
-        let number = place as u32 + 1;
-        let settings = Settings { members: 3, number, ..Settings::default() };
-        let mut member = Member::new(Box::new(rows[place].clone()), settings, now, GAUGE);
+    fn start_member(rows: &[MapRows], index: usize, now: u64) -> Member {
+        let number = index as u32 + 1;
+        let settings = MemberSettings { members: 3, number, ..MemberSettings::default() };
+        let mut member = Member::new(Box::new(rows[index].clone()), settings, now, GAUGE);
         member.start();
         member
     }
 
     /// Replaces the object of a member, without a shutdown.
-    fn lose(&mut self, place: usize) {
-        self.members[place] = Group::begin(&self.rows, place, self.now);
-        for (call, _) in self.asked.extract_if(.., |_, asked| *asked == place) {
-            let answer = Answer { status: 503, headers: BTreeMap::new(), body: "{}".into() };
-            self.answers.insert(call, answer);
+    fn restart_member(&mut self, index: usize) {
+        self.members[index] = TestCluster::start_member(&self.rows, index, self.now);
+        for (call, _) in self.in_flight.extract_if(.., |_, in_flight| *in_flight == index) {
+            let response =
+                HttpResponse { status: 503, headers: BTreeMap::new(), body: "{}".into() };
+            self.responses.insert(call, response);
         }
     }
 
-    fn ask(&mut self, place: usize, path: &str, body: &[u8]) -> u32 {
+    fn send_request(&mut self, index: usize, path: &str, body: &[u8]) -> u32 {
         self.last_call += 1;
         let (method, host) = ("POST".to_owned(), "localhost".to_owned());
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
-        let head = Head { method, host, path: path.into(), query: query.into(), ..Head::default() };
-        let member = &mut self.members[place];
-        member.ask(self.last_call, head);
-        member.body(self.last_call, Bytes::copy_from_slice(body));
+        let head = RequestHead {
+            method,
+            host,
+            path: path.into(),
+            query: query.into(),
+            ..RequestHead::default()
+        };
+        let member = &mut self.members[index];
+        member.start_request(self.last_call, head);
+        member.push_body(self.last_call, Bytes::copy_from_slice(body));
         member.end_body(self.last_call);
-        member.set_room(self.last_call, usize::MAX);
-        self.asked.insert(self.last_call, place);
+        member.set_response_window(self.last_call, usize::MAX);
+        self.in_flight.insert(self.last_call, index);
         self.last_call
     }
 
@@ -441,68 +460,70 @@ impl Group {
         let mut is_quiet = false;
         while !is_quiet {
             (is_quiet, next) = (true, u64::MAX);
-            for place in 0..3 {
-                next = next.min(self.members[place].step(self.now).unwrap_or(u64::MAX));
-                let outputs = self.members[place].outputs();
+            for index in 0..3 {
+                next = next.min(self.members[index].step(self.now).unwrap_or(u64::MAX));
+                let outputs = self.members[index].outputs();
                 is_quiet &= outputs.is_empty();
-                outputs.into_iter().for_each(|output| self.carry_out(place, output));
-                if self.members[place].is_replaced() {
-                    self.lose(place);
+                outputs.into_iter().for_each(|output| self.deliver(index, output));
+                if self.members[index].is_replaced() {
+                    self.restart_member(index);
                 }
-                assert_eq!(self.members[place].stopped(), None);
+                assert_eq!(self.members[index].stop_reason(), None);
             }
         }
         self.now = next.max(self.now + 1);
     }
 
-    fn carry_out(&mut self, from: usize, output: Output) {
+    fn deliver(&mut self, from: usize, output: Output) {
         match output {
             Output::ToPeer { message, to, data } => {
                 let to = to as usize - 1;
-                let misses = self.misses_end == Some(to) && ends_restoration(&data);
-                if misses || self.cut.is_some_and(|cut| cut == from || cut == to) {
-                    return self.members[from].peer_answered(message, None);
+                let misses = self.misses_adopt == Some(to) && is_adopt(&data);
+                if misses
+                    || self.isolated.is_some_and(|isolated| isolated == from || isolated == to)
+                {
+                    return self.members[from].on_peer_response(message, None);
                 }
-                // The number of the message contains the index of the sender.
-                self.members[to].hear_peer(message * 3 + from as u64, data);
+                // Encode the sender's index in the message ID.
+                self.members[to].on_peer_message(message * 3 + from as u64, data);
             }
-            Output::PeerAnswer { message, data } => {
-                let asked = (message % 3) as usize;
-                self.members[asked].peer_answered(message / 3, Some(data));
+            Output::PeerResponse { message, data } => {
+                let in_flight = (message % 3) as usize;
+                self.members[in_flight].on_peer_response(message / 3, Some(data));
             }
-            Output::Answer { call, answer } => {
-                self.asked.remove(&call);
-                self.answers.insert(call, answer);
+            Output::Response { call, response } => {
+                self.in_flight.remove(&call);
+                self.responses.insert(call, response);
             }
-            Output::Piece { call, data } => self.pieces.entry(call).or_default().extend(data),
+            Output::Chunk { call, data } => self.chunks.entry(call).or_default().extend(data),
             Output::End { call } => {
-                let body = self.pieces.remove(&call).unwrap_or_default().into();
-                let answer = Answer { status: 200, headers: BTreeMap::new(), body };
-                self.carry_out(from, Output::Answer { call, answer });
+                let body = self.chunks.remove(&call).unwrap_or_default().into();
+                let response = HttpResponse { status: 200, headers: BTreeMap::new(), body };
+                self.deliver(from, Output::Response { call, response });
             }
             _ => {}
         }
     }
 
-    /// The status and content of the response to a call, and its duration.
-    fn answer(&mut self, call: u32) -> (u16, Value, u64) {
+    /// Waits for the response to a call, and returns its status, body and latency.
+    fn await_response(&mut self, call: u32) -> (u16, Value, u64) {
         let start = self.now;
         while self.now < start + 60_000 {
-            if let Some(answer) = self.answers.remove(&call) {
-                let json = serde_json::from_slice(&answer.body).unwrap();
-                return (answer.status, json, self.now - start);
+            if let Some(response) = self.responses.remove(&call) {
+                let json = serde_json::from_slice(&response.body).unwrap();
+                return (response.status, json, self.now - start);
             }
             self.step();
         }
         panic!("call {call} has no answer");
     }
 
-    /// Repeats a request until it succeeds. Returns the response and the total duration.
-    fn insist(&mut self, place: usize, path: &str, body: &Value) -> (Value, u64) {
+    /// Retries a request until it succeeds. Returns the response and the total duration.
+    fn retry_until_ok(&mut self, index: usize, path: &str, body: &Value) -> (Value, u64) {
         let start = self.now;
         loop {
-            let call = self.ask(place, path, body.to_string().as_bytes());
-            let (status, json, _) = self.answer(call);
+            let call = self.send_request(index, path, body.to_string().as_bytes());
+            let (status, json, _) = self.await_response(call);
             if status == 200 {
                 return (json, self.now - start);
             }
@@ -513,18 +534,18 @@ impl Group {
     /// The index of the leader.
     fn leader(&mut self) -> usize {
         loop {
-            for place in 0..3 {
-                let (status, _) = self.insist(place, "/v3/maintenance/status", &json!({}));
+            for index in 0..3 {
+                let (status, _) = self.retry_until_ok(index, "/v3/maintenance/status", &json!({}));
                 if status["leader"] == status["header"]["member_id"] {
-                    return place;
+                    return index;
                 }
             }
         }
     }
 }
 
-fn ends_restoration(message: &[u8]) -> bool {
-    matches!(Letter::decode(message).unwrap().content, Some(Content::Adopt(_)))
+fn is_adopt(message: &[u8]) -> bool {
+    matches!(PeerEnvelope::decode(message).unwrap().content, Some(Content::Adopt(_)))
 }
 
 fn put(value: &str) -> Value {
@@ -532,144 +553,151 @@ fn put(value: &str) -> Value {
 }
 
 #[test]
-fn a_new_leader_follows_within_seconds() {
-    let mut group = Group::start();
+fn failover_takes_only_seconds() {
+    let mut cluster = TestCluster::start();
     let mut longest = 0;
     for round in 0..20 {
-        let leader = group.leader();
+        let leader = cluster.leader();
         let value = format!("{round:04}");
-        group.insist(leader, "/v3/kv/put", &put(&value));
-        group.cut = Some(leader);
+        cluster.retry_until_ok(leader, "/v3/kv/put", &put(&value));
+        cluster.isolated = Some(leader);
         let (found, took) =
-            group.insist((leader + 1) % 3, "/v3/kv/range", &json!({ "key": "YQ==" }));
+            cluster.retry_until_ok((leader + 1) % 3, "/v3/kv/range", &json!({ "key": "YQ==" }));
         assert_eq!(found["kvs"][0]["value"], value);
         longest = longest.max(took);
-        group.lose(leader);
-        group.cut = None;
+        cluster.restart_member(leader);
+        cluster.isolated = None;
     }
     assert!(longest <= 5_000, "{longest} ms");
 }
 
 #[test]
-fn a_leader_that_is_cut_off_answers_no_stale_read() {
-    let mut group = Group::start();
-    let leader = group.leader();
-    group.insist(leader, "/v3/kv/put", &put("b25l"));
-    group.cut = Some(leader);
-    let before = group.ask(leader, "/v3/kv/range", br#"{"key":"YQ=="}"#);
-    group.insist((leader + 1) % 3, "/v3/kv/put", &put("dHdv"));
-    let after = group.ask(leader, "/v3/kv/range", br#"{"key":"YQ=="}"#);
+fn an_isolated_leader_serves_no_stale_read() {
+    let mut cluster = TestCluster::start();
+    let leader = cluster.leader();
+    cluster.retry_until_ok(leader, "/v3/kv/put", &put("b25l"));
+    cluster.isolated = Some(leader);
+    let before = cluster.send_request(leader, "/v3/kv/range", br#"{"key":"YQ=="}"#);
+    cluster.retry_until_ok((leader + 1) % 3, "/v3/kv/put", &put("dHdv"));
+    let after = cluster.send_request(leader, "/v3/kv/range", br#"{"key":"YQ=="}"#);
     for call in [before, after] {
-        let (status, answer, _) = group.answer(call);
-        assert_eq!(status, 503, "{answer}");
+        let (status, response, _) = cluster.await_response(call);
+        assert_eq!(status, 503, "{response}");
     }
-    group.cut = None;
-    let (found, _) = group.insist(leader, "/v3/kv/range", &json!({ "key": "YQ==" }));
+    cluster.isolated = None;
+    let (found, _) = cluster.retry_until_ok(leader, "/v3/kv/range", &json!({ "key": "YQ==" }));
     assert_eq!(found["kvs"][0]["value"], "dHdv");
 }
 
 #[test]
 fn a_snapshot_is_restored_in_all_members_or_in_none() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.call("/v3/kv/put", "", put("b25l"));
     let snapshot = store.snapshot();
-    let mut group = Group::start();
-    group.insist(0, "/v3/kv/put", &put("dHdv"));
+    let mut cluster = TestCluster::start();
+    cluster.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
     let range = json!({ "key": "YQ==" });
-    // One member is disconnected, so nothing changes.
-    group.cut = Some(2);
-    let refused = group.ask(0, "/restore", &snapshot);
-    let (status, answer, _) = group.answer(refused);
-    assert_eq!(status, 400, "{answer}");
-    group.cut = None;
-    for place in 0..3 {
-        assert_eq!(group.insist(place, "/v3/kv/range", &range).0["kvs"][0]["value"], "dHdv");
+    // One member is isolated, so nothing changes.
+    cluster.isolated = Some(2);
+    let rejected = cluster.send_request(0, "/restore", &snapshot);
+    let (status, response, _) = cluster.await_response(rejected);
+    assert_eq!(status, 400, "{response}");
+    cluster.isolated = None;
+    for index in 0..3 {
+        assert_eq!(
+            cluster.retry_until_ok(index, "/v3/kv/range", &range).0["kvs"][0]["value"],
+            "dHdv"
+        );
     }
-    let restored = group.ask(1, "/restore", &snapshot);
-    assert_eq!(group.answer(restored).0, 200);
-    for place in 0..3 {
-        assert_eq!(group.insist(place, "/v3/kv/range", &range).0["kvs"][0]["value"], "b25l");
+    let restored = cluster.send_request(1, "/restore", &snapshot);
+    assert_eq!(cluster.await_response(restored).0, 200);
+    for index in 0..3 {
+        assert_eq!(
+            cluster.retry_until_ok(index, "/v3/kv/range", &range).0["kvs"][0]["value"],
+            "b25l"
+        );
     }
-    group.insist(2, "/v3/kv/put", &put("dHdv"));
+    cluster.retry_until_ok(2, "/v3/kv/put", &put("dHdv"));
 }
 
 #[test]
-fn a_member_that_missed_the_end_of_a_restoration_follows() {
-    let mut store = Store::start("");
+fn a_member_that_missed_adopt_still_adopts_the_restored_state() {
+    let mut store = TestStore::start("");
     store.call("/v3/kv/put", "", put("b25l"));
     let snapshot = store.snapshot();
-    let mut group = Group::start();
-    group.insist(0, "/v3/kv/put", &put("dHdv"));
-    group.misses_end = Some(2);
-    let restored = group.ask(0, "/restore", &snapshot);
-    assert_eq!(group.answer(restored).0, 200);
-    let (found, _) = group.insist(2, "/v3/kv/range", &json!({ "key": "YQ==" }));
+    let mut cluster = TestCluster::start();
+    cluster.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
+    cluster.misses_adopt = Some(2);
+    let restored = cluster.send_request(0, "/restore", &snapshot);
+    assert_eq!(cluster.await_response(restored).0, 200);
+    let (found, _) = cluster.retry_until_ok(2, "/v3/kv/range", &json!({ "key": "YQ==" }));
     assert_eq!(found["kvs"][0]["value"], "b25l");
 }
 
 #[test]
-fn a_watch_waits_for_its_client() {
-    let mut store = Store::start("");
+fn a_watch_gets_backpressure_from_its_client() {
+    let mut store = TestStore::start("");
     let create = json!({ "create_request": { "key": "YQ==" } });
-    let watch = store.ask("/v3/watch", "", &create);
+    let watch = store.send_request("/v3/watch", "", &create);
     assert_eq!(store.outputs(), [Output::Begin { call: watch }]);
-    assert!(!store.member.may_sleep());
+    assert!(!store.member.may_hibernate());
     // Room for the first response, and for the beginning of the second.
-    store.member.set_room(watch, 200);
+    store.member.set_response_window(watch, 200);
     let created = store.outputs();
-    assert!(matches!(created[..], [Output::Piece { .. }]), "{created:?}");
+    assert!(matches!(created[..], [Output::Chunk { .. }]), "{created:?}");
     let mut events = 0;
     for _ in 0..3 {
-        let call = store.ask("/v3/kv/put", "", &json!({ "key": "YQ==" }));
+        let call = store.send_request("/v3/kv/put", "", &json!({ "key": "YQ==" }));
         store.member.end_body(call);
         let outputs = store.outputs();
-        events += outputs.iter().filter(|output| matches!(output, Output::Piece { .. })).count();
+        events += outputs.iter().filter(|output| matches!(output, Output::Chunk { .. })).count();
     }
     assert_eq!(events, 1, "one was left to take");
-    store.member.set_room(watch, 2);
+    store.member.set_response_window(watch, 2);
     let rest = store.outputs();
-    let Output::Piece { data, .. } = &rest[0] else { panic!("{rest:?}") };
+    let Output::Chunk { data, .. } = &rest[0] else { panic!("{rest:?}") };
     let line: Value = serde_json::from_slice(data).unwrap();
     // The events that were waiting arrive together.
     assert_eq!(line["result"]["events"].as_array().map(Vec::len), Some(1), "{line}");
     store.member.cancel(watch);
     store.member.step(store.now);
-    assert!(store.member.may_sleep());
+    assert!(store.member.may_hibernate());
 }
 
 #[test]
 fn a_disconnected_client_leaves_the_queue_of_a_lock() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     let lock = || json!({ "name": "bA==" });
     let (_, first) = store.call("/v3/lock/lock", "", lock());
-    let second = store.ask("/v3/lock/lock", "", &lock());
+    let second = store.send_request("/v3/lock/lock", "", &lock());
     store.member.end_body(second);
-    let third = store.ask("/v3/lock/lock", "", &lock());
+    let third = store.send_request("/v3/lock/lock", "", &lock());
     store.member.end_body(third);
     store.member.step(store.now);
     store.member.cancel(second);
-    let unlock = store.ask("/v3/lock/unlock", "", &json!({ "key": first["key"] }));
+    let unlock = store.send_request("/v3/lock/unlock", "", &json!({ "key": first["key"] }));
     store.member.end_body(unlock);
-    let answered = |output| match output {
-        Output::Answer { call, answer } => (call, answer.status),
+    let responded = |output| match output {
+        Output::Response { call, response } => (call, response.status),
         other => panic!("{other:?}"),
     };
-    let mut answers: Vec<_> = store.outputs().into_iter().map(answered).collect();
-    answers.sort_unstable();
-    assert_eq!(answers, [(third, 200), (unlock, 200)]);
+    let mut responses: Vec<_> = store.outputs().into_iter().map(responded).collect();
+    responses.sort_unstable();
+    assert_eq!(responses, [(third, 200), (unlock, 200)]);
 }
 
 #[test]
 fn the_size_of_the_unread_body_is_reported() {
-    let mut store = Store::start("");
-    let head = Head { method: "POST".into(), path: "/v3/kv/put".into(), ..Head::default() };
-    let head = Head { host: "localhost".into(), ..head };
-    store.member.ask(1, head);
-    store.member.body(1, Bytes::from_static(b"{\"key\":"));
-    assert_eq!(store.member.body_room(1), Some(SMALL_BYTES - 7));
+    let mut store = TestStore::start("");
+    let head =
+        RequestHead { method: "POST".into(), path: "/v3/kv/put".into(), ..RequestHead::default() };
+    let head = RequestHead { host: "localhost".into(), ..head };
+    store.member.start_request(1, head);
+    store.member.push_body(1, Bytes::from_static(b"{\"key\":"));
+    assert_eq!(store.member.body_window(1), Some(SMALL_BYTES - 7));
     // The member must start first.
     let mut steps = 0;
-    while store.member.body_room(1) < Some(SMALL_BYTES) {
+    while store.member.body_window(1) < Some(SMALL_BYTES) {
         steps += 1;
         assert!(steps < 1_000, "nothing reads the body");
         store.now = store.member.step(store.now).unwrap_or(store.now + 1);

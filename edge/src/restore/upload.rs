@@ -7,8 +7,8 @@
 //! | `/restore/finish?upload=ID` | restores the snapshot |
 //!
 //! One member receives all parts (`js/routing.js`). An upload survives that member's restart, and
-//! ends when it expires, when it is finished, or when another upload or restoration starts. Its ID
-//! becomes the number of the restoration, so a repeated `finish` can recognise the restored state.
+//! ends when it expires, when it is finished, or when another upload or restore starts. Its ID
+//! becomes the ID of the restore, so a retried `finish` can recognise the restored state.
 
 use std::io;
 use std::time::Duration;
@@ -20,14 +20,15 @@ use coracle_gateway::pages::Query;
 use prost::Message;
 
 use super::{
-    Lead, SNAPSHOT, Staging, check_length, cluster, config, least_bump, next_piece, refused,
+    RestoreGuard, SNAPSHOT_FILE, StagingDisk, check_length, cluster, config, least_bump,
+    next_chunk, reject,
 };
 use crate::body::Body;
 use crate::member::{Context, EdgeNode};
 use crate::platform::random;
 
 /// The staged file that contains the [`Upload`].
-pub(super) const RECORD: &str = "upload";
+pub(super) const UPLOAD_RECORD: &str = "upload";
 /// Storage costs money, so an upload is deleted this long after the start of its last part.
 const TTL: Duration = Duration::from_secs(3600);
 
@@ -40,30 +41,30 @@ pub(super) struct Upload {
     size: u64,
     #[prost(uint64, tag = "3")]
     least_bump: u64,
-    /// In Unix milliseconds.
+    /// When the upload expires, in Unix milliseconds.
     #[prost(uint64, tag = "4")]
     pub(super) expires_at: u64,
 }
 
 impl Upload {
-    pub(super) fn stored(staging: &Staging) -> Option<Upload> {
-        let file = staging.open(RECORD, false).ok()?;
+    pub(super) fn stored(staging: &StagingDisk) -> Option<Upload> {
+        let file = staging.open(UPLOAD_RECORD, false).ok()?;
         let mut bytes = vec![0; file.len().ok()? as usize];
         file.read_exact_at(0, &mut bytes).ok()?;
         Upload::decode(&bytes[..]).ok()
     }
 
-    fn find(staging: &Staging, id: u64) -> Result<Upload, Error> {
+    fn find(staging: &StagingDisk, id: u64) -> Result<Upload, Error> {
         let text = "this upload has expired, was replaced by another one, or was interrupted \
                     while it was finishing: upload the snapshot again";
         let upload = Upload::stored(staging).filter(|upload| upload.id == id);
         upload.ok_or_else(|| Error::Other(Code::NotFound, text.to_owned()))
     }
 
-    /// Stores the upload with a new time to live.
-    fn renew(self, context: &Context, staging: &Staging) -> io::Result<()> {
+    /// Stores the upload with a renewed TTL.
+    fn renew(self, context: &Context, staging: &StagingDisk) -> io::Result<()> {
         let expires_at = context.unix_millis(context.now() + TTL);
-        let file = staging.open(RECORD, true)?;
+        let file = staging.open(UPLOAD_RECORD, true)?;
         file.set_len(0)?;
         file.write_at(0, &Upload { expires_at, ..self }.encode_to_vec())
     }
@@ -71,7 +72,7 @@ impl Upload {
 
 fn parameter(query: &Query<'_>, name: &str) -> Result<u64, Error> {
     let number = query.all(name).next().and_then(|text| text.parse().ok());
-    number.ok_or_else(|| refused(format!("the parameter {name} must be a number")))
+    number.ok_or_else(|| reject(format!("the parameter {name} must be a number")))
 }
 
 /// Starts an upload, and returns its ID.
@@ -79,10 +80,10 @@ pub(super) fn begin(context: &Context, query: &Query<'_>) -> Result<u64, Error> 
     let (size, least_bump) = (parameter(query, "size")?, least_bump(query)?);
     check_length(size)?;
     let upload = Upload { id: random(), size, least_bump, expires_at: 0 };
-    // The staged files may belong to a restoration that must not be interrupted.
-    let _lead = Lead::take(context, upload.id)?;
-    let staging = Staging(context.disk.clone());
-    staging.clear().and_then(|()| upload.renew(context, &staging)).map_err(refused)?;
+    // The staged files may belong to a restore that must not be interrupted.
+    let _guard = RestoreGuard::acquire(context, upload.id)?;
+    let staging = StagingDisk(context.disk.clone());
+    staging.clear().and_then(|()| upload.renew(context, &staging)).map_err(reject)?;
     Ok(upload.id)
 }
 
@@ -93,33 +94,33 @@ pub(super) async fn add_part(
     mut body: Body,
 ) -> Result<(), Error> {
     let (id, mut offset) = (parameter(query, "upload")?, parameter(query, "offset")?);
-    let staging = Staging(context.disk.clone());
+    let staging = StagingDisk(context.disk.clone());
     // A member that has just woken would otherwise acknowledge a part that is only in memory.
     context.disk.stop_deferring();
-    Upload::find(&staging, id)?.renew(context, &staging).map_err(refused)?;
-    while let Some(data) = next_piece(&mut body).await? {
+    Upload::find(&staging, id)?.renew(context, &staging).map_err(reject)?;
+    while let Some(data) = next_chunk(&mut body).await? {
         // The upload may have ended during the wait.
         let Upload { size, .. } = Upload::find(&staging, id)?;
-        let file = staging.open(SNAPSHOT, true).map_err(refused)?;
-        let received = file.len().map_err(refused)?;
+        let file = staging.open(SNAPSHOT_FILE, true).map_err(reject)?;
+        let received = file.len().map_err(reject)?;
         if offset > received {
-            return Err(refused(format!("a part is missing: continue at offset {received}")));
+            return Err(reject(format!("a part is missing: continue at offset {received}")));
         }
         if offset + data.len() as u64 > size {
-            return Err(refused(format!("this part ends beyond the upload's size of {size}")));
+            return Err(reject(format!("this part ends beyond the upload's size of {size}")));
         }
-        file.write_at(offset, &data).map_err(refused)?;
+        file.write_at(offset, &data).map_err(reject)?;
         offset += data.len() as u64;
     }
     Ok(())
 }
 
 /// The result of a successful `finish`.
-pub(super) enum Finished {
-    /// The member must be restarted.
-    Now,
-    /// This member already runs on the restored state.
-    Earlier,
+pub(super) enum FinishOutcome {
+    /// This call restored the snapshot, and the member must be restarted.
+    Restored,
+    /// An earlier call restored the snapshot, and this member already runs on the restored state.
+    AlreadyRestored,
 }
 
 /// Restores a complete upload.
@@ -127,24 +128,24 @@ pub(super) async fn finish(
     context: &Context,
     node: &EdgeNode,
     query: &Query<'_>,
-) -> Result<Finished, Error> {
+) -> Result<FinishOutcome, Error> {
     let id = parameter(query, "upload")?;
     if cluster_id(cluster(&config(context, id))?.members()) == node.cluster_id() {
-        return Ok(Finished::Earlier);
+        return Ok(FinishOutcome::AlreadyRestored);
     }
-    if context.restoration().as_ref().is_some_and(|present| present.number == id) {
+    if context.active_restore().as_ref().is_some_and(|active| active.number == id) {
         let text = "this upload is still being restored: try again";
         return Err(Error::Other(Code::Unavailable, text.to_owned()));
     }
-    let staging = Staging(context.disk.clone());
+    let staging = StagingDisk(context.disk.clone());
     let Upload { size, least_bump, .. } = Upload::find(&staging, id)?;
-    let received = staging.open(SNAPSHOT, true).and_then(|file| file.len()).map_err(refused)?;
+    let received = staging.open(SNAPSHOT_FILE, true).and_then(|file| file.len()).map_err(reject)?;
     if received < size {
-        return Err(refused(format!("a part is missing: continue at offset {received}")));
+        return Err(reject(format!("a part is missing: continue at offset {received}")));
     }
-    let lead = Lead::take(context, id)?;
+    let guard = RestoreGuard::acquire(context, id)?;
     // A second attempt could give members different revisions under the same cluster ID.
-    staging.remove(RECORD).map_err(refused)?;
-    lead.restore(least_bump).await?;
-    Ok(Finished::Now)
+    staging.remove(UPLOAD_RECORD).map_err(reject)?;
+    guard.restore(least_bump).await?;
+    Ok(FinishOutcome::Restored)
 }

@@ -6,19 +6,20 @@ const SECOND: u64 = 1_000;
 /// How late a lease may end: by the longest election, and the time until the leader looks.
 const LATE: u64 = 5 * SECOND;
 
-impl Group {
+impl TestCluster {
     /// Grants lease 7 with one key, and returns the time before that.
     fn grant(&mut self, ttl: u64) -> u64 {
         let (leader, sent) = (self.leader(), self.now);
-        self.insist(leader, "/v3/lease/grant", &json!({ "TTL": ttl, "ID": 7 }));
-        self.insist(leader, "/v3/kv/put", &json!({ "key": "YQ==", "lease": 7 }));
+        self.retry_until_ok(leader, "/v3/lease/grant", &json!({ "TTL": ttl, "ID": 7 }));
+        self.retry_until_ok(leader, "/v3/kv/put", &json!({ "key": "YQ==", "lease": 7 }));
         sent
     }
 
     /// Renews the lease. Returns the time of the request if the renewal was acknowledged.
-    fn renew(&mut self, place: usize) -> Option<u64> {
-        let (sent, call) = (self.now, self.ask(place, "/v3/lease/keepalive", br#"{"ID":7}"#));
-        self.answer(call).1["result"]["TTL"].is_string().then_some(sent)
+    fn renew(&mut self, index: usize) -> Option<u64> {
+        let (sent, call) =
+            (self.now, self.send_request(index, "/v3/lease/keepalive", br#"{"ID":7}"#));
+        self.await_response(call).1["result"]["TTL"].is_string().then_some(sent)
     }
 
     fn pass(&mut self, millis: u64) {
@@ -28,12 +29,12 @@ impl Group {
         }
     }
 
-    fn has_key(&mut self, place: usize) -> bool {
-        self.insist(place, "/v3/kv/range", &json!({ "key": "YQ==" })).0["count"] == "1"
+    fn has_key(&mut self, index: usize) -> bool {
+        self.retry_until_ok(index, "/v3/kv/range", &json!({ "key": "YQ==" })).0["count"] == "1"
     }
 
     /// Calls `fault` every few seconds, and checks that the key ends soon after `deadline`.
-    fn ends_at(&mut self, deadline: u64, mut fault: impl FnMut(&mut Group)) {
+    fn ends_at(&mut self, deadline: u64, mut fault: impl FnMut(&mut TestCluster)) {
         let mut next_fault = self.now;
         loop {
             if self.now >= next_fault {
@@ -56,32 +57,32 @@ impl Group {
     }
 }
 
-fn lose_leader(group: &mut Group) {
+fn lose_leader(group: &mut TestCluster) {
     let leader = group.leader();
-    group.lose(leader);
+    group.restart_member(leader);
 }
 
-fn lose_all(group: &mut Group) {
-    (0..3).for_each(|place| group.lose(place));
+fn lose_all(group: &mut TestCluster) {
+    (0..3).for_each(|index| group.restart_member(index));
 }
 
 #[test]
 fn a_lease_ends_on_time_while_members_restart_every_few_seconds() {
     for fault in [lose_leader, lose_all] {
-        let mut group = Group::start();
+        let mut group = TestCluster::start();
         group.grant(40);
         group.pass(15 * SECOND);
         let renewed = group.renew(1).unwrap();
         group.pass(15 * SECOND);
         group.ends_at(renewed + 40 * SECOND, fault);
         group.pass(2 * SECOND);
-        assert!(group.rows.iter().all(|rows| rows.note_names("renewed-").is_empty()));
+        assert!(group.rows.iter().all(|rows| rows.metadata_names("renewed-").is_empty()));
     }
 }
 
 #[test]
 fn a_lease_ends_that_has_expired_while_no_member_ran() {
-    let mut group = Group::start();
+    let mut group = TestCluster::start();
     group.grant(600);
     // The mark is only in the log then, and the next start applies it again.
     group.pass(SECOND);
@@ -94,18 +95,18 @@ fn a_lease_ends_that_has_expired_while_no_member_ran() {
 
 #[test]
 fn a_renewal_that_one_member_has_missed_counts_when_that_member_leads() {
-    let mut group = Group::start();
+    let mut group = TestCluster::start();
     group.grant(60);
     group.pass(40 * SECOND);
     let leader = group.leader();
     let away = (leader + 1) % 3;
-    group.cut = Some(away);
+    group.isolated = Some(away);
     let renewed = group.renew(leader).unwrap();
-    group.cut = None;
+    group.isolated = None;
     group.pass(2 * SECOND);
-    let (status, _) = group.insist(away, "/v3/maintenance/status", &json!({}));
+    let (status, _) = group.retry_until_ok(away, "/v3/maintenance/status", &json!({}));
     let target = json!({ "targetID": status["header"]["member_id"] });
-    group.insist(leader, "/v3/maintenance/transfer-leadership", &target);
+    group.retry_until_ok(leader, "/v3/maintenance/transfer-leadership", &target);
     assert_eq!(group.leader(), away);
     group.ends_at(renewed + 60 * SECOND, |_| {});
 }
@@ -113,23 +114,23 @@ fn a_renewal_that_one_member_has_missed_counts_when_that_member_leads() {
 #[test]
 fn no_acknowledged_renewal_is_lost_in_random_faults() {
     for seed in 0..8 {
-        let (mut group, mut random) = (Group::start(), SplitMix64(seed));
+        let (mut group, mut random) = (TestCluster::start(), SplitMix64(seed));
         let mut renewed = group.grant(30);
         for _ in 0..25 {
-            let place = random.next_u64() as usize % 3;
+            let index = random.next_u64() as usize % 3;
             match random.next_u64() % 8 {
-                0 => group.lose(place),
+                0 => group.restart_member(index),
                 1 => lose_all(&mut group),
-                2 => group.cut = Some(place),
-                3 => group.cut = None,
-                _ if group.cut == Some(place) => {}
-                _ => renewed = group.renew(place).unwrap_or(renewed),
+                2 => group.isolated = Some(index),
+                3 => group.isolated = None,
+                _ if group.isolated == Some(index) => {}
+                _ => renewed = group.renew(index).unwrap_or(renewed),
             }
             group.pass(random.next_u64() % (3 * SECOND));
-            let reachable = group.cut.map_or(place, |cut| (cut + 1) % 3);
+            let reachable = group.isolated.map_or(index, |cut| (cut + 1) % 3);
             assert!(group.has_key(reachable) || group.now >= renewed + 30 * SECOND, "{seed}");
         }
-        group.cut = None;
+        group.isolated = None;
         while group.has_key(0) {
             lose_all(&mut group);
             group.pass(6 * SECOND);
@@ -141,7 +142,7 @@ fn no_acknowledged_renewal_is_lost_in_random_faults() {
 
 #[test]
 fn a_renewal_writes_one_row_in_each_member() {
-    let mut group = Group::start();
+    let mut group = TestCluster::start();
     group.grant(10);
     group.pass(6 * SECOND);
     let before = group.written();

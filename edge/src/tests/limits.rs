@@ -13,8 +13,8 @@ trait Served {
         let put = |number| json!({ "request_put": { "key": key(number), "lease": lease } });
         numbers.clone().step_by(PER_TXN).find_map(|first| {
             let puts: Vec<_> = (first..numbers.end.min(first + PER_TXN)).map(put).collect();
-            let (status, answer) = self.post("/v3/kv/txn", json!({ "success": puts }));
-            (status != 200).then_some((first, answer))
+            let (status, response) = self.post("/v3/kv/txn", json!({ "success": puts }));
+            (status != 200).then_some((first, response))
         })
     }
 
@@ -32,23 +32,23 @@ fn second_line(text: &[u8]) -> Option<Value> {
     Some(serde_json::from_slice::<Value>(line).unwrap()["result"].take())
 }
 
-impl Served for Store {
+impl Served for TestStore {
     fn post(&mut self, path: &str, body: Value) -> (u16, Value) {
         self.call(path, "", body)
     }
 
     fn watch(&mut self, create: Value, path: &str, body: Value) -> Value {
-        let (watch, mut text) = (self.ask("/v3/watch", "", &create), Vec::new());
-        self.member.set_room(watch, usize::MAX);
+        let (watch, mut text) = (self.send_request("/v3/watch", "", &create), Vec::new());
+        self.member.set_response_window(watch, usize::MAX);
         let mut request = Some((path, body));
         loop {
             for output in self.outputs() {
-                if let Output::Piece { data, .. } = output {
+                if let Output::Chunk { data, .. } = output {
                     text.extend(data);
                 }
             }
             if let Some((path, body)) = request.take() {
-                self.ask(path, "", &body);
+                self.send_request(path, "", &body);
             }
             if let Some(response) = second_line(&text) {
                 self.member.cancel(watch);
@@ -58,22 +58,22 @@ impl Served for Store {
     }
 }
 
-impl Served for Group {
+impl Served for TestCluster {
     fn post(&mut self, path: &str, body: Value) -> (u16, Value) {
-        let call = self.ask(0, path, body.to_string().as_bytes());
-        while !self.answers.contains_key(&call) {
+        let call = self.send_request(0, path, body.to_string().as_bytes());
+        while !self.responses.contains_key(&call) {
             self.step();
         }
-        let (status, answer, _) = self.answer(call);
-        (status, answer)
+        let (status, response, _) = self.await_response(call);
+        (status, response)
     }
 
     fn watch(&mut self, create: Value, path: &str, body: Value) -> Value {
-        let watch = self.ask(0, "/v3/watch", create.to_string().as_bytes());
+        let watch = self.send_request(0, "/v3/watch", create.to_string().as_bytes());
         self.step();
         self.post(path, body);
         loop {
-            if let Some(response) = second_line(&self.pieces[&watch]) {
+            if let Some(response) = second_line(&self.chunks[&watch]) {
                 self.members[0].cancel(watch);
                 return response;
             }
@@ -82,8 +82,8 @@ impl Served for Group {
     }
 }
 
-fn group() -> Group {
-    let mut group = Group::start();
+fn group() -> TestCluster {
+    let mut group = TestCluster::start();
     group.leader();
     group
 }
@@ -94,10 +94,10 @@ fn watch_all() -> Value {
 
 fn check_keys_of_lease(mut store: impl Served, documented: usize) {
     store.post("/v3/lease/grant", json!({ "TTL": 100_000, "ID": 7 }));
-    let (keys, refusal) = store.fill(0..2 * documented, 7).expect("a refusal");
+    let (keys, rejection) = store.fill(0..2 * documented, 7).expect("a refusal");
     assert!((documented..documented + 1_100).contains(&keys), "{keys}");
-    assert_eq!(refusal["code"], 8);
-    assert!(refusal["message"].as_str().unwrap().contains("use another lease"), "{refusal}");
+    assert_eq!(rejection["code"], 8);
+    assert!(rejection["message"].as_str().unwrap().contains("use another lease"), "{rejection}");
     assert_eq!(store.fill(keys..keys + 1, 0), None);
     // Watchers get the end of the fullest lease.
     let told = store.watch(watch_all(), "/v3/lease/revoke", json!({ "ID": 7 }));
@@ -106,7 +106,7 @@ fn check_keys_of_lease(mut store: impl Served, documented: usize) {
 
 #[test]
 fn a_lease_takes_the_documented_number_of_keys() {
-    check_keys_of_lease(Store::start(""), 28_000);
+    check_keys_of_lease(TestStore::start(""), 28_000);
     check_keys_of_lease(group(), 16_000);
 }
 
@@ -124,7 +124,7 @@ fn check_events_of_revision(mut store: impl Served, documented: usize) {
 
 #[test]
 fn watchers_get_the_documented_number_of_changes_in_one_revision() {
-    check_events_of_revision(Store::start(""), 65_536);
+    check_events_of_revision(TestStore::start(""), 65_536);
     check_events_of_revision(group(), 16_384);
 }
 
@@ -134,12 +134,12 @@ fn a_store_beyond_its_limit_deletes_only_after_a_compaction() {
     assert_eq!(group.fill(0..3, 0), None);
     LIVE_BYTES.set(30 << 20);
     for number in 0..3 {
-        let (_, refusal) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
+        let (_, rejection) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
         let advice = format!("compact to revision {}, and try again", number + 2);
-        assert!(refusal["message"].as_str().unwrap().ends_with(&advice), "{refusal}");
+        assert!(rejection["message"].as_str().unwrap().ends_with(&advice), "{rejection}");
         assert_eq!(group.post("/v3/kv/compaction", json!({ "revision": number + 2 })).0, 200);
-        let (_, answer) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
-        assert_eq!(answer["deleted"], "1");
+        let (_, response) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
+        assert_eq!(response["deleted"], "1");
     }
 }
 
@@ -147,22 +147,22 @@ fn a_store_beyond_its_limit_deletes_only_after_a_compaction() {
 fn no_member_adds_data_while_the_isolate_of_another_has_no_room() {
     let mut group = group();
     let put = put("MQ==").to_string();
-    let put_at = |group: &mut Group, place| {
-        let call = group.ask(place, "/v3/kv/put", put.as_bytes());
-        group.answer(call).1
+    let put_at = |group: &mut TestCluster, index| {
+        let call = group.send_request(index, "/v3/kv/put", put.as_bytes());
+        group.await_response(call).1
     };
     for crowded in 0..3 {
         group.members[crowded].set_allowance(Some(0));
         group.step();
         let end = group.now + 10_000;
         while group.now < end {
-            let refused = (0..3).filter(|place| put_at(&mut group, *place)["code"] == 14).count();
-            assert_eq!(refused, 3);
+            let rejected = (0..3).filter(|index| put_at(&mut group, *index)["code"] == 14).count();
+            assert_eq!(rejected, 3);
         }
-        group.insist((crowded + 1) % 3, "/v3/kv/deleterange", &json!({ "key": "YQ==" }));
+        group.retry_until_ok((crowded + 1) % 3, "/v3/kv/deleterange", &json!({ "key": "YQ==" }));
         group.members[crowded].set_allowance(None);
-        for place in 0..3 {
-            let (_, took) = group.insist(place, "/v3/kv/put", &json!({ "key": "YQ==" }));
+        for index in 0..3 {
+            let (_, took) = group.retry_until_ok(index, "/v3/kv/put", &json!({ "key": "YQ==" }));
             assert!(took < 3_000, "{took} ms");
         }
     }

@@ -5,7 +5,7 @@ use crate::member::Retention;
 
 const SECOND: u64 = 1_000;
 
-impl Store {
+impl TestStore {
     /// Runs the member until it sleeps.
     pub(super) fn fall_asleep(&mut self) {
         let limit = self.now + 60 * SECOND;
@@ -23,17 +23,20 @@ impl Store {
     }
 
     pub(super) fn ok(&mut self, path: &str, token: &str, body: Value) -> Value {
-        let (status, answer) = self.call(path, token, body);
-        assert_eq!(status, 200, "{path}: {answer}");
-        answer
+        let (status, response) = self.call(path, token, body);
+        assert_eq!(status, 200, "{path}: {response}");
+        response
     }
 
-    fn page(&mut self, path: &str, token: Option<&str>) -> Answer {
+    fn page(&mut self, path: &str, token: Option<&str>) -> HttpResponse {
         self.last_call += 1;
         let (method, path, token) = ("GET".to_owned(), path.to_owned(), token.map(str::to_owned));
-        self.member.ask(self.last_call, Head { method, path, token, ..Head::default() });
-        let [Output::Answer { answer, .. }] = &self.outputs()[..] else { panic!("no answer") };
-        answer.clone()
+        self.member.start_request(
+            self.last_call,
+            RequestHead { method, path, token, ..RequestHead::default() },
+        );
+        let [Output::Response { response, .. }] = &self.outputs()[..] else { panic!("no answer") };
+        response.clone()
     }
 
     fn take_pages_read(&self) -> usize {
@@ -44,11 +47,12 @@ impl Store {
     fn open_watch(&mut self, saved: Option<Vec<u8>>, requests: &[Value]) -> u32 {
         self.last_call += 1;
         let (method, path, host) = ("POST".into(), "/v3/watch".into(), "localhost".into());
-        let head = Head { method, path, host, saved, is_socket: true, ..Head::default() };
-        self.member.ask(self.last_call, head);
-        self.member.set_room(self.last_call, usize::MAX);
+        let head =
+            RequestHead { method, path, host, saved, is_socket: true, ..RequestHead::default() };
+        self.member.start_request(self.last_call, head);
+        self.member.set_response_window(self.last_call, usize::MAX);
         for request in requests {
-            self.member.body(self.last_call, request.to_string().into());
+            self.member.push_body(self.last_call, request.to_string().into());
         }
         self.last_call
     }
@@ -56,7 +60,7 @@ impl Store {
     /// The next responses of streams.
     fn results(&mut self) -> Vec<Value> {
         let result = |output| match output {
-            Output::Piece { data, .. } => {
+            Output::Chunk { data, .. } => {
                 Some(serde_json::from_slice::<Value>(&data).unwrap()["result"].take())
             }
             _ => None,
@@ -67,13 +71,13 @@ impl Store {
 
 #[test]
 fn a_lease_ends_on_time_across_restarts_and_sleep() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.ok("/v3/lease/grant", "", json!({ "TTL": 100, "ID": 7 }));
     store.ok("/v3/kv/put", "", json!({ "key": "YQ==", "value": "MQ==", "lease": 7 }));
     store.wake_at(store.now + 60 * SECOND);
-    let renewal = store.ask("/v3/lease/keepalive", "", &json!({ "ID": 7 }));
+    let renewal = store.send_request("/v3/lease/keepalive", "", &json!({ "ID": 7 }));
     store.member.end_body(renewal);
-    store.member.set_room(renewal, 1_000);
+    store.member.set_response_window(renewal, 1_000);
     assert_eq!(store.results()[0]["TTL"], "100");
     let renewed = store.now;
     store.fall_asleep();
@@ -84,12 +88,12 @@ fn a_lease_ends_on_time_across_restarts_and_sleep() {
     // Deadlines are rounded up to milliseconds.
     store.wake_at(renewed + 100 * SECOND + 1);
     assert_eq!(store.get("YQ=="), Value::Null);
-    assert!(store.rows.note_names("lease-").is_empty());
+    assert!(store.rows.metadata_names("lease-").is_empty());
 }
 
 #[test]
 fn a_token_lives_across_sleep_until_it_expires_or_the_password_changes() {
-    let mut store = Store::start("sesame");
+    let mut store = TestStore::start("sesame");
     let root = json!({ "name": "root", "password": "pw" });
     store.ok("/v3/auth/user/add", "sesame", root.clone());
     store.ok("/v3/auth/role/add", "sesame", json!({ "name": "root" }));
@@ -114,7 +118,7 @@ fn a_token_lives_across_sleep_until_it_expires_or_the_password_changes() {
 
 #[test]
 fn a_start_after_sleep_reads_few_pages_and_a_monitor_causes_none() {
-    let mut store = Store::start("sesame");
+    let mut store = TestStore::start("sesame");
     for round in 0..3 {
         for number in 0..400 {
             let put = json!({ "key": format!("{number:04}"), "value": "dnZ2".repeat(4_000) });
@@ -148,7 +152,7 @@ fn a_start_after_sleep_reads_few_pages_and_a_monitor_causes_none() {
 
 #[test]
 fn a_watch_on_a_socket_continues_after_sleep() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.ok("/v3/lease/grant", "", json!({ "TTL": 100, "ID": 7 }));
     let deadline = store.now + 100 * SECOND + 1;
     store.ok("/v3/kv/put", "", json!({ "key": "YQ==", "value": "MQ==", "lease": 7 }));
@@ -174,7 +178,7 @@ fn a_watch_on_a_socket_continues_after_sleep() {
     store.wake_at(progress_at.unwrap());
     let watch = store.open_watch(saved, &[]);
     assert_eq!(store.results()[0]["header"]["revision"], "3");
-    store.member.body(watch, requests[0].to_string().into());
+    store.member.push_body(watch, requests[0].to_string().into());
     assert_eq!(store.results()[0]["watch_id"], "2");
 }
 
@@ -183,7 +187,7 @@ fn automatic_compaction_keeps_its_schedule_across_sleep() {
     const HOUR: u64 = 3_600 * SECOND;
     for (retention, oldest) in [(Retention::Millis(HOUR * 5 / 2), 4), (Retention::Revisions(2), 5)]
     {
-        let mut store = Store::start("");
+        let mut store = TestStore::start("");
         store.settings.retention = Some(retention);
         // One revision in each hour, from 2 to 7.
         for _ in 0..6 {
@@ -199,20 +203,20 @@ fn automatic_compaction_keeps_its_schedule_across_sleep() {
 
 #[test]
 fn a_socket_with_a_part_of_a_request_keeps_the_member_awake() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     let watch = store.open_watch(None, &[]);
     let create = json!({ "create_request": { "key": "YQ==" } }).to_string();
     let (begin, end) = create.split_at(10);
     // The part arrives together with a whole request, and then alone.
     for (first, created) in [(format!("{create}{begin}"), 1), (begin.to_owned(), 0)] {
-        store.member.body(watch, first.into());
+        store.member.push_body(watch, first.into());
         match created {
             0 => _ = store.member.step(store.now),
             _ => assert_eq!(store.results().len(), created),
         }
-        assert!(!store.member.may_sleep());
-        store.member.body(watch, format!("{end}\n").into());
+        assert!(!store.member.may_hibernate());
+        store.member.push_body(watch, format!("{end}\n").into());
         assert_eq!(store.results()[0]["created"], true);
-        assert!(store.member.may_sleep());
+        assert!(store.member.may_hibernate());
     }
 }

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::{Group, Store, put};
+use super::{TestCluster, TestStore, put};
 use crate::restore::is_staged;
-use crate::{Head, Output};
+use crate::{Output, RequestHead};
 
 const LIMIT: usize = 256 * 1024 * 1024;
 
@@ -27,22 +27,24 @@ impl Response {
     }
 }
 
-fn head(target: &str) -> Head {
+fn head(target: &str) -> RequestHead {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let (method, host) = ("POST".to_owned(), "localhost".to_owned());
-    Head { method, host, path: path.into(), query: query.into(), ..Head::default() }
+    RequestHead { method, host, path: path.into(), query: query.into(), ..RequestHead::default() }
 }
 
-impl Store {
+impl TestStore {
     fn response(&mut self) -> Response {
-        let [Output::Answer { answer, .. }] = &self.outputs()[..] else { panic!("no response") };
-        Response { status: answer.status, json: serde_json::from_slice(&answer.body).unwrap() }
+        let [Output::Response { response, .. }] = &self.outputs()[..] else {
+            panic!("no response")
+        };
+        Response { status: response.status, json: serde_json::from_slice(&response.body).unwrap() }
     }
 
     fn post(&mut self, target: &str, body: &[u8]) -> Response {
         self.last_call += 1;
-        self.member.ask(self.last_call, head(target));
-        self.member.body(self.last_call, Bytes::copy_from_slice(body));
+        self.member.start_request(self.last_call, head(target));
+        self.member.push_body(self.last_call, Bytes::copy_from_slice(body));
         self.member.end_body(self.last_call);
         self.response()
     }
@@ -73,8 +75,8 @@ impl Store {
 }
 
 /// A store whose key has the value `dHdv`, and a snapshot in which it has `b25l`.
-fn store_and_snapshot() -> (Store, Vec<u8>) {
-    let mut store = Store::start("");
+fn store_and_snapshot() -> (TestStore, Vec<u8>) {
+    let mut store = TestStore::start("");
     store.call("/v3/kv/put", "", put("b25l"));
     let snapshot = store.snapshot();
     store.call("/v3/kv/put", "", put("dHdv"));
@@ -131,10 +133,13 @@ fn a_wrong_upload_changes_nothing() {
 
 #[test]
 fn a_snapshot_above_the_limit_is_rejected_before_its_first_byte() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.begin_upload(LIMIT - 512 + 32);
     store.post(&format!("/restore/begin?size={}", LIMIT + 32), b"").rejected(400, "256 MiB");
-    store.member.ask(100, Head { length: Some((LIMIT + 32).to_string()), ..head("/restore") });
+    store.member.start_request(
+        100,
+        RequestHead { length: Some((LIMIT + 32).to_string()), ..head("/restore") },
+    );
     store.response().rejected(400, "256 MiB");
 }
 
@@ -185,8 +190,8 @@ fn an_alarm_deletes_an_abandoned_upload() {
 fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
     let (mut store, snapshot) = store_and_snapshot();
     for call in [100, 101] {
-        store.member.ask(call, head("/restore"));
-        store.member.body(call, Bytes::copy_from_slice(&snapshot[..5_000]));
+        store.member.start_request(call, head("/restore"));
+        store.member.push_body(call, Bytes::copy_from_slice(&snapshot[..5_000]));
         store.member.step(store.now);
         assert!(store.has_staged_files());
         if call == 100 {
@@ -202,11 +207,11 @@ fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
 /// Values stay on disk, so their size must not decide whether a snapshot fits.
 #[test]
 fn a_snapshot_with_large_values_is_restored_next_to_other_stores() {
-    let mut source = Store::start("");
+    let mut source = TestStore::start("");
     for _ in 0..16 {
         assert_eq!(source.call("/v3/kv/put", "", put(&"AAAB".repeat(300_000))).0, 200);
     }
-    let (mut store, snapshot) = (Store::start(""), source.snapshot());
+    let (mut store, snapshot) = (TestStore::start(""), source.snapshot());
     store.member.set_allowance(Some(8 << 20));
     store.post("/restore", &snapshot).rejected(503, "other stores");
     store.member.set_allowance(Some(20 << 20));
@@ -220,48 +225,49 @@ fn a_snapshot_with_large_values_is_restored_next_to_other_stores() {
 #[test]
 fn three_members_restore_an_upload_and_delete_the_files_of_an_interrupted_one() {
     let (_, snapshot) = store_and_snapshot();
-    let mut group = Group::start();
-    group.insist(0, "/v3/kv/put", &put("dHdv"));
-    let upload = |group: &mut Group| {
+    let mut group = TestCluster::start();
+    group.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
+    let upload = |group: &mut TestCluster| {
         let begin = format!("/restore/begin?size={}", snapshot.len());
-        let id = group.insist(0, &begin, &json!({})).0["upload"].as_str().unwrap().to_owned();
-        let part = group.ask(0, &format!("/restore/part?upload={id}&offset=0"), &snapshot);
-        assert_eq!(group.answer(part).0, 200);
+        let id =
+            group.retry_until_ok(0, &begin, &json!({})).0["upload"].as_str().unwrap().to_owned();
+        let part = group.send_request(0, &format!("/restore/part?upload={id}&offset=0"), &snapshot);
+        assert_eq!(group.await_response(part).0, 200);
         format!("/restore/finish?upload={id}")
     };
-    let has_staged_files = |group: &Group, place: usize| {
-        group.rows[place].0.lock().files.keys().any(|name| is_staged(name))
+    let has_staged_files = |group: &TestCluster, index: usize| {
+        group.rows[index].0.lock().files.keys().any(|name| is_staged(name))
     };
     // The first member is lost after its first piece, and then a client leaves after a conversion.
     for file in ["restored-snapshot", "restored-ready-"] {
         let finish = upload(&mut group);
-        let call = group.ask(0, &finish, b"");
-        for place in (0..3).cycle() {
-            group.members[place].step(group.now);
-            let outputs = group.members[place].outputs();
-            outputs.into_iter().for_each(|output| group.carry_out(place, output));
+        let call = group.send_request(0, &finish, b"");
+        for index in (0..3).cycle() {
+            group.members[index].step(group.now);
+            let outputs = group.members[index].outputs();
+            outputs.into_iter().for_each(|output| group.deliver(index, output));
             if group.rows[1].0.lock().files.keys().any(|name| name.starts_with(file)) {
                 break;
             }
             group.now += 1;
         }
         match file {
-            "restored-snapshot" => group.lose(0),
+            "restored-snapshot" => group.restart_member(0),
             _ => group.members[0].cancel(call),
         }
         let end = group.now + 100_000;
         while group.now < end {
             group.step();
         }
-        assert!((0..3).all(|place| !has_staged_files(&group, place)), "{file}");
+        assert!((0..3).all(|index| !has_staged_files(&group, index)), "{file}");
     }
 
     let finish = upload(&mut group);
     for _ in 0..2 {
-        group.insist(0, &finish, &json!({}));
+        group.retry_until_ok(0, &finish, &json!({}));
     }
-    for place in 0..3 {
-        let (found, _) = group.insist(place, "/v3/kv/range", &json!({ "key": "YQ==" }));
+    for index in 0..3 {
+        let (found, _) = group.retry_until_ok(index, "/v3/kv/range", &json!({ "key": "YQ==" }));
         assert_eq!(found["kvs"][0]["value"], "b25l");
     }
 }

@@ -13,9 +13,9 @@ struct Cost {
 
 const FREE: Cost = Cost { rows: 0, awake_millis: 0 };
 
-impl Store {
+impl TestStore {
     /// Lets the member fall asleep, ends its object, and runs `work` in a new one a minute later.
-    fn cost_of(&mut self, work: impl FnOnce(&mut Store)) -> Cost {
+    fn cost_of(&mut self, work: impl FnOnce(&mut TestStore)) -> Cost {
         self.fall_asleep();
         self.wake_at(self.now + 60 * SECOND);
         let written = self.rows.0.lock().written;
@@ -52,7 +52,7 @@ fn reads_write_no_row_and_do_not_keep_the_member_awake() {
         ("/v3/maintenance/status", json!({})),
     ];
     for is_large in [false, true] {
-        let mut store = Store::start("");
+        let mut store = TestStore::start("");
         store.ok("/v3/lease/grant", "", json!({ "TTL": 3_600, "ID": 7 }));
         store.ok("/v3/kv/put", "", put("MQ=="));
         if is_large {
@@ -67,12 +67,12 @@ fn reads_write_no_row_and_do_not_keep_the_member_awake() {
 
 #[test]
 fn a_read_with_a_token_and_a_keep_alive_write_one_row() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.ok("/v3/lease/grant", "", json!({ "TTL": 100, "ID": 7 }));
-    let renew = |store: &mut Store| {
-        let call = store.ask("/v3/lease/keepalive", "", &json!({ "ID": 7 }));
+    let renew = |store: &mut TestStore| {
+        let call = store.send_request("/v3/lease/keepalive", "", &json!({ "ID": 7 }));
         store.member.end_body(call);
-        store.member.set_room(call, 1_000);
+        store.member.set_response_window(call, 1_000);
         while !store.outputs().contains(&Output::End { call }) {}
     };
     for _ in 0..3 {
@@ -88,14 +88,14 @@ fn a_read_with_a_token_and_a_keep_alive_write_one_row() {
     let token = login["token"].as_str().unwrap();
     // These reads span more than the token's TTL.
     for _ in 0..7 {
-        let read = |store: &mut Store| drop(store.ok("/v3/kv/range", token, put("")));
+        let read = |store: &mut TestStore| drop(store.ok("/v3/kv/range", token, put("")));
         assert_eq!(store.cost_of(read), Cost { rows: 1, ..FREE });
     }
 }
 
 #[test]
 fn a_write_after_reads_survives_and_nothing_goes_back() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     let mut highest = [0; 3];
     for round in 0..30 {
         let status = store.status();
@@ -118,7 +118,7 @@ fn a_write_after_reads_survives_and_nothing_goes_back() {
 
 #[test]
 fn a_lease_that_a_read_found_expired_stays_revoked() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.ok("/v3/lease/grant", "", json!({ "TTL": 30, "ID": 7 }));
     store.ok("/v3/kv/put", "", json!({ "key": "YQ==", "value": "MQ==", "lease": 7 }));
     store.fall_asleep();
@@ -131,18 +131,18 @@ fn a_lease_that_a_read_found_expired_stays_revoked() {
 
 #[test]
 fn a_large_store_that_was_ended_awake_prepares_its_quick_start_once() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.put_large_values();
     store.restart();
     store.status();
     store.fall_asleep();
-    assert!(!store.rows.note_names("index-").is_empty());
+    assert!(!store.rows.metadata_names("index-").is_empty());
     assert_eq!(store.cost_of(|store| drop(store.status())), FREE);
 }
 
 #[test]
 fn steady_reads_keep_the_member_awake_for_a_second() {
-    let mut store = Store::start("");
+    let mut store = TestStore::start("");
     store.status();
     let cost = store.cost_of(|store| {
         for _ in 0..30 {

@@ -1,4 +1,4 @@
-//! Counters of clients' calls, for `/metrics`.
+//! Counters of client calls, for `/metrics`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,50 +6,51 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
 use coracle_core::sync::Mutex;
-use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
+use coracle_gateway::metrics::{ClientVersions, RpcCounters, RpcMetrics};
 use coracle_gateway::{Method, ReplyWriter};
 
 /// The counters of all RPCs, by path.
-pub(crate) struct Calls {
-    counters: BTreeMap<&'static str, Counters>,
+pub(crate) struct CallMetrics {
+    counters: BTreeMap<&'static str, RpcCounters>,
     pub(crate) client_versions: ClientVersions,
     /// How many times `/metrics` was requested.
     pub(crate) scrapes: AtomicU64,
 }
 
-impl Default for Calls {
-    fn default() -> Calls {
-        let all = coracle_gateway::methods().map(|method| (method.rpc(), Counters::default()));
+impl Default for CallMetrics {
+    fn default() -> CallMetrics {
+        let all = coracle_gateway::methods().map(|method| (method.rpc(), RpcCounters::default()));
         let (client_versions, scrapes) = Default::default();
-        Calls { counters: all.collect(), client_versions, scrapes }
+        CallMetrics { counters: all.collect(), client_versions, scrapes }
     }
 }
 
-impl Calls {
+impl CallMetrics {
     /// Counts the start of a call. `version` is the API version that the client sent.
     pub(crate) fn begin(&self, method: &'static Method, version: Option<&str>) -> Call<'_> {
-        self.client_versions.count(version, method.kind() == "unary");
+        self.client_versions.count(version, method.rpc_type() == "unary");
         let counters = &self.counters[method.rpc()];
         counters.started.fetch_add(1, Ordering::Relaxed);
         Call { method, counters, writer: Mutex::new((method.reply_writer(), 0)), has_ended: false }
     }
 
-    pub(crate) fn rpcs(&self) -> Vec<Rpc<'_>> {
-        let rpc = |method: &'static Method| Rpc {
+    pub(crate) fn rpcs(&self) -> Vec<RpcMetrics<'_>> {
+        let rpc = |method: &'static Method| RpcMetrics {
             service: method.service(),
             name: method.name(),
-            kind: method.kind(),
+            kind: method.rpc_type(),
             counters: &self.counters[method.rpc()],
         };
         coracle_gateway::methods().map(rpc).collect()
     }
 }
 
-/// A running call. If it is dropped before [`Call::ended`], it counts as cancelled by the client.
+/// A call in flight. If it is dropped before [`Call::finish`], it counts as cancelled by the
+/// client.
 pub(crate) struct Call<'a> {
     pub(crate) method: &'static Method,
-    counters: &'a Counters,
-    /// With the encoded length of the current reply so far.
+    counters: &'a RpcCounters,
+    /// The reply writer, and the encoded length of the current reply so far.
     writer: Mutex<(ReplyWriter, usize)>,
     has_ended: bool,
 }
@@ -69,23 +70,23 @@ impl Call<'_> {
         self.counters.receive_failures.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Converts the next piece of an encoded reply to JSON, and counts the reply at its end. In a
+    /// Converts the next chunk of an encoded reply to JSON, and counts the reply at its end. In a
     /// stream, each reply is a line.
-    pub(crate) fn write(&self, piece: impl Into<Bytes>, is_last: bool) -> Result<String, Error> {
-        let piece = piece.into();
+    pub(crate) fn write(&self, chunk: impl Into<Bytes>, is_last: bool) -> Result<String, Error> {
+        let chunk = chunk.into();
         let (writer, length) = &mut *self.writer.lock();
-        *length += piece.len();
+        *length += chunk.len();
         if is_last {
             self.counters.count_sent(std::mem::take(length));
         }
         let json = match self.method.server_streams() {
-            true => writer.write_line(piece, is_last),
-            false => writer.write(piece, is_last),
+            true => writer.write_line(chunk, is_last),
+            false => writer.write(chunk, is_last),
         };
         json.map_err(|error| Error::Other(Code::Internal, error.to_string()))
     }
 
-    pub(crate) fn ended(mut self, result: &Result<(), Error>) {
+    pub(crate) fn finish(mut self, result: &Result<(), Error>) {
         self.has_ended = true;
         self.counters
             .count_handled(result.as_ref().map_or_else(|error| error.code() as usize, |()| 0));

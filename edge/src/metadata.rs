@@ -1,0 +1,259 @@
+//! Metadata that a member stores in addition to its files, so that clients do not notice when its
+//! object is evicted.
+//!
+//! | entry | content |
+//! |---|---|
+//! | `summary` | responses to anonymous callers, for which the member need not start |
+//! | `lease-ID` | the deadline of a lease in Unix milliseconds; only with one member |
+//! | `renewed-ID` | the time of a lease's last renewal, and a log index; only with three members |
+//! | `tokens-N` | the tokens of users |
+//! | `index-N` | a checkpoint of the index, written before the member hibernates |
+//! | `prepared` | the last applied entry when a quick start was prepared |
+//! | `memory` | about how much memory the member needs when it starts |
+//! | `restored-memory` | the same for a restored state, until the member adopts that state |
+//! | `cluster-token` | the token from which a named store's IDs are derived |
+//! | `compaction` | the schedule of automatic compaction |
+//!
+//! A member can open its files without any metadata, and earlier releases ignore it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coracle_core::auth::SavedToken;
+use coracle_core::lease::RenewalRecord;
+use coracle_core::platform::Disk;
+use coracle_gateway::pages::version_body;
+use prost::Message;
+
+use crate::disk::RowStore;
+use crate::member::{Context, EdgeNode, TOKEN_TTL};
+
+const SUMMARY_KEY: &str = "summary";
+const LEASE_PREFIX: &str = "lease-";
+const RENEWED_PREFIX: &str = "renewed-";
+const TOKENS_PREFIX: &str = "tokens-";
+const INDEX_PREFIX: &str = "index-";
+const PREPARED_KEY: &str = "prepared";
+const MEMORY_KEY: &str = "memory";
+const RESTORED_MEMORY_KEY: &str = "restored-memory";
+/// The stored memory estimate is rewritten when it is off by this many bytes.
+const MEMORY_TOLERANCE_BYTES: usize = 2 * 1024 * 1024;
+/// The maximum size of one `tokens-N` entry, in bytes.
+const TOKENS_BYTES: usize = 512 * 1024;
+/// Using a token extends its TTL. The extensions are stored at this interval, and before the member
+/// hibernates.
+const TOKEN_USE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A summary of the member's state after its last step, which serves probes without starting the
+/// node.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
+pub(crate) struct StatusSummary {
+    pub(crate) auth_enabled: bool,
+    pub(crate) is_healthy: bool,
+    /// The body of `/version`; `None` if the store does not exist yet.
+    pub(crate) version: Option<String>,
+}
+
+impl StatusSummary {
+    pub(crate) const BLANK: StatusSummary =
+        StatusSummary { auth_enabled: false, is_healthy: true, version: None };
+
+    pub(crate) fn read(rows: &dyn RowStore) -> Option<StatusSummary> {
+        serde_json::from_slice(&rows.read_metadata(SUMMARY_KEY)?).ok()
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+struct Tokens {
+    #[prost(message, repeated, tag = "1")]
+    tokens: Vec<SavedToken>,
+}
+
+pub(crate) fn index_part(part: usize) -> String {
+    format!("{INDEX_PREFIX}{part}")
+}
+
+fn stored_memory(rows: &dyn RowStore) -> Option<usize> {
+    Some(u32::from_le_bytes(rows.read_metadata(MEMORY_KEY)?.try_into().ok()?) as usize)
+}
+
+/// About how many bytes the member's data needs after its start.
+pub(crate) fn memory(context: &Context) -> usize {
+    stored_memory(context.disk.rows()).unwrap_or_else(|| {
+        let length = |name: &String| context.disk.open(name, false).ok()?.len().ok();
+        let bytes: u64 = context.disk.list().unwrap_or_default().iter().filter_map(length).sum();
+        // Without a stored estimate, double the file size: short keys need more memory than disk
+        // space.
+        (2 * bytes).try_into().unwrap_or(usize::MAX)
+    })
+}
+
+pub(crate) fn store_restored_memory(rows: &dyn RowStore, bytes: usize) {
+    rows.write_metadata(RESTORED_MEMORY_KEY, &(bytes as u32).to_le_bytes());
+}
+
+/// Removes the metadata of the state that a restore has replaced.
+pub(crate) fn reset_after_restore(rows: &dyn RowStore) {
+    let memory = rows.read_metadata(RESTORED_MEMORY_KEY);
+    rows.remove_metadata("");
+    if let Some(memory) = memory {
+        rows.write_metadata(MEMORY_KEY, &memory);
+    }
+}
+
+/// The stored deadlines of leases, in the member's time.
+pub(crate) fn lease_deadlines(context: &Context) -> BTreeMap<i64, Duration> {
+    let rows = context.disk.rows();
+    let read = |name: String| {
+        let id = u64::from_str_radix(name.strip_prefix(LEASE_PREFIX)?, 16).ok()? as i64;
+        let millis = u64::from_le_bytes(rows.read_metadata(&name)?.try_into().ok()?);
+        Some((id, Duration::from_millis(millis.saturating_sub(context.start_millis))))
+    };
+    rows.metadata_names(LEASE_PREFIX).into_iter().filter_map(read).collect()
+}
+
+/// The stored times of the leases' last renewals.
+pub(crate) fn lease_renewals(rows: &dyn RowStore) -> BTreeMap<i64, RenewalRecord> {
+    let read = |name: String| {
+        let id = u64::from_str_radix(name.strip_prefix(RENEWED_PREFIX)?, 16).ok()? as i64;
+        let entry = rows.read_metadata(&name)?;
+        let ([millis, mark], []) = entry.as_chunks() else { return None };
+        Some((
+            id,
+            RenewalRecord { millis: u64::from_le_bytes(*millis), mark: u64::from_le_bytes(*mark) },
+        ))
+    };
+    rows.metadata_names(RENEWED_PREFIX).into_iter().filter_map(read).collect()
+}
+
+fn store_leases(context: &Context, node: &EdgeNode) {
+    let (rows, now) = (context.disk.rows(), context.now());
+    for (id, deadline) in node.lessor().take_unpersisted(now) {
+        let name = format!("{LEASE_PREFIX}{id:016x}");
+        match deadline.map(|deadline| context.unix_millis(deadline)) {
+            Some(millis) => rows.write_metadata(&name, &millis.to_le_bytes()),
+            None => rows.remove_metadata(&name),
+        }
+    }
+    for (id, renewed) in node.lessor().take_renewals(context.unix_millis(now)) {
+        let name = format!("{RENEWED_PREFIX}{id:016x}");
+        match renewed.map(|renewed| [renewed.millis, renewed.mark].map(u64::to_le_bytes)) {
+            Some(entry) => rows.write_metadata(&name, entry.as_flattened()),
+            None => rows.remove_metadata(&name),
+        }
+    }
+}
+
+/// Replaces the node's tokens by the stored ones, if there are any.
+pub(crate) fn restore_tokens(context: &Context, node: &EdgeNode) {
+    let parts = (0..)
+        .map_while(|part| context.disk.rows().read_metadata(&format!("{TOKENS_PREFIX}{part}")));
+    let parts: Vec<Vec<u8>> = parts.collect();
+    if !parts.is_empty()
+        && let Ok(Tokens { tokens }) = Tokens::decode(&parts.concat()[..])
+    {
+        node.authenticator().tokens().restore(Duration::from_millis(context.start_millis), tokens);
+    }
+}
+
+/// Stores a checkpoint of the index, unless the stored one is current.
+pub(crate) fn store_index(rows: &dyn RowStore, node: &EdgeNode) {
+    let mut parts = 0;
+    // A failure stops the node, and the step is not committed.
+    let _ = node.hibernation().index_checkpoint(&mut |part| {
+        if parts == 0 {
+            rows.remove_metadata(INDEX_PREFIX);
+        }
+        rows.write_metadata(&index_part(parts), &part);
+        parts += 1;
+    });
+}
+
+/// The last applied entry when a quick start was prepared.
+pub(crate) fn prepared_entry(rows: &dyn RowStore) -> Option<u64> {
+    Some(u64::from_le_bytes(rows.read_metadata(PREPARED_KEY)?.try_into().ok()?))
+}
+
+pub(crate) fn store_prepared_entry(rows: &dyn RowStore, applied: u64) {
+    if prepared_entry(rows) != Some(applied) {
+        rows.write_metadata(PREPARED_KEY, &applied.to_le_bytes());
+    }
+}
+
+/// Keeps the stored metadata up to date.
+pub(crate) struct MetadataWriter {
+    summary: Option<StatusSummary>,
+    /// The token store's versions when the tokens were last stored, and when that was.
+    tokens: ((u64, u64), Duration),
+    /// The stored memory estimate, once it has been read.
+    memory: Option<usize>,
+}
+
+impl MetadataWriter {
+    pub(crate) fn new(summary: Option<StatusSummary>) -> MetadataWriter {
+        MetadataWriter { summary, tokens: Default::default(), memory: None }
+    }
+
+    /// Stores what a step has changed. With `is_last`, no further step is planned.
+    pub(crate) fn store(&mut self, context: &Context, node: &EdgeNode, is_last: bool) {
+        let (rows, now) = (context.disk.rows(), context.now());
+        store_leases(context, node);
+        self.store_memory(context);
+        let (versions, (stored, at)) =
+            (node.authenticator().tokens().change_counters(), self.tokens);
+        let is_due = is_last || now >= at + TOKEN_USE_INTERVAL;
+        if versions.0 != stored.0 || (versions != stored && is_due) {
+            let epoch = Duration::from_millis(context.start_millis);
+            let tokens =
+                Tokens { tokens: node.authenticator().tokens().save(epoch, now + TOKEN_TTL) };
+            let bytes = tokens.encode_to_vec();
+            // Write the first entry even when there are no tokens, because the log may still have
+            // some.
+            for part in 0..=bytes.len() / TOKENS_BYTES {
+                let rest = &bytes[part * TOKENS_BYTES..];
+                rows.write_metadata(
+                    &format!("{TOKENS_PREFIX}{part}"),
+                    &rest[..rest.len().min(TOKENS_BYTES)],
+                );
+            }
+            rows.remove_metadata(&format!("{TOKENS_PREFIX}{}", bytes.len() / TOKENS_BYTES + 1));
+            self.tokens = (versions, now);
+        }
+        if context.settings.members == 1 {
+            self.store_summary(context, node);
+        }
+    }
+
+    fn store_memory(&mut self, context: &Context) {
+        let (rows, bytes) = (context.disk.rows(), context.memory.data_bytes());
+        self.memory = self.memory.or_else(|| stored_memory(rows));
+        // Reads only fill caches, which the next start does not need.
+        if self.memory.is_some() && context.disk.is_deferring() {
+            return;
+        }
+        // Each flush frees some memory, so only a large decrease counts.
+        let is_near = |stored| {
+            bytes < stored + MEMORY_TOLERANCE_BYTES && stored < 2 * bytes + MEMORY_TOLERANCE_BYTES
+        };
+        if !self.memory.is_some_and(is_near) {
+            rows.write_metadata(MEMORY_KEY, &(bytes as u32).to_le_bytes());
+            self.memory = Some(bytes);
+        }
+    }
+
+    fn store_summary(&mut self, context: &Context, node: &EdgeNode) {
+        let summary = StatusSummary {
+            auth_enabled: node.authenticator().auth_enabled(),
+            is_healthy: !node.reporter().has_alarms() && !context.memory.is_full(node),
+            version: Some(version_body(node)),
+        };
+        if self.summary.as_ref() != Some(&summary) {
+            context
+                .disk
+                .rows()
+                .write_metadata(SUMMARY_KEY, serde_json::json!(summary).to_string().as_bytes());
+            self.summary = Some(summary);
+        }
+    }
+}
