@@ -8,7 +8,7 @@ use wasm_bindgen_futures::spawn_local;
 
 use crate::opfs::OpfsDisk;
 use crate::scope;
-use crate::wire::{self, Boot, FromNode, ToNode};
+use crate::wire::{self, FromNode, ToNode, WorkerBoot};
 use coracle_lab::conductor::DiskImage;
 use coracle_lab::node::NodeProcess;
 use coracle_lab::protocol::StepInput;
@@ -17,8 +17,8 @@ const NO_DISK: &str = "it was asked for something before it had a disk";
 
 thread_local! {
     static PROCESS: RefCell<Option<NodeProcess>> = const { RefCell::new(None) };
-    /// Separate from the process, because the conductor requests the content of a disk in memory
-    /// even after a panic.
+    /// Kept separate from the process, because the conductor requests the content of an in-memory
+    /// disk even after a panic.
     static DISK: RefCell<Option<Storage>> = const { RefCell::new(None) };
 }
 
@@ -39,7 +39,7 @@ impl Storage {
 
 pub(crate) fn main() {
     scope::on_panic(|panic| scope::post(&FromNode::Died(format!("it panicked: {panic}"))));
-    scope::listen(|message| match wire::read(&message) {
+    scope::listen(|message| match wire::decode(&message) {
         Ok(ToNode::Boot(boot)) => spawn_local(async {
             match start(boot).await {
                 Ok(()) => scope::post(&FromNode::Ready),
@@ -48,10 +48,11 @@ pub(crate) fn main() {
         }),
         Ok(ToNode::Step(input)) => step(input),
         Ok(ToNode::Look(look)) => {
-            let seen = PROCESS.with_borrow(|process| process.as_ref().map(|node| node.look(&look)));
-            scope::post(&FromNode::Seen(seen.unwrap_or_else(|| Err(NO_DISK.to_owned()))));
+            let result =
+                PROCESS.with_borrow(|process| process.as_ref().map(|node| node.query(&look)));
+            scope::post(&FromNode::Seen(result.unwrap_or_else(|| Err(NO_DISK.to_owned()))));
         }
-        Ok(ToNode::Image) => scope::post(&match image() {
+        Ok(ToNode::Image) => scope::post(&match read_image() {
             Ok(image) => FromNode::Image(image),
             Err(reason) => FromNode::Died(reason),
         }),
@@ -60,14 +61,15 @@ pub(crate) fn main() {
 }
 
 /// Opens the disk, and creates a process that uses it.
-async fn start(boot: Boot) -> Result<(), String> {
+async fn start(boot: WorkerBoot) -> Result<(), String> {
     let storage = match &boot.folder {
         None => Storage::Memory(MemoryDisk::default()),
-        Some(folder) => Storage::Browser(OpfsDisk::open(folder).await?),
+        Some(dir) => Storage::Browser(OpfsDisk::open(dir).await?),
     };
     let disk = storage.disk();
     if let Some(image) = &boot.image {
-        fill(&*disk, image).map_err(|error| format!("its disk cannot be written: {error}"))?;
+        write_image(&*disk, image)
+            .map_err(|error| format!("its disk cannot be written: {error}"))?;
     }
     PROCESS.set(Some(NodeProcess::new(disk)));
     DISK.set(Some(storage));
@@ -80,13 +82,13 @@ fn step(input: StepInput) {
         Some(output) => FromNode::Stepped(output),
         None => FromNode::Died(NO_DISK.to_owned()),
     };
-    let short = DISK.with_borrow(|storage| match storage {
-        Some(Storage::Browser(disk)) if disk.is_short() => Some(disk.clone()),
+    let low_disk = DISK.with_borrow(|storage| match storage {
+        Some(Storage::Browser(disk)) if disk.needs_refill() => Some(disk.clone()),
         _ => None,
     });
-    match short {
+    match low_disk {
         None => scope::post(&message),
-        // The next step may create files, which fails if none are in reserve.
+        // Refill the file pool first, because the next step may create files.
         Some(disk) => spawn_local(async move {
             let _ = disk.refill().await;
             scope::post(&message);
@@ -95,7 +97,7 @@ fn step(input: StepInput) {
 }
 
 /// Replaces the content of the disk with the image.
-fn fill(disk: &dyn Disk, image: &DiskImage) -> std::io::Result<()> {
+fn write_image(disk: &dyn Disk, image: &DiskImage) -> std::io::Result<()> {
     for name in disk.list()? {
         disk.remove(&name)?;
     }
@@ -107,7 +109,7 @@ fn fill(disk: &dyn Disk, image: &DiskImage) -> std::io::Result<()> {
     Ok(())
 }
 
-fn image() -> Result<DiskImage, String> {
+fn read_image() -> Result<DiskImage, String> {
     let storage = DISK.with_borrow(|storage| storage.clone());
     let disk = storage.ok_or("it has no disk yet")?.disk();
     let read = || -> std::io::Result<DiskImage> {

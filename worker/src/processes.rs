@@ -13,124 +13,127 @@ use web_sys::{Event, MessageEvent};
 use crate::connection::Connection;
 use crate::scope;
 use crate::storage::Disks;
-use crate::wire::{self, Boot, FromNode, ToNode};
+use crate::wire::{self, FromNode, ToNode, WorkerBoot};
 use coracle_lab::conductor::{DiskImage, Task};
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{NodeNumber, StepInput, StepOutput};
+use coracle_lab::queries::{Query, QueryResult};
 
-/// How long to wait for the disk of a node that has panicked, in milliseconds.
-const LAST_WORDS_MS: u32 = 1_000;
-/// How many experiments use one worker. Its memory never shrinks, so it is replaced after that.
+/// How long to wait for the disk image of a node that has panicked, in milliseconds.
+const DISK_IMAGE_TIMEOUT_MS: u32 = 1_000;
+/// How many experiments can reuse one worker. Its memory never shrinks, so it is replaced after
+/// that.
 const EXPERIMENTS_MAX: u32 = 20;
 
-/// The result of a task that has one.
-pub(crate) enum Outcome {
-    /// The output of a step, or the reason why the node has ended.
+/// The result of a step or a query. Other tasks have no result.
+pub(crate) enum TaskResult {
+    /// The output of a step, or the reason why the node's process failed.
     Stepped(NodeNumber, Result<StepOutput, String>),
-    Seen(NodeNumber, Result<Seen, String>),
+    QueryResult(NodeNumber, Result<QueryResult, String>),
 }
 
-/// The workers of all nodes, and the disks in memory of nodes without a worker.
+/// The workers of all nodes, and the in-memory disks of nodes without a worker.
 #[derive(Default)]
-pub(crate) struct Processes {
+pub(crate) struct NodeWorkers {
     /// The browser's file system, or `None` if disks are in memory.
     disks: RefCell<Option<Disks>>,
-    running: RefCell<BTreeMap<NodeNumber, Rc<Process>>>,
+    running: RefCell<BTreeMap<NodeNumber, Rc<NodeWorker>>>,
     /// Workers that were created before their nodes are known.
-    spares: RefCell<Vec<Process>>,
+    spare_workers: RefCell<Vec<NodeWorker>>,
     images: RefCell<BTreeMap<NodeNumber, DiskImage>>,
 }
 
-impl Processes {
+impl NodeWorkers {
     /// Creates workers for this number of nodes, which load while the conductor reads the disks.
     pub(crate) fn prepare(&self, count: NodeNumber) {
         // If this fails, the worker is created when it is needed, which reports the error.
-        self.spares.borrow_mut().extend((0..count).filter_map(|_| Process::make().ok()));
+        self.spare_workers
+            .borrow_mut()
+            .extend((0..count).filter_map(|_| NodeWorker::create().ok()));
     }
 
     /// Sets where the disks of later nodes are stored.
-    pub(crate) fn store_in(&self, disks: Option<Disks>) {
+    pub(crate) fn set_storage(&self, disks: Option<Disks>) {
         self.disks.replace(disks);
     }
 
-    /// Carries out all tasks: those of one node in their order, and those of different nodes in
-    /// parallel.
-    pub(crate) async fn perform(&self, tasks: Vec<Task>) -> Vec<Outcome> {
-        let mut of_nodes: BTreeMap<NodeNumber, Vec<Task>> = BTreeMap::new();
+    /// Executes all tasks: those of one node in order, and those of different nodes in parallel.
+    pub(crate) async fn execute(&self, tasks: Vec<Task>) -> Vec<TaskResult> {
+        let mut by_node: BTreeMap<NodeNumber, Vec<Task>> = BTreeMap::new();
         for task in tasks {
             match &task {
                 Task::Spawn { node, .. }
                 | Task::Kill { node }
-                | Task::Discard { node }
+                | Task::DeleteDisk { node }
                 | Task::Step { node, .. }
-                | Task::Look { node, .. } => of_nodes.entry(*node).or_default().push(task),
-                Task::Remember(text) => self.remember(text),
+                | Task::Query { node, .. } => by_node.entry(*node).or_default().push(task),
+                Task::SaveMetadata(text) => self.save_metadata(text),
             }
         }
-        let all = of_nodes.into_iter().map(|(node, tasks)| self.perform_of(node, tasks));
-        let outcomes = join_all(all).await.into_iter().flatten().collect();
-        // The first tasks have started all nodes, so the other workers are not needed.
-        self.spares.borrow_mut().clear();
-        outcomes
+        let all = by_node.into_iter().map(|(node, tasks)| self.execute_for_node(node, tasks));
+        let results = join_all(all).await.into_iter().flatten().collect();
+        // The first batch of tasks has started all nodes, so the remaining spare workers are not
+        // needed.
+        self.spare_workers.borrow_mut().clear();
+        results
     }
 
-    /// Stores a text beside the disks. Errors are ignored, because only a reloaded page needs the
-    /// text.
-    fn remember(&self, text: &str) {
+    /// Stores the cluster metadata alongside the disks. Errors are ignored, because the metadata is
+    /// needed only after a page reload.
+    fn save_metadata(&self, text: &str) {
         if let Some(disks) = &*self.disks.borrow() {
-            let _ = disks.remember(text);
+            let _ = disks.save_metadata(text);
         }
     }
 
-    async fn perform_of(&self, node: NodeNumber, tasks: Vec<Task>) -> Vec<Outcome> {
-        let mut outcomes = Vec::new();
+    async fn execute_for_node(&self, node: NodeNumber, tasks: Vec<Task>) -> Vec<TaskResult> {
+        let mut results = Vec::new();
         if let [Task::Kill { .. }, Task::Spawn { image: Some(image), .. }] = &tasks[..]
             && self.reuse(node, image).await
         {
-            return outcomes;
+            return results;
         }
         for task in tasks {
             let done = match task {
                 Task::Spawn { image, .. } => self.spawn(node, image).await.map(|()| None),
                 Task::Step { input, .. } => {
                     let output = self.step(node, input).await;
-                    output.map(|output| Some(Outcome::Stepped(node, Ok(output))))
+                    output.map(|output| Some(TaskResult::Stepped(node, Ok(output))))
                 }
-                Task::Look { look, .. } => {
-                    Ok(Some(Outcome::Seen(node, self.look(node, look).await)))
+                Task::Query { query, .. } => {
+                    Ok(Some(TaskResult::QueryResult(node, self.query(node, query).await)))
                 }
-                Task::Discard { .. } => self.discard(node).await.map(|()| None),
+                Task::DeleteDisk { .. } => self.discard(node).await.map(|()| None),
                 Task::Kill { .. } => {
                     self.kill(node).await;
                     Ok(None)
                 }
-                Task::Remember(_) => Ok(None),
+                Task::SaveMetadata(_) => Ok(None),
             };
             match done {
                 Ok(None) => {}
-                Ok(Some(outcome)) => outcomes.push(outcome),
+                Ok(Some(result)) => results.push(result),
                 Err(reason) => {
                     self.kill(node).await;
-                    outcomes.push(Outcome::Stepped(node, Err(reason)));
+                    results.push(TaskResult::Stepped(node, Err(reason)));
                     break;
                 }
             }
         }
-        outcomes
+        results
     }
 
-    /// Puts the node of a new experiment into the worker of the old one, which is much quicker than
+    /// Runs the node of a new experiment in the old node's worker, which is much faster than
     /// creating a worker. Returns whether that succeeded. Both disks must be in memory, because
-    /// only the end of a worker closes its files.
+    /// only terminating a worker closes its files.
     async fn reuse(&self, node: NodeNumber, image: &DiskImage) -> bool {
-        let Some(process) = self.running.borrow().get(&node).cloned() else { return false };
-        let in_memory = process.in_memory.get() && self.disks.borrow().is_none();
-        if !in_memory || process.experiments.get() == EXPERIMENTS_MAX {
+        let Some(worker) = self.running.borrow().get(&node).cloned() else { return false };
+        let in_memory = worker.in_memory.get() && self.disks.borrow().is_none();
+        if !in_memory || worker.experiments.get() == EXPERIMENTS_MAX {
             return false;
         }
-        process.experiments.update(|count| count + 1);
-        let boot = Boot { folder: None, image: Some(image.clone()) };
-        matches!(process.ask(&ToNode::Boot(boot)).await, Ok(FromNode::Ready))
+        worker.experiments.update(|count| count + 1);
+        let boot = WorkerBoot { folder: None, image: Some(image.clone()) };
+        matches!(worker.request(&ToNode::Boot(boot)).await, Ok(FromNode::Ready))
     }
 
     async fn spawn(&self, node: NodeNumber, image: Option<DiskImage>) -> Result<(), String> {
@@ -138,46 +141,46 @@ impl Processes {
         let in_memory = self.disks.borrow().is_none();
         let kept = self.images.borrow_mut().remove(&node);
         let image = if in_memory { image.or(kept) } else { image };
-        let folder = Disks::folder(node);
-        let spare = self.spares.borrow_mut().pop();
-        let process = spare.map_or_else(Process::make, Ok).map_err(|error| {
-            format!("the browser cannot create a worker: {}", scope::text(&error))
+        let dir = Disks::dir_name(node);
+        let spare = self.spare_workers.borrow_mut().pop();
+        let worker = spare.map_or_else(NodeWorker::create, Ok).map_err(|error| {
+            format!("the browser cannot create a worker: {}", scope::error_text(&error))
         })?;
-        process.in_memory.set(in_memory);
-        let process = Rc::new(process);
-        self.running.borrow_mut().insert(node, process.clone());
-        let folder = (!in_memory).then_some(folder);
-        match process.ask(&ToNode::Boot(Boot { folder, image })).await? {
+        worker.in_memory.set(in_memory);
+        let worker = Rc::new(worker);
+        self.running.borrow_mut().insert(node, worker.clone());
+        let dir = (!in_memory).then_some(dir);
+        match worker.request(&ToNode::Boot(WorkerBoot { folder: dir, image })).await? {
             FromNode::Ready => Ok(()),
-            _ => Err(OUT_OF_TURN.to_owned()),
+            _ => Err(UNEXPECTED_RESPONSE.to_owned()),
         }
     }
 
     async fn step(&self, node: NodeNumber, input: StepInput) -> Result<StepOutput, String> {
-        let process = self.running.borrow().get(&node).cloned();
-        let process = process.ok_or("it has no worker")?;
-        match process.ask(&ToNode::Step(input)).await? {
+        let worker = self.running.borrow().get(&node).cloned();
+        let worker = worker.ok_or("it has no worker")?;
+        match worker.request(&ToNode::Step(input)).await? {
             FromNode::Stepped(output) => Ok(output),
-            _ => Err(OUT_OF_TURN.to_owned()),
+            _ => Err(UNEXPECTED_RESPONSE.to_owned()),
         }
     }
 
-    async fn look(&self, node: NodeNumber, look: Look) -> Result<Seen, String> {
-        let process = self.running.borrow().get(&node).cloned();
-        match process.ok_or("it has no worker")?.ask(&ToNode::Look(look)).await? {
-            FromNode::Seen(seen) => seen,
-            _ => Err(OUT_OF_TURN.to_owned()),
+    async fn query(&self, node: NodeNumber, look: Query) -> Result<QueryResult, String> {
+        let worker = self.running.borrow().get(&node).cloned();
+        match worker.ok_or("it has no worker")?.request(&ToNode::Look(look)).await? {
+            FromNode::Seen(result) => result,
+            _ => Err(UNEXPECTED_RESPONSE.to_owned()),
         }
     }
 
-    /// Terminates a node's worker. Requests the content of a disk in memory before.
+    /// Terminates a node's worker, after fetching the content of its disk if that is in memory.
     async fn kill(&self, node: NodeNumber) {
-        let process = self.running.borrow_mut().remove(&node);
-        let Some(process) = process else {
+        let worker = self.running.borrow_mut().remove(&node);
+        let Some(worker) = worker else {
             return;
         };
-        if process.in_memory.get()
-            && let Some(image) = process.image().await
+        if worker.in_memory.get()
+            && let Some(image) = worker.image().await
         {
             self.images.borrow_mut().insert(node, image);
         }
@@ -188,15 +191,15 @@ impl Processes {
         self.images.borrow_mut().remove(&node);
         let disks = self.disks.borrow().clone();
         match disks {
-            Some(disks) => disks.discard(node).await.map_err(|error| scope::text(&error)),
+            Some(disks) => disks.discard(node).await.map_err(|error| scope::error_text(&error)),
             None => Ok(()),
         }
     }
 
     /// Terminates all workers immediately, and closes the disks.
-    pub(crate) fn end(&self) {
-        for (_, process) in std::mem::take(&mut *self.running.borrow_mut()) {
-            process.state.died("it was ended".to_owned());
+    pub(crate) fn terminate_all(&self) {
+        for (_, worker) in std::mem::take(&mut *self.running.borrow_mut()) {
+            worker.state.on_exit("it was ended".to_owned());
         }
         self.images.borrow_mut().clear();
         if let Some(disks) = self.disks.take() {
@@ -205,17 +208,17 @@ impl Processes {
     }
 }
 
-const OUT_OF_TURN: &str = "its worker sent an unexpected answer";
+const UNEXPECTED_RESPONSE: &str = "its worker sent an unexpected answer";
 
 /// A node's worker; dropping it terminates it.
-struct Process {
+struct NodeWorker {
     connection: Connection,
     /// Whether its disk is in memory.
     in_memory: Cell<bool>,
     /// How many experiments have used it.
     experiments: Cell<u32>,
-    state: Rc<State>,
-    /// Kept because the worker calls them.
+    state: Rc<WorkerState>,
+    /// The event listeners, which must live as long as the worker can call them.
     _listeners: (Listener<MessageEvent>, Listener<Event>),
 }
 
@@ -223,47 +226,48 @@ type Listener<E> = Closure<dyn FnMut(E)>;
 
 /// The state of the worker's current request.
 #[derive(Default)]
-struct State {
-    /// Receives the answer to the request.
-    asker: Cell<Option<oneshot::Sender<Result<FromNode, String>>>>,
-    /// Why the worker has ended.
-    death: RefCell<Option<String>>,
+struct WorkerState {
+    /// Delivers the response to the pending request.
+    response_sender: Cell<Option<oneshot::Sender<Result<FromNode, String>>>>,
+    /// Why the worker has exited, if it has.
+    exit_reason: RefCell<Option<String>>,
 }
 
-impl State {
-    fn answered(&self, answer: Result<FromNode, String>) {
-        if let Some(asker) = self.asker.take() {
+impl WorkerState {
+    fn on_response(&self, response: Result<FromNode, String>) {
+        if let Some(response_sender) = self.response_sender.take() {
             // Fails if the caller has stopped waiting.
-            let _ = asker.send(answer);
+            let _ = response_sender.send(response);
         }
     }
 
-    /// Stores only the first reason. After a panic, the node reports its message, and then the
-    /// browser reports an error without it.
-    fn died(&self, reason: String) {
-        if self.death.borrow().is_none() {
-            self.death.replace(Some(reason.clone()));
-            self.answered(Err(reason));
+    /// Records that the worker has exited. Only the first reason is kept: after a panic, the node
+    /// reports the panic message, and then the browser reports an error without it.
+    fn on_exit(&self, reason: String) {
+        if self.exit_reason.borrow().is_none() {
+            self.exit_reason.replace(Some(reason.clone()));
+            self.on_response(Err(reason));
         }
     }
 }
 
-impl Process {
-    fn make() -> Result<Process, JsValue> {
-        let state = Rc::new(State::default());
-        let told = state.clone();
+impl NodeWorker {
+    fn create() -> Result<NodeWorker, JsValue> {
+        let state = Rc::new(WorkerState::default());
+        let listener_state = state.clone();
         let on_message =
             Closure::<dyn FnMut(_)>::new(move |event: MessageEvent| {
-                match wire::read(&event.data()) {
-                    Ok(FromNode::Died(reason)) => told.died(reason),
-                    Err(reason) => told.died(format!("its program failed: {reason}")),
-                    Ok(message) => told.answered(Ok(message)),
+                match wire::decode(&event.data()) {
+                    Ok(FromNode::Died(reason)) => listener_state.on_exit(reason),
+                    Err(reason) => listener_state.on_exit(format!("its program failed: {reason}")),
+                    Ok(message) => listener_state.on_response(Ok(message)),
                 }
             });
-        let told = state.clone();
+        let listener_state = state.clone();
         let on_error = Closure::<dyn FnMut(_)>::new(move |event: Event| {
             event.prevent_default();
-            told.died(format!("its worker failed: {}", scope::message(&event)));
+            listener_state
+                .on_exit(format!("its worker failed: {}", scope::event_error_text(&event)));
         });
         let connection = Connection::open(
             on_message.as_ref().unchecked_ref(),
@@ -271,7 +275,7 @@ impl Process {
         )?;
         let in_memory = Cell::new(false);
         let experiments = Cell::new(1);
-        Ok(Process {
+        Ok(NodeWorker {
             connection,
             in_memory,
             experiments,
@@ -280,18 +284,18 @@ impl Process {
         })
     }
 
-    async fn ask(&self, message: &ToNode) -> Result<FromNode, String> {
-        if let Some(death) = &*self.state.death.borrow() {
-            return Err(death.clone());
+    async fn request(&self, message: &ToNode) -> Result<FromNode, String> {
+        if let Some(exit_reason) = &*self.state.exit_reason.borrow() {
+            return Err(exit_reason.clone());
         }
-        self.post(message)?.await.unwrap_or_else(|_| Err(OUT_OF_TURN.to_owned()))
+        self.post(message)?.await.unwrap_or_else(|_| Err(UNEXPECTED_RESPONSE.to_owned()))
     }
 
-    /// The content of its disk. A node that has panicked may still answer.
+    /// Fetches the content of the worker's disk. A node that has panicked may still respond.
     async fn image(&self) -> Option<DiskImage> {
-        let answer = self.post(&ToNode::Image).ok()?;
-        let limit = TimeoutFuture::new(LAST_WORDS_MS);
-        match select(answer, limit).await {
+        let response = self.post(&ToNode::Image).ok()?;
+        let limit = TimeoutFuture::new(DISK_IMAGE_TIMEOUT_MS);
+        match select(response, limit).await {
             Either::Left((Ok(Ok(FromNode::Image(image))), _)) => Some(image),
             _ => None,
         }
@@ -301,9 +305,9 @@ impl Process {
         &self,
         message: &ToNode,
     ) -> Result<oneshot::Receiver<Result<FromNode, String>>, String> {
-        let (asker, answer) = oneshot::channel();
-        self.state.asker.set(Some(asker));
-        self.connection.post(wire::write(message)?).map_err(|error| scope::text(&error))?;
-        Ok(answer)
+        let (response_sender, response) = oneshot::channel();
+        self.state.response_sender.set(Some(response_sender));
+        self.connection.post(wire::encode(message)?).map_err(|error| scope::error_text(&error))?;
+        Ok(response)
     }
 }

@@ -19,23 +19,23 @@ use web_sys::{
     MessageEvent,
 };
 
-use crate::opfs::{self, Folder};
+use crate::opfs::{self, Directory};
 use crate::scope;
 use coracle_lab::conductor::DiskImage;
 use coracle_lab::protocol::{MAX_NODES, NodeNumber, Report, StorageKind, StorageReason};
 
-const LOCK: &str = "coracle";
-/// A tab that wants the lock sends this question over a channel with the name of the lock, and the
-/// tab that has the lock sends the answer.
-const QUESTION: &str = "who has the disks?";
-const ANSWER: &str = "I have";
-const QUESTION_PAUSE_MS: u32 = 100;
-const QUESTIONS_MAX: u32 = 150;
-/// How long to wait after an answer, in milliseconds. A page that was just left may have sent it
-/// before it ended.
-const LOCK_PATIENCE_MS: u32 = 400;
-/// Far more than the conductor's text has.
-const MEMORY_BYTES_MAX: usize = 1 << 20;
+const LOCK_NAME: &str = "coracle";
+/// A tab that wants the lock broadcasts this ping on a channel named after the lock, and the tab
+/// that holds the lock responds.
+const HOLDER_PING: &str = "who has the disks?";
+const HOLDER_PONG: &str = "I have";
+const PING_INTERVAL_MS: u32 = 100;
+const PINGS_MAX: u32 = 150;
+/// How long to keep waiting for the lock after its holder has responded, in milliseconds. The
+/// response may come from a page that is being unloaded.
+const LOCK_GRACE_MS: u32 = 400;
+/// The maximum size of the cluster metadata, far more than the conductor writes.
+const METADATA_BYTES_MAX: usize = 1 << 20;
 
 /// The disks of all nodes.
 pub(crate) enum Storage {
@@ -44,29 +44,29 @@ pub(crate) enum Storage {
     Memory(StorageReason),
 }
 
-/// The laboratory's folder in the browser's file system, locked against other tabs.
+/// The laboratory's directory in the browser's file system, locked against other tabs.
 #[derive(Clone)]
 pub(crate) struct Disks {
-    site: Folder,
-    memory: Rc<Memory>,
+    root_dir: Directory,
+    metadata: Rc<MetadataStore>,
 }
 
 impl Storage {
     /// Opens the browser's file system if possible. With `steal`, takes it from another tab. Calls
-    /// `lost` when another tab takes it.
-    pub(crate) async fn open(steal: bool, lost: impl FnOnce() + 'static) -> Storage {
-        let refused = |error| Storage::Memory(StorageReason::Refused(scope::text(&error)));
-        match lock(steal, lost).await {
+    /// `on_stolen` when another tab takes it.
+    pub(crate) async fn open(steal: bool, on_stolen: impl FnOnce() + 'static) -> Storage {
+        let denied = |error| Storage::Memory(StorageReason::Refused(scope::error_text(&error)));
+        match lock(steal, on_stolen).await {
             Ok(true) => {}
             Ok(false) => return Storage::Memory(StorageReason::OtherTab),
-            Err(error) => return refused(error),
+            Err(error) => return denied(error),
         }
-        Disks::open().await.map_or_else(refused, Storage::Browser)
+        Disks::open().await.map_or_else(denied, Storage::Browser)
     }
 
-    /// The report for the page, if the visitor wants this kind of storage.
-    pub(crate) fn report(&self, wanted: StorageKind) -> Report {
-        Report::Storage(match (wanted, self) {
+    /// The storage report for the web UI, given the kind of storage that the user requested.
+    pub(crate) fn report(&self, requested: StorageKind) -> Report {
+        Report::Storage(match (requested, self) {
             (StorageKind::Memory, _) => StorageReason::Asked,
             (StorageKind::Browser, Storage::Browser(_)) => StorageReason::Browser,
             (StorageKind::Browser, Storage::Memory(reason)) => reason.clone(),
@@ -76,91 +76,90 @@ impl Storage {
 
 /// Gets the lock of the file system, and keeps it until this worker ends. Returns false if another
 /// tab has the lock. Uses reflection, because the bindings for this interface are unstable.
-async fn lock(steal: bool, lost: impl FnOnce() + 'static) -> Result<bool, JsValue> {
+async fn lock(steal: bool, on_stolen: impl FnOnce() + 'static) -> Result<bool, JsValue> {
     let locks = Reflect::get(&scope::worker().navigator(), &"locks".into())?;
     if locks.is_undefined() {
         return Err(JsValue::from_str("it offers no locks"));
     }
-    let (options, patience) = (Object::new(), AbortController::new()?);
+    let (options, abort) = (Object::new(), AbortController::new()?);
     match steal {
         true => Reflect::set(&options, &"steal".into(), &JsValue::TRUE)?,
-        false => Reflect::set(&options, &"signal".into(), &patience.signal())?,
+        false => Reflect::set(&options, &"signal".into(), &abort.signal())?,
     };
-    let channel = BroadcastChannel::new(LOCK)?;
+    let channel = BroadcastChannel::new(LOCK_NAME)?;
     // Receives the result of the request.
-    let (asker, mut outcome) = oneshot::channel();
-    let asker = Rc::new(Cell::new(Some(asker)));
-    let (waiting, holder) = (asker.clone(), channel.clone());
+    let (outcome_sender, mut outcome) = oneshot::channel();
+    let outcome_sender = Rc::new(Cell::new(Some(outcome_sender)));
+    let (waiting, holder) = (outcome_sender.clone(), channel.clone());
     let hold = Closure::once_into_js(move |_lock: JsValue| {
-        answer_askers(&holder);
-        waiting.take().map(|asker| asker.send(Ok(())));
+        respond_to_pings(&holder);
+        waiting.take().map(|outcome_sender| outcome_sender.send(Ok(())));
         // This promise never settles, so the lock is kept.
         Promise::new(&mut |_, _| ())
     });
     let request: Function = Reflect::get(&locks, &"request".into())?.dyn_into()?;
-    let held: Promise = request.call3(&locks, &LOCK.into(), &options, &hold)?.dyn_into()?;
+    let held: Promise = request.call3(&locks, &LOCK_NAME.into(), &options, &hold)?.dyn_into()?;
     let closing = channel.clone();
     // This promise fails if the request is aborted, if the browser permits no locks, and if another
     // tab takes the lock.
     wasm_bindgen_futures::spawn_local(async move {
         let reason = JsFuture::from(held).await.err().unwrap_or_default();
         closing.close();
-        match asker.take() {
-            Some(asker) => drop(asker.send(Err(reason))),
-            None => lost(),
+        match outcome_sender.take() {
+            Some(outcome_sender) => drop(outcome_sender.send(Err(reason))),
+            None => on_stolen(),
         }
     });
     if !steal {
         let holder = Box::pin(wait_for_holder(&channel));
         outcome = match select(outcome, holder).await {
-            Either::Left((outcome, _)) => return settled(outcome.unwrap_or(Ok(()))),
+            Either::Left((outcome, _)) => return is_granted(outcome.unwrap_or(Ok(()))),
             Either::Right(((), outcome)) => outcome,
         };
-        patience.abort();
+        abort.abort();
     }
-    settled(outcome.await.unwrap_or(Ok(())))
+    is_granted(outcome.await.unwrap_or(Ok(())))
 }
 
 /// Returns whether the lock was granted; false if another tab has it. Other errors are returned.
-fn settled(outcome: Result<(), JsValue>) -> Result<bool, JsValue> {
+fn is_granted(outcome: Result<(), JsValue>) -> Result<bool, JsValue> {
     match outcome {
         Ok(()) => Ok(true),
-        Err(reason) if scope::name(&reason) == "AbortError" => Ok(false),
+        Err(reason) if scope::error_name(&reason) == "AbortError" => Ok(false),
         Err(reason) => Err(reason),
     }
 }
 
-/// Answers other tabs that ask who has the lock.
-fn answer_askers(channel: &BroadcastChannel) {
-    let answering = channel.clone();
-    let answer = Closure::<dyn FnMut(_)>::new(move |event: MessageEvent| {
-        if event.data() == QUESTION {
+/// Responds to other tabs that ask which tab holds the lock.
+fn respond_to_pings(channel: &BroadcastChannel) {
+    let responder = channel.clone();
+    let response = Closure::<dyn FnMut(_)>::new(move |event: MessageEvent| {
+        if event.data() == HOLDER_PING {
             // If the channel is closed, this worker no longer has the lock.
-            let _ = answering.post_message(&ANSWER.into());
+            let _ = responder.post_message(&HOLDER_PONG.into());
         }
     });
-    channel.set_onmessage(Some(answer.as_ref().unchecked_ref()));
-    answer.forget();
+    channel.set_onmessage(Some(response.as_ref().unchecked_ref()));
+    response.forget();
 }
 
-/// Waits until another tab that has the lock answers, or until none has answered for some time.
-/// After a reload, the worker of the previous page may still have the lock for a short time; it
-/// does not answer.
+/// Waits until the tab that holds the lock responds, or until a timeout. After a reload, the
+/// previous page's worker may still hold the lock briefly, but does not respond.
 async fn wait_for_holder(channel: &BroadcastChannel) {
-    let is_answered = Rc::new(Cell::new(false));
-    let answered = is_answered.clone();
-    let hear = Closure::<dyn FnMut(_)>::new(move |event: MessageEvent| {
-        answered.set(answered.get() || event.data() == ANSWER);
+    let has_response = Rc::new(Cell::new(false));
+    let responded = has_response.clone();
+    let on_message = Closure::<dyn FnMut(_)>::new(move |event: MessageEvent| {
+        responded.set(responded.get() || event.data() == HOLDER_PONG);
     });
-    channel.set_onmessage(Some(hear.as_ref().unchecked_ref()));
-    for _ in 0..QUESTIONS_MAX {
-        if channel.post_message(&QUESTION.into()).is_err() {
+    channel.set_onmessage(Some(on_message.as_ref().unchecked_ref()));
+    for _ in 0..PINGS_MAX {
+        if channel.post_message(&HOLDER_PING.into()).is_err() {
             // The channel was closed because the request for the lock has ended.
             return;
         }
-        TimeoutFuture::new(QUESTION_PAUSE_MS).await;
-        if is_answered.get() {
-            TimeoutFuture::new(LOCK_PATIENCE_MS).await;
+        TimeoutFuture::new(PING_INTERVAL_MS).await;
+        if has_response.get() {
+            TimeoutFuture::new(LOCK_GRACE_MS).await;
             return;
         }
     }
@@ -168,19 +167,19 @@ async fn wait_for_holder(channel: &BroadcastChannel) {
 
 impl Disks {
     async fn open() -> Result<Disks, JsValue> {
-        let site = opfs::site().await?;
-        let memory = Memory::open(&site).await?;
-        Ok(Disks { site, memory: Rc::new(memory) })
+        let root_dir = opfs::root_dir().await?;
+        let metadata = MetadataStore::open(&root_dir).await?;
+        Ok(Disks { root_dir, metadata: Rc::new(metadata) })
     }
 
-    /// The folder of a node's disk.
-    pub(crate) fn folder(node: NodeNumber) -> String {
+    /// The name of the directory for a node's disk.
+    pub(crate) fn dir_name(node: NodeNumber) -> String {
         format!("node-{node}")
     }
 
     /// Deletes a node's disk.
     pub(crate) async fn discard(&self, node: NodeNumber) -> Result<(), JsValue> {
-        self.site.remove(&Disks::folder(node)).await
+        self.root_dir.remove(&Disks::dir_name(node)).await
     }
 
     /// The content of all disks, while no node runs.
@@ -193,13 +192,13 @@ impl Disks {
 
     /// The content of a node's disk, if it exists.
     async fn image(&self, node: NodeNumber) -> Result<Option<DiskImage>, JsValue> {
-        let folder = match self.site.folder(&Disks::folder(node), false).await {
-            Err(error) if scope::name(&error) == "NotFoundError" => return Ok(None),
-            folder => folder?,
+        let dir = match self.root_dir.subdirectory(&Disks::dir_name(node), false).await {
+            Err(error) if scope::error_name(&error) == "NotFoundError" => return Ok(None),
+            dir => dir?,
         };
         let mut image = DiskImage::new();
         let mut index = 0;
-        while let Some(file) = folder.read(&index.to_string()).await? {
+        while let Some(file) = dir.read(&index.to_string()).await? {
             if let Some((name, data)) = opfs::split(&file) {
                 image.insert(name, data.to_vec());
             }
@@ -208,44 +207,46 @@ impl Disks {
         Ok(Some(image))
     }
 
-    /// Whether the browser has removed or emptied the files. Asking also uses them, which matters
-    /// in Chromium's private windows: these drop a file system that was idle for ten minutes.
+    /// Whether the browser has removed or emptied the files. The check also counts as an access,
+    /// which matters in Chromium's private windows: they drop a file system that has been idle for
+    /// ten minutes.
     pub(crate) async fn have_vanished(&self) -> bool {
-        self.site.lacks("memory-0").await
-            || self.memory.is_written.get() && self.remembered().is_none()
+        self.root_dir.is_missing("memory-0").await
+            || self.metadata.is_written.get() && self.load_metadata().is_none()
     }
 
-    /// The text that the conductor stored last.
-    pub(crate) fn remembered(&self) -> Option<String> {
-        self.memory.read()
+    /// The cluster metadata that the conductor saved last.
+    pub(crate) fn load_metadata(&self) -> Option<String> {
+        self.metadata.read()
     }
 
-    pub(crate) fn remember(&self, text: &str) -> Result<(), JsValue> {
-        self.memory.write(text)
+    pub(crate) fn save_metadata(&self, text: &str) -> Result<(), JsValue> {
+        self.metadata.write(text)
     }
 
     /// Closes the files, so that another tab can open them.
     pub(crate) fn close(&self) {
-        self.memory.copies.iter().for_each(FileSystemSyncAccessHandle::close);
+        self.metadata.copies.iter().for_each(FileSystemSyncAccessHandle::close);
     }
 }
 
-/// A text in two files that are written alternately, so that one of them is always complete.
+/// Stores the cluster metadata in two files that are written alternately, so that one of them is
+/// always complete.
 ///
 /// ```text
 /// CRC-32C of the rest (4) | number of the write (8) | text
 /// ```
-struct Memory {
+struct MetadataStore {
     copies: [FileSystemSyncAccessHandle; 2],
     is_written: Cell<bool>,
 }
 
-impl Memory {
-    async fn open(site: &Folder) -> Result<Memory, JsValue> {
+impl MetadataStore {
+    async fn open(root_dir: &Directory) -> Result<MetadataStore, JsValue> {
         let gone = || JsValue::from_str("a file vanished while it was created");
-        let first = site.open("memory-0", true).await?.ok_or_else(gone)?;
-        let second = site.open("memory-1", true).await?.ok_or_else(gone)?;
-        Ok(Memory { copies: [first, second], is_written: Cell::new(false) })
+        let first = root_dir.open("memory-0", true).await?.ok_or_else(gone)?;
+        let second = root_dir.open("memory-1", true).await?.ok_or_else(gone)?;
+        Ok(MetadataStore { copies: [first, second], is_written: Cell::new(false) })
     }
 
     fn read(&self) -> Option<String> {
@@ -253,7 +254,10 @@ impl Memory {
     }
 
     fn newest(&self) -> Option<(u64, String)> {
-        self.copies.iter().filter_map(|copy| whole(copy).ok()?).max_by_key(|(number, _)| *number)
+        self.copies
+            .iter()
+            .filter_map(|copy| read_valid_copy(copy).ok()?)
+            .max_by_key(|(number, _)| *number)
     }
 
     fn write(&self, text: &str) -> Result<(), JsValue> {
@@ -264,16 +268,16 @@ impl Memory {
         bytes.extend_from_slice(&tail);
         let copy = &self.copies[usize::from(number % 2 == 1)];
         copy.truncate_with_u32(0)?;
-        copy.write_with_u8_array_and_options(&bytes, &start())?;
+        copy.write_with_u8_array_and_options(&bytes, &at_start())?;
         self.is_written.set(true);
         copy.flush()
     }
 }
 
-/// The number and the text of a copy, if it is complete.
-fn whole(copy: &FileSystemSyncAccessHandle) -> Result<Option<(u64, String)>, JsValue> {
-    let mut bytes = vec![0; (opfs::size(copy)? as usize).min(MEMORY_BYTES_MAX)];
-    copy.read_with_u8_array_and_options(&mut bytes, &start())?;
+/// The sequence number and text of one copy of the metadata, if its checksum is valid.
+fn read_valid_copy(copy: &FileSystemSyncAccessHandle) -> Result<Option<(u64, String)>, JsValue> {
+    let mut bytes = vec![0; (opfs::size(copy)? as usize).min(METADATA_BYTES_MAX)];
+    copy.read_with_u8_array_and_options(&mut bytes, &at_start())?;
     let parse = || {
         let (sum, tail) = bytes.split_first_chunk::<4>()?;
         let (number, text) = tail.split_first_chunk::<8>()?;
@@ -284,8 +288,8 @@ fn whole(copy: &FileSystemSyncAccessHandle) -> Result<Option<(u64, String)>, JsV
     Ok(parse())
 }
 
-/// From the first byte on, wherever the handle was before.
-fn start() -> FileSystemReadWriteOptions {
+/// Options to read or write at offset 0, regardless of the handle's position.
+fn at_start() -> FileSystemReadWriteOptions {
     let options = FileSystemReadWriteOptions::new();
     options.set_at(0.0);
     options

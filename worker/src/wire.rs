@@ -1,4 +1,4 @@
-//! What the conductor's worker and a node's say to each other, and how it is encoded.
+//! The messages between the conductor's worker and a node's worker, and their encoding.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use js_sys::{Array, Uint8Array};
@@ -7,48 +7,49 @@ use serde::{Deserialize, Serialize};
 use wasm_bindgen::{JsCast, JsValue};
 
 use coracle_lab::conductor::DiskImage;
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Report, StepInput, StepOutput};
+use coracle_lab::queries::{Query, QueryResult};
 
-/// Messages up to this size are sent as text. Most steps have about 100 bytes, and Chromium passes
-/// such a text to another worker in half the time of a buffer.
+/// Messages up to this size are sent as strings. Most steps have about 100 bytes, and Chromium
+/// passes such a string to another worker in half the time of a buffer.
 const TEXT_BYTES_MAX: usize = 1024;
-/// Begins such a text, and no text of an error. The rest is base64.
-const TEXT_MARK: char = '\u{1}';
+/// The first character of a message that is sent as a string, which distinguishes it from an error
+/// message. The rest is base64.
+const TEXT_PREFIX: char = '\u{1}';
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum ToNode {
-    Boot(Boot),
+    Boot(WorkerBoot),
     Step(StepInput),
-    /// Asks for everything on the disk.
+    /// Requests the full content of the disk.
     Image,
-    Look(Look),
+    Look(Query),
 }
 
-/// The first thing that a node's worker is told. A further one replaces its node and its disk.
+/// The first message to a node's worker. Sending it again replaces the worker's node and disk.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Boot {
-    /// The folder of its disk in the browser's file system; `None` is a disk in memory.
+pub(crate) struct WorkerBoot {
+    /// The disk's directory in the browser's file system, or `None` for an in-memory disk.
     pub(crate) folder: Option<String>,
-    /// What the disk shall hold; `None` leaves it as it is.
+    /// The content to write to the disk; `None` leaves the disk unchanged.
     pub(crate) image: Option<DiskImage>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum FromNode {
-    /// Its disk is open: it takes steps now.
+    /// The disk is open, and the worker accepts steps.
     Ready,
     Stepped(StepOutput),
     Image(DiskImage),
-    Seen(Result<Seen, String>),
-    /// It takes no further step; the sentence says why.
+    Seen(Result<QueryResult, String>),
+    /// The worker has failed and accepts no more steps. Contains the reason.
     Died(String),
 }
 
-/// Decodes a message. A text without the mark is an error that has ended its sender.
-pub(crate) fn read<T: DeserializeOwned>(message: &JsValue) -> Result<T, String> {
+/// Decodes a message. A string without `TEXT_PREFIX` is a fatal error from the sender.
+pub(crate) fn decode<T: DeserializeOwned>(message: &JsValue) -> Result<T, String> {
     if let Some(text) = message.as_string() {
-        let Some(encoded) = text.strip_prefix(TEXT_MARK) else { return Err(text) };
+        let Some(encoded) = text.strip_prefix(TEXT_PREFIX) else { return Err(text) };
         let bytes = BASE64_STANDARD.decode(encoded).map_err(|error| error.to_string())?;
         return coracle_lab::decode(&bytes);
     }
@@ -56,31 +57,32 @@ pub(crate) fn read<T: DeserializeOwned>(message: &JsValue) -> Result<T, String> 
 }
 
 /// The arguments of `postMessage`.
-pub(crate) struct Encoded {
+pub(crate) struct EncodedMessage {
     pub(crate) value: JsValue,
-    /// The buffers that are moved instead of copied.
-    pub(crate) moved: Option<Array>,
+    /// The buffers that are transferred instead of copied.
+    pub(crate) transfer_list: Option<Array>,
 }
 
-impl Encoded {
-    fn buffer(bytes: &[u8]) -> Encoded {
+impl EncodedMessage {
+    fn buffer(bytes: &[u8]) -> EncodedMessage {
         let array = Uint8Array::from(bytes);
-        Encoded { moved: Some(Array::of1(&array.buffer())), value: array.into() }
+        EncodedMessage { transfer_list: Some(Array::of1(&array.buffer())), value: array.into() }
     }
 }
 
-/// Encodes a message for [`read`].
-pub(crate) fn write<T: Serialize>(message: &T) -> Result<Encoded, String> {
+/// Encodes a message for [`decode`].
+pub(crate) fn encode<T: Serialize>(message: &T) -> Result<EncodedMessage, String> {
     let bytes = coracle_lab::encode(message)?;
     if bytes.len() > TEXT_BYTES_MAX {
-        return Ok(Encoded::buffer(&bytes));
+        return Ok(EncodedMessage::buffer(&bytes));
     }
-    let mut text = String::from(TEXT_MARK);
+    let mut text = String::from(TEXT_PREFIX);
     BASE64_STANDARD.encode_string(bytes, &mut text);
-    Ok(Encoded { value: text.into(), moved: None })
+    Ok(EncodedMessage { value: text.into(), transfer_list: None })
 }
 
-/// Encodes reports for the page, which takes every text for an error.
-pub(crate) fn write_reports(reports: &[Report]) -> Result<Encoded, String> {
-    Ok(Encoded::buffer(&coracle_lab::encode(&reports)?))
+/// Encodes reports for the web UI, always as a buffer, because the web UI treats any string as an
+/// error.
+pub(crate) fn encode_reports(reports: &[Report]) -> Result<EncodedMessage, String> {
+    Ok(EncodedMessage::buffer(&coracle_lab::encode(&reports)?))
 }

@@ -1,4 +1,4 @@
-//! [`Disk`] and [`File`] with the pool of this worker.
+//! Implements [`Disk`] and [`File`] on top of this worker's file pool.
 
 use std::io;
 use std::sync::Arc;
@@ -7,27 +7,27 @@ use coracle_core::platform::{Disk, File};
 use wasm_bindgen::JsValue;
 
 use super::super::scope;
-use super::pool::{self, Place};
+use super::pool::{self, SlotIndex};
 
 /// The disk of the node in this worker.
 #[derive(Clone)]
 pub(crate) struct OpfsDisk(());
 
 impl OpfsDisk {
-    /// Opens the disk in this folder. Each worker has only one.
-    pub(crate) async fn open(folder: &str) -> Result<OpfsDisk, String> {
-        match pool::open(folder).await {
+    /// Opens the disk in this directory. Each worker has only one disk.
+    pub(crate) async fn open(dir: &str) -> Result<OpfsDisk, String> {
+        match pool::open(dir).await {
             Ok(()) => Ok(OpfsDisk(())),
-            Err(error) => Err(format!("its disk does not open: {}", scope::text(&error))),
+            Err(error) => Err(format!("its disk does not open: {}", scope::error_text(&error))),
         }
     }
 
-    /// Whether few unused files remain.
-    pub(crate) fn is_short(&self) -> bool {
-        pool::is_short()
+    /// Whether the pool is low on free files.
+    pub(crate) fn needs_refill(&self) -> bool {
+        pool::needs_refill()
     }
 
-    /// Creates more unused files.
+    /// Adds free files to the pool.
     pub(crate) async fn refill(&self) -> Result<(), JsValue> {
         pool::refill().await
     }
@@ -47,27 +47,27 @@ impl Disk for OpfsDisk {
     }
 }
 
-/// An open file. The pool does not reuse its place while this exists.
-struct OpfsFile(Arc<Place>);
+/// An open file. The pool does not reuse its slot while this exists.
+struct OpfsFile(Arc<SlotIndex>);
 
 impl File for OpfsFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        pool::at(&self.0, |data| data.read_at(offset, buffer))
+        pool::with_file(&self.0, |data| data.read_at(offset, buffer))
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        pool::at(&self.0, |file| file.write_at(offset, data))
+        pool::with_file(&self.0, |file| file.write_at(offset, data))
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        pool::at(&self.0, |data| data.set_len(length))
+        pool::with_file(&self.0, |data| data.set_len(length))
     }
 
     fn len(&self) -> io::Result<u64> {
-        pool::at(&self.0, |data| data.len())
+        pool::with_file(&self.0, |data| data.len())
     }
 
     fn sync(&self) -> io::Result<()> {
-        pool::at(&self.0, |data| data.sync())
+        pool::with_file(&self.0, |data| data.sync())
     }
 }

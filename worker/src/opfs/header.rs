@@ -4,10 +4,10 @@
 //! magic (8) | CRC-32C of the rest (4) | length of the name (4) | name
 //! ```
 //!
-//! A file without a valid header is free. It was never used, or the power failed while it got its
-//! name, so that its creation was never confirmed.
+//! A file without a valid header is free. Either it was never used, or the power failed while its
+//! name was being written, so that its creation was never acknowledged.
 
-/// The data begins here, after one page, so that the data's own pages are aligned.
+/// The size of the header: one page, so that the pages of the data after it are aligned.
 pub(super) const HEADER_BYTES: usize = 4096;
 
 const MAGIC: &[u8; 8] = b"coracle1";

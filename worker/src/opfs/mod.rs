@@ -6,20 +6,20 @@
 //! file. If few are free, it opens more between two steps of the node.
 //!
 //! ```text
-//! coracle/                 the site's folder
+//! coracle/                 the site's directory
 //!   node-1/                a node's disk
 //!     0, 1, 2, …           pooled files: one page of header, which holds the name, then the data
 //! ```
 //!
 //! A handle cannot leave its thread, but [`Disk`](coracle_core::platform::Disk) requires `Send`.
-//! The handles are therefore in a table of the thread, and disks and files contain only their
-//! places in it.
+//! The handles are therefore in a thread-local table, and disks and files hold only indexes into
+//! it.
 
+mod directory;
 mod disk;
-mod folder;
 mod header;
 mod pool;
 
+pub(super) use directory::{Directory, root_dir, size};
 pub(super) use disk::OpfsDisk;
-pub(super) use folder::{Folder, site, size};
 pub(super) use header::split;

@@ -1,4 +1,4 @@
-//! The pool of the node in this worker: open files, each with a name or free.
+//! The file pool of this worker's node: open files, each of which is named or free.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
@@ -9,71 +9,72 @@ use wasm_bindgen::JsValue;
 use web_sys::{FileSystemReadWriteOptions, FileSystemSyncAccessHandle};
 
 use super::super::scope;
-use super::folder::{Folder, site};
+use super::directory::{Directory, root_dir};
 use super::header::{self, HEADER_BYTES, NAME_BYTES_MAX};
 
-/// The pool opens more files if fewer than this are free …
+/// The pool is refilled when fewer than this many files are free.
 const FREE_MIN: usize = 4;
-/// … until this many are free, which is more than a step of a node creates.
-const FREE_WANTED: usize = 8;
+/// A refill opens files until this many are free, which is more than a node creates in one step.
+const FREE_TARGET: usize = 8;
 
 thread_local! {
     static POOL: RefCell<Option<Pool>> = const { RefCell::new(None) };
 }
 
 struct Pool {
-    folder: Folder,
+    dir: Directory,
     slots: Vec<Slot>,
 }
 
 struct Slot {
     handle: FileSystemSyncAccessHandle,
     name: Option<String>,
-    /// The users of the open file. The place of a removed file is not reused before they close it.
-    users: Weak<Place>,
+    /// The references to the open file. The slot of a removed file is not reused until they are
+    /// dropped.
+    open_handles: Weak<SlotIndex>,
 }
 
-/// The place of an open file in the pool.
-pub(super) struct Place(usize);
+/// The index of an open file's slot in the pool.
+pub(super) struct SlotIndex(usize);
 
-/// Opens the pool in this folder, with the files of earlier workers.
-pub(super) async fn open(folder: &str) -> Result<(), JsValue> {
-    let folder = site().await?.folder(folder, true).await?;
+/// Opens the pool in this directory, including the files of earlier workers.
+pub(super) async fn open(dir: &str) -> Result<(), JsValue> {
+    let dir = root_dir().await?.subdirectory(dir, true).await?;
     let mut slots = Vec::new();
-    while let Some(handle) = folder.open(&slots.len().to_string(), false).await? {
+    while let Some(handle) = dir.open(&slots.len().to_string(), false).await? {
         slots.push(Slot::read(handle).map_err(|error| error.to_string())?);
     }
-    POOL.set(Some(Pool { folder, slots }));
+    POOL.set(Some(Pool { dir, slots }));
     refill().await
 }
 
-/// Whether few files are free.
-pub(super) fn is_short() -> bool {
-    with(|pool| Ok(pool.free().count() < FREE_MIN)).unwrap_or(false)
+/// Whether the pool is low on free files.
+pub(super) fn needs_refill() -> bool {
+    with_pool(|pool| Ok(pool.free_slots().count() < FREE_MIN)).unwrap_or(false)
 }
 
 /// Opens files until enough are free.
 pub(super) async fn refill() -> Result<(), JsValue> {
-    let missing = with(|pool| {
+    let missing = with_pool(|pool| {
         let first = pool.slots.len();
-        let count = FREE_WANTED.saturating_sub(pool.free().count());
-        Ok((pool.folder.clone(), first..first + count))
+        let count = FREE_TARGET.saturating_sub(pool.free_slots().count());
+        Ok((pool.dir.clone(), first..first + count))
     });
-    let (folder, numbers) = missing.map_err(|error| error.to_string())?;
-    // Opens them in parallel, because each requires several calls to another process of the
-    // browser.
+    let (dir, numbers) = missing.map_err(|error| error.to_string())?;
+    // Open the files in parallel, because each requires several calls to another browser process.
     let opened = join_all(numbers.map(|number| {
-        let folder = folder.clone();
-        async move { folder.open(&number.to_string(), true).await }
+        let dir = dir.clone();
+        async move { dir.open(&number.to_string(), true).await }
     }));
     let mut failed = None;
     for handle in opened.await {
         match handle {
-            // The place is also the file's name. After a gap, the names would not match the places.
+            // A file is named after its slot index. After a gap, the names would not match the
+            // indexes.
             Ok(Some(handle)) if failed.is_some() => handle.close(),
             Ok(Some(handle)) => {
-                let slot = Slot { handle, name: None, users: Weak::new() };
-                let pushed = with(|pool| {
+                let slot = Slot { handle, name: None, open_handles: Weak::new() };
+                let pushed = with_pool(|pool| {
                     pool.slots.push(slot);
                     Ok(())
                 });
@@ -86,7 +87,7 @@ pub(super) async fn refill() -> Result<(), JsValue> {
     failed.map_or(Ok(()), Err)
 }
 
-fn with<T>(work: impl FnOnce(&mut Pool) -> io::Result<T>) -> io::Result<T> {
+fn with_pool<T>(work: impl FnOnce(&mut Pool) -> io::Result<T>) -> io::Result<T> {
     POOL.with_borrow_mut(|pool| match pool {
         Some(pool) => work(pool),
         None => Err(io::Error::other("the disk is not open")),
@@ -95,7 +96,7 @@ fn with<T>(work: impl FnOnce(&mut Pool) -> io::Result<T>) -> io::Result<T> {
 
 /// The names of all files, sorted.
 pub(super) fn names() -> io::Result<Vec<String>> {
-    with(|pool| {
+    with_pool(|pool| {
         let mut names: Vec<String> =
             pool.slots.iter().filter_map(|slot| slot.name.clone()).collect();
         names.sort();
@@ -103,29 +104,29 @@ pub(super) fn names() -> io::Result<Vec<String>> {
     })
 }
 
-/// The place of the file with this name. With `create`, creates the file if it does not exist.
-pub(super) fn find(name: &str, create: bool) -> io::Result<Arc<Place>> {
-    with(|pool| {
+/// The slot of the file with this name. With `create`, creates the file if it does not exist.
+pub(super) fn find(name: &str, create: bool) -> io::Result<Arc<SlotIndex>> {
+    with_pool(|pool| {
         let index = match (pool.index(name), create) {
             (Some(index), _) => index,
             (None, true) => pool.create(name)?,
-            (None, false) => return Err(no_file(name)),
+            (None, false) => return Err(not_found(name)),
         };
         let slot = &mut pool.slots[index];
-        let place = slot.users.upgrade().unwrap_or_else(|| Arc::new(Place(index)));
-        slot.users = Arc::downgrade(&place);
-        Ok(place)
+        let slot_index = slot.open_handles.upgrade().unwrap_or_else(|| Arc::new(SlotIndex(index)));
+        slot.open_handles = Arc::downgrade(&slot_index);
+        Ok(slot_index)
     })
 }
 
 /// Removes a file. This is durable when the function returns.
 pub(super) fn remove(name: &str) -> io::Result<()> {
-    with(|pool| {
-        let index = pool.index(name).ok_or_else(|| no_file(name))?;
+    with_pool(|pool| {
+        let index = pool.index(name).ok_or_else(|| not_found(name))?;
         let slot = &mut pool.slots[index];
         slot.write(0, &[0; HEADER_BYTES])?;
         slot.name = None;
-        if slot.users.strong_count() == 0 {
+        if slot.open_handles.strong_count() == 0 {
             slot.truncate(HEADER_BYTES as u64)?;
         }
         slot.flush()
@@ -133,8 +134,11 @@ pub(super) fn remove(name: &str) -> io::Result<()> {
 }
 
 /// Calls `work` with the data of an open file.
-pub(super) fn at<T>(place: &Place, work: impl FnOnce(&Data) -> io::Result<T>) -> io::Result<T> {
-    with(|pool| work(&Data(&pool.slots[place.0])))
+pub(super) fn with_file<T>(
+    slot_index: &SlotIndex,
+    work: impl FnOnce(&FileData) -> io::Result<T>,
+) -> io::Result<T> {
+    with_pool(|pool| work(&FileData(&pool.slots[slot_index.0])))
 }
 
 impl Pool {
@@ -142,8 +146,8 @@ impl Pool {
         self.slots.iter().position(|slot| slot.name.as_deref() == Some(name))
     }
 
-    fn free(&self) -> impl Iterator<Item = usize> {
-        let is_free = |slot: &Slot| slot.name.is_none() && slot.users.strong_count() == 0;
+    fn free_slots(&self) -> impl Iterator<Item = usize> {
+        let is_free = |slot: &Slot| slot.name.is_none() && slot.open_handles.strong_count() == 0;
         self.slots.iter().enumerate().filter(move |(_, slot)| is_free(slot)).map(|(index, _)| index)
     }
 
@@ -152,7 +156,7 @@ impl Pool {
         if name.len() > NAME_BYTES_MAX {
             return Err(io::Error::new(ErrorKind::InvalidFilename, format!("too long: {name}")));
         }
-        let index = self.free().next().ok_or_else(|| {
+        let index = self.free_slots().next().ok_or_else(|| {
             io::Error::new(ErrorKind::StorageFull, "no file is free in the browser's file system")
         })?;
         let slot = &mut self.slots[index];
@@ -168,7 +172,7 @@ impl Pool {
 impl Slot {
     /// Reads the header of an existing file.
     fn read(handle: FileSystemSyncAccessHandle) -> io::Result<Slot> {
-        let mut slot = Slot { handle, name: None, users: Weak::new() };
+        let mut slot = Slot { handle, name: None, open_handles: Weak::new() };
         let mut page = vec![0; HEADER_BYTES];
         let count = slot.read_at(0, &mut page)?;
         slot.name = header::decode(&page[..count]);
@@ -177,7 +181,7 @@ impl Slot {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.handle.read_with_u8_array_and_options(buffer, &at_offset(offset));
-        let count = count.map_err(failure)? as usize;
+        let count = count.map_err(to_io_error)? as usize;
         if count > buffer.len() { Err(ErrorKind::NotFound.into()) } else { Ok(count) }
     }
 
@@ -185,7 +189,7 @@ impl Slot {
         while !data.is_empty() {
             let options = at_offset(offset);
             let count = self.handle.write_with_u8_array_and_options(data, &options);
-            let count = count.map_err(failure)? as usize;
+            let count = count.map_err(to_io_error)? as usize;
             if count == 0 || count > data.len() {
                 return Err(ErrorKind::WriteZero.into());
             }
@@ -196,18 +200,18 @@ impl Slot {
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.handle.truncate_with_f64(length as f64).map_err(failure)
+        self.handle.truncate_with_f64(length as f64).map_err(to_io_error)
     }
 
     fn flush(&self) -> io::Result<()> {
-        self.handle.flush().map_err(failure)
+        self.handle.flush().map_err(to_io_error)
     }
 }
 
 /// The part of a file after its header.
-pub(super) struct Data<'a>(&'a Slot);
+pub(super) struct FileData<'a>(&'a Slot);
 
-impl Data<'_> {
+impl FileData<'_> {
     pub(super) fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read_at(HEADER_BYTES as u64 + offset, buffer)
     }
@@ -221,7 +225,7 @@ impl Data<'_> {
     }
 
     pub(super) fn len(&self) -> io::Result<u64> {
-        let size = super::size(&self.0.handle).map_err(failure)?;
+        let size = super::size(&self.0.handle).map_err(to_io_error)?;
         Ok(size.saturating_sub(HEADER_BYTES as u64))
     }
 
@@ -236,14 +240,14 @@ fn at_offset(offset: u64) -> FileSystemReadWriteOptions {
     options
 }
 
-fn no_file(name: &str) -> io::Error {
+fn not_found(name: &str) -> io::Error {
     io::Error::new(ErrorKind::NotFound, format!("no file {name}"))
 }
 
-fn failure(error: JsValue) -> io::Error {
-    let kind = match scope::name(&error).as_str() {
+fn to_io_error(error: JsValue) -> io::Error {
+    let kind = match scope::error_name(&error).as_str() {
         "QuotaExceededError" => ErrorKind::StorageFull,
         _ => ErrorKind::Other,
     };
-    io::Error::new(kind, scope::text(&error))
+    io::Error::new(kind, scope::error_text(&error))
 }
