@@ -1,4 +1,4 @@
-//! One caller: what it holds, its budget, and what limits have lately done to it.
+//! Per-caller accounting: held resources, the budget, and recent delays and rejections.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,111 +7,114 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use coracle_api::console::{CallerState, Who};
-use coracle_api::hidden::visible;
+use coracle_api::console::{CallerId, CallerState};
+use coracle_api::hidden::escape_hidden;
 use coracle_core::sync::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::budget::{Budget, Limit, Resource, Totals};
+use super::budget::{Budget, Limit, LimitTotals, Resource};
 use super::short_name;
 use crate::scheduling::caller_id;
 
-/// The most lines that limits write to the log between two rotations.
-const LOGGED_LINES: u64 = 20;
+/// Maximum number of warnings about limits that are logged between two rotations.
+const MAX_LOGGED_LINES: u64 = 20;
 /// Each tick checks this many of a caller's leases.
 const LEASES_PER_TICK: usize = 5_000;
-/// After this time, a grant without a result whose lease does not exist counts as failed.
-const GRANT_DOUBT: Duration = Duration::from_secs(5);
+/// A grant with an unknown outcome counts as failed if its lease does not exist after this time.
+const PENDING_GRANT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A name is empty if the caller has none. Unlike in [`Who`], names are not shortened.
+/// What identifies a caller. A missing name is empty. Unlike in [`CallerId`], names are not
+/// shortened.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Names {
+pub(super) struct CallerIdentity {
     pub(super) user: String,
     pub(super) certificate: String,
-    /// `None` for a unix socket.
+    /// The client's IP address, or `None` for a unix socket.
     pub(super) address: Option<IpAddr>,
 }
 
-impl Names {
-    pub(super) fn who(&self) -> Who {
-        Who {
+impl CallerIdentity {
+    pub(super) fn to_console(&self) -> CallerId {
+        CallerId {
             user: short_name(&self.user),
             certificate: short_name(&self.certificate),
             address: self.address.map_or_else(|| "unix socket".to_owned(), |it| it.to_string()),
         }
     }
 
-    /// Whether it has those names of `wanted` that are not empty, whole or as they are listed.
-    pub(super) fn matches(&self, wanted: &Who) -> bool {
-        let fits = |wanted: &str, name: &str| {
-            wanted.is_empty() || wanted == name || visible(wanted) == visible(&short_name(name))
+    /// Whether every non-empty name in `filter` matches, either in full or in its shortened form.
+    pub(super) fn matches(&self, filter: &CallerId) -> bool {
+        let fits = |filter: &str, name: &str| {
+            filter.is_empty()
+                || filter == name
+                || escape_hidden(filter) == escape_hidden(&short_name(name))
         };
-        let has_address = match wanted.address.parse::<IpAddr>() {
+        let has_address = match filter.address.parse::<IpAddr>() {
             Ok(address) => self.address == Some(address.to_canonical()),
-            Err(_) => wanted.address.is_empty() || wanted.address == self.who().address,
+            Err(_) => filter.address.is_empty() || filter.address == self.to_console().address,
         };
         has_address
-            && fits(&wanted.user, &self.user)
-            && fits(&wanted.certificate, &self.certificate)
+            && fits(&filter.user, &self.user)
+            && fits(&filter.certificate, &self.certificate)
     }
 }
 
 pub(super) struct Account {
-    pub(super) names: Arc<Names>,
+    pub(super) identity: Arc<CallerIdentity>,
     pub(super) id: u64,
-    /// The costs of its calls that wait or run in the lanes.
-    pub(super) writing: AtomicU64,
-    pub(super) logging_in: AtomicU64,
-    pub(super) waiting: AtomicU64,
-    /// Connections beyond its limit, which are not among what it holds.
+    /// Total costs of the caller's writes and logins that are queued or running.
+    pub(super) write_cost: AtomicU64,
+    pub(super) login_cost: AtomicU64,
+    pub(super) waiting_calls: AtomicU64,
+    /// Number of connections over the caller's limit. They do not count as held resources.
     pub(super) excess_connections: AtomicU64,
     pub(super) gateway_streams: OnceLock<Arc<Semaphore>>,
-    /// Lets the calls of a caller without a rule omit the lock.
+    /// Lets the calls of a caller without a rule skip the lock.
     has_budget: AtomicBool,
-    state: Mutex<State>,
-    totals: Arc<Totals>,
+    state: Mutex<AccountState>,
+    totals: Arc<LimitTotals>,
 }
 
-struct State {
+struct AccountState {
     budget: Option<Arc<Budget>>,
-    /// The leases include those that are being granted.
+    /// Number of held resources of each kind. Leases include grants in flight.
     held: [u64; Resource::ALL.len()],
     leases: BTreeSet<i64>,
-    /// The lease at which the next check begins.
-    unchecked: i64,
-    unanswered: Vec<Unanswered>,
-    earlier: Period,
-    current: Period,
+    /// The lease ID at which the next check resumes.
+    lease_cursor: i64,
+    pending_grants: Vec<PendingGrant>,
+    previous: PeriodCounts,
+    current: PeriodCounts,
 }
 
-/// A grant whose call has ended without a result.
-struct Unanswered {
+/// A lease grant whose call finished with an unknown outcome.
+struct PendingGrant {
     lease: i64,
     since: Instant,
 }
 
 #[derive(Clone, Copy)]
-struct Period {
-    began: Instant,
+struct PeriodCounts {
+    started_at: Instant,
     granted_leases: u64,
     delayed: u64,
-    refused: u64,
+    rejected: u64,
 }
 
-impl Period {
-    fn new() -> Period {
-        Period { began: Instant::now(), granted_leases: 0, delayed: 0, refused: 0 }
+impl PeriodCounts {
+    fn new() -> PeriodCounts {
+        PeriodCounts { started_at: Instant::now(), granted_leases: 0, delayed: 0, rejected: 0 }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
+pub(super) enum LimitEffect {
     Delayed,
-    Refused,
+    Rejected,
 }
 
-impl State {
+impl AccountState {
     fn release(&mut self, resource: Resource, count: u64) {
         self.held[resource as usize] -= count;
         self.budget.iter().for_each(|budget| budget.remove(resource, count));
@@ -127,29 +130,29 @@ impl State {
     }
 }
 
-impl Drop for State {
+impl Drop for AccountState {
     fn drop(&mut self) {
         self.set_budget(None);
     }
 }
 
 impl Account {
-    pub(super) fn new(names: Names, totals: Arc<Totals>) -> Account {
-        let state = State {
+    pub(super) fn new(identity: CallerIdentity, totals: Arc<LimitTotals>) -> Account {
+        let state = AccountState {
             budget: None,
             held: Default::default(),
             leases: BTreeSet::new(),
-            unchecked: i64::MIN,
-            unanswered: Vec::new(),
-            earlier: Period::new(),
-            current: Period::new(),
+            lease_cursor: i64::MIN,
+            pending_grants: Vec::new(),
+            previous: PeriodCounts::new(),
+            current: PeriodCounts::new(),
         };
         Account {
-            id: caller_id(&names),
-            names: Arc::new(names),
-            writing: AtomicU64::new(0),
-            logging_in: AtomicU64::new(0),
-            waiting: AtomicU64::new(0),
+            id: caller_id(&identity),
+            identity: Arc::new(identity),
+            write_cost: AtomicU64::new(0),
+            login_cost: AtomicU64::new(0),
+            waiting_calls: AtomicU64::new(0),
             excess_connections: AtomicU64::new(0),
             gateway_streams: OnceLock::new(),
             has_budget: AtomicBool::new(false),
@@ -158,9 +161,9 @@ impl Account {
         }
     }
 
-    /// Takes the budget of the first rule that matches.
+    /// Selects the budget of the first rule that matches the caller.
     pub(super) fn choose_budget(&self, budgets: &[Arc<Budget>]) {
-        let found = budgets.iter().find(|budget| budget.rule.matches(&self.names));
+        let found = budgets.iter().find(|budget| budget.rule.matches(&self.identity));
         let mut state = self.state.lock();
         if state.budget.as_ref().map(|it| &it.rule) == found.map(|it| &it.rule) {
             return;
@@ -176,8 +179,9 @@ impl Account {
         self.has_budget.load(Relaxed).then(|| self.state.lock().budget.clone())?
     }
 
-    /// Returns false if a limit forbids it. The caller then notes the refusal, if it makes one.
-    pub(super) fn try_hold(&self, resource: Resource) -> bool {
+    /// Acquires one unit of `resource`, or returns false if that would exceed a limit. The calling
+    /// code records the rejection, if it rejects the request.
+    pub(super) fn try_acquire(&self, resource: Resource) -> bool {
         let mut state = self.state.lock();
         let exceeded = state.budget.clone().filter(|budget| !budget.try_add(resource));
         if exceeded.as_ref().is_some_and(|budget| !budget.rule.is_report_only()) {
@@ -187,7 +191,7 @@ impl Account {
         if let Some(budget) = exceeded {
             budget.add(resource, 1);
             drop(state);
-            self.note(Effect::Refused, resource.limit());
+            self.record_effect(LimitEffect::Rejected, resource.limit());
         }
         true
     }
@@ -196,8 +200,8 @@ impl Account {
         self.state.lock().release(resource, count);
     }
 
-    /// Records the lease for which [`Account::try_hold`] was called.
-    pub(super) fn granted(&self, lease: i64) {
+    /// Records a granted lease, for which [`Account::try_acquire`] has already been called.
+    pub(super) fn record_grant(&self, lease: i64) {
         let mut state = self.state.lock();
         state.current.granted_leases += 1;
         if !state.leases.insert(lease) {
@@ -205,15 +209,15 @@ impl Account {
         }
     }
 
-    pub(super) fn may_have_granted(&self, lease: i64) {
-        self.state.lock().unanswered.push(Unanswered { lease, since: Instant::now() });
+    pub(super) fn record_pending_grant(&self, lease: i64) {
+        self.state.lock().pending_grants.push(PendingGrant { lease, since: Instant::now() });
     }
 
     pub(super) fn held_leases(&self) -> u64 {
         self.state.lock().held[Resource::Leases as usize]
     }
 
-    pub(super) fn revoked(&self, lease: i64) {
+    pub(super) fn record_revocation(&self, lease: i64) {
         let mut state = self.state.lock();
         if state.leases.remove(&lease) {
             state.release(Resource::Leases, 1);
@@ -222,92 +226,94 @@ impl Account {
 
     /// Forgets leases that have expired, or that another caller or member has revoked.
     pub(super) fn check_leases(&self, exists: impl Fn(i64) -> bool) {
-        let unanswered = std::mem::take(&mut self.state.lock().unanswered);
-        for grant in unanswered {
+        let pending_grants = std::mem::take(&mut self.state.lock().pending_grants);
+        for grant in pending_grants {
             if exists(grant.lease) {
-                self.granted(grant.lease);
-            } else if grant.since.elapsed() < GRANT_DOUBT {
-                self.state.lock().unanswered.push(grant);
+                self.record_grant(grant.lease);
+            } else if grant.since.elapsed() < PENDING_GRANT_TIMEOUT {
+                self.state.lock().pending_grants.push(grant);
             } else {
                 self.release(Resource::Leases, 1);
             }
         }
         let leases = {
-            let State { leases, unchecked, .. } = &mut *self.state.lock();
-            let mut rest = leases.range(*unchecked..).copied();
+            let AccountState { leases, lease_cursor, .. } = &mut *self.state.lock();
+            let mut rest = leases.range(*lease_cursor..).copied();
             let checked = Vec::from_iter(rest.by_ref().take(LEASES_PER_TICK));
-            *unchecked = rest.next().unwrap_or(i64::MIN);
+            *lease_cursor = rest.next().unwrap_or(i64::MIN);
             checked
         };
-        leases.into_iter().filter(|id| !exists(*id)).for_each(|id| self.revoked(id));
+        leases.into_iter().filter(|id| !exists(*id)).for_each(|id| self.record_revocation(id));
     }
 
-    /// Counts what `limit` has done, and logs the first such effect of each period.
-    pub(super) fn note(&self, effect: Effect, limit: Limit) {
+    /// Counts a delay or rejection caused by `limit`, and logs the first of each per period.
+    pub(super) fn record_effect(&self, effect: LimitEffect, limit: Limit) {
         let mut state = self.state.lock();
         let Some(rule) = state.budget.as_ref().map(|budget| budget.rule.clone()) else { return };
         let totals = &self.totals;
         let effects = if rule.is_report_only() { &totals.reported } else { &totals.enforced };
         let (total, own) = match effect {
-            Effect::Delayed => (&effects.delayed, &mut state.current.delayed),
-            Effect::Refused => (&effects.refused[limit as usize], &mut state.current.refused),
+            LimitEffect::Delayed => (&effects.delayed, &mut state.current.delayed),
+            LimitEffect::Rejected => {
+                (&effects.rejected[limit as usize], &mut state.current.rejected)
+            }
         };
         total.fetch_add(1, Relaxed);
         *own += 1;
-        if *own > 1 || totals.logged.fetch_add(1, Relaxed) >= LOGGED_LINES {
+        if *own > 1 || totals.logged.fetch_add(1, Relaxed) >= MAX_LOGGED_LINES {
             return;
         }
         drop(state);
         let text = match (effect, rule.is_report_only()) {
-            (Effect::Delayed, false) => "a limit delays a caller",
-            (Effect::Refused, false) => "a limit refuses a caller",
-            (Effect::Delayed, true) => "a limit would delay a caller",
-            (Effect::Refused, true) => "a limit would refuse a caller",
+            (LimitEffect::Delayed, false) => "a limit delays a caller",
+            (LimitEffect::Rejected, false) => "a limit refuses a caller",
+            (LimitEffect::Delayed, true) => "a limit would delay a caller",
+            (LimitEffect::Rejected, true) => "a limit would refuse a caller",
         };
-        let Who { user, certificate, address } = self.names.who();
+        let CallerId { user, certificate, address } = self.identity.to_console();
         let rule = rule.title();
         tracing::warn!(user, certificate, address, rule, limit = limit.name(), "{text}");
     }
 
-    /// Begins a new period of the recent counts.
+    /// Starts a new period for the recent counts.
     pub(super) fn rotate(&self) {
         let mut state = self.state.lock();
-        state.earlier = std::mem::replace(&mut state.current, Period::new());
+        state.previous = std::mem::replace(&mut state.current, PeriodCounts::new());
     }
 
-    /// Its figures, without the texts.
-    pub(super) fn figures(&self) -> CallerState {
+    /// The caller's statistics, with the descriptive fields left empty.
+    pub(super) fn stats(&self) -> CallerState {
         let state = self.state.lock();
         let connections = state.held[Resource::Connections as usize];
         CallerState {
             connections: connections + self.excess_connections.load(Relaxed),
             watchers: state.held[Resource::Watchers as usize],
             leases: state.leases.len() as u64,
-            waiting: self.waiting.load(Relaxed),
-            recent_ms: state.earlier.began.elapsed().as_millis() as u64,
-            granted_leases: state.earlier.granted_leases + state.current.granted_leases,
-            delayed: state.earlier.delayed + state.current.delayed,
-            refused: state.earlier.refused + state.current.refused,
+            waiting: self.waiting_calls.load(Relaxed),
+            recent_ms: state.previous.started_at.elapsed().as_millis() as u64,
+            granted_leases: state.previous.granted_leases + state.current.granted_leases,
+            delayed: state.previous.delayed + state.current.delayed,
+            refused: state.previous.rejected + state.current.rejected,
             ..CallerState::default()
         }
     }
 }
 
-/// Adds to a counter for as long as it exists.
-pub(super) struct Counted<'a> {
+/// A guard that adds an amount to a counter, and subtracts it when dropped.
+pub(super) struct CounterGuard<'a> {
     counter: &'a AtomicU64,
     amount: u64,
-    /// The counter's value without this amount.
+    /// The counter's value before the amount was added.
     pub(super) before: u64,
 }
 
-impl Counted<'_> {
-    pub(super) fn add(counter: &AtomicU64, amount: u64) -> Counted<'_> {
-        Counted { counter, amount, before: counter.fetch_add(amount, Relaxed) }
+impl CounterGuard<'_> {
+    pub(super) fn add(counter: &AtomicU64, amount: u64) -> CounterGuard<'_> {
+        CounterGuard { counter, amount, before: counter.fetch_add(amount, Relaxed) }
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for CounterGuard<'_> {
     fn drop(&mut self) {
         self.counter.fetch_sub(self.amount, Relaxed);
     }

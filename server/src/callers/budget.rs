@@ -1,13 +1,13 @@
-//! What the callers of one rule have used of its limits.
+//! Tracks how much of a rule's limits its callers have used.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::rate::{BURST_SECONDS, Rate};
+use super::rate::{BURST_SECONDS, TokenBucket};
 use super::rules::Rule;
 
-/// What a caller holds until it gives it back.
+/// A resource that a caller holds until it releases it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Resource {
     Connections,
@@ -28,7 +28,7 @@ impl Resource {
     }
 }
 
-/// A field of a rule.
+/// One of the limits that a rule can set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limit {
     RequestRate,
@@ -61,56 +61,56 @@ impl Limit {
     }
 }
 
-/// What all limits have done since the member's start.
+/// Delays and rejections caused by all limits since the member started.
 #[derive(Default)]
-pub(super) struct Totals {
-    pub(super) enforced: Effects,
-    pub(super) reported: Effects,
-    /// The lines in the log since the last rotation of the callers' recent counts.
+pub(super) struct LimitTotals {
+    pub(super) enforced: EffectCounts,
+    pub(super) reported: EffectCounts,
+    /// Number of warnings logged since the last rotation of the callers' recent counts.
     pub(super) logged: AtomicU64,
 }
 
 #[derive(Default)]
-pub(super) struct Effects {
+pub(super) struct EffectCounts {
     pub(super) delayed: AtomicU64,
-    pub(super) refused: [AtomicU64; Limit::ALL.len()],
+    pub(super) rejected: [AtomicU64; Limit::ALL.len()],
 }
 
 pub(super) struct Budget {
     pub(super) rule: Arc<Rule>,
-    requests: Option<Rate>,
-    bytes: Option<Rate>,
-    leases: Option<Rate>,
+    requests: Option<TokenBucket>,
+    bytes: Option<TokenBucket>,
+    leases: Option<TokenBucket>,
     held: [AtomicU64; Resource::ALL.len()],
-    /// The costs of the calls that wait for a rate.
+    /// Total cost of the calls that are waiting under a rate limit.
     pub(super) waiting_bytes: AtomicU64,
-    /// The size of the last list. The next one pays this in advance, because otherwise all waiting
-    /// lists would begin before the first is charged.
+    /// Response size of the last range read. The next one is charged this amount up front, because
+    /// otherwise all waiting range reads would start before the first is charged.
     pub(super) list_bytes: AtomicU64,
-    /// A list pays at least this in advance, because large ones may follow small ones.
-    pub(super) least_list_bytes: u64,
-    /// What other reads pay in advance.
+    /// Minimum up-front charge for a range read, because a large one may follow small ones.
+    pub(super) min_list_bytes: u64,
+    /// Up-front charge for other reads.
     pub(super) read_bytes: AtomicU64,
 }
 
 impl Budget {
     pub(super) fn new(rule: Arc<Rule>) -> Budget {
-        let bytes = rule.bytes_per_second.map(|it| Rate::new(it.0));
+        let bytes = rule.bytes_per_second.map(|it| TokenBucket::new(it.0));
         let burst = bytes.as_ref().map_or(0.0, |rate| rate.per_second * BURST_SECONDS) as u64;
         Budget {
-            requests: rule.requests_per_second.map(|it| Rate::new(it.0)),
-            leases: rule.leases_per_second.map(|it| Rate::new(it.0)),
+            requests: rule.requests_per_second.map(|it| TokenBucket::new(it.0)),
+            leases: rule.leases_per_second.map(|it| TokenBucket::new(it.0)),
             bytes,
             rule,
             held: Default::default(),
             waiting_bytes: AtomicU64::new(0),
             list_bytes: burst.into(),
-            least_list_bytes: (burst / 4).min(1 << 20),
+            min_list_bytes: (burst / 4).min(1 << 20),
             read_bytes: burst.into(),
         }
     }
 
-    pub(super) fn rate(&self, limit: Limit) -> Option<&Rate> {
+    pub(super) fn rate(&self, limit: Limit) -> Option<&TokenBucket> {
         match limit {
             Limit::RequestRate => self.requests.as_ref(),
             Limit::ByteRate => self.bytes.as_ref(),
@@ -119,19 +119,19 @@ impl Budget {
         }
     }
 
-    /// The limit that holds up a call that waits for `limit`. Calls queue for the rate of requests
-    /// also while the first of them waits for bytes.
-    pub(super) fn scarcest(&self, limit: Limit) -> Limit {
+    /// The limit that actually delays a call waiting on `limit`. Calls also queue on the request
+    /// rate while the first of them is waiting on the byte rate.
+    pub(super) fn bottleneck(&self, limit: Limit) -> Limit {
         let lacks_bytes = self.bytes.as_ref().is_some_and(|rate| rate.take_within(0.0, 0.0) > 0.0);
         if limit == Limit::RequestRate && lacks_bytes { Limit::ByteRate } else { limit }
     }
 
-    /// Whether its rates are as those of a new budget.
-    pub(super) fn is_rested(&self) -> bool {
-        Limit::ALL.into_iter().filter_map(|limit| self.rate(limit)).all(Rate::is_full)
+    /// Whether all of the budget's token buckets are full, as in a new budget.
+    pub(super) fn is_replenished(&self) -> bool {
+        Limit::ALL.into_iter().filter_map(|limit| self.rate(limit)).all(TokenBucket::is_full)
     }
 
-    /// Adds one if the limit allows it.
+    /// Acquires one unit of `resource` if the limit allows it.
     pub(super) fn try_add(&self, resource: Resource) -> bool {
         let limit = match resource {
             Resource::Connections => self.rule.connections,

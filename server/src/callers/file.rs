@@ -1,4 +1,4 @@
-//! Reads `--limits-file` again and again, and keeps its last good rules.
+//! Polls `--limits-file` for changes, and keeps its last valid rules.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,33 +9,33 @@ use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 
 use super::rules::{self, Rule};
-use super::unused;
+use super::unused_rules;
 use crate::config::Config;
 
-/// Enough for about 10,000 rules.
-const LARGEST_FILE_BYTES: u64 = 1 << 20;
+/// Maximum size of the limits file, enough for about 10,000 rules.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The file's text, or why it cannot be read.
-type Content = Result<String, String>;
+type FileContent = Result<String, String>;
 
 pub(crate) struct LimitsFile {
     path: PathBuf,
     /// Whether the member reads names from its clients' certificates.
     has_certificates: bool,
-    state: Mutex<State>,
+    state: Mutex<FileState>,
 }
 
-struct Loaded {
+struct LoadedRules {
     rules: Vec<Arc<Rule>>,
     unused_rules: Vec<String>,
 }
 
-struct State {
-    loaded: Loaded,
-    /// What [`LimitsFile::log_rules_without_users`] has last found.
+struct FileState {
+    loaded: LoadedRules,
+    /// The problems that [`LimitsFile::log_rules_without_users`] found last time.
     without_users: Vec<String>,
     error: Option<String>,
-    last_read: Content,
+    last_read: FileContent,
     is_parsed: bool,
 }
 
@@ -45,8 +45,13 @@ impl LimitsFile {
         let has_certificates = config.tls.client.client_cert_auth && urls.any(|url| url.secure);
         let last_read = read(path);
         let loaded = parse(path, &last_read, has_certificates)?;
-        let state =
-            State { loaded, without_users: Vec::new(), error: None, last_read, is_parsed: true };
+        let state = FileState {
+            loaded,
+            without_users: Vec::new(),
+            error: None,
+            last_read,
+            is_parsed: true,
+        };
         Ok(LimitsFile { path: path.to_owned(), has_certificates, state: Mutex::new(state) })
     }
 
@@ -69,12 +74,12 @@ impl LimitsFile {
     }
 
     fn rules_without_users(&self, member: &Node) -> Vec<String> {
-        unused::by_users(&self.rules(), member.authenticator().auth_enabled(), |name| {
+        unused_rules::by_users(&self.rules(), member.authenticator().auth_enabled(), |name| {
             member.inspector().has_user(name)
         })
     }
 
-    /// Logs each such rule once.
+    /// Logs each rule that cannot match any existing user, once.
     pub(super) fn log_rules_without_users(&self, member: &Node) {
         let found = self.rules_without_users(member);
         let logged = std::mem::replace(&mut self.state.lock().without_users, found.clone());
@@ -83,8 +88,8 @@ impl LimitsFile {
         }
     }
 
-    /// Returns whether there are new rules. A content counts when two successive calls have found
-    /// it, because an editor may be in the middle of writing it.
+    /// Rereads the file and returns whether there are new rules. A change takes effect only after
+    /// two successive reads agree, because an editor may be in the middle of writing the file.
     pub(super) fn reload(&self) -> bool {
         let content = read(&self.path);
         let mut state = self.state.lock();
@@ -96,7 +101,7 @@ impl LimitsFile {
         if std::mem::replace(&mut state.is_parsed, true) {
             return false;
         }
-        // The node's thread takes the lock for its report.
+        // Parse without the lock, which the node's thread takes for its report.
         drop(state);
         let parsed = parse(&self.path, &content, self.has_certificates).inspect_err(|error| {
             tracing::warn!(error, "refused the limits file; the last good limits stay");
@@ -107,23 +112,27 @@ impl LimitsFile {
     }
 }
 
-fn read(path: &Path) -> Content {
+fn read(path: &Path) -> FileContent {
     let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
-    if !metadata.is_file() || metadata.len() > LARGEST_FILE_BYTES {
+    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
         return Err("it must be a regular file of at most 1 MiB".to_owned());
     }
     let bytes = fs::read(path).map_err(|error| error.to_string())?;
-    // Letters of another encoding do no harm in a comment, and are refused in a name.
+    // Non-UTF-8 characters are harmless in a comment, and are rejected in a name.
     Ok(String::from_utf8_lossy(&text::decode(&bytes)).into_owned())
 }
 
-fn parse(path: &Path, content: &Content, has_certificates: bool) -> Result<Loaded, String> {
+fn parse(
+    path: &Path,
+    content: &FileContent,
+    has_certificates: bool,
+) -> Result<LoadedRules, String> {
     let rules = content.clone().and_then(|text| rules::parse(&text));
     let rules = rules.map_err(|cause| format!("{}: {cause}", path.display()))?;
     tracing::info!(path = %path.display(), rules = rules.len(), "loaded the limits file");
-    let unused_rules = unused::by_content(&rules, has_certificates);
+    let unused_rules = unused_rules::by_content(&rules, has_certificates);
     unused_rules.iter().for_each(|problem| log_unused(path, problem));
-    Ok(Loaded { rules, unused_rules })
+    Ok(LoadedRules { rules, unused_rules })
 }
 
 fn log_unused(path: &Path, problem: &str) {

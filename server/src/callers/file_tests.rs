@@ -8,7 +8,7 @@ fn rules_of(list: &str) -> Vec<Arc<Rule>> {
 }
 
 #[test]
-fn ordinary_spellings_give_the_same_rule() {
+fn alternative_spellings_parse_to_the_same_rule() {
     for (plain, spellings) in [
         ("bytes-per-second: 10485760", &["bytes-per-second: 10Mi", "bytes_per_second: 10 mib"][..]),
         ("bytes-per-second: 2000000", &["bytes-per-second: 2M", "bytesPerSecond: 2MB/s"]),
@@ -31,7 +31,7 @@ fn ordinary_spellings_give_the_same_rule() {
 }
 
 #[test]
-fn an_unclear_or_invalid_spelling_is_refused_with_the_way_out() {
+fn an_ambiguous_or_invalid_value_is_rejected_with_a_hint() {
     for (line, cause) in [
         ("  watchers: 1.000", "is not a whole number"),
         ("  watchers: 1,000", "is not a whole number"),
@@ -49,7 +49,7 @@ fn an_unclear_or_invalid_spelling_is_refused_with_the_way_out() {
 }
 
 #[test]
-fn the_file_may_come_from_any_editor() {
+fn the_file_may_use_common_encodings_and_line_endings() {
     let Ok(Parsed::Serve(config)) = config::parse(&[], &[]) else { panic!("no configuration") };
     let file = tempfile::NamedTempFile::new().unwrap();
     let read = |bytes: &[u8]| {
@@ -67,7 +67,7 @@ fn the_file_may_come_from_any_editor() {
 }
 
 #[test]
-fn a_rule_is_reported_if_earlier_ones_take_all_its_callers() {
+fn a_rule_shadowed_by_earlier_rules_is_reported() {
     for (earlier, last, is_reported) in [
         ("{address: '*'}", "{address: 127.0.0.1}", true),
         ("{address: '*'}", "{user: root}", true),
@@ -84,18 +84,19 @@ fn a_rule_is_reported_if_earlier_ones_take_all_its_callers() {
         ("{user: '*'}", "{certificate: c}", false),
         ("{user: a, address: '::1'}", "{user: a}", false),
     ] {
-        let found = unused::by_content(&rules_of(&format!("{earlier}, {last}")), true);
+        let found = unused_rules::by_content(&rules_of(&format!("{earlier}, {last}")), true);
         assert_eq!(found.len(), usize::from(is_reported), "{earlier}, {last}: {found:?}");
     }
-    let found = unused::by_content(&rules_of("{user: a}, {user: '*'}, {user: b}"), true);
+    let found = unused_rules::by_content(&rules_of("{user: a}, {user: '*'}, {user: b}"), true);
     assert!(found[0].starts_with("No caller matches rule 3 (user b): "), "{found:?}");
     assert!(found[0].contains("rule 2 (user *)"), "{found:?}");
-    assert_eq!(unused::by_content(&rules_of(&"{user: a},".repeat(10_000)), true).len(), 10);
+    assert_eq!(unused_rules::by_content(&rules_of(&"{user: a},".repeat(10_000)), true).len(), 10);
 }
 
 #[test]
 fn a_rule_is_reported_if_no_caller_can_have_its_names() {
-    let by_content = |rule, has_certificates| unused::by_content(&rules_of(rule), has_certificates);
+    let by_content =
+        |rule, has_certificates| unused_rules::by_content(&rules_of(rule), has_certificates);
     assert!(by_content("{address: 0.0.0.0}", true)[0].contains("for all addresses"));
     assert!(by_content("{certificate: c}", false)[0].contains("--client-cert-auth"));
     for rule in ["{certificate: CN=c}", "{certificate: 'c '}", "{certificate: 'web-*'}"] {
@@ -104,7 +105,7 @@ fn a_rule_is_reported_if_no_caller_can_have_its_names() {
     assert!(by_content("{certificate: '*.example.com'}", true).is_empty());
 
     let rules = rules_of("{user: root}, {user: 'ann ', leases: 1}, {user: '*', leases: 2}");
-    let by_users = |is_enabled| unused::by_users(&rules, is_enabled, |name| name == "root");
+    let by_users = |is_enabled| unused_rules::by_users(&rules, is_enabled, |name| name == "root");
     let [unknown] = by_users(true).try_into().unwrap();
     assert!(unknown.contains("rule 2 (user ann ): no user has exactly this name"), "{unknown}");
     let [second, third] = by_users(false).try_into().unwrap();

@@ -1,18 +1,20 @@
-//! Shows the callers to operators, and disconnects them.
+//! Lists callers for operators, and disconnects them on request.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
-use coracle_api::console::{self, CROWDED_CONNECTION_WATCHERS, CallerState, Disconnected, Who};
-use coracle_gateway::metrics::Page;
+use coracle_api::console::{
+    self, CROWDED_CONNECTION_WATCHERS, CallerId, CallerState, DisconnectResult,
+};
+use coracle_gateway::metrics::MetricsPage;
 
 use super::budget::Limit;
-use super::{Callers, Link};
+use super::{Callers, ClientConnection};
 use crate::system::descriptors;
 
-/// The figures by which callers are chosen for a list.
-const FIGURES: [fn(&CallerState) -> u64; 7] = [
+/// The statistics by which callers are ranked for a listing.
+const RANKING_STATS: [fn(&CallerState) -> u64; 7] = [
     |it| it.connections,
     |it| it.watchers,
     |it| it.leases,
@@ -23,50 +25,52 @@ const FIGURES: [fn(&CallerState) -> u64; 7] = [
 ];
 
 impl Callers {
-    /// Of the callers that match `who`, the `most` largest by each figure.
-    pub(crate) fn list(&self, who: &Who, most: usize) -> console::Callers {
+    /// Lists the callers that match `who`: the top `limit` by each statistic.
+    pub(crate) fn list(&self, who: &CallerId, limit: usize) -> console::Callers {
         let mut accounts = self.all_accounts();
-        accounts.retain(|account| account.names.matches(who));
-        let states = Vec::from_iter(accounts.iter().map(|account| account.figures()));
+        accounts.retain(|account| account.identity.matches(who));
+        let states = Vec::from_iter(accounts.iter().map(|account| account.stats()));
         let mut chosen = BTreeSet::new();
-        for figure in FIGURES {
-            let mut places =
-                Vec::from_iter((0..states.len()).filter(|it| figure(&states[*it]) > 0));
-            if places.len() > most {
-                places.select_nth_unstable_by_key(most, |it| Reverse(figure(&states[*it])));
+        for stat in RANKING_STATS {
+            let mut indices = Vec::from_iter((0..states.len()).filter(|it| stat(&states[*it]) > 0));
+            if indices.len() > limit {
+                indices.select_nth_unstable_by_key(limit, |it| Reverse(stat(&states[*it])));
             }
-            chosen.extend(places.into_iter().take(most));
+            chosen.extend(indices.into_iter().take(limit));
         }
-        // This looks at every connection, which is rarely needed.
+        // Counting them scans every connection, so do it only if some caller has that many.
         let has_many = states.iter().any(|it| it.watchers >= CROWDED_CONNECTION_WATCHERS);
         let crowded = if has_many { self.crowded_watchers() } else { BTreeMap::new() };
-        let describe = |place: usize| {
-            let budget = accounts[place].budget();
+        let describe = |index: usize| {
+            let budget = accounts[index].budget();
             CallerState {
-                who: accounts[place].names.who(),
+                who: accounts[index].identity.to_console(),
                 rule: budget.as_ref().map(|it| it.rule.title()).unwrap_or_default(),
-                crowded_watchers: Some(crowded.get(&accounts[place].id).copied().unwrap_or(0)),
+                crowded_watchers: Some(crowded.get(&accounts[index].id).copied().unwrap_or(0)),
                 allowed: budget.as_ref().map(|it| it.rule.allowed()).unwrap_or_default(),
                 is_report_only: budget.is_some_and(|it| it.rule.is_report_only()),
-                ..states[place].clone()
+                ..states[index].clone()
             }
         };
-        let active = states.iter().filter(|state| FIGURES.iter().any(|it| it(state) > 0)).count();
+        let active =
+            states.iter().filter(|state| RANKING_STATS.iter().any(|it| it(state) > 0)).count();
         let mut callers = Vec::from_iter(chosen.into_iter().map(describe));
         callers.sort_by_key(|it| Reverse(it.connections + it.watchers + it.leases));
         console::Callers {
             omitted: (active - callers.len()) as u64,
             callers,
             connections: descriptors::client_connections(),
-            connection_places: descriptors::client_places(),
+            connection_places: descriptors::client_slot_count(),
             limits: self.file.as_ref().map(|file| file.status(self.member().as_deref())),
         }
     }
 
-    /// By the ID of each account, its watchers on connections that have unusually many.
+    /// For each account ID, the number of its watchers on connections that have unusually many.
     fn crowded_watchers(&self) -> BTreeMap<u64, u64> {
         let mut sums = BTreeMap::new();
-        for session in self.all_links().iter().flat_map(|link| link.sessions()) {
+        for session in
+            self.all_connections().iter().flat_map(|client_connection| client_connection.sessions())
+        {
             let watchers = session.watchers.load(Relaxed);
             if watchers >= CROWDED_CONNECTION_WATCHERS {
                 *sums.entry(session.account.id).or_default() += watchers;
@@ -75,15 +79,20 @@ impl Callers {
         sums
     }
 
-    /// Ends the connections of the callers that match `who`, except the `asking` one.
-    pub(crate) fn disconnect(&self, who: &Who, asking: Option<&Link>) -> Disconnected {
-        let mut ended = Disconnected::default();
-        if *who == Who::default() {
+    /// Closes the connections of the callers that match `who`, except that of the `requester`.
+    pub(crate) fn disconnect(
+        &self,
+        who: &CallerId,
+        requester: Option<&ClientConnection>,
+    ) -> DisconnectResult {
+        let mut ended = DisconnectResult::default();
+        if *who == CallerId::default() {
             return ended;
         }
-        for link in self.all_links() {
-            let has_asked = asking.is_some_and(|asking| asking.control.id == link.control.id);
-            link.disconnect(who, has_asked, &mut ended);
+        for client_connection in self.all_connections() {
+            let is_requester = requester
+                .is_some_and(|requester| requester.control.id == client_connection.control.id);
+            client_connection.disconnect(who, is_requester, &mut ended);
         }
         tracing::warn!(
             user = who.user,
@@ -96,11 +105,11 @@ impl Callers {
         ended
     }
 
-    pub(crate) fn metrics(&self, page: &mut Page) {
+    pub(crate) fn metrics(&self, page: &mut MetricsPage) {
         let help = "Open client connections.";
         page.gauge("coracle_client_connections", descriptors::client_connections(), help);
         let help = "Maximum client connections under the open file limit.";
-        page.gauge("coracle_client_connection_places", descriptors::client_places(), help);
+        page.gauge("coracle_client_connection_places", descriptors::client_slot_count(), help);
         let is_valid = self.file.as_ref().is_none_or(|file| file.is_valid());
         let help = "0 while --limits-file is invalid.";
         page.gauge("coracle_limits_file_valid", u64::from(is_valid), help);
@@ -124,7 +133,7 @@ impl Callers {
         ] {
             page.family(name, "counter", help);
             for limit in Limit::ALL {
-                let count = effects.refused[limit as usize].load(Relaxed);
+                let count = effects.rejected[limit as usize].load(Relaxed);
                 page.sample(name, &[("limit", limit.name())], count);
             }
         }

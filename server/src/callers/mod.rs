@@ -1,35 +1,35 @@
-//! Knows a member's callers, makes their writes take turns, and applies `--limits-file`.
+//! Tracks a member's callers, queues their writes fairly, and enforces `--limits-file`.
 //!
 //! ```text
-//! Link (a connection) ─► Session (one user on it) ─► Account (a caller) ─► Budget (of a rule)
+//! ClientConnection ─► CallerSession (one per user) ─► Account (a caller) ─► Budget (of a rule)
 //!
-//! a call ─► Demand ─► waits for its Budget ─► waits in a Lane ─► the node
+//! a call ─► RequestClass ─► waits for its Budget ─► waits in an AdmissionQueue ─► the node
 //! ```
 //!
-//! All of this happens on the member that has the connection, before the node sees the call. So a
-//! refused call has no effect, and members with different files apply the same entries.
-//! `front::rounds` shares the time of the threads, and `front::places` the file descriptors.
+//! All of this happens on the member that holds the connection, before the node sees the call. So a
+//! rejected call has no effect, and members with different limits files apply the same entries.
+//! `front::time_slices` shares out thread time, and `front::connection_slots` file descriptors.
 //!
-//! The counts of the mode `report` are upper bounds, because a client that really waits sends fewer
-//! calls.
+//! The counts in `report` mode are upper bounds, because a client that is actually throttled sends
+//! fewer calls.
 
 mod account;
+mod admission_queue;
 mod budget;
-mod competition;
-mod demand;
+mod connection;
+mod contention;
 mod file;
 #[cfg(test)]
 mod file_tests;
-mod lane;
-mod link;
 mod listing;
-mod pass;
+mod maintenance;
+mod permit;
 mod rate;
+mod request_class;
 mod rules;
 #[cfg(test)]
 mod tests;
-mod unused;
-mod upkeep;
+mod unused_rules;
 mod window;
 
 use std::collections::BTreeMap;
@@ -39,55 +39,56 @@ use std::time::Duration;
 use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 
-use self::account::{Account, Names};
-use self::budget::{Budget, Totals};
-use self::competition::Competition;
-pub(crate) use self::competition::Traffic;
-pub(crate) use self::demand::Demand;
+use self::account::{Account, CallerIdentity};
+use self::admission_queue::AdmissionQueue;
+use self::budget::{Budget, LimitTotals};
+pub(crate) use self::connection::{CallerSession, ClientConnection};
+pub(crate) use self::contention::ClientTraffic;
+use self::contention::Contention;
 pub(crate) use self::file::LimitsFile;
-use self::lane::Lane;
-pub(crate) use self::link::{Link, Session};
-pub(crate) use self::pass::{Pass, Watchers};
+pub(crate) use self::maintenance::{MaintenanceThread, PeerSummary};
+pub(crate) use self::permit::{Permit, WatcherPermits};
+pub(crate) use self::request_class::RequestClass;
 use self::rules::Rule;
-pub(crate) use self::upkeep::{Peers, Upkeep};
 
-/// How much of a user's or a certificate's name is kept, in bytes.
-const NAME_BYTES: usize = 64;
+/// Maximum length of a user or certificate name before it is shortened, in bytes.
+const MAX_NAME_BYTES: usize = 64;
 
-/// The locks are taken in this order: a link's, `accounts`, an account's.
+/// The registry of a member's callers. Lock order: a connection's lock, then `accounts`, then an
+/// account's lock.
 pub(crate) struct Callers {
     member: OnceLock<Weak<Node>>,
     file: Option<Arc<LimitsFile>>,
-    links: Mutex<BTreeMap<u64, Weak<Link>>>,
+    connections: Mutex<BTreeMap<u64, Weak<ClientConnection>>>,
     accounts: Mutex<Accounts>,
-    writes: Lane,
-    logins: Lane,
-    competition: Mutex<Competition>,
-    totals: Arc<Totals>,
+    writes: AdmissionQueue,
+    logins: AdmissionQueue,
+    contention: Mutex<Contention>,
+    totals: Arc<LimitTotals>,
 }
 
 #[derive(Default)]
 struct Accounts {
-    by_names: BTreeMap<Arc<Names>, Arc<Account>>,
-    /// One for each rule, in the order of the file.
+    by_identity: BTreeMap<Arc<CallerIdentity>, Arc<Account>>,
+    /// One budget per rule, in the order of the limits file.
     budgets: Vec<Arc<Budget>>,
 }
 
 impl Callers {
-    /// A write waits at most `request_timeout` for its turn.
+    /// A write waits at most `request_timeout` for admission.
     pub(crate) fn new(file: Option<Arc<LimitsFile>>, request_timeout: Duration) -> Callers {
         let rules = file.as_ref().map(|file| file.rules()).unwrap_or_default();
         let callers = Callers {
             member: OnceLock::new(),
             file,
-            links: Mutex::default(),
+            connections: Mutex::default(),
             accounts: Mutex::default(),
-            writes: Lane::of_writes(request_timeout),
-            logins: Lane::of_logins(),
-            competition: Mutex::default(),
+            writes: AdmissionQueue::for_writes(request_timeout),
+            logins: AdmissionQueue::for_logins(),
+            contention: Mutex::default(),
             totals: Arc::default(),
         };
-        callers.apply(&rules);
+        callers.apply_rules(&rules);
         callers
     }
 
@@ -95,43 +96,45 @@ impl Callers {
         self.member.get()?.upgrade()
     }
 
-    fn account(&self, names: Names) -> Arc<Account> {
+    fn account(&self, identity: CallerIdentity) -> Arc<Account> {
         let mut accounts = self.accounts.lock();
-        if let Some(known) = accounts.by_names.get(&names) {
+        if let Some(known) = accounts.by_identity.get(&identity) {
             return known.clone();
         }
-        let account = Arc::new(Account::new(names, self.totals.clone()));
+        let account = Arc::new(Account::new(identity, self.totals.clone()));
         account.choose_budget(&accounts.budgets);
-        accounts.by_names.insert(account.names.clone(), account.clone());
+        accounts.by_identity.insert(account.identity.clone(), account.clone());
         account
     }
 
-    /// Puts `rules` in force. What callers hold stays, and counts toward the new limits.
-    fn apply(&self, rules: &[Arc<Rule>]) {
+    /// Activates `rules`. Callers keep the resources that they hold, which count toward the new
+    /// limits.
+    fn apply_rules(&self, rules: &[Arc<Rule>]) {
         let mut accounts = self.accounts.lock();
         let budget = |rule: &Arc<Rule>| {
             let unchanged = accounts.budgets.iter().find(|budget| budget.rule == *rule);
             unchanged.cloned().unwrap_or_else(|| Arc::new(Budget::new(rule.clone())))
         };
         accounts.budgets = rules.iter().map(budget).collect();
-        accounts.by_names.values().for_each(|account| account.choose_budget(&accounts.budgets));
+        accounts.by_identity.values().for_each(|account| account.choose_budget(&accounts.budgets));
     }
 
     fn all_accounts(&self) -> Vec<Arc<Account>> {
-        self.accounts.lock().by_names.values().cloned().collect()
+        self.accounts.lock().by_identity.values().cloned().collect()
     }
 
-    fn all_links(&self) -> Vec<Arc<Link>> {
-        self.links.lock().values().filter_map(Weak::upgrade).collect()
+    fn all_connections(&self) -> Vec<Arc<ClientConnection>> {
+        self.connections.lock().values().filter_map(Weak::upgrade).collect()
     }
 }
 
-/// A long name ends with its hash, so that a user cannot see the counts of one with a similar name.
+/// Truncates a long name and appends its hash, so that a user cannot see the counts of another user
+/// with a similar name.
 pub(crate) fn short_name(name: &str) -> String {
-    if name.len() <= NAME_BYTES {
+    if name.len() <= MAX_NAME_BYTES {
         return name.to_owned();
     }
     let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
     let hash: String = hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{}…{hash}", &name[..name.floor_char_boundary(NAME_BYTES)])
+    format!("{}…{hash}", &name[..name.floor_char_boundary(MAX_NAME_BYTES)])
 }

@@ -9,13 +9,13 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use coracle_api::console::Allowed;
+use coracle_api::console::AllowedLimits;
 use ipnet::IpNet;
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::account::Names;
-use crate::config::spelling;
+use super::account::CallerIdentity;
+use crate::config::value_syntax;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -26,25 +26,25 @@ pub(super) enum Mode {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Rule {
-    user: Option<Name>,
-    certificate: Option<Name>,
-    address: Option<Addresses>,
-    per_caller: Option<Switch>,
+    user: Option<NamePattern>,
+    certificate: Option<NamePattern>,
+    address: Option<AddressPattern>,
+    per_caller: Option<BoolValue>,
     mode: Option<Mode>,
     pub(super) requests_per_second: Option<PerSecond>,
     pub(super) bytes_per_second: Option<BytesPerSecond>,
     pub(super) leases_per_second: Option<PerSecond>,
-    pub(super) connections: Option<Count>,
-    pub(super) watchers: Option<Count>,
-    pub(super) leases: Option<Count>,
+    pub(super) connections: Option<CountLimit>,
+    pub(super) watchers: Option<CountLimit>,
+    pub(super) leases: Option<CountLimit>,
 }
 
-/// The rules of a file, or what is wrong with it and where.
+/// Parses a limits file into its rules, or returns an error message with the line number.
 pub(super) fn parse(text: &str) -> Result<Vec<Arc<Rule>>, String> {
     let text = text.trim_start_matches('\u{feff}');
     let mut documents = yaml_serde::Deserializer::from_str(text);
     let first = documents.next().map(|document| document.deserialize_map(FileVisitor));
-    let file = first.transpose().map_err(|error| explain(&error, text))?.unwrap_or_default();
+    let file = first.transpose().map_err(|error| explain_error(&error, text))?.unwrap_or_default();
     if documents.any(|rest| !matches!(Option::<IgnoredAny>::deserialize(rest), Ok(None))) {
         return Err("it continues after a line `---`; put all rules into one list".to_owned());
     }
@@ -53,14 +53,14 @@ pub(super) fn parse(text: &str) -> Result<Vec<Arc<Rule>>, String> {
         format!("it ends at line {line} without a rule; write `limits: []` for no limits")
     })?;
     let mode = file.mode.unwrap_or_default();
-    let with_mode = |Checked(rule)| Arc::new(Rule { mode: rule.mode.or(Some(mode)), ..rule });
+    let with_mode = |CheckedRule(rule)| Arc::new(Rule { mode: rule.mode.or(Some(mode)), ..rule });
     Ok(rules.into_iter().map(with_mode).collect())
 }
 
-fn explain(error: &yaml_serde::Error, text: &str) -> String {
+fn explain_error(error: &yaml_serde::Error, text: &str) -> String {
     let line = error.location().map_or(1, |it| it.line());
     let mut cause = error.to_string();
-    // The parser omits the first position of the text.
+    // The parser's message omits the location if it is the start of the file.
     if error.location().is_none_or(|it| it.line() == 1 && it.column() == 1) {
         cause += " at line 1";
     }
@@ -68,7 +68,7 @@ fn explain(error: &yaml_serde::Error, text: &str) -> String {
     if written.split([' ', ',']).any(|word| word.trim_end_matches(['}', ']']) == "*") {
         cause += "; write \"*\" in quotes";
     }
-    // The parser may notice these only in the next line.
+    // The parser may report a tab or a no-break space only on the next line.
     let mut near = text.lines().take(line).skip(line.saturating_sub(2));
     if near.any(|it| it.trim_end().contains(|letter: char| letter.is_whitespace() && letter != ' '))
     {
@@ -78,13 +78,15 @@ fn explain(error: &yaml_serde::Error, text: &str) -> String {
 }
 
 impl Rule {
-    pub(super) fn matches(&self, names: &Names) -> bool {
-        let fits = |wanted: &Option<Name>, name: &str| {
-            wanted.as_ref().is_none_or(|it| it.0 == name || it.0 == "*" && !name.is_empty())
+    pub(super) fn matches(&self, names: &CallerIdentity) -> bool {
+        let fits = |pattern: &Option<NamePattern>, name: &str| {
+            pattern.as_ref().is_none_or(|it| it.0 == name || it.0 == "*" && !name.is_empty())
         };
         let has_address = match &self.address {
-            None | Some(Addresses::All) => true,
-            Some(Addresses::Range(range)) => names.address.is_some_and(|it| range.contains(&it)),
+            None | Some(AddressPattern::All) => true,
+            Some(AddressPattern::Range(range)) => {
+                names.address.is_some_and(|it| range.contains(&it))
+            }
         };
         has_address && fits(&self.user, &names.user) && fits(&self.certificate, &names.certificate)
     }
@@ -93,9 +95,9 @@ impl Rule {
         self.mode == Some(Mode::Report)
     }
 
-    /// Whether each caller has the limits for itself. Otherwise the rule's callers share them.
+    /// Whether each caller gets its own limits. Otherwise all of the rule's callers share them.
     pub(super) fn is_per_caller(&self) -> bool {
-        self.per_caller == Some(Switch(true))
+        self.per_caller == Some(BoolValue(true))
     }
 
     pub(super) fn user(&self) -> Option<&str> {
@@ -106,19 +108,19 @@ impl Rule {
         self.certificate.as_ref().map(|name| name.0.as_str())
     }
 
-    pub(super) fn addresses(&self) -> Addresses {
-        self.address.unwrap_or(Addresses::All)
+    pub(super) fn addresses(&self) -> AddressPattern {
+        self.address.unwrap_or(AddressPattern::All)
     }
 
-    /// A rule without any exempts its callers from the later rules.
+    /// Whether the rule sets any limit. A rule without limits exempts its callers from later rules.
     pub(super) fn has_limits(&self) -> bool {
         self.requests_per_second.is_some()
             || self.bytes_per_second.is_some()
-            || self.allowed() != Allowed::default()
+            || self.allowed() != AllowedLimits::default()
     }
 
-    pub(super) fn allowed(&self) -> Allowed {
-        Allowed {
+    pub(super) fn allowed(&self) -> AllowedLimits {
+        AllowedLimits {
             connections: self.connections.map(|count| count.0),
             watchers: self.watchers.map(|count| count.0),
             leases: self.leases.map(|count| count.0),
@@ -126,8 +128,8 @@ impl Rule {
         }
     }
 
-    /// Takes the fields that it lacks from the rule that YAML's `<<` names.
-    fn or(self, merged: Rule) -> Rule {
+    /// Fills unset fields from `merged`, the rule named by YAML's `<<` merge key.
+    fn merge(self, merged: Rule) -> Rule {
         Rule {
             user: self.user.or(merged.user),
             certificate: self.certificate.or(merged.certificate),
@@ -143,14 +145,14 @@ impl Rule {
         }
     }
 
-    /// Such as `user batch, address 192.0.2.0/24`.
+    /// The rule's selectors as a string, such as `user batch, address 192.0.2.0/24`.
     pub(super) fn title(&self) -> String {
         let parts = [
             self.user.as_ref().map(|name| format!("user {}", name.0)),
             self.certificate.as_ref().map(|name| format!("certificate {}", name.0)),
             self.address.as_ref().map(|addresses| match addresses {
-                Addresses::All => "address *".to_owned(),
-                Addresses::Range(range) => format!("address {range}"),
+                AddressPattern::All => "address *".to_owned(),
+                AddressPattern::Range(range) => format!("address {range}"),
             }),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
@@ -158,35 +160,35 @@ impl Rule {
 }
 
 #[derive(Default)]
-struct File {
+struct RulesFile {
     mode: Option<Mode>,
-    /// `None` in a file that was cut before its first rule.
-    limits: Option<Vec<Checked>>,
+    /// The rules, or `None` if the file was truncated before its first rule.
+    limits: Option<Vec<CheckedRule>>,
 }
 
 struct FileVisitor;
 
 impl<'de> Visitor<'de> for FileVisitor {
-    type Value = File;
+    type Value = RulesFile;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("the fields `limits` and `mode`")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<File, A::Error> {
-        let mut file = File::default();
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RulesFile, A::Error> {
+        let mut file = RulesFile::default();
         let mut names = FieldNames::new(&["limits", "mode"]);
         while let Some(name) = map.next_key_seed(&mut names)? {
             match name {
                 "limits" => file.limits = map.next_value()?,
-                _ => file.mode = parsed(&mut map)?,
+                _ => file.mode = parse_value(&mut map)?,
             }
         }
         Ok(file)
     }
 }
 
-/// Reads the keys of one mapping. `per_caller` and `perCaller` stand for `per-caller`.
+/// Deserializes the keys of one mapping, accepting `per_caller` and `perCaller` for `per-caller`.
 struct FieldNames {
     known: &'static [&'static str],
     seen: Vec<&'static str>,
@@ -227,11 +229,11 @@ impl Visitor<'_> for &mut FieldNames {
     }
 }
 
-/// A rule that says to whom it applies.
-struct Checked(Rule);
+/// A rule that has been checked to have at least one selector.
+struct CheckedRule(Rule);
 
-impl<'de> Deserialize<'de> for Checked {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Checked, D::Error> {
+impl<'de> Deserialize<'de> for CheckedRule {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CheckedRule, D::Error> {
         deserializer.deserialize_map(RuleVisitor)
     }
 }
@@ -254,60 +256,60 @@ const RULE_FIELDS: &[&str] = &[
 ];
 
 impl<'de> Visitor<'de> for RuleVisitor {
-    type Value = Checked;
+    type Value = CheckedRule;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("a rule, such as `{user: batch, requests-per-second: 100}`")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Checked, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<CheckedRule, A::Error> {
         let mut rule = Rule::default();
         let mut merged = Rule::default();
         let mut names = FieldNames::new(RULE_FIELDS);
         while let Some(name) = map.next_key_seed(&mut names)? {
             match name {
-                "user" => rule.user = parsed(&mut map)?,
-                "certificate" => rule.certificate = parsed(&mut map)?,
-                "address" => rule.address = parsed(&mut map)?,
-                "per-caller" => rule.per_caller = parsed(&mut map)?,
+                "user" => rule.user = parse_value(&mut map)?,
+                "certificate" => rule.certificate = parse_value(&mut map)?,
+                "address" => rule.address = parse_value(&mut map)?,
+                "per-caller" => rule.per_caller = parse_value(&mut map)?,
                 // Without a value, the file's mode applies.
-                "mode" => rule.mode = map.next_value::<Option<Parsed<_>>>()?.map(|it| it.0),
-                "requests-per-second" => rule.requests_per_second = parsed(&mut map)?,
-                "bytes-per-second" => rule.bytes_per_second = parsed(&mut map)?,
-                "leases-per-second" => rule.leases_per_second = parsed(&mut map)?,
-                "connections" => rule.connections = parsed(&mut map)?,
-                "watchers" => rule.watchers = parsed(&mut map)?,
-                "leases" => rule.leases = parsed(&mut map)?,
-                _ => merged = map.next_value::<Checked>()?.0,
+                "mode" => rule.mode = map.next_value::<Option<ParsedScalar<_>>>()?.map(|it| it.0),
+                "requests-per-second" => rule.requests_per_second = parse_value(&mut map)?,
+                "bytes-per-second" => rule.bytes_per_second = parse_value(&mut map)?,
+                "leases-per-second" => rule.leases_per_second = parse_value(&mut map)?,
+                "connections" => rule.connections = parse_value(&mut map)?,
+                "watchers" => rule.watchers = parse_value(&mut map)?,
+                "leases" => rule.leases = parse_value(&mut map)?,
+                _ => merged = map.next_value::<CheckedRule>()?.0,
             }
         }
-        let rule = rule.or(merged);
+        let rule = rule.merge(merged);
         if rule.title().is_empty() {
             return Err(A::Error::custom("a rule needs `user`, `certificate` or `address`"));
         }
-        Ok(Checked(rule))
+        Ok(CheckedRule(rule))
     }
 }
 
-/// Unlike serde's `Option`, it refuses a field without a value.
-fn parsed<'de, A: MapAccess<'de>, T: FromStr<Err = &'static str>>(
+/// Parses the next value. Unlike serde's `Option`, rejects a field without a value.
+fn parse_value<'de, A: MapAccess<'de>, T: FromStr<Err = &'static str>>(
     map: &mut A,
 ) -> Result<Option<T>, A::Error> {
-    map.next_value().map(|Parsed(value)| Some(value))
+    map.next_value().map(|ParsedScalar(value)| Some(value))
 }
 
-/// A value that is read from its text, whether that has quotes or not.
-struct Parsed<T>(T);
+/// A value parsed from a YAML scalar with `FromStr`, whether or not the scalar is quoted.
+struct ParsedScalar<T>(T);
 
-impl<'de, T: FromStr<Err = &'static str>> Deserialize<'de> for Parsed<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Parsed<T>, D::Error> {
-        deserializer.deserialize_str(TextVisitor(PhantomData)).map(Parsed)
+impl<'de, T: FromStr<Err = &'static str>> Deserialize<'de> for ParsedScalar<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ParsedScalar<T>, D::Error> {
+        deserializer.deserialize_str(ScalarVisitor(PhantomData)).map(ParsedScalar)
     }
 }
 
-struct TextVisitor<T>(PhantomData<T>);
+struct ScalarVisitor<T>(PhantomData<T>);
 
-impl<T: FromStr<Err = &'static str>> Visitor<'_> for TextVisitor<T> {
+impl<T: FromStr<Err = &'static str>> Visitor<'_> for ScalarVisitor<T> {
     type Value = T;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -332,68 +334,70 @@ impl FromStr for Mode {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Switch(bool);
+struct BoolValue(bool);
 
-impl FromStr for Switch {
+impl FromStr for BoolValue {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Switch, &'static str> {
-        spelling::switch(text).map(Switch).ok_or(spelling::SWITCH)
+    fn from_str(text: &str) -> Result<BoolValue, &'static str> {
+        value_syntax::boolean(text).map(BoolValue).ok_or(value_syntax::BOOL_SYNTAX)
     }
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Name(String);
+struct NamePattern(String);
 
-impl FromStr for Name {
+impl FromStr for NamePattern {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Name, &'static str> {
+    fn from_str(text: &str) -> Result<NamePattern, &'static str> {
         match text {
             "" => Err("a name, or \"*\" for any"),
             _ if text.contains(char::REPLACEMENT_CHARACTER) => {
                 Err("readable; save the file as UTF-8")
             }
-            _ => Ok(Name(text.to_owned())),
+            _ => Ok(NamePattern(text.to_owned())),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Addresses {
-    /// IPv4, IPv6 and unix sockets.
+pub(super) enum AddressPattern {
+    /// Every IPv4, IPv6 and unix socket client.
     All,
     Range(IpNet),
 }
 
-impl FromStr for Addresses {
+impl FromStr for AddressPattern {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Addresses, &'static str> {
+    fn from_str(text: &str) -> Result<AddressPattern, &'static str> {
         let text = text.trim();
         if text == "*" {
-            return Ok(Addresses::All);
+            return Ok(AddressPattern::All);
         }
         let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
         match range {
-            // Callers' addresses never have this form, so the rule would match none.
+            // Callers' addresses are never IPv4-mapped, so such a rule would match no caller.
             Ok(range) if range.addr() != range.addr().to_canonical() => {
                 Err("allowed: write an IPv4 address without \"::ffff:\"")
             }
-            Ok(range) => Ok(Addresses::Range(range)),
+            Ok(range) => Ok(AddressPattern::Range(range)),
             Err(_) => Err("an IP address, a range such as 192.0.2.0/24, or \"*\" for any"),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Count(pub(super) u64);
+pub(super) struct CountLimit(pub(super) u64);
 
-impl FromStr for Count {
+impl FromStr for CountLimit {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Count, &'static str> {
-        spelling::whole_number(text).map(Count).ok_or("a whole number of 0 or more, such as 5000")
+    fn from_str(text: &str) -> Result<CountLimit, &'static str> {
+        value_syntax::whole_number(text)
+            .map(CountLimit)
+            .ok_or("a whole number of 0 or more, such as 5000")
     }
 }
 
@@ -404,7 +408,7 @@ impl FromStr for PerSecond {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<PerSecond, &'static str> {
-        let number = spelling::number(without_per_second(text));
+        let number = value_syntax::number(without_per_second(text));
         let number = number.filter(|number| (0.001..=1e15).contains(number));
         number.map(PerSecond).ok_or("a number from 0.001 to 1e15, such as 0.5 or 2000")
     }
@@ -417,7 +421,7 @@ impl FromStr for BytesPerSecond {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<BytesPerSecond, &'static str> {
-        let bytes = spelling::bytes(without_per_second(text));
+        let bytes = value_syntax::bytes(without_per_second(text));
         let bytes = bytes.filter(|bytes| (0.001..=1e25).contains(bytes));
         bytes.map(BytesPerSecond).ok_or("a size above 0, such as 500000, 500kB, 2MB or 2MiB")
     }
