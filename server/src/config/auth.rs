@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle_api::go;
 
 use super::Warning;
-use super::sources::Values;
+use super::sources::FlagValues;
 
 /// The costs that bcrypt supports, and etcd's default.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u64> = 4..=31;
@@ -24,13 +24,13 @@ pub struct AuthConfig {
 /// The kind of token that a client gets for its password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokenConfig {
-    /// Random letters, which the members store.
+    /// A random string, which the members store.
     Simple,
     /// A signed token.
     Jwt(JwtConfig),
 }
 
-/// The options after `jwt`. The keys are paths of PEM files.
+/// The options of `--auth-token=jwt,…`. The keys are paths of PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtConfig {
     pub sign_method: String,
@@ -39,7 +39,7 @@ pub struct JwtConfig {
     pub ttl: Duration,
 }
 
-pub(super) fn read(values: &mut Values) -> Result<AuthConfig, String> {
+pub(super) fn read(values: &mut FlagValues) -> Result<AuthConfig, String> {
     let token = parse_token(values.get("auth-token"))?;
     let given = values.number("bcrypt-cost");
     let cost = if BCRYPT_COSTS.contains(&given) { given } else { DEFAULT_COST };
@@ -110,8 +110,8 @@ mod tests {
         for wrong in
             ["", "jwt", "other", "jwt,RS256", "jwt,sign-method=RS256,ttl=x", "jwt,colour=red"]
         {
-            let refused = parse_token(wrong).unwrap_err();
-            assert!(refused.starts_with("auth: invalid auth options"), "{refused}");
+            let error = parse_token(wrong).unwrap_err();
+            assert!(error.starts_with("auth: invalid auth options"), "{error}");
         }
     }
 }

@@ -6,18 +6,19 @@ use coracle_backup::destination::Address;
 use coracle_backup::encoding::EncodingFlags;
 use coracle_backup::writer::Options;
 
-use super::sources::Values;
+use super::sources::FlagValues;
 
-/// Unlike with other flags, all values of this one count.
-pub(super) const KEYS: &str = "backup-encrypt-to";
+/// The flag with the backup's public keys. Unlike with other flags, all of its values are used, not
+/// just the last.
+pub(super) const ENCRYPT_TO_FLAG: &str = "backup-encrypt-to";
 
-pub(super) fn address(values: &Values) -> Result<Option<Address>, String> {
+pub(super) fn address(values: &FlagValues) -> Result<Option<Address>, String> {
     let given = Some(values.get("backup-to")).filter(|text| !text.is_empty());
     given.map(Address::parse).transpose().map_err(|error| format!("invalid --backup-to: {error}"))
 }
 
-pub(super) fn options(values: &Values) -> Result<Options, String> {
-    // In a configuration file, a plain number counts nanoseconds.
+pub(super) fn options(values: &FlagValues) -> Result<Options, String> {
+    // In a configuration file, a number without a unit means nanoseconds.
     let seconds = |name: &str, allows_zero: bool| match values.duration(name) {
         time if time >= Duration::from_secs(1) || (allows_zero && time.is_zero()) => Ok(time),
         time => Err(format!("--{name} must be 1s or more (set to {time:?})")),
@@ -29,17 +30,21 @@ pub(super) fn options(values: &Values) -> Result<Options, String> {
     })
 }
 
-pub(super) fn encoding(values: &Values) -> Result<EncodingFlags, String> {
-    if values.is_given(KEYS) && values.get(KEYS).trim().is_empty() {
+pub(super) fn encoding(values: &FlagValues) -> Result<EncodingFlags, String> {
+    if values.is_given(ENCRYPT_TO_FLAG) && values.get(ENCRYPT_TO_FLAG).trim().is_empty() {
         let text = "--backup-encrypt-to is empty; specify a public key, or omit the flag for an \
                     unencrypted backup";
         return Err(text.to_owned());
     }
-    EncodingFlags::read(values.boolean("backup-compress"), &values.backup_keys, values.get(KEYS))
-        .map_err(|error| format!("cannot use --backup-encrypt-to or --backup-compress: {error:#}"))
+    EncodingFlags::read(
+        values.boolean("backup-compress"),
+        &values.backup_keys,
+        values.get(ENCRYPT_TO_FLAG),
+    )
+    .map_err(|error| format!("cannot use --backup-encrypt-to or --backup-compress: {error:#}"))
 }
 
-pub(super) fn log_bytes(values: &Values) -> u64 {
+pub(super) fn log_bytes(values: &FlagValues) -> u64 {
     if values.get("backup-to").is_empty() {
         0
     } else {

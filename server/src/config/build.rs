@@ -1,5 +1,5 @@
-//! Makes the configuration from the values, or returns a sentence about what is wrong with them
-//! (CFG-04).
+//! Builds the configuration from the flag values, or returns a message that says what is wrong with
+//! them (CFG-04).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
 use coracle_native::logging::LogOutput;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;
-use coracle_tools::utl::{Directories, EtcdVolume};
+use coracle_tools::utl::{EtcdVolume, MemberDirs};
 
 use super::cluster::{
     advertised_client_urls, advertised_peer_urls, discovery_config, initial_cluster,
 };
 use super::log::log_config;
 use super::settings::{Config, HttpConfig, KeepaliveConfig, TlsConfig, TracingConfig, Warning};
-use super::sources::Values;
-use super::{auth, join, memory, own};
+use super::sources::FlagValues;
+use super::{auth, join, lints, memory};
 
 /// Longest election timeout, in milliseconds (etcd: `maxElectionMs`).
 const MAX_ELECTION_MS: u64 = 50_000;
@@ -27,30 +27,31 @@ const MAX_CONCURRENT_STREAMS: u64 = 100_000;
 /// Upper limit for `--front-threads`.
 const MAX_FRONT_THREADS: usize = 1024;
 
-/// etcd: `defaultBatchInterval`.
+/// The default for `--backend-batch-interval` (etcd: `defaultBatchInterval`).
 const DEFAULT_BATCH_INTERVAL: Duration = Duration::from_millis(100);
-const SMALL_FLUSH_SPACING: Duration = Duration::from_secs(3);
-/// How long a new member waits for each other member's answer whether it has started before
-/// (minimum of etcd's `bootstrapTimeout`).
-const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(1);
-/// etcd's value, which has no flag there either.
+const SMALL_FLUSH_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a new member waits for each peer to report whether the member has already been
+/// bootstrapped (the minimum of etcd's `bootstrapTimeout`).
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
+/// etcd's health interval, which is not configurable there either.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
-/// Longer than a connection between members takes to break if it delivers nothing.
-const EARLIEST_RESEND: Duration = Duration::from_secs(10);
-/// etcd's value (`proberInterval`).
+/// Minimum delay before unacknowledged entries are resent. It exceeds the time after which a
+/// stalled peer connection is closed.
+const MIN_RESEND_DELAY: Duration = Duration::from_secs(10);
+/// Interval between probes of a peer (etcd: `proberInterval`).
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// The shortest interval between progress notifications (etcd: `minWatchProgressInterval`), and the
 /// default for 0.
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const DEFAULT_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
-pub(super) fn build(mut values: Values) -> Result<Config, String> {
-    // The log's flags come first: their errors go to standard error, all later ones to the log.
+pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
+    // Read the logging flags first: their errors go to standard error, all later ones to the log.
     let log = log_config(&values)?;
-    let listen_peer_urls = values.bindable("listen-peer-urls")?;
-    let listen_client_urls = values.bindable("listen-client-urls")?;
-    let listen_client_http_urls = values.bindable("listen-client-http-urls")?;
-    let listen_metrics_urls = values.bindable("listen-metrics-urls")?;
+    let listen_peer_urls = values.bindable_urls("listen-peer-urls")?;
+    let listen_client_urls = values.bindable_urls("listen-client-urls")?;
+    let listen_client_http_urls = values.bindable_urls("listen-client-http-urls")?;
+    let listen_metrics_urls = values.bindable_urls("listen-metrics-urls")?;
     for (name, urls) in
         [("listen-peer-urls", &listen_peer_urls), ("listen-client-urls", &listen_client_urls)]
     {
@@ -58,21 +59,24 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
             return Err(format!("--{name} is empty: a member must listen somewhere"));
         }
     }
-    let (node, initial_cluster_fault) = node_config(&values)?;
+    let (node, initial_cluster_error) = node_config(&values)?;
     check_gates(&values)?;
-    if log.outputs.iter().any(LogOutput::wants_more_than_rotation) {
+    if log.outputs.iter().any(LogOutput::has_unsupported_rotation_options) {
         values.warnings.push(Warning::Text(
             "compress and localtime of --log-rotation-config-json have no effect: rotated files \
              are uncompressed and named in UTC"
                 .to_owned(),
         ));
     }
-    let texts = values.gates.warnings().chain(advice(&values, &node.name)).collect::<Vec<_>>();
+    let texts =
+        values.gates.warnings().chain(etcd_warnings(&values, &node.name)).collect::<Vec<_>>();
     values.warn(texts);
-    values.warn(own::warnings(&values));
+    values.warn(lints::warnings(&values));
     let root_password = join::root_password(&values)?;
-    let doubt = root_password.as_deref().and_then(own::odd_password);
-    values.warn(doubt.map(|doubt| format!("--root-password-file {doubt}")));
+    let password_warning = root_password.as_deref().and_then(lints::suspicious_password);
+    values.warn(
+        password_warning.map(|password_warning| format!("--root-password-file {password_warning}")),
+    );
     let directories = directories(&mut values, &node.name);
     let max_streams =
         values.number_or_default("max-concurrent-streams").min(MAX_CONCURRENT_STREAMS);
@@ -85,7 +89,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         backup_encoding: super::backup::encoding(&values)?,
         audit_log: super::log::audit_log(&values, &log)?,
         activity_history: values.boolean("activity-history"),
-        initial_cluster_fault,
+        initial_cluster_error,
         has_initial_cluster: !values.get("initial-cluster").is_empty(),
         join: join::read(&values, &node)?,
         root_password,
@@ -121,34 +125,33 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
 }
 
 /// The data and WAL directories of the member `name`.
-fn directories(values: &mut Values, name: &str) -> Directories {
-    let etcds_default = PathBuf::from(format!("{name}.etcd"));
+fn directories(values: &mut FlagValues, name: &str) -> MemberDirs {
+    let etcd_default = PathBuf::from(format!("{name}.etcd"));
     let data = match values.get("data-dir") {
-        "" => etcds_default.clone(),
+        "" => etcd_default.clone(),
         path => PathBuf::from(path),
     };
     let wal = Some(values.get("wal-dir")).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let given = Directories { data, wal };
+    let given = MemberDirs { data, wal };
     let Some(volume) = EtcdVolume::find() else { return given };
-    let placement =
-        volume.place(given, values.has_container_dir.then_some(etcds_default.as_path()));
+    let placement = volume.place(given, values.has_container_dir.then_some(etcd_default.as_path()));
     values.warn(placement.warning);
     placement.directories
 }
 
-fn http_config(values: &Values, log_level: tracing::Level) -> HttpConfig {
+fn http_config(values: &FlagValues, log_level: tracing::Level) -> HttpConfig {
     HttpConfig {
         cors: values.list("cors"),
         host_whitelist: values.list("host-whitelist"),
         enable_grpc_gateway: values.boolean("enable-grpc-gateway"),
         gateway_error_key: values.boolean("gateway-error-key"),
         extensive_metrics: values.get("metrics") == "extensive",
-        // As in etcd, debug logs also enable these pages.
+        // As in etcd, the debug log level also enables the pprof endpoints.
         pprof: values.boolean("enable-pprof") || log_level == tracing::Level::DEBUG,
     }
 }
 
-fn keepalive_config(values: &Values) -> KeepaliveConfig {
+fn keepalive_config(values: &FlagValues) -> KeepaliveConfig {
     KeepaliveConfig {
         min_time: values.duration("grpc-keepalive-min-time"),
         interval: values.duration("grpc-keepalive-interval"),
@@ -157,11 +160,11 @@ fn keepalive_config(values: &Values) -> KeepaliveConfig {
 }
 
 /// The console's URLs. Where clients need TLS, the console must not be a way around it.
-fn console_urls(values: &Values, client_urls: &[Url]) -> Result<Vec<Url>, String> {
-    let urls = values.bindable("listen-console-urls")?;
+fn console_urls(values: &FlagValues, client_urls: &[Url]) -> Result<Vec<Url>, String> {
+    let urls = values.bindable_urls("listen-console-urls")?;
     let is_plain_for_clients = |console: &Url| {
         client_urls.iter().all(|url| !url.secure)
-            || client_urls.iter().any(|url| !url.secure && url.is_reached_like(console))
+            || client_urls.iter().any(|url| !url.secure && url.is_at_least_as_exposed_as(console))
     };
     match urls.iter().find(|url| !url.secure && !is_plain_for_clients(url)) {
         Some(url) => Err(format!(
@@ -171,22 +174,22 @@ fn console_urls(values: &Values, client_urls: &[Url]) -> Result<Vec<Url>, String
     }
 }
 
-fn front_threads(values: &Values) -> usize {
+fn front_threads(values: &FlagValues) -> usize {
     match usize::try_from(values.number("front-threads")) {
         Ok(0) | Err(_) => std::thread::available_parallelism().map_or(1, usize::from),
         Ok(threads) => threads.min(MAX_FRONT_THREADS),
     }
 }
 
-fn initial_cluster_state(values: &Values) -> InitialClusterState {
+fn initial_cluster_state(values: &FlagValues) -> InitialClusterState {
     match values.get("initial-cluster-state") {
         "existing" => InitialClusterState::Existing,
         _ => InitialClusterState::New,
     }
 }
 
-/// The node's configuration, and the fault of the initial cluster, if there is one.
-fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> {
+/// The node's configuration, and the error in `--initial-cluster`, if any.
+fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), String> {
     let name = values.text("name");
     let advertise_peer_urls = advertised_peer_urls(values)?;
     let mut advertise_client_urls = advertised_client_urls(values)?;
@@ -194,7 +197,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         Ok(cluster) => (cluster, None),
         Err(fault) => (Vec::new(), Some(fault)),
     };
-    let (heartbeat, election) = timers(values)?;
+    let (heartbeat, election) = raft_timeouts(values)?;
     require_advertised_client_urls(values)?;
     advertise_client_urls.sort();
     let size = |flag| usize::try_from(values.number(flag)).map_err(|error| error.to_string());
@@ -202,7 +205,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         initial_cluster,
         initial_cluster_token: values.text("initial-cluster-token"),
         initial_cluster_state: initial_cluster_state(values),
-        bootstrap_patience: BOOTSTRAP_PATIENCE,
+        bootstrap_timeout: BOOTSTRAP_TIMEOUT,
         health_interval: HEALTH_INTERVAL,
         probe_interval: PROBE_INTERVAL,
         advertise_client_urls,
@@ -210,7 +213,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         election_timeout: Duration::from_millis(election),
         redraws_election_timeout: true,
         tolerates_slowness: true,
-        earliest_resend: EARLIEST_RESEND,
+        earliest_resend: MIN_RESEND_DELAY,
         commit_notice_delay: coracle_core::limits::COMMIT_NOTICE_DELAY,
         snapshot_count: values.number_or_default("snapshot-count"),
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),
@@ -237,7 +240,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
             interval => interval,
         },
         small_flush_spacing: match values.duration("backend-batch-interval") {
-            Duration::ZERO => SMALL_FLUSH_SPACING,
+            Duration::ZERO => SMALL_FLUSH_INTERVAL,
             _ => Duration::ZERO,
         },
         bootstrap_defrag_threshold: values
@@ -265,7 +268,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
     Ok((node, fault))
 }
 
-fn require_advertised_client_urls(values: &Values) -> Result<(), String> {
+fn require_advertised_client_urls(values: &FlagValues) -> Result<(), String> {
     if values.is_given("listen-client-urls") && !values.is_given("advertise-client-urls") {
         // With a configuration file, the default applies.
         if !values.from_file {
@@ -277,29 +280,31 @@ fn require_advertised_client_urls(values: &Values) -> Result<(), String> {
     Ok(())
 }
 
-fn compaction_batch_limit(values: &Values) -> usize {
+fn compaction_batch_limit(values: &FlagValues) -> usize {
     match usize::try_from(values.signed("compaction-batch-limit")) {
         Ok(0) | Err(_) => coracle_core::limits::COMPACTION_BATCH,
         Ok(limit) => limit,
     }
 }
 
-/// 0 means the default, as in etcd.
-fn sets_catchup_entries(values: &Values) -> bool {
+/// Whether `--snapshot-catchup-entries` is set explicitly. 0 means the default, as in etcd.
+fn sets_catchup_entries(values: &FlagValues) -> bool {
     values.is_given("snapshot-catchup-entries") && values.number("snapshot-catchup-entries") > 0
 }
 
-/// An operator who sets either flag gets etcd's fixed rate of deletions.
-fn compaction_sleep_interval(values: &Values) -> Option<Duration> {
+/// The fixed pause between compaction batches, as in etcd. `None` unless `--compaction-batch-limit`
+/// or `--compaction-sleep-interval` is set.
+fn compaction_sleep_interval(values: &FlagValues) -> Option<Duration> {
     let limits_batches =
         values.is_given("compaction-batch-limit") && values.signed("compaction-batch-limit") > 0;
     let is_fixed = limits_batches || values.is_given("compaction-sleep-interval");
     is_fixed.then(|| values.duration("compaction-sleep-interval"))
 }
 
-/// A plain number counts hours or revisions, depending on the mode. Any other value is a duration;
-/// in the revision mode that is its number of nanoseconds, as in etcd.
-fn auto_compaction(values: &Values) -> Result<Option<AutoCompaction>, String> {
+/// Parses `--auto-compaction-retention`. A plain number means hours or revisions, depending on the
+/// mode. Any other value is a duration; in revision mode, its nanoseconds count as revisions, as in
+/// etcd.
+fn auto_compaction(values: &FlagValues) -> Result<Option<AutoCompaction>, String> {
     let retention = values.get("auto-compaction-retention");
     let plain = go::parse_i64(retention, 10).ok().filter(|number| *number >= 0);
     let parsed = match plain {
@@ -323,7 +328,7 @@ fn auto_compaction(values: &Values) -> Result<Option<AutoCompaction>, String> {
 }
 
 /// The heartbeat interval and the election timeout, in milliseconds.
-fn timers(values: &Values) -> Result<(u64, u64), String> {
+fn raft_timeouts(values: &FlagValues) -> Result<(u64, u64), String> {
     let heartbeat = values.number("heartbeat-interval");
     let election = values.number("election-timeout");
     if heartbeat == 0 {
@@ -345,7 +350,7 @@ fn timers(values: &Values) -> Result<(u64, u64), String> {
     }
 }
 
-fn check_gates(values: &Values) -> Result<(), String> {
+fn check_gates(values: &FlagValues) -> Result<(), String> {
     let on = |name| values.gates.is_enabled(name);
     if on("LeaseCheckpointPersist") && !on("LeaseCheckpoint") {
         return Err("enabling feature gate LeaseCheckpointPersist requires enabling feature gate \
@@ -363,21 +368,21 @@ fn check_gates(values: &Values) -> Result<(), String> {
 }
 
 /// etcd's warnings about configurations that work but are not advisable.
-fn advice(values: &Values, name: &str) -> impl Iterator<Item = String> {
+fn etcd_warnings(values: &FlagValues, name: &str) -> impl Iterator<Item = String> {
     let unnamed = (!values.is_given("name") && name == "default").then(|| {
         "it isn't recommended to use default name, please set a value for --name. Note that etcd \
          might run into issue when multiple members have the same default name"
             .to_owned()
     });
-    let homeless =
+    let no_data_dir =
         values.get("data-dir").is_empty().then(|| "'data-dir' was empty; using default".to_owned());
     let progress = values.duration("watch-progress-notify-interval");
-    let hasty = (!progress.is_zero() && progress < MIN_PROGRESS_INTERVAL)
+    let short_interval = (!progress.is_zero() && progress < MIN_PROGRESS_INTERVAL)
         .then(|| "adjusting watch progress notify interval to minimum period (100ms)".to_owned());
-    unnamed.into_iter().chain(homeless).chain(hasty)
+    unnamed.into_iter().chain(no_data_dir).chain(short_interval)
 }
 
-fn tracing_config(values: &Values) -> Result<Option<TracingConfig>, String> {
+fn tracing_config(values: &FlagValues) -> Result<Option<TracingConfig>, String> {
     if !values.boolean("enable-distributed-tracing") {
         return Ok(None);
     }
@@ -398,7 +403,7 @@ fn tracing_config(values: &Values) -> Result<Option<TracingConfig>, String> {
     }))
 }
 
-fn tls_config(values: &Values) -> Result<TlsConfig, String> {
+fn tls_config(values: &FlagValues) -> Result<TlsConfig, String> {
     let client = TlsFlags {
         cert_file: values.text("cert-file"),
         key_file: values.text("key-file"),

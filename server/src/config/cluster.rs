@@ -3,9 +3,9 @@
 use coracle_net::urls::parse_initial_cluster;
 
 use super::settings::DiscoveryConfig;
-use super::sources::Values;
+use super::sources::FlagValues;
 
-pub(super) fn discovery_config(values: &Values) -> Result<DiscoveryConfig, String> {
+pub(super) fn discovery_config(values: &FlagValues) -> Result<DiscoveryConfig, String> {
     let endpoints = values.list("discovery-endpoints");
     let config = DiscoveryConfig {
         token: values.text("discovery-token"),
@@ -25,12 +25,12 @@ pub(super) fn discovery_config(values: &Values) -> Result<DiscoveryConfig, Strin
         srv_name: values.text("discovery-srv-name"),
         nameserver: Some(values.text("nameserver")).filter(|server| !server.is_empty()),
     };
-    let ways = [
+    let bootstrap_sources = [
         !values.is_default("initial-cluster"),
         !config.srv.is_empty(),
         !config.endpoints.is_empty(),
     ];
-    if ways.into_iter().filter(|given| *given).count() > 1 {
+    if bootstrap_sources.into_iter().filter(|given| *given).count() > 1 {
         return Err("multiple discovery or bootstrap flags are set. Choose one of \
                     \"initial-cluster\", \"discovery-endpoints\" or \"discovery-srv\""
             .to_owned());
@@ -42,14 +42,14 @@ pub(super) fn discovery_config(values: &Values) -> Result<DiscoveryConfig, Strin
 }
 
 /// This member's peer URLs.
-pub(super) fn advertised_peer_urls(values: &Values) -> Result<Vec<String>, String> {
-    values.advertisable("initial-advertise-peer-urls").map_err(|(given, error)| {
+pub(super) fn advertised_peer_urls(values: &FlagValues) -> Result<Vec<String>, String> {
+    values.advertisable_urls("initial-advertise-peer-urls").map_err(|(given, error)| {
         format!("--initial-advertise-peer-urls {given:?} must be \"host:port\" ({error})")
     })
 }
 
-pub(super) fn advertised_client_urls(values: &Values) -> Result<Vec<String>, String> {
-    values.advertisable("advertise-client-urls").map_err(|(given, error)| {
+pub(super) fn advertised_client_urls(values: &FlagValues) -> Result<Vec<String>, String> {
+    values.advertisable_urls("advertise-client-urls").map_err(|(given, error)| {
         format!(
             "--advertise-client-urls {given:?} must be in the format \"host:port\", \
              \"unix:/path/to/socket\" or \"unixs:/path/to/socket\" ({error})"
@@ -57,10 +57,10 @@ pub(super) fn advertised_client_urls(values: &Values) -> Result<Vec<String>, Str
     })
 }
 
-/// The initial cluster as (name, peer URL). Without a flag, and before discovery, it is this member
-/// alone.
+/// The initial cluster as (name, peer URL) pairs. Without `--initial-cluster`, and before
+/// discovery, it is this member alone.
 pub(super) fn initial_cluster(
-    values: &Values,
+    values: &FlagValues,
     name: &str,
     advertised: &[String],
 ) -> Result<Vec<(String, String)>, String> {

@@ -1,6 +1,6 @@
 //! The configuration file (CFG-02): YAML, which includes JSON.
 //!
-//! Keys are flag names, except in a few groups. Upper and lower case are equal, as in Go's JSON.
+//! Keys are flag names, except in a few nested groups. They are case-insensitive, as in Go's JSON.
 
 use std::fs;
 
@@ -9,15 +9,15 @@ use serde::Deserialize;
 use yaml_serde::{Deserializer, Number};
 
 use super::flags;
-use super::row::{Flag, Kind};
-use super::sources::Values;
+use super::row::{Flag, FlagKind};
+use super::sources::FlagValues;
 use super::yaml::{Entry, Yaml};
-use super::{ConfigError, Warning, backup, own};
+use super::{ConfigError, Warning, backup, lints};
 
-/// Reads the file. Flags and environment variables are ignored then.
-pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
+/// Reads the configuration file, which replaces all flags and environment variables.
+pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
     let content = fs::read(path).map_err(|error| {
-        // Go's texts for the likely errors, without Rust's error number.
+        // Use Go's messages for the likely errors, without Rust's error number.
         let cause = match error.kind() {
             std::io::ErrorKind::NotFound => "no such file or directory".to_owned(),
             std::io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
@@ -34,7 +34,7 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
         .next()
         .unwrap_or(Ok(Yaml::Null))
         .map_err(|error| ConfigError::verify(format!("error converting YAML to JSON: {error}")))?;
-    let mut values = Values::default();
+    let mut values = FlagValues::default();
     values.from_file = true;
     values.warnings.push(Warning::Text(format!(
         "loaded server configuration from {path}: other configuration command line flags and \
@@ -46,7 +46,7 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
         )));
     }
     match parsed {
-        Yaml::Mapping(entries) => take(&mut values, entries, ""),
+        Yaml::Mapping(entries) => read_group(&mut values, entries, ""),
         Yaml::Null => Ok(()),
         _ => Err("expected flag names with values".to_owned()),
     }
@@ -54,16 +54,17 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     Ok(values)
 }
 
-/// Reads the entries of a group; the outermost group has no name.
-fn take(values: &mut Values, mut entries: Vec<Entry>, group: &str) -> Result<(), String> {
-    // A group's settings override the same flags outside of it, which etcd does not read.
+/// Stores the entries of a nested group in `values`; `group` is empty for the top level.
+fn read_group(values: &mut FlagValues, mut entries: Vec<Entry>, group: &str) -> Result<(), String> {
+    // A group's settings override the same flags outside the group, which etcd does not read.
     entries.sort_by_key(|entry| is_group(group, &entry.key.to_ascii_lowercase()));
     let mut entries = entries.into_iter();
     while let Some(Entry { key: written, value, is_merged }) = entries.next() {
         let key = written.to_ascii_lowercase();
         let dotted = if group.is_empty() { written.clone() } else { format!("{group}.{written}") };
         if let Some(last) = entries.as_slice().iter().rfind(|later| later.key == written) {
-            let keys = flags::find(&flag_name(group, &key)).filter(|it| it.name == backup::KEYS);
+            let keys = flags::find(&flag_name(group, &key))
+                .filter(|it| it.name == backup::ENCRYPT_TO_FLAG);
             if let Some(flag) = keys.filter(|_| !is_merged) {
                 values.backup_keys.extend(flag_value(flag, value));
             } else if !is_merged && last.value != value {
@@ -76,7 +77,7 @@ fn take(values: &mut Values, mut entries: Vec<Entry>, group: &str) -> Result<(),
         }
         if is_group(group, &key) {
             match value {
-                Yaml::Mapping(entries) => take(values, entries, &key)?,
+                Yaml::Mapping(entries) => read_group(values, entries, &key)?,
                 Yaml::Null => {}
                 _ => return Err(format!("invalid {written}")),
             }
@@ -94,11 +95,14 @@ fn take(values: &mut Values, mut entries: Vec<Entry>, group: &str) -> Result<(),
                 flag.name
             )
         })?;
-        values.backup_keys.extend((flag.name == backup::KEYS).then(|| value.clone()));
-        if value.is_empty() && !super::join::keeps_empty(flag.name) {
-            if own::takes_one_value(flag) && !values.is_given(flag.name) {
-                values.warn([own::empty(&format!("{dotted} in the configuration file"), flag)]);
-            } else if !is_null && !flag.today().default.is_empty() {
+        values.backup_keys.extend((flag.name == backup::ENCRYPT_TO_FLAG).then(|| value.clone()));
+        if value.is_empty() && !super::join::empty_counts_as_set(flag.name) {
+            if lints::takes_one_value(flag) && !values.is_given(flag.name) {
+                values.warn([lints::empty_value_warning(
+                    &format!("{dotted} in the configuration file"),
+                    flag,
+                )]);
+            } else if !is_null && !flag.canonical().default.is_empty() {
                 values.warnings.push(Warning::Text(format!(
                     "{dotted} is empty in the configuration file, so its default applies"
                 )));
@@ -132,7 +136,7 @@ fn is_group(group: &str, key: &str) -> bool {
     }
 }
 
-/// The flag for a key in a group.
+/// The name of the flag that corresponds to `key` in `group`.
 fn flag_name(group: &str, key: &str) -> String {
     match (group, key) {
         ("client-transport-security", "allowed-cn" | "allowed-hostname") => {
@@ -150,24 +154,26 @@ fn flag_name(group: &str, key: &str) -> String {
     }
 }
 
-/// A number as text. Where an integer is expected, `8e9` is one, since conversion to JSON may write
-/// it so.
-fn number_text(kind: Kind, number: &Number) -> String {
-    let is_counted =
-        matches!(kind, Kind::Number | Kind::Unsigned32 | Kind::Signed | Kind::Duration);
+/// Formats a YAML number as a flag value. `8e9` is accepted as an integer, since conversion to JSON
+/// may write it that way.
+fn number_text(kind: FlagKind, number: &Number) -> String {
+    let is_counted = matches!(
+        kind,
+        FlagKind::Number | FlagKind::Unsigned32 | FlagKind::Signed | FlagKind::Duration
+    );
     let whole = |float: &f64| is_counted && number.is_f64() && float.fract() == 0.0;
     let text = match number.as_f64().filter(whole) {
         Some(float) => format!("{float:.0}"),
         None => number.to_string(),
     };
-    if kind == Kind::Duration { text + "ns" } else { text }
+    if kind == FlagKind::Duration { text + "ns" } else { text }
 }
 
-/// A value as the flag expects it; `None` for a mapping with entries.
+/// Converts a YAML value to the string that `flag` expects; `None` for a non-empty mapping.
 fn flag_value(flag: &'static Flag, value: Yaml) -> Option<String> {
     Some(match value {
-        Yaml::Text(text) => yaml_1_1(flag.today().kind, flag.meant(&text)),
-        Yaml::Number(number) => number_text(flag.today().kind, &number),
+        Yaml::Text(text) => normalize_yaml_1_1(flag.canonical().kind, flag.trim_value(&text)),
+        Yaml::Number(number) => number_text(flag.canonical().kind, &number),
         Yaml::List(items) => {
             let mut texts =
                 items.into_iter().map(|item| flag_value(flag, item)).collect::<Option<Vec<_>>>()?;
@@ -180,19 +186,19 @@ fn flag_value(flag: &'static Flag, value: Yaml) -> Option<String> {
 }
 
 /// Translates the booleans and numbers that only YAML 1.1 has, which etcd reads.
-fn yaml_1_1(kind: Kind, text: &str) -> String {
+fn normalize_yaml_1_1(kind: FlagKind, text: &str) -> String {
     let digits = text.replace('_', "");
     let number = go::parse_i64(&digits, 0)
         .map(Number::from)
         .or_else(|_| digits.parse::<f64>().map(Number::from));
     match (kind, text.to_ascii_lowercase().as_str(), number) {
-        (Kind::Bool, "y" | "yes" | "on", _) => "true".to_owned(),
-        (Kind::Bool, "n" | "no" | "off", _) => "false".to_owned(),
-        (Kind::Number | Kind::Unsigned32 | Kind::Signed | Kind::Duration, _, Ok(number))
-            if digits != text =>
-        {
-            number_text(kind, &number)
-        }
+        (FlagKind::Bool, "y" | "yes" | "on", _) => "true".to_owned(),
+        (FlagKind::Bool, "n" | "no" | "off", _) => "false".to_owned(),
+        (
+            FlagKind::Number | FlagKind::Unsigned32 | FlagKind::Signed | FlagKind::Duration,
+            _,
+            Ok(number),
+        ) if digits != text => number_text(kind, &number),
         _ => text.to_owned(),
     }
 }

@@ -10,12 +10,12 @@ use coracle_api::{go, text};
 use coracle_net::urls::Url;
 
 use super::gates;
-use super::row::{Effect, Flag, Kind, SECTIONS};
-use super::spelling;
+use super::row::{Flag, FlagEffect, FlagKind, SECTIONS};
 use super::table::FLAGS;
+use super::value_syntax;
 
-/// The longest duration of Go, about 292 years. Timers may overflow beyond it.
-const LONGEST_DURATION: Duration = Duration::from_nanos(i64::MAX as u64);
+/// The maximum of Go's `time.Duration`, about 292 years. Timers may overflow beyond it.
+const MAX_DURATION: Duration = Duration::from_nanos(i64::MAX as u64);
 
 /// The flag called `name`.
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
@@ -23,22 +23,22 @@ pub(super) fn find(name: &str) -> Option<&'static Flag> {
 }
 
 impl Flag {
-    /// The flag itself, or the current one if this is an old name.
-    pub(super) fn today(&'static self) -> &'static Flag {
+    /// The flag itself, or its replacement if this is a deprecated alias.
+    pub(super) fn canonical(&'static self) -> &'static Flag {
         match self.effect {
-            Effect::Former(name) => find(name).unwrap_or(self),
+            FlagEffect::AliasOf(name) => find(name).unwrap_or(self),
             _ => self,
         }
     }
 
-    /// Whether it needs no value after it.
+    /// Whether the flag is boolean, and so takes no separate value.
     pub(super) fn is_bool(&'static self) -> bool {
-        matches!(self.today().kind, Kind::Bool | Kind::Ignored)
+        matches!(self.canonical().kind, FlagKind::Bool | FlagKind::Ignored)
     }
 
-    /// `value` without the blanks and quotes that files of variables (`docker run --env-file`) and
-    /// YAML lists may leave around it. Passwords are not changed.
-    pub(super) fn meant<'a>(&self, value: &'a str) -> &'a str {
+    /// `value` without the whitespace and quotes that environment files (`docker run --env-file`)
+    /// and YAML lists may leave around it. Passwords are not changed.
+    pub(super) fn trim_value<'a>(&self, value: &'a str) -> &'a str {
         if self.name.ends_with("password") { value } else { text::unquoted(value) }
     }
 
@@ -48,72 +48,73 @@ impl Flag {
         let require = |is_valid: bool, allowed: &str| {
             if is_valid { Ok(()) } else { Err(format!("it must be {allowed}")) }
         };
-        match self.today().kind {
-            Kind::Bool if self.is_own => {
-                require(spelling::switch(value).is_some(), spelling::SWITCH)
+        match self.canonical().kind {
+            FlagKind::Bool if self.is_coracle_only => {
+                require(value_syntax::boolean(value).is_some(), value_syntax::BOOL_SYNTAX)
             }
-            Kind::Number if self.is_own => require(
+            FlagKind::Number if self.is_coracle_only => require(
                 parse_number(value).is_some(),
                 "a number of bytes, such as 500000000, 500MB or 512MiB",
             ),
-            Kind::Duration if self.is_own => require(
+            FlagKind::Duration if self.is_coracle_only => require(
                 parse_duration(self.name, value).is_ok(),
                 "a duration with its unit, such as 500ms, 30s, 10m, 6h or 7d",
             ),
-            Kind::Urls if self.is_own && !value.is_empty() => {
+            FlagKind::Urls if self.is_coracle_only && !value.is_empty() => {
                 let allowed = "it must be comma-separated URLs, such as http://127.0.0.1:2390";
                 Url::parse_list(value).map(drop).map_err(|error| format!("{allowed} ({error})"))
             }
-            Kind::Text | Kind::List | Kind::Ignored => Ok(()),
-            Kind::Bool => go::parse_bool(value).map(drop).map_err(parse_error),
-            Kind::Number => go::parse_u64(value, 0).map(drop).map_err(parse_error),
-            Kind::Signed => go::parse_i64(value, 0).map(drop).map_err(parse_error),
-            Kind::Unsigned32 => {
+            FlagKind::Text | FlagKind::List | FlagKind::Ignored => Ok(()),
+            FlagKind::Bool => go::parse_bool(value).map(drop).map_err(parse_error),
+            FlagKind::Number => go::parse_u64(value, 0).map(drop).map_err(parse_error),
+            FlagKind::Signed => go::parse_i64(value, 0).map(drop).map_err(parse_error),
+            FlagKind::Unsigned32 => {
                 let number = go::parse_u64(value, 0).map_err(parse_error)?;
                 u32::try_from(number).map(drop).map_err(|_| "value out of range".to_owned())
             }
-            Kind::Duration => {
+            FlagKind::Duration => {
                 parse_duration(self.name, value).map(drop).map_err(|_| "parse error".to_owned())
             }
-            Kind::Urls if value.is_empty() => Ok(()),
-            Kind::Urls => Url::parse_list(value).map(drop).map_err(|error| error.to_string()),
-            Kind::Gates => gates::parse(value).map(drop),
-            Kind::OneOf(choices) if choices.contains(&value) => Ok(()),
-            Kind::OneOf(_) => Err("invalid value".to_owned()),
+            FlagKind::Urls if value.is_empty() => Ok(()),
+            FlagKind::Urls => Url::parse_list(value).map(drop).map_err(|error| error.to_string()),
+            FlagKind::Gates => gates::parse(value).map(drop),
+            FlagKind::OneOf(choices) if choices.contains(&value) => Ok(()),
+            FlagKind::OneOf(_) => Err("invalid value".to_owned()),
         }
     }
 }
 
-/// Parses a duration in Go's form. A negative one counts as zero: etcd accepts it, and only checks
-/// whether optional durations are above zero. Coracle's own flags also take days and weeks.
+/// Parses a duration in Go's syntax. A negative duration counts as zero: etcd accepts it, and only
+/// checks whether optional durations are above zero. Coracle-specific flags also take days and
+/// weeks.
 pub(super) fn parse_duration(name: &str, value: &str) -> Result<Duration, String> {
     match value.strip_prefix('-') {
-        None if find(name).is_some_and(|flag| flag.is_own) => {
-            go::parse_duration(value).or_else(|error| {
-                Ok(coracle_backup::time::parse_duration(value).ok_or(error)?.min(LONGEST_DURATION))
-            })
-        }
+        None if find(name).is_some_and(|flag| flag.is_coracle_only) => go::parse_duration(value)
+            .or_else(|error| {
+                Ok(coracle_backup::time::parse_duration(value).ok_or(error)?.min(MAX_DURATION))
+            }),
         Some(amount) => go::parse_duration(amount).map(|_| Duration::ZERO),
         None => go::parse_duration(value),
     }
 }
 
-/// A number in Go's form, or a size. Coracle's own flags with a number all count bytes.
+/// Parses a number in Go's syntax, or a size with a unit. All numeric Coracle-specific flags are
+/// byte counts.
 pub(super) fn parse_number(value: &str) -> Option<u64> {
-    let size = || spelling::bytes(value).filter(|bytes| *bytes < 1e19);
+    let size = || value_syntax::bytes(value).filter(|bytes| *bytes < 1e19);
     go::parse_u64(value, 0).ok().or_else(|| Some(size()?.ceil() as u64))
 }
 
-/// Go's flag package reduces strconv's errors to these two.
+/// The message for an invalid number. Go's flag package reduces strconv's errors to these two.
 fn parse_error(error: go::NumberError) -> String {
-    match error.fault {
-        go::NumberFault::Range => "value out of range".to_owned(),
-        go::NumberFault::Syntax => "parse error".to_owned(),
+    match error.kind {
+        go::NumberErrorKind::Range => "value out of range".to_owned(),
+        go::NumberErrorKind::Syntax => "parse error".to_owned(),
     }
 }
 
 /// The environment variable of the flag `name`.
-pub(super) fn variable(name: &str) -> String {
+pub(super) fn env_variable(name: &str) -> String {
     format!("ETCD_{}", name.to_uppercase().replace('-', "_"))
 }
 
@@ -158,7 +159,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::config::row::Section;
+    use crate::config::row::HelpSection;
 
     #[test]
     fn the_table_is_consistent() {
@@ -168,18 +169,20 @@ mod tests {
             if !flag.default.is_empty() {
                 assert_eq!(flag.check(flag.default), Ok(()), "{}", flag.name);
             }
-            // Of this one, etcd only lacks the value `space`.
+            // etcd has `--auto-compaction-mode`, and lacks only its value `space`.
             let says_so =
                 flag.help.contains("(not in etcd)") && flag.name != "auto-compaction-mode";
-            assert_eq!(flag.is_own, says_so, "{}", flag.name);
+            assert_eq!(flag.is_coracle_only, says_so, "{}", flag.name);
             match flag.effect {
-                Effect::Former(name) => assert!(find(name).is_some(), "{name}"),
-                Effect::Gate(name) => assert!(gates::find(name).is_some(), "{name}"),
-                Effect::Acts | Effect::Internal => {
+                FlagEffect::AliasOf(name) => assert!(find(name).is_some(), "{name}"),
+                FlagEffect::Gate(name) => assert!(gates::find(name).is_some(), "{name}"),
+                FlagEffect::Supported | FlagEffect::Internal => {
                     assert!(flag.help.ends_with('.'), "{}", flag.name);
                 }
-                Effect::Deprecated(words, _) => assert!(words.contains(flag.name)),
-                Effect::Accepted(reason) | Effect::Removed(reason) => assert!(!reason.is_empty()),
+                FlagEffect::Deprecated(words, _) => assert!(words.contains(flag.name)),
+                FlagEffect::NoEffect(reason) | FlagEffect::Removed(reason) => {
+                    assert!(!reason.is_empty())
+                }
             }
         }
     }
@@ -188,7 +191,7 @@ mod tests {
     fn help_names_every_flag_of_etcd() {
         let help = help();
         for flag in FLAGS {
-            let public = flag.section != Section::Nowhere;
+            let public = flag.section != HelpSection::Hidden;
             assert_eq!(help.contains(&format!("  --{} '", flag.name)), public, "{}", flag.name);
         }
     }

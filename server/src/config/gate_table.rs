@@ -1,7 +1,7 @@
 //! The table of feature gates. The test that generates `docs/flags.md` compiles this file too, so
 //! it uses no other module.
 
-use self::GateEffect::{Acts, Idle};
+use self::GateEffect::{NoEffect, Supported};
 use self::Stage::{Alpha, Beta};
 
 /// etcd's name for the maturity of a feature.
@@ -21,7 +21,7 @@ impl Stage {
     }
 }
 
-/// One feature: its name, its stage, and whether it is on by default.
+/// A feature gate: its name, its stage, and whether it is enabled by default.
 #[derive(Debug)]
 pub struct Gate {
     pub name: &'static str,
@@ -32,10 +32,10 @@ pub struct Gate {
 
 #[derive(Debug)]
 pub enum GateEffect {
-    /// What a member does while the gate is on.
-    Acts(&'static str),
-    /// Why turning the gate on or off has no effect here.
-    Idle(&'static str),
+    /// The gate has an effect; describes what a member does while it is enabled.
+    Supported(&'static str),
+    /// The gate has no effect in Coracle, for the given reason.
+    NoEffect(&'static str),
 }
 
 const fn gate(name: &'static str, stage: Stage, default: bool, effect: GateEffect) -> Gate {
@@ -48,29 +48,31 @@ pub const GATES: &[Gate] = &[
         "CompactHashCheck",
         Alpha,
         false,
-        Acts("The leader compares the members' compaction hashes every --compact-hash-check-time."),
+        Supported(
+            "The leader compares the members' compaction hashes every --compact-hash-check-time.",
+        ),
     ),
     gate(
         "FastLeaseKeepAlive",
         Beta,
         true,
-        Acts("Leases are renewed without waiting for all committed entries to be applied."),
+        Supported("Leases are renewed without waiting for all committed entries to be applied."),
     ),
     gate(
         "InitialCorruptCheck",
         Alpha,
         false,
-        Acts("A member compares its key hash with its peers' before serving clients."),
+        Supported("A member compares its key hash with its peers' before serving clients."),
     ),
-    gate("LeaseCheckpoint", Alpha, false, Idle("leases are always checkpointed")),
-    gate("LeaseCheckpointPersist", Alpha, false, Idle("leases are always checkpointed")),
-    gate("PriorityRequest", Alpha, false, Idle("revocations do not wait behind requests")),
+    gate("LeaseCheckpoint", Alpha, false, NoEffect("leases are always checkpointed")),
+    gate("LeaseCheckpointPersist", Alpha, false, NoEffect("leases are always checkpointed")),
+    gate("PriorityRequest", Alpha, false, NoEffect("revocations do not wait behind requests")),
     gate(
         "SetMemberLocalAddr",
         Alpha,
         false,
-        Acts("A member dials its peers from the IP address in its own peer URL."),
+        Supported("A member dials its peers from the IP address in its own peer URL."),
     ),
-    gate("StopGRPCServiceOnDefrag", Alpha, false, Idle("defragmentation blocks no request")),
-    gate("TxnModeWriteWithSharedBuffer", Beta, true, Idle("the backend is not bbolt")),
+    gate("StopGRPCServiceOnDefrag", Alpha, false, NoEffect("defragmentation blocks no request")),
+    gate("TxnModeWriteWithSharedBuffer", Beta, true, NoEffect("the backend is not bbolt")),
 ];

@@ -11,7 +11,7 @@ pub(super) fn find(name: &str) -> Option<&'static Gate> {
     GATES.iter().find(|gate| gate.name == name)
 }
 
-/// Which gates were set, and how.
+/// The feature gates that were set explicitly, with their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeatureGates {
     given: BTreeMap<&'static str, bool>,
@@ -38,9 +38,9 @@ impl FeatureGates {
 
     /// Warnings about gates that were set but have no effect.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let idle = GATES.iter().filter(|gate| self.is_given(gate.name));
-        idle.filter_map(|gate| {
-            let GateEffect::Idle(reason) = gate.effect else { return None };
+        let explicit = GATES.iter().filter(|gate| self.is_given(gate.name));
+        explicit.filter_map(|gate| {
+            let GateEffect::NoEffect(reason) = gate.effect else { return None };
             Some(format!("the feature gate {} has no effect: {reason}", gate.name))
         })
     }
@@ -63,7 +63,7 @@ pub(super) fn parse(text: &str) -> Result<FeatureGates, String> {
             (_, None) => return Err(format!("unrecognized feature gate: {name}")),
         }
     }
-    // A gate that is named itself wins over `AllAlpha` and `AllBeta`, whatever the order.
+    // A gate that is set by name overrides `AllAlpha` and `AllBeta`, whatever the order.
     for gate in GATES.iter().filter(|gate| !gates.is_given(gate.name)).collect::<Vec<_>>() {
         let all = if gate.stage == Stage::Alpha { "AllAlpha" } else { "AllBeta" };
         if let Some(on) = stages.get(all) {

@@ -6,20 +6,20 @@ use coracle_api::go;
 use coracle_net::urls::Url;
 
 use super::flags;
-use super::sources::Values;
-use super::spelling;
+use super::sources::FlagValues;
+use super::value_syntax;
 
-impl Values {
+impl FlagValues {
     /// The URLs of the flag `name`. Fails if sockets cannot listen on them.
-    pub(super) fn bindable(&self, name: &str) -> Result<Vec<Url>, String> {
+    pub(super) fn bindable_urls(&self, name: &str) -> Result<Vec<Url>, String> {
         let urls = url_list(self.get(name))?;
         urls.iter().try_for_each(Url::check_bindable).map_err(|error| error.to_string())?;
         Ok(urls)
     }
 
-    /// The URLs of the flag `name`. Fails if others cannot dial them, and then returns the value
-    /// and the fault.
-    pub(super) fn advertisable(&self, name: &str) -> Result<Vec<String>, (String, String)> {
+    /// The URLs of the flag `name`. Fails with the flag's value and the error if other hosts cannot
+    /// dial them.
+    pub(super) fn advertisable_urls(&self, name: &str) -> Result<Vec<String>, (String, String)> {
         let given = self.get(name).to_owned();
         let urls = url_list(&given).map_err(|error| (given.clone(), error))?;
         match urls.iter().try_for_each(Url::check_advertisable) {
@@ -28,7 +28,8 @@ impl Values {
         }
     }
 
-    // The values below were checked when they were read, where the error could name their source.
+    // The getters below cannot fail: values were validated when they were read, where the error
+    // could name their source.
 
     pub(super) fn text(&self, name: &str) -> String {
         self.get(name).to_owned()
@@ -37,7 +38,7 @@ impl Values {
     /// The items of a list, without duplicates.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
         let mut items: Vec<String> = Vec::new();
-        for item in coracle_api::text::items(self.get(name)) {
+        for item in coracle_api::text::split_list(self.get(name)) {
             if !items.iter().any(|known| known == item) {
                 items.push(item.to_owned());
             }
@@ -46,14 +47,14 @@ impl Values {
     }
 
     pub(super) fn boolean(&self, name: &str) -> bool {
-        spelling::switch(self.get(name)).unwrap_or_default()
+        value_syntax::boolean(self.get(name)).unwrap_or_default()
     }
 
     pub(super) fn number(&self, name: &str) -> u64 {
         flags::parse_number(self.get(name)).unwrap_or_default()
     }
 
-    /// The same for a flag where 0 means the default, as in etcd.
+    /// Like `number`, for a flag where 0 means the default, as in etcd.
     pub(super) fn number_or_default(&self, name: &str) -> u64 {
         match self.number(name) {
             0 => flags::find(name).map_or(0, |flag| go::parse_u64(flag.default, 0).unwrap_or(0)),

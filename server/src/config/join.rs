@@ -5,36 +5,39 @@ use std::time::Duration;
 
 use coracle_core::limits::MAX_PASSWORD_BYTES;
 use coracle_core::node::NodeConfig;
-use coracle_ctl::environment::{Connection, Credentials, Tls};
+use coracle_ctl::environment::{ConnectionConfig, Credentials, Tls};
 
-use super::sources::Values;
+use super::sources::FlagValues;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How a member without data finds its cluster.
 #[derive(Clone, Debug)]
 pub struct JoinConfig {
-    /// The endpoints are those of `--join`. A single member that starts from a backup needs none.
-    pub connection: Connection,
-    /// Whether this member is one of those that may begin the cluster.
-    pub is_founder: bool,
+    /// The client connection to the `--join` endpoints. A single member that starts from a backup
+    /// needs no endpoints.
+    pub connection: ConnectionConfig,
+    /// Whether this is an initial member, which may bootstrap the cluster.
+    pub is_initial_member: bool,
     pub starts_from_backup: bool,
     pub starts_from_snapshot: bool,
     /// The file with the backup's private key, or empty.
     pub backup_identity: String,
 }
 
-/// Whether an empty variable or setting for `flag` counts as given, so that it is refused.
-pub(super) fn keeps_empty(flag: &str) -> bool {
+/// Whether an empty variable or file key for `flag` counts as set, so that it is rejected instead
+/// of ignored.
+pub(super) fn empty_counts_as_set(flag: &str) -> bool {
     flag == "join"
 }
 
-/// `None` without `--join`, `--start-from-backup` and `--start-from-snapshot`.
-pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConfig>, String> {
-    let endpoints = values.advertisable("join").map_err(|(_, error)| {
+/// Reads the join settings. `None` if none of `--join`, `--start-from-backup` and
+/// `--start-from-snapshot` is set.
+pub(super) fn read(values: &FlagValues, node: &NodeConfig) -> Result<Option<JoinConfig>, String> {
+    let endpoints = values.advertisable_urls("join").map_err(|(_, error)| {
         format!("--join takes client URLs, such as https://10.0.0.1:2379 ({error})")
     })?;
-    // A script whose variable is unset must not begin a cluster of its own.
+    // A script with an unset variable must not bootstrap a separate cluster.
     if endpoints.is_empty() && values.is_given("join") {
         return Err("--join is empty; specify a client URL or omit the flag".to_owned());
     }
@@ -71,11 +74,12 @@ pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConf
         ));
     }
     Ok(Some(JoinConfig {
-        is_founder: is_listed && (endpoints.is_empty() || !values.is_default("initial-cluster")),
+        is_initial_member: is_listed
+            && (endpoints.is_empty() || !values.is_default("initial-cluster")),
         starts_from_backup,
         starts_from_snapshot,
         backup_identity: values.text("backup-identity"),
-        connection: Connection {
+        connection: ConnectionConfig {
             endpoints,
             dial_timeout: DIAL_TIMEOUT,
             keepalive_time: DIAL_TIMEOUT,
@@ -88,7 +92,7 @@ pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConf
     }))
 }
 
-fn tls(values: &Values) -> Result<Tls, String> {
+fn tls(values: &FlagValues) -> Result<Tls, String> {
     if values.is_default("join-cert") != values.is_default("join-key") {
         return Err("specify both --join-cert and --join-key".to_owned());
     }
@@ -97,13 +101,13 @@ fn tls(values: &Values) -> Result<Tls, String> {
         certificate: first(&["join-cert", "client-cert-file", "cert-file"]),
         key: first(&["join-key", "client-key-file", "key-file"]),
         trusted_ca: first(&["join-cacert", "trusted-ca-file"]),
-        // The scheme of each URL decides.
+        // The scheme of each URL decides whether TLS is used.
         insecure_transport: true,
         ..Tls::default()
     })
 }
 
-fn credentials(values: &Values) -> Result<Option<Credentials>, String> {
+fn credentials(values: &FlagValues) -> Result<Option<Credentials>, String> {
     let user = |name: &str, password: &str| Credentials::User(name.into(), password.into());
     match (values.get("join-user"), values.get("join-password")) {
         ("", "") => Ok(root_password(values)?.map(|password| user("root", &password))),
@@ -116,8 +120,9 @@ fn credentials(values: &Values) -> Result<Option<Credentials>, String> {
     }
 }
 
-/// The content of `--root-password-file`, without the marks that editors add around a line.
-pub(super) fn root_password(values: &Values) -> Result<Option<String>, String> {
+/// The content of `--root-password-file`, without the byte order mark and line ending that editors
+/// add.
+pub(super) fn root_password(values: &FlagValues) -> Result<Option<String>, String> {
     let path = values.get("root-password-file");
     if path.is_empty() {
         return Ok(None);

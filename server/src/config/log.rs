@@ -1,18 +1,18 @@
-//! The flags of the log.
+//! Reads the logging flags.
 
 use std::path::PathBuf;
 
 use coracle_api::go;
-use coracle_native::logging::lossy::Target;
+use coracle_native::logging::lossy::LogTarget;
 use coracle_native::logging::{LogConfig, LogOutput, LogRotation};
 use serde_json::Value;
 
-use super::sources::Values;
+use super::sources::FlagValues;
 
 const ROTATION_NEEDS_A_FILE: &str =
     "--log-outputs requires a single file path when --log-rotate-config-json is defined";
 
-pub(super) fn log_config(values: &Values) -> Result<LogConfig, String> {
+pub(super) fn log_config(values: &FlagValues) -> Result<LogConfig, String> {
     match values.get("logger") {
         "zap" => {}
         "capnslog" => return Err("--logger=capnslog is removed in v3.5".to_owned()),
@@ -36,14 +36,14 @@ pub(super) fn log_config(values: &Values) -> Result<LogConfig, String> {
     Ok(LogConfig { level, json, outputs: outputs(values)? })
 }
 
-/// An audit log never keeps unlimited files, which could fill the disk.
+/// The default number of rotated audit log files. It is never unlimited, which could fill the disk.
 const AUDIT_BACKUPS: u64 = 9;
 
-pub(super) fn audit_log(values: &Values, log: &LogConfig) -> Result<Option<Target>, String> {
+pub(super) fn audit_log(values: &FlagValues, log: &LogConfig) -> Result<Option<LogTarget>, String> {
     let path = match values.get("audit-log") {
         "" => return Ok(None),
-        "stdout" | "/dev/stdout" | "-" => return Ok(Some(Target::Stdout)),
-        // These would become files in the working directory.
+        "stdout" | "/dev/stdout" | "-" => return Ok(Some(LogTarget::Stdout)),
+        // Reject keywords that would otherwise be taken as file names in the working directory.
         word @ ("stderr" | "default" | "systemd/journal" | "true" | "false" | "on" | "off") => {
             return Err(format!("--audit-log takes the path of a file, or stdout (set to {word})"));
         }
@@ -55,10 +55,13 @@ pub(super) fn audit_log(values: &Values, log: &LogConfig) -> Result<Option<Targe
     }
     let given = rotation_config(values)?;
     let max_backups = if given.max_backups == 0 { AUDIT_BACKUPS } else { given.max_backups };
-    Ok(Some(Target::File { path, rotation: LogRotation { max_backups, max_age_days: 0, ..given } }))
+    Ok(Some(LogTarget::File {
+        path,
+        rotation: LogRotation { max_backups, max_age_days: 0, ..given },
+    }))
 }
 
-fn outputs(values: &Values) -> Result<Vec<LogOutput>, String> {
+fn outputs(values: &FlagValues) -> Result<Vec<LogOutput>, String> {
     let mut names = values.list("log-outputs");
     if names.is_empty() {
         names.push("default".to_owned());
@@ -101,7 +104,7 @@ fn file_path(name: &str) -> Result<PathBuf, String> {
     Ok(PathBuf::from(path))
 }
 
-fn rotation_config(values: &Values) -> Result<LogRotation, String> {
+fn rotation_config(values: &FlagValues) -> Result<LogRotation, String> {
     let text = values.get("log-rotation-config-json");
     let parsed: Value = serde_json::from_str(text)
         .map_err(|error| format!("improperly formatted log rotation config: {error}"))?;
@@ -120,7 +123,7 @@ fn rotation_config(values: &Values) -> Result<LogRotation, String> {
         value => value.as_bool().ok_or_else(|| invalid(key)),
     };
     Ok(LogRotation {
-        // 100 by default, as in lumberjack, whose configuration this is.
+        // The default is 100, as in lumberjack, whose configuration format this is.
         max_size_megabytes: match number("maxsize")? {
             0 => 100,
             size => size,

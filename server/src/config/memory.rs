@@ -1,20 +1,21 @@
-//! Fits the budgets of responses into the memory that the process may use.
+//! Scales the memory budgets for responses to the process's memory limit.
 
 use std::path::Path;
 
 use coracle_core::node::Limits;
 use rustix::process::{Resource, getrlimit};
 
-use super::sources::Values;
+use super::sources::FlagValues;
 
-/// Responses can take twice their budget plus one response, and each is copied when it is encoded.
+/// The ratio of the memory limit to a budget. Responses can take twice their budget plus one
+/// response, and each is copied when it is encoded.
 const MEMORY_PER_BUDGET: u64 = 8;
-const SMALLEST_BUDGET: usize = 32 << 20;
+const MIN_BUDGET_BYTES: usize = 32 << 20;
 
-pub(super) fn limits(values: &Values) -> Limits {
+pub(super) fn limits(values: &FlagValues) -> Limits {
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let share = memory_limit().map_or(usize::MAX, |bytes| size(bytes / MEMORY_PER_BUDGET));
-    let fit = |bytes: usize| bytes.min(share.max(SMALLEST_BUDGET));
+    let fit = |bytes: usize| bytes.min(share.max(MIN_BUDGET_BYTES));
     let flag = "max-buffered-read-bytes";
     let buffered = Some(size(values.number(flag))).filter(|bytes| *bytes > 0);
     Limits {
@@ -30,8 +31,8 @@ fn memory_limit() -> Option<u64> {
     of_process.into_iter().flatten().chain(cgroup_limit(Path::new("/sys/fs/cgroup"), &groups)).min()
 }
 
-/// The lowest limit of the control groups in `groups`, a copy of `/proc/self/cgroup`, and of their
-/// parents.
+/// The lowest memory limit of the cgroups in `groups` (the content of `/proc/self/cgroup`) and of
+/// their parents.
 fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
     let limit = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;

@@ -1,9 +1,9 @@
 //! Configuration: etcd's flags, `ETCD_…` variables and configuration file, with etcd's checks.
 //!
 //! `table` lists the flags, `sources` and `file` read their values, `build` and its helpers
-//! interpret them, `own` warns of slips in the flags that etcd lacks, and [`settings`] holds the
-//! result. This module depends only on its arguments, the files that they name and the container
-//! image's volume; it binds, creates and logs nothing.
+//! interpret them, `lints` warns about mistakes in Coracle-specific flags, and [`settings`] holds
+//! the result. This module depends only on its arguments, the files that they name and the
+//! container image's volume; it binds, creates and logs nothing.
 
 mod auth;
 mod backup;
@@ -15,20 +15,20 @@ mod gate_table;
 pub mod gates;
 mod getters;
 mod join;
+#[cfg(test)]
+mod lint_tests;
+mod lints;
 mod log;
 mod memory;
 mod outline;
-mod own;
-#[cfg(test)]
-mod own_tests;
-pub(crate) mod private_folders;
+pub(crate) mod private_tmp;
 mod row;
 pub mod settings;
 mod sources;
-pub(crate) mod spelling;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod value_syntax;
 mod yaml;
 
 pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
@@ -37,7 +37,7 @@ pub use self::outline::outline;
 pub(crate) use self::settings::HttpConfig;
 pub use self::settings::{Config, TracingConfig, Warning};
 
-/// What the command line asks for.
+/// The action that the command line requests.
 #[derive(Debug)]
 pub enum Parsed {
     Serve(Box<Config>),
@@ -59,8 +59,8 @@ pub enum ConfigError {
     /// Values that contradict each other: etcd logs the error and exits with status 1.
     #[error("{0}")]
     Verify(String),
-    /// A flag that is also set by its variable: etcd logs the error at level `fatal` and exits with
-    /// status 1.
+    /// A flag that is also set by its environment variable: etcd logs the error at level `fatal`
+    /// and exits with status 1.
     #[error(
         "conflicting environment variable is shadowed by corresponding command-line flag (either \
          unset environment variable or disable flag))"
@@ -115,16 +115,16 @@ pub fn parse(
     }
 }
 
-/// The warnings about the command line in etcd's page `/debug/vars`, or why a member would not
-/// start with it.
-pub fn check_etcds_flags(vars: &str) -> Result<Vec<String>, String> {
+/// Checks the command line in a running etcd's `/debug/vars`. Returns the warnings about it, or the
+/// reason why a Coracle member would not start with it.
+pub fn check_etcd_flags(vars: &str) -> Result<Vec<String>, String> {
     let vars: serde_json::Value = serde_json::from_str(vars).unwrap_or_default();
     let words = vars["cmdline"].as_array().into_iter().flatten().skip(1);
     let words: Vec<_> = words.filter_map(|word| word.as_str().map(str::to_owned)).collect();
     if words.first().is_some_and(|word| word == "serve") {
         return Ok(vec!["nothing for the members that already run Coracle".to_owned()]);
     }
-    // The file is on another machine.
+    // The configuration file is on another machine, so it cannot be checked.
     if words.iter().any(|word| word.trim_start_matches('-').starts_with("config-file")) {
         return Ok(vec![
             "the settings in --config-file were not checked; compare them with flags.md".to_owned(),

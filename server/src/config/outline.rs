@@ -2,13 +2,14 @@
 
 use coracle_ctl::{FlagOutline, Outline};
 
-use super::row::{Effect, Section};
+use super::row::{FlagEffect, HelpSection};
 use super::table::FLAGS;
 
 /// `coracle serve` with the flags that its help lists.
 pub fn outline() -> Outline {
     let shown = FLAGS.iter().filter(|flag| {
-        flag.section != Section::Nowhere && matches!(flag.effect, Effect::Acts | Effect::Gate(_))
+        flag.section != HelpSection::Hidden
+            && matches!(flag.effect, FlagEffect::Supported | FlagEffect::Gate(_))
     });
     Outline {
         name: "serve",

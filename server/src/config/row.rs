@@ -1,19 +1,19 @@
 //! A row of the table of flags. This file and the table depend on nothing else, so that
-//! `xtask/tests` can generate the page of flags without compiling the server.
+//! `xtask/tests` can generate `docs/flags.md` without compiling the server.
 
-/// The type of a value.
+/// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FlagKind {
     Text,
     Bool,
-    /// A whole number from 0.
+    /// An unsigned integer.
     Number,
     Unsigned32,
-    /// A whole number.
+    /// A signed integer.
     Signed,
     /// A Go duration such as `1m30s`; in the configuration file a number of nanoseconds.
     Duration,
-    /// Texts, separated by commas.
+    /// Comma-separated strings.
     List,
     /// URLs, separated by commas.
     Urls,
@@ -26,27 +26,28 @@ pub(super) enum Kind {
 
 /// The effect of a flag in this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
-    /// The same as in etcd.
-    Acts,
+pub(super) enum FlagEffect {
+    /// The flag works as it does in etcd.
+    Supported,
     /// Only for tests and measurements of this server; not shown in the help.
     Internal,
-    /// None, for this reason. The flag is accepted with a warning, so that command lines for etcd
-    /// work here.
-    Accepted(&'static str),
-    /// The same for a flag that etcd has deprecated; the first text is etcd's about it.
+    /// No effect, for the given reason. The flag is accepted with a warning, so that etcd command
+    /// lines keep working.
+    NoEffect(&'static str),
+    /// Deprecated by etcd, and accepted without effect. Holds etcd's deprecation message and the
+    /// reason.
     Deprecated(&'static str, &'static str),
-    /// The same for a flag that etcd has removed.
+    /// Removed from etcd, and accepted without effect, for the given reason.
     Removed(&'static str),
-    /// An old name of this flag.
-    Former(&'static str),
-    /// Turns this feature gate on or off.
+    /// A deprecated alias of the named flag.
+    AliasOf(&'static str),
+    /// Enables or disables the named feature gate.
     Gate(&'static str),
 }
 
 /// The section of the help in which a flag is listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Section {
+pub(super) enum HelpSection {
     Member,
     Clustering,
     Security,
@@ -57,33 +58,34 @@ pub(super) enum Section {
     Features,
     Backup,
     Unsafe,
-    Nowhere,
+    Hidden,
 }
 
 /// One flag.
 #[derive(Debug)]
 pub(super) struct Flag {
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: FlagKind,
     pub(super) default: &'static str,
-    pub(super) section: Section,
-    pub(super) effect: Effect,
+    pub(super) section: HelpSection,
+    pub(super) effect: FlagEffect,
     pub(super) help: &'static str,
-    /// Whether etcd lacks the flag. Such a flag takes more spellings, and gets more warnings.
-    pub(super) is_own: bool,
+    /// Whether etcd lacks the flag. Coracle-specific flags accept more value formats, and are
+    /// linted.
+    pub(super) is_coracle_only: bool,
 }
 
-pub(super) const SECTIONS: &[(Section, &str)] = &[
-    (Section::Member, "Member"),
-    (Section::Clustering, "Clustering"),
-    (Section::Security, "Security"),
-    (Section::Auth, "Auth"),
-    (Section::Monitoring, "Profiling and Monitoring"),
-    (Section::Logging, "Logging"),
-    (Section::Tracing, "Distributed tracing"),
-    (Section::Features, "Features"),
-    (Section::Backup, "Backup and restore"),
-    (Section::Unsafe, "Unsafe feature"),
+pub(super) const SECTIONS: &[(HelpSection, &str)] = &[
+    (HelpSection::Member, "Member"),
+    (HelpSection::Clustering, "Clustering"),
+    (HelpSection::Security, "Security"),
+    (HelpSection::Auth, "Auth"),
+    (HelpSection::Monitoring, "Profiling and Monitoring"),
+    (HelpSection::Logging, "Logging"),
+    (HelpSection::Tracing, "Distributed tracing"),
+    (HelpSection::Features, "Features"),
+    (HelpSection::Backup, "Backup and restore"),
+    (HelpSection::Unsafe, "Unsafe feature"),
 ];
 
 impl Flag {
@@ -93,12 +95,12 @@ impl Flag {
 
     pub(super) fn help_line(&self) -> String {
         match self.effect {
-            Effect::Acts | Effect::Internal => self.help.to_owned(),
-            Effect::Accepted(reason) => format!("No effect: {reason}."),
-            Effect::Deprecated(_, reason) => format!("Deprecated, no effect: {reason}."),
-            Effect::Removed(reason) => format!("Removed from etcd: {reason}."),
-            Effect::Former(name) => format!("Use `--{name}`."),
-            Effect::Gate(name) => format!("Use `--feature-gates={name}=true`."),
+            FlagEffect::Supported | FlagEffect::Internal => self.help.to_owned(),
+            FlagEffect::NoEffect(reason) => format!("No effect: {reason}."),
+            FlagEffect::Deprecated(_, reason) => format!("Deprecated, no effect: {reason}."),
+            FlagEffect::Removed(reason) => format!("Removed from etcd: {reason}."),
+            FlagEffect::AliasOf(name) => format!("Use `--{name}`."),
+            FlagEffect::Gate(name) => format!("Use `--feature-gates={name}=true`."),
         }
     }
 }

@@ -17,20 +17,20 @@ use super::join::JoinConfig;
 #[derive(Clone, Debug)]
 pub struct Config {
     pub node: NodeConfig,
-    /// The fault of the initial cluster, if there is one. It matters only to a new member.
-    pub initial_cluster_fault: Option<String>,
-    /// Without `--initial-cluster`, the initial cluster is this member alone.
+    /// The error in `--initial-cluster`, if any. It matters only to a new member.
+    pub initial_cluster_error: Option<String>,
+    /// Whether `--initial-cluster` is set. Without it, the initial cluster is this member alone.
     pub has_initial_cluster: bool,
-    /// `--former-peers-wait`
+    /// How long a new single-member cluster listens for former peers (`--former-peers-wait`).
     pub former_peers_wait: Duration,
     pub join: Option<JoinConfig>,
     /// The content of `--root-password-file`.
     pub root_password: Option<String>,
     pub data_dir: PathBuf,
-    /// The folder for the log, if `--wal-dir` sets one.
+    /// The WAL directory, if `--wal-dir` sets one.
     pub wal_dir: Option<PathBuf>,
     pub listen_client_urls: Vec<Url>,
-    /// For plain HTTP only.
+    /// Client URLs that serve only HTTP, not gRPC.
     pub listen_client_http_urls: Vec<Url>,
     pub listen_peer_urls: Vec<Url>,
     pub listen_metrics_urls: Vec<Url>,
@@ -52,27 +52,27 @@ pub struct Config {
     pub auth: AuthConfig,
     pub discovery: DiscoveryConfig,
     pub gates: FeatureGates,
-    /// Threads that serve clients.
+    /// The number of threads that serve clients.
     pub front_threads: usize,
-    /// False only with `--unsafe-no-fsync`.
+    /// Whether writes are fsynced. False only with `--unsafe-no-fsync`.
     pub fsync: bool,
     pub memory_mlock: bool,
-    /// How long clients wait until the member has told the cluster about itself. After that it
-    /// serves them anyway: without a quorum it can still answer serializable reads and report the
-    /// fault.
+    /// How long startup waits for the member to publish its attributes to the cluster. After that
+    /// it serves clients anyway: without a quorum it can still serve serializable reads and report
+    /// the fault.
     pub wait_cluster_ready: Duration,
     pub warning_unary_request_duration: Duration,
     /// `None` if calls are not traced.
     pub tracing: Option<TracingConfig>,
     pub log: LogConfig,
-    pub audit_log: Option<coracle_native::logging::lossy::Target>,
-    /// Warnings to log as soon as the log works.
+    pub audit_log: Option<coracle_native::logging::lossy::LogTarget>,
+    /// Warnings to log as soon as logging is initialized.
     pub warnings: Vec<Warning>,
 }
 
 impl Config {
-    /// The address from which peers are dialled, if the gate `SetMemberLocalAddr` is on: the first
-    /// address among this member's peer URLs at which others can reach it.
+    /// The address from which peers are dialled, if the gate `SetMemberLocalAddr` is enabled: the
+    /// first address among this member's peer URLs at which others can reach it.
     pub(crate) fn local_address(&self) -> Option<IpAddr> {
         if !self.gates.is_enabled("SetMemberLocalAddr") {
             return None;
@@ -93,8 +93,8 @@ impl Config {
     }
 }
 
-/// The flags `--grpc-keepalive-…`. Zero means grpc-go's default: 5 minutes for `min_time`; if
-/// `interval` or `timeout` is zero, 2 hours and 20 seconds for the two.
+/// The `--grpc-keepalive-…` flags. Zero means grpc-go's default: 5 minutes for `min_time`; if
+/// either `interval` or `timeout` is zero, 2 hours and 20 seconds respectively.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeepaliveConfig {
     pub min_time: Duration,
@@ -123,9 +123,9 @@ pub struct HttpConfig {
     pub enable_grpc_gateway: bool,
     /// Whether JSON errors repeat their message as `error`.
     pub gateway_error_key: bool,
-    /// `--metrics=extensive`
+    /// Whether to export RPC latency histograms (`--metrics=extensive`).
     pub extensive_metrics: bool,
-    /// `--enable-pprof`
+    /// Whether to serve CPU profiles (`--enable-pprof`).
     pub pprof: bool,
 }
 
@@ -133,7 +133,7 @@ pub struct HttpConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiscoveryConfig {
     pub token: String,
-    /// Empty without a discovery service.
+    /// The endpoints of the discovery service; empty if none is used.
     pub endpoints: Vec<String>,
     pub dial_timeout: Duration,
     pub request_timeout: Duration,
@@ -159,9 +159,9 @@ pub struct TracingConfig {
     /// Host and port of the collector.
     pub address: String,
     pub service_name: String,
-    /// Empty for none.
+    /// This member's name in traces; may be empty.
     pub instance_id: String,
-    /// Of a million calls without a sampling decision of their client, how many are traced.
+    /// Calls to trace per million, among those whose client has made no sampling decision.
     pub samples_per_million: u32,
 }
 
@@ -171,6 +171,6 @@ pub enum Warning {
     Text(String),
     /// An unknown variable that begins with `ETCD_`.
     UnknownVariable(String),
-    /// `ETCD_VERSION` with its value; many images set it for themselves.
+    /// The value of `ETCD_VERSION`, which many container images set for their own use.
     SpecialVariable(String),
 }

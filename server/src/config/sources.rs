@@ -9,34 +9,34 @@ use coracle_api::go;
 
 use super::flags;
 use super::gates::{self, FeatureGates};
-use super::row::{Effect, Flag, Kind};
-use super::spelling;
+use super::row::{Flag, FlagEffect, FlagKind};
 use super::table::FLAGS;
-use super::{ConfigError, Parsed, Warning, backup, file, own};
+use super::value_syntax;
+use super::{ConfigError, Parsed, Warning, backup, file, lints};
 
 /// The values by flag name, and the warnings to log later.
 #[derive(Debug, Default)]
-pub(super) struct Values {
-    given: BTreeMap<&'static str, Given>,
+pub(super) struct FlagValues {
+    given: BTreeMap<&'static str, ExplicitValue>,
     pub(super) gates: FeatureGates,
-    /// Feature gates that were set by old flags: flag, gate, value.
-    former: Vec<(&'static str, &'static str, String)>,
+    /// Feature gates that were set by deprecated flags, as (flag, gate, value).
+    legacy_gates: Vec<(&'static str, &'static str, String)>,
     pub(super) from_file: bool,
     /// Whether `--container` has chosen the data directory.
     pub(super) has_container_dir: bool,
-    /// Each value for [`backup::KEYS`] from any source, also if it is empty or overridden.
+    /// Every value of `--backup-encrypt-to` from any source, even if it is empty or overridden.
     pub(super) backup_keys: Vec<String>,
     pub(super) warnings: Vec<Warning>,
 }
 
 #[derive(Debug)]
-struct Given {
-    /// The name under which it was given.
-    by: &'static str,
+struct ExplicitValue {
+    /// The flag name that set the value, which may be a deprecated alias.
+    flag_name: &'static str,
     value: String,
 }
 
-impl Values {
+impl FlagValues {
     /// The value of the flag `name`, which must be in the table.
     pub(super) fn get(&self, name: &str) -> &str {
         debug_assert!(flags::find(name).is_some(), "there is no flag --{name}");
@@ -53,43 +53,50 @@ impl Values {
         self.warnings.extend(texts.into_iter().map(Warning::Text));
     }
 
-    /// Stores a value that was checked.
+    /// Stores a validated value.
     pub(super) fn set(&mut self, flag: &'static Flag, value: String) -> Result<(), String> {
         let name = flag.name;
         let mut warn = |text| self.warnings.push(Warning::Text(text));
         match flag.effect {
-            Effect::Accepted(reason) => warn(format!("--{name} has no effect: {reason}")),
-            Effect::Deprecated(words, reason) => {
+            FlagEffect::NoEffect(reason) => warn(format!("--{name} has no effect: {reason}")),
+            FlagEffect::Deprecated(words, reason) => {
                 warn(format!("{words} It has no effect: {reason}"))
             }
-            Effect::Removed(reason) => warn(format!("--{name} was removed from etcd: {reason}")),
-            Effect::Former(today) => warn(format!("--{name} is deprecated: use --{today}")),
-            Effect::Gate(gate) => {
+            FlagEffect::Removed(reason) => {
+                warn(format!("--{name} was removed from etcd: {reason}"))
+            }
+            FlagEffect::AliasOf(canonical) => {
+                warn(format!("--{name} is deprecated: use --{canonical}"))
+            }
+            FlagEffect::Gate(gate) => {
                 warn(format!("--{name} is deprecated: use --feature-gates={gate}={value}"));
                 return self.set_gate(name, gate, value);
             }
-            Effect::Acts | Effect::Internal => {}
+            FlagEffect::Supported | FlagEffect::Internal => {}
         }
-        let today = flag.today();
-        if let Some(earlier) = self.given.get(today.name).filter(|given| given.by != name) {
-            let other = earlier.by;
+        let canonical = flag.canonical();
+        if let Some(earlier) =
+            self.given.get(canonical.name).filter(|given| given.flag_name != name)
+        {
+            let other = earlier.flag_name;
             return Err(format!(
                 "both --{other} and --{name} flags are set. Use only --{}",
-                today.name
+                canonical.name
             ));
         }
-        if today.kind == Kind::Gates {
+        if canonical.kind == FlagKind::Gates {
             self.gates = gates::parse(&value)?;
-            // Set last, so that the order of the flags does not matter.
-            for (flag, gate, value) in std::mem::take(&mut self.former) {
+            // Reapply the gates set by deprecated flags, so that the order of the flags does not
+            // matter.
+            for (flag, gate, value) in std::mem::take(&mut self.legacy_gates) {
                 self.set_gate(flag, gate, value)?;
             }
         }
-        self.given.insert(today.name, Given { by: name, value });
+        self.given.insert(canonical.name, ExplicitValue { flag_name: name, value });
         Ok(())
     }
 
-    /// Sets a feature gate by its old flag.
+    /// Sets a feature gate through its deprecated flag.
     fn set_gate(
         &mut self,
         flag: &'static str,
@@ -107,16 +114,16 @@ impl Values {
         if let Some(gate) = gates::find(gate) {
             self.gates.set(gate, on);
         }
-        self.former.push((flag, gate, value));
+        self.legacy_gates.push((flag, gate, value));
         Ok(())
     }
 }
 
-/// The values from all sources, or what else the command line asks for.
+/// Collects the values from all sources. The inner error is a request for the help or the version.
 pub(super) fn gather(
     arguments: &[String],
     environment: &[(String, String)],
-) -> Result<Result<Values, Parsed>, ConfigError> {
+) -> Result<Result<FlagValues, Parsed>, ConfigError> {
     let flags = match read_flags(arguments)? {
         Ok(flags) => flags,
         Err(parsed) => return Ok(Err(parsed)),
@@ -126,18 +133,20 @@ pub(super) fn gather(
     let mut values = match path.filter(|path| !path.is_empty()) {
         Some(path) => {
             let mut values = file::read(path)?;
-            values.warn(own::replaced_by_file(&values, &flags.given, environment));
+            values.warn(lints::overridden_by_file(&values, &flags.given, environment));
             values
         }
         None => from_flags_and_environment(flags.given, environment)?,
     };
-    let keys = environment.iter().filter(|(name, _)| *name == flags::variable(backup::KEYS));
+    let keys = environment
+        .iter()
+        .filter(|(name, _)| *name == flags::env_variable(backup::ENCRYPT_TO_FLAG));
     values.backup_keys.extend(keys.map(|(_, value)| value.clone()).chain(flags.backup_keys));
     values.warn(flags.warnings);
     if values.boolean("container") {
         let host = environment.iter().find(|(name, _)| name == "HOSTNAME");
         let host = host.map_or("localhost", |(_, host)| host);
-        in_container(&mut values, host).map_err(ConfigError::verify)?;
+        apply_container_defaults(&mut values, host).map_err(ConfigError::verify)?;
     }
     Ok(Ok(values))
 }
@@ -145,8 +154,8 @@ pub(super) fn gather(
 const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
 #[derive(Default)]
-struct Flags {
-    /// In the given order; the last value of a repeated flag counts.
+struct CommandLine {
+    /// The flags in command-line order; the last value of a repeated flag wins.
     given: Vec<(&'static Flag, String)>,
     backup_keys: Vec<String>,
     config_file: Option<String>,
@@ -156,8 +165,8 @@ struct Flags {
 
 /// Parses Go's flag syntax: `-x=y`, `--x=y`, `-x y`, `--x y`, and `-x` for booleans. Everything
 /// after the first argument that is not a flag is ignored.
-fn read_flags(arguments: &[String]) -> Result<Result<Flags, Parsed>, ConfigError> {
-    let mut read = Flags::default();
+fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, Parsed>, ConfigError> {
+    let mut read = CommandLine::default();
     let mut arguments = arguments.iter().peekable();
     while let Some(argument) = arguments.next() {
         let body = argument.strip_prefix("--").or(argument.strip_prefix('-'));
@@ -186,10 +195,10 @@ fn read_flags(arguments: &[String]) -> Result<Result<Flags, Parsed>, ConfigError
         }
         let is_bool = name == "version" || flag.is_some_and(Flag::is_bool);
         let next = arguments.peek().filter(|_| inline.is_none());
-        if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_own), next) {
+        if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_coracle_only), next) {
             if !is_bool {
-                read.warnings.extend(own::swallowed(flag, next));
-            } else if spelling::switch(next).is_some() {
+                read.warnings.extend(lints::missing_value_warning(flag, next));
+            } else if value_syntax::boolean(next).is_some() {
                 let text = format!("{}; write --{name}={next}", not_a_flag(next));
                 return Err(ConfigError::verify(text));
             }
@@ -203,15 +212,15 @@ fn read_flags(arguments: &[String]) -> Result<Result<Flags, Parsed>, ConfigError
                 .ok_or_else(|| ConfigError::usage(format!("flag needs an argument: -{name}")))?,
         };
         // In `--other $UNSET --backup-encrypt-to=KEY`, the first flag has the second as its value.
-        let swallowed = value.strip_prefix(&format!("--{}=", backup::KEYS));
+        let swallowed = value.strip_prefix(&format!("--{}=", backup::ENCRYPT_TO_FLAG));
         read.backup_keys.extend(swallowed.map(str::to_owned));
-        take_flag(&mut read, name, flag, value)?;
+        record_flag(&mut read, name, flag, value)?;
     }
     if read.version { Ok(Err(Parsed::Version)) } else { Ok(Ok(read)) }
 }
 
-fn take_flag(
-    read: &mut Flags,
+fn record_flag(
+    read: &mut CommandLine,
     name: &str,
     flag: Option<&'static Flag>,
     value: String,
@@ -227,8 +236,8 @@ fn take_flag(
         }
         return Ok(());
     };
-    read.backup_keys.extend((name == backup::KEYS).then(|| value.clone()));
-    let value = flag.meant(&value).to_owned();
+    read.backup_keys.extend((name == backup::ENCRYPT_TO_FLAG).then(|| value.clone()));
+    let value = flag.trim_value(&value).to_owned();
     flag.check(&value).map_err(|error| {
         if flag.is_bool() {
             invalid_bool(&error)
@@ -237,8 +246,8 @@ fn take_flag(
         }
     })?;
     let earlier = read.given.extract_if(.., |(earlier, _)| earlier.name == flag.name).last();
-    if own::takes_one_value(flag) && earlier.is_some_and(|(_, earlier)| earlier != value) {
-        read.warnings.push(own::repeated(flag));
+    if lints::takes_one_value(flag) && earlier.is_some_and(|(_, earlier)| earlier != value) {
+        read.warnings.push(lints::repeated_flag_warning(flag));
     }
     read.given.push((flag, value));
     Ok(())
@@ -248,12 +257,12 @@ fn not_a_flag(argument: &str) -> String {
     format!("{argument:?} is not a valid flag")
 }
 
-/// Takes the flags, and `ETCD_…` variables for flags that are not given.
+/// Collects the values of the flags, and of the `ETCD_…` variables for flags that are not given.
 fn from_flags_and_environment(
     flags: Vec<(&'static Flag, String)>,
     environment: &[(String, String)],
-) -> Result<Values, ConfigError> {
-    let mut values = Values::default();
+) -> Result<FlagValues, ConfigError> {
+    let mut values = FlagValues::default();
     let on_command_line: Vec<_> = flags.iter().map(|(flag, _)| flag.name).collect();
     for (flag, value) in flags {
         values.set(flag, value).map_err(ConfigError::verify)?;
@@ -266,7 +275,8 @@ fn from_flags_and_environment(
             values.warnings.push(Warning::SpecialVariable(value.clone()));
             continue;
         }
-        let Some(flag) = FLAGS.iter().find(|flag| flags::variable(flag.name) == *variable) else {
+        let Some(flag) = FLAGS.iter().find(|flag| flags::env_variable(flag.name) == *variable)
+        else {
             // The value is not shown, because it may be a password.
             values.warnings.push(Warning::UnknownVariable(variable.clone()));
             continue;
@@ -274,9 +284,11 @@ fn from_flags_and_environment(
         if on_command_line.contains(&flag.name) {
             return Err(ConfigError::shadowed(variable));
         }
-        let value = flag.meant(value);
-        if value.is_empty() && !super::join::keeps_empty(flag.name) {
-            values.warn(own::takes_one_value(flag).then(|| own::empty(variable, flag)));
+        let value = flag.trim_value(value);
+        if value.is_empty() && !super::join::empty_counts_as_set(flag.name) {
+            values.warn(
+                lints::takes_one_value(flag).then(|| lints::empty_value_warning(variable, flag)),
+            );
             continue;
         }
         flag.check(value).map_err(|error| {
@@ -287,8 +299,8 @@ fn from_flags_and_environment(
     Ok(values)
 }
 
-/// Defaults for a member in a container with the host name `host`.
-fn in_container(values: &mut Values, host: &str) -> Result<(), String> {
+/// Applies the defaults for a member in a container with the host name `host`.
+fn apply_container_defaults(values: &mut FlagValues, host: &str) -> Result<(), String> {
     values.has_container_dir = !values.is_given("data-dir");
     for (name, value) in [
         ("data-dir", "/var/lib/coracle".to_owned()),

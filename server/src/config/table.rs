@@ -3,24 +3,24 @@
 //! Names, defaults and meanings are those of etcd 3.7. The command line, the environment, the
 //! configuration file, `--help` and `docs/flags.md` all use this table.
 
-use super::row::Effect::{Accepted, Acts, Deprecated, Former, Gate, Internal, Removed};
-use super::row::Kind::{
+use super::row::FlagEffect::{AliasOf, Deprecated, Gate, Internal, NoEffect, Removed, Supported};
+use super::row::FlagKind::{
     Bool, Duration as Time, Gates, Ignored, List, Number, OneOf, Signed, Text, Unsigned32, Urls,
 };
-use super::row::Section::{
-    Auth, Backup, Clustering, Features, Logging, Member, Monitoring, Nowhere, Security, Tracing,
+use super::row::HelpSection::{
+    Auth, Backup, Clustering, Features, Hidden, Logging, Member, Monitoring, Security, Tracing,
     Unsafe,
 };
-use super::row::{Flag, Section};
+use super::row::{Flag, HelpSection};
 
 const NO_BBOLT: &str = "the backend is not bbolt";
 const NO_V2: &str = "there is no v2 store";
 const NO_PROXY: &str = "there is no v2 proxy";
 const NO_V2_DISCOVERY: &str = "v2 discovery is unsupported; use --discovery-token";
-const LONG_GONE: &str = "it is obsolete";
+const OBSOLETE: &str = "it is obsolete";
 
 /// All flags, in the order of the help.
-#[rustfmt::skip] // A table.
+#[rustfmt::skip] // Formatted by hand.
 pub(super) const FLAGS: &[Flag] = &[
     acts(Member, "name", Text, "default", "Human-readable name for this member."),
     acts(Member, "data-dir", Text, "", "Path to the data directory ('<name>.etcd' if empty)."),
@@ -36,7 +36,7 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Member, "election-timeout", Number, "1000",
         "Election timeout, in milliseconds."),
     flag(Member, "initial-election-tick-advance", Bool, "true",
-        Accepted("the first election timeout is randomized like later ones")),
+        NoEffect("the first election timeout is randomized like later ones")),
     acts(Member, "listen-peer-urls", Urls, "http://localhost:2380",
         "URLs to listen on for peer traffic."),
     acts(Member, "listen-client-urls", Urls, "http://localhost:2379",
@@ -44,17 +44,17 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Member, "listen-client-http-urls", Urls, "",
         "URLs to listen on for HTTP only; --listen-client-urls then serve only gRPC."),
     flag(Member, "max-wals", Number, "5",
-        Accepted("--snapshot-catchup-entries controls log retention")),
+        NoEffect("--snapshot-catchup-entries controls log retention")),
     acts(Member, "memory-mlock", Bool, "false", "Lock the server's memory to prevent swapping."),
     acts(Member, "quota-backend-bytes", Signed, "0",
         "Backend size above which the NOSPACE alarm is raised; 0 means 2 GiB, negative disables \
          the quota."),
-    flag(Member, "backend-bbolt-freelist-type", Text, "map", Accepted(NO_BBOLT)),
+    flag(Member, "backend-bbolt-freelist-type", Text, "map", NoEffect(NO_BBOLT)),
     acts(Member, "backend-batch-interval", Time, "",
         "Maximum time before applied state is committed to disk. Defaults to '100ms', or up to \
          '3s' under a stream of small writes."),
     flag(Member, "backend-batch-limit", Signed, "0",
-        Accepted("backend commits are triggered by time and size, not operation count")),
+        NoEffect("backend commits are triggered by time and size, not operation count")),
     acts(Member, "max-txn-ops", Number, "128", "Maximum number of operations in a transaction."),
     acts(Member, "max-request-bytes", Number, "1572864",
         "Maximum client request size in bytes, capped at 1 GiB."),
@@ -67,15 +67,15 @@ pub(super) const FLAGS: &[Flag] = &[
          apply without a restart (not in etcd)."),
     acts(Member, "max-concurrent-streams", Unsigned32, "4294967295",
         "Maximum concurrent streams per connection, and concurrent JSON calls per address."),
-    flag(Member, "grpc-keepalive-min-time", Time, "5s", Acts)
+    flag(Member, "grpc-keepalive-min-time", Time, "5s", Supported)
         .help("Minimum interval between a client's pings; 0 means 5m."),
-    flag(Member, "grpc-keepalive-interval", Time, "2h", Acts)
+    flag(Member, "grpc-keepalive-interval", Time, "2h", Supported)
         .help("Idle time before the server pings a client; 2h if this or the timeout is 0."),
-    flag(Member, "grpc-keepalive-timeout", Time, "20s", Acts)
+    flag(Member, "grpc-keepalive-timeout", Time, "20s", Supported)
         .help("How long to wait for a ping response; 20s if this or the interval is 0."),
-    flag(Member, "socket-reuse-port", Bool, "false", Acts)
+    flag(Member, "socket-reuse-port", Bool, "false", Supported)
         .help("Set SO_REUSEPORT on listening sockets."),
-    flag(Member, "socket-reuse-address", Bool, "false", Accepted("SO_REUSEADDR is always set")),
+    flag(Member, "socket-reuse-address", Bool, "false", NoEffect("SO_REUSEADDR is always set")),
     acts(Member, "enable-grpc-gateway", Bool, "true", "Serve the JSON gateway."),
     own(Member, "enable-grpc-reflection", Bool, "false",
         "Enable gRPC server reflection for tools such as grpcurl (not in etcd)."),
@@ -83,9 +83,9 @@ pub(super) const FLAGS: &[Flag] = &[
         "Duplicate the message of JSON errors in an 'error' field, as etcd did until 3.5 (not in \
          etcd)."),
     flag(Member, "raft-read-timeout", Time, "5s",
-        Accepted("peer requests have their own timeout")),
+        NoEffect("peer requests have their own timeout")),
     flag(Member, "raft-write-timeout", Time, "5s",
-        Accepted("peer requests have their own timeout")),
+        NoEffect("peer requests have their own timeout")),
     acts(Member, "feature-gates", Gates, "",
         "Feature gates to enable or disable: 'A=true,B=false'."),
     acts(Clustering, "initial-advertise-peer-urls", Urls, "http://localhost:2380",
@@ -222,7 +222,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "File (or stdout) that receives one JSON line per write, login and denied request. \
          Rotation follows maxsize and maxbackups in --log-rotation-config-json, where 0 backups \
          means 9 (not in etcd)."),
-    flag(Logging, "disable-log-sampling", Bool, "false", Accepted("logs are never sampled")),
+    flag(Logging, "disable-log-sampling", Bool, "false", NoEffect("logs are never sampled")),
     acts(Logging, "warning-unary-request-duration", Time, "300ms",
         "Log requests that take longer than this."),
     acts(Tracing, "enable-distributed-tracing", Bool, "false",
@@ -303,31 +303,31 @@ pub(super) const FLAGS: &[Flag] = &[
         "Force a new single-member cluster from this member's data."),
     acts(Unsafe, "unsafe-no-fsync", Bool, "false",
         "Disable fsync. A machine crash may lose data."),
-    flag(Nowhere, "front-threads", Number, "0", Internal)
+    flag(Hidden, "front-threads", Number, "0", Internal)
         .help("Threads that serve clients; 0 means one per core."),
-    flag(Nowhere, "nameserver", Text, "", Internal)
+    flag(Hidden, "nameserver", Text, "", Internal)
         .help("DNS server to query, as 'address:port'; the system's resolvers if empty."),
-    former("experimental-corrupt-check-time", "corrupt-check-time"),
-    former("experimental-compact-hash-check-time", "compact-hash-check-time"),
-    former("experimental-compaction-batch-limit", "compaction-batch-limit"),
-    former("experimental-compaction-sleep-interval", "compaction-sleep-interval"),
-    former("experimental-watch-progress-notify-interval", "watch-progress-notify-interval"),
-    former("experimental-downgrade-check-time", "downgrade-check-time"),
-    former("experimental-warning-apply-duration", "warning-apply-duration"),
-    former("experimental-warning-unary-request-duration", "warning-unary-request-duration"),
-    former("experimental-memory-mlock", "memory-mlock"),
-    former("experimental-bootstrap-defrag-threshold-megabytes",
+    alias("experimental-corrupt-check-time", "corrupt-check-time"),
+    alias("experimental-compact-hash-check-time", "compact-hash-check-time"),
+    alias("experimental-compaction-batch-limit", "compaction-batch-limit"),
+    alias("experimental-compaction-sleep-interval", "compaction-sleep-interval"),
+    alias("experimental-watch-progress-notify-interval", "watch-progress-notify-interval"),
+    alias("experimental-downgrade-check-time", "downgrade-check-time"),
+    alias("experimental-warning-apply-duration", "warning-apply-duration"),
+    alias("experimental-warning-unary-request-duration", "warning-unary-request-duration"),
+    alias("experimental-memory-mlock", "memory-mlock"),
+    alias("experimental-bootstrap-defrag-threshold-megabytes",
         "bootstrap-defrag-threshold-megabytes"),
-    former("experimental-wait-cluster-ready-timeout", "wait-cluster-ready-timeout"),
-    former("experimental-max-learners", "max-learners"),
-    former("experimental-snapshot-catchup-entries", "snapshot-catchup-entries"),
-    former("experimental-snapshot-catch-up-entries", "snapshot-catchup-entries"),
-    former("experimental-peer-skip-client-san-verification", "peer-skip-client-san-verification"),
-    former("experimental-enable-distributed-tracing", "enable-distributed-tracing"),
-    former("experimental-distributed-tracing-address", "distributed-tracing-address"),
-    former("experimental-distributed-tracing-service-name", "distributed-tracing-service-name"),
-    former("experimental-distributed-tracing-instance-id", "distributed-tracing-instance-id"),
-    former("experimental-distributed-tracing-sampling-rate", "distributed-tracing-sampling-rate"),
+    alias("experimental-wait-cluster-ready-timeout", "wait-cluster-ready-timeout"),
+    alias("experimental-max-learners", "max-learners"),
+    alias("experimental-snapshot-catchup-entries", "snapshot-catchup-entries"),
+    alias("experimental-snapshot-catch-up-entries", "snapshot-catchup-entries"),
+    alias("experimental-peer-skip-client-san-verification", "peer-skip-client-san-verification"),
+    alias("experimental-enable-distributed-tracing", "enable-distributed-tracing"),
+    alias("experimental-distributed-tracing-address", "distributed-tracing-address"),
+    alias("experimental-distributed-tracing-service-name", "distributed-tracing-service-name"),
+    alias("experimental-distributed-tracing-instance-id", "distributed-tracing-instance-id"),
+    alias("experimental-distributed-tracing-sampling-rate", "distributed-tracing-sampling-rate"),
     gate("experimental-initial-corrupt-check", "InitialCorruptCheck"),
     gate("experimental-compact-hash-check-enabled", "CompactHashCheck"),
     gate("experimental-stop-grpc-service-on-defrag", "StopGRPCServiceOnDefrag"),
@@ -335,95 +335,95 @@ pub(super) const FLAGS: &[Flag] = &[
     gate("experimental-enable-lease-checkpoint", "LeaseCheckpoint"),
     gate("experimental-enable-lease-checkpoint-persist", "LeaseCheckpointPersist"),
     gate("experimental-set-member-localaddr", "SetMemberLocalAddr"),
-    flag(Nowhere, "max-snapshots", Number, "5", Deprecated(
+    flag(Hidden, "max-snapshots", Number, "5", Deprecated(
         "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
         "a member keeps one snapshot, its backend")),
-    flag(Nowhere, "v2-deprecation",
+    flag(Hidden, "v2-deprecation",
         OneOf(&["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
         "write-only", Deprecated(
             "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value \
              is enforced, ignoring user input.",
             NO_V2)),
-    gone("enable-v2", Bool, NO_V2),
-    gone("experimental-enable-v2v3", Text, NO_V2),
-    gone("discovery", Text, NO_V2_DISCOVERY),
-    gone("discovery-fallback", OneOf(&["exit", "proxy"]), NO_V2_DISCOVERY),
-    gone("discovery-proxy", Text, NO_V2_DISCOVERY),
-    gone("proxy", OneOf(&["off", "readonly", "on"]), NO_PROXY),
-    gone("proxy-failure-wait", Number, NO_PROXY),
-    gone("proxy-refresh-interval", Number, NO_PROXY),
-    gone("proxy-dial-timeout", Number, NO_PROXY),
-    gone("proxy-write-timeout", Number, NO_PROXY),
-    gone("proxy-read-timeout", Number, NO_PROXY),
-    gone("debug", Ignored, "use --log-level=debug"),
-    gone("log-package-levels", Text, "use --log-level"),
-    gone("log-output", Text, "use --log-outputs"),
-    gone("cluster-active-size", Ignored, LONG_GONE),
-    gone("cluster-remove-delay", Ignored, LONG_GONE),
-    gone("cluster-sync-interval", Ignored, LONG_GONE),
-    gone("config", Ignored, LONG_GONE),
-    gone("force", Ignored, LONG_GONE),
-    gone("max-result-buffer", Ignored, LONG_GONE),
-    gone("max-retry-attempts", Ignored, LONG_GONE),
-    gone("peer-heartbeat-interval", Ignored, LONG_GONE),
-    gone("peer-election-timeout", Ignored, LONG_GONE),
-    gone("retry-interval", Ignored, LONG_GONE),
-    gone("snapshot", Ignored, LONG_GONE),
-    gone("v", Ignored, LONG_GONE),
-    gone("vv", Ignored, LONG_GONE),
+    removed("enable-v2", Bool, NO_V2),
+    removed("experimental-enable-v2v3", Text, NO_V2),
+    removed("discovery", Text, NO_V2_DISCOVERY),
+    removed("discovery-fallback", OneOf(&["exit", "proxy"]), NO_V2_DISCOVERY),
+    removed("discovery-proxy", Text, NO_V2_DISCOVERY),
+    removed("proxy", OneOf(&["off", "readonly", "on"]), NO_PROXY),
+    removed("proxy-failure-wait", Number, NO_PROXY),
+    removed("proxy-refresh-interval", Number, NO_PROXY),
+    removed("proxy-dial-timeout", Number, NO_PROXY),
+    removed("proxy-write-timeout", Number, NO_PROXY),
+    removed("proxy-read-timeout", Number, NO_PROXY),
+    removed("debug", Ignored, "use --log-level=debug"),
+    removed("log-package-levels", Text, "use --log-level"),
+    removed("log-output", Text, "use --log-outputs"),
+    removed("cluster-active-size", Ignored, OBSOLETE),
+    removed("cluster-remove-delay", Ignored, OBSOLETE),
+    removed("cluster-sync-interval", Ignored, OBSOLETE),
+    removed("config", Ignored, OBSOLETE),
+    removed("force", Ignored, OBSOLETE),
+    removed("max-result-buffer", Ignored, OBSOLETE),
+    removed("max-retry-attempts", Ignored, OBSOLETE),
+    removed("peer-heartbeat-interval", Ignored, OBSOLETE),
+    removed("peer-election-timeout", Ignored, OBSOLETE),
+    removed("retry-interval", Ignored, OBSOLETE),
+    removed("snapshot", Ignored, OBSOLETE),
+    removed("v", Ignored, OBSOLETE),
+    removed("vv", Ignored, OBSOLETE),
 ];
 
 const fn flag(
-    section: Section,
+    section: HelpSection,
     name: &'static str,
-    kind: super::row::Kind,
+    kind: super::row::FlagKind,
     default: &'static str,
-    effect: super::row::Effect,
+    effect: super::row::FlagEffect,
 ) -> Flag {
-    Flag { name, kind, default, section, effect, help: "", is_own: false }
+    Flag { name, kind, default, section, effect, help: "", is_coracle_only: false }
 }
 
 const fn acts(
-    section: Section,
+    section: HelpSection,
     name: &'static str,
-    kind: super::row::Kind,
+    kind: super::row::FlagKind,
     default: &'static str,
     help: &'static str,
 ) -> Flag {
-    flag(section, name, kind, default, Acts).help(help)
+    flag(section, name, kind, default, Supported).help(help)
 }
 
 /// A flag that etcd lacks.
 const fn own(
-    section: Section,
+    section: HelpSection,
     name: &'static str,
-    kind: super::row::Kind,
+    kind: super::row::FlagKind,
     default: &'static str,
     help: &'static str,
 ) -> Flag {
-    Flag { is_own: true, ..acts(section, name, kind, default, help) }
+    Flag { is_coracle_only: true, ..acts(section, name, kind, default, help) }
 }
 
 const fn security(
     name: &'static str,
-    kind: super::row::Kind,
+    kind: super::row::FlagKind,
     default: &'static str,
     help: &'static str,
 ) -> Flag {
     acts(Security, name, kind, default, help)
 }
 
-/// An old name of a flag.
-const fn former(name: &'static str, today: &'static str) -> Flag {
-    flag(Nowhere, name, Text, "", Former(today))
+/// A deprecated alias of the flag `canonical`.
+const fn alias(name: &'static str, canonical: &'static str) -> Flag {
+    flag(Hidden, name, Text, "", AliasOf(canonical))
 }
 
 /// A flag that has become a feature gate.
 const fn gate(name: &'static str, gate: &'static str) -> Flag {
-    flag(Nowhere, name, Bool, "false", Gate(gate))
+    flag(Hidden, name, Bool, "false", Gate(gate))
 }
 
 /// A flag that etcd has removed.
-const fn gone(name: &'static str, kind: super::row::Kind, reason: &'static str) -> Flag {
-    flag(Nowhere, name, kind, "", Removed(reason))
+const fn removed(name: &'static str, kind: super::row::FlagKind, reason: &'static str) -> Flag {
+    flag(Hidden, name, kind, "", Removed(reason))
 }

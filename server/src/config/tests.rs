@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle_native::logging::{LogOutput, LogRotation};
 
-use super::row::{Effect, Kind};
+use super::row::{FlagEffect, FlagKind};
 use super::table::FLAGS;
 use super::*;
 
@@ -24,12 +24,12 @@ pub(super) fn config(arguments: &[&str], environment: &[(&str, &str)]) -> Config
 }
 
 /// The text warnings of a configuration.
-pub(super) fn texts(config: &Config) -> Vec<&str> {
-    let texts = config.warnings.iter().filter_map(|warning| match warning {
+pub(super) fn warning_texts(config: &Config) -> Vec<&str> {
+    let warning_texts = config.warnings.iter().filter_map(|warning| match warning {
         Warning::Text(text) => Some(text.as_str()),
         _ => None,
     });
-    texts.collect()
+    warning_texts.collect()
 }
 
 pub(super) fn error(arguments: &[&str], environment: &[(&str, &str)]) -> (u8, String) {
@@ -38,7 +38,7 @@ pub(super) fn error(arguments: &[&str], environment: &[(&str, &str)]) -> (u8, St
 }
 
 #[test]
-fn defaults_are_etcds() {
+fn defaults_match_etcd() {
     let config = config(&[], &[]);
     assert_eq!(config.node.name, "default");
     assert_eq!(config.data_dir, PathBuf::from("default.etcd"));
@@ -50,7 +50,7 @@ fn defaults_are_etcds() {
     assert_eq!(config.listen_client_urls[0].to_string(), "http://localhost:2379");
     assert!(config.fsync && config.node.pre_vote && config.node.strict_reconfig_check);
     assert!(config.log.json && config.log.outputs == [LogOutput::Stderr]);
-    assert_eq!(texts(&config).len(), 2, "{:?}", config.warnings);
+    assert_eq!(warning_texts(&config).len(), 2, "{:?}", config.warnings);
 }
 
 #[test]
@@ -83,18 +83,18 @@ fn w_03_a_request_may_not_exceed_what_its_length_field_can_hold() {
 #[test]
 fn cfg_04_every_numeric_flag_accepts_its_extremes_or_reports_why_not() {
     const LONGEST: &str = "2562047h47m16.854775807s";
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for flag in FLAGS {
         let values = match flag.kind {
-            Kind::Number => ["0", "1", "18446744073709551615"],
-            Kind::Unsigned32 => ["0", "1", "4294967295"],
-            Kind::Signed => ["0", "-9223372036854775808", "9223372036854775807"],
-            Kind::Duration => ["0s", "1ns", LONGEST],
+            FlagKind::Number => ["0", "1", "18446744073709551615"],
+            FlagKind::Unsigned32 => ["0", "1", "4294967295"],
+            FlagKind::Signed => ["0", "-9223372036854775808", "9223372036854775807"],
+            FlagKind::Duration => ["0s", "1ns", LONGEST],
             _ => continue,
         };
         for value in values {
             if run(&[&format!("--{}={value}", flag.name)], &[]).is_err() {
-                refused.push((flag.name, value));
+                rejected.push((flag.name, value));
             }
         }
     }
@@ -112,7 +112,7 @@ fn cfg_04_every_numeric_flag_accepts_its_extremes_or_reports_why_not() {
         ("backup-snapshot-interval", "1ns"),
         ("backup-retention", "1ns"),
     ];
-    assert_eq!(refused, expected, "etcd refuses these and no others");
+    assert_eq!(rejected, expected, "etcd refuses these and no others");
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn the_number_of_threads_is_limited() {
 }
 
 #[test]
-fn explicit_flags_keep_etcds_retention_and_rate_of_compaction() {
+fn explicit_flags_select_etcds_log_retention_and_compaction_rate() {
     let default = config(&[], &[]).node;
     assert!(default.keeps_log_for_lagging && default.compaction_sleep_interval.is_none());
     for flag in ["--snapshot-catchup-entries=5000", "--experimental-snapshot-catch-up-entries=9"] {
@@ -206,7 +206,7 @@ fn cfg_02_a_file_replaces_flags_and_environment_variables() {
     assert_eq!(config.node.advertise_client_urls, ["http://localhost:2379"]);
     assert_eq!(config.log.outputs, [LogOutput::Stdout]);
     assert!(config.gates.is_enabled("CompactHashCheck"));
-    let texts = texts(&config).join("\n");
+    let texts = warning_texts(&config).join("\n");
     assert!(texts.contains("unknown key \"nonsense\""), "{texts}");
     assert!(texts.contains("unknown key \"client-transport-security.frob\""), "{texts}");
 
@@ -273,7 +273,7 @@ fn cfg_03_bad_flags() {
 }
 
 #[test]
-fn cfg_04_values_must_go_together() {
+fn cfg_04_inconsistent_values_are_rejected() {
     for (arguments, text) in [
         (
             &["--listen-client-urls=http://127.0.0.1:1"][..],
@@ -340,7 +340,7 @@ fn cfg_04_values_must_go_together() {
 }
 
 #[test]
-fn watch_13_the_interval_of_progress_is_etcds() {
+fn watch_13_the_progress_notify_interval_matches_etcd() {
     for (given, millis, warned) in [
         ("0", 600_000, false),
         ("-1s", 600_000, false),
@@ -351,13 +351,14 @@ fn watch_13_the_interval_of_progress_is_etcds() {
         let config = config(&[&format!("--watch-progress-notify-interval={given}")], &[]);
         let interval = config.node.watch_progress_notify_interval;
         assert_eq!(interval, Duration::from_millis(millis), "{given}");
-        let told = texts(&config).iter().any(|text| text.starts_with("adjusting watch progress"));
-        assert_eq!(told, warned, "{given}");
+        let observed =
+            warning_texts(&config).iter().any(|text| text.starts_with("adjusting watch progress"));
+        assert_eq!(observed, warned, "{given}");
     }
 }
 
 #[test]
-fn cfg_04_at_most_all_calls_are_traced() {
+fn cfg_04_an_out_of_range_sampling_rate_is_rejected() {
     for (rate, text) in [("-1", "positive"), ("1000001", "less than 1000000")] {
         let rate = format!("--distributed-tracing-sampling-rate={rate}");
         let text = format!(
@@ -395,7 +396,7 @@ fn cfg_01_the_local_address_of_a_member_is_reachable_for_others() {
 }
 
 #[test]
-fn cfg_05_former_names_and_removed_flags_are_accepted_with_a_warning() {
+fn cfg_05_deprecated_and_removed_flags_are_accepted_with_a_warning() {
     let config = config(
         &[
             "--experimental-watch-progress-notify-interval=5s",
@@ -411,7 +412,7 @@ fn cfg_05_former_names_and_removed_flags_are_accepted_with_a_warning() {
     assert_eq!(config.node.watch_progress_notify_interval, Duration::from_secs(5));
     assert!(config.gates.is_enabled("InitialCorruptCheck"));
     assert!(config.gates.is_enabled("LeaseCheckpoint"));
-    let texts = texts(&config);
+    let texts = warning_texts(&config);
     for name in [
         "--experimental-watch-progress-notify-interval is deprecated: use",
         "--experimental-initial-corrupt-check is deprecated: use --feature-gates=Initial",
@@ -433,11 +434,11 @@ fn cfg_05_flags_that_etcd_ignores_accept_any_value() {
         let gone = format!("--{name} was removed from etcd");
         for config in [
             config(&[&format!("--{name}=7s")], &[]),
-            // As for a boolean, the next argument is not its value.
+            // Like a boolean flag, an ignored flag does not consume the next argument.
             config(&[&format!("--{name}"), "--name=a"], &[]),
             config(&[], &[(variable, "7s")]),
         ] {
-            assert!(texts(&config).iter().any(|text| text.starts_with(&gone)), "{name}");
+            assert!(warning_texts(&config).iter().any(|text| text.starts_with(&gone)), "{name}");
         }
     }
     let text = "invalid boolean value \"7s\" for -enable-v2: parse error";
@@ -454,7 +455,7 @@ fn cfg_01_values_that_etcd_does_not_check_are_accepted() {
 }
 
 #[test]
-fn cfg_02_keys_have_any_case_and_whole_numbers_any_form() {
+fn cfg_02_keys_are_case_insensitive_and_integers_accept_float_syntax() {
     let path = std::env::temp_dir().join(format!("coracle-case-{}.yml", std::process::id()));
     let file = path.to_str().unwrap();
     std::fs::write(
@@ -470,7 +471,7 @@ fn cfg_02_keys_have_any_case_and_whole_numbers_any_form() {
     assert_eq!(config.node.watch_progress_notify_interval, Duration::from_secs(5));
     assert_eq!(config.log.level, tracing::Level::WARN);
     assert_eq!(config.tls.client.cert_file, "a.pem");
-    assert!(texts(&config).iter().any(|text| text.contains("unknown key \"Nonsense\"")));
+    assert!(warning_texts(&config).iter().any(|text| text.contains("unknown key \"Nonsense\"")));
     for text in ["max-txn-ops: 7.5", "max-txn-ops: -7.0", "max-txn-ops: .inf"] {
         std::fs::write(&path, text).unwrap();
         let (status, error) = error(&["--config-file", file], &[]);
@@ -480,7 +481,7 @@ fn cfg_02_keys_have_any_case_and_whole_numbers_any_form() {
 }
 
 #[test]
-fn log_01_levels_have_any_case_and_debug_serves_profiles() {
+fn log_01_levels_are_case_insensitive_and_debug_enables_pprof() {
     use tracing::Level;
     for (given, level, pprof) in [
         ("INFO", Level::INFO, false),
@@ -573,8 +574,8 @@ fn log_01_rotation_is_read() {
     );
 }
 
-/// A valid value for each flag that differs from its default.
-pub(super) fn another_value(flag: &row::Flag) -> &'static str {
+/// A valid, non-default value for `flag`.
+pub(super) fn non_default_value(flag: &row::Flag) -> &'static str {
     match (flag.name, flag.kind) {
         ("auth-token", _) => "jwt,sign-method=HS256",
         ("bcrypt-cost", _) => "11",
@@ -593,27 +594,27 @@ pub(super) fn another_value(flag: &row::Flag) -> &'static str {
         ("join", _) => "http://127.0.0.1:7",
         ("root-password-file", _) => "../tests/data/root-password.txt",
         ("initial-cluster", _) => "default=http://127.0.0.1:7",
-        (_, Kind::Text | Kind::Ignored) => "7",
-        (_, Kind::List) => "a,b",
-        (_, Kind::Bool) => {
+        (_, FlagKind::Text | FlagKind::Ignored) => "7",
+        (_, FlagKind::List) => "a,b",
+        (_, FlagKind::Bool) => {
             if flag.default == "true" {
                 "false"
             } else {
                 "true"
             }
         }
-        (_, Kind::Number | Kind::Signed | Kind::Unsigned32) => "200",
-        (_, Kind::Duration) => "7s",
-        (_, Kind::Urls) => "http://127.0.0.1:7",
-        (_, Kind::Gates) => "CompactHashCheck=true",
-        (_, Kind::OneOf(choices)) => {
+        (_, FlagKind::Number | FlagKind::Signed | FlagKind::Unsigned32) => "200",
+        (_, FlagKind::Duration) => "7s",
+        (_, FlagKind::Urls) => "http://127.0.0.1:7",
+        (_, FlagKind::Gates) => "CompactHashCheck=true",
+        (_, FlagKind::OneOf(choices)) => {
             choices.iter().find(|choice| **choice != flag.default).unwrap()
         }
     }
 }
 
-/// Other flags that a flag needs to be valid, or to have an effect.
-pub(super) fn companions(name: &str) -> &'static [&'static str] {
+/// The other flags that the flag `name` needs in order to be valid, or to have an effect.
+pub(super) fn prerequisites(name: &str) -> &'static [&'static str] {
     const JOIN: &str = "--join=https://127.0.0.1:7";
     match name {
         "join-cacert" => &[JOIN],
@@ -651,36 +652,37 @@ fn cfg_01_every_flag_can_be_set_from_every_source() {
     let plain = format!("{:?}", config(&[], &[]));
     let path = std::env::temp_dir().join(format!("coracle-flags-{}.yml", std::process::id()));
     for flag in FLAGS {
-        let value = another_value(flag.today());
+        let value = non_default_value(flag.canonical());
         let argument = format!("--{}={value}", flag.name);
-        let mut arguments = companions(flag.name).to_vec();
-        // Two flags that need each other are invalid alone.
+        let mut arguments = prerequisites(flag.name).to_vec();
+        // Two flags that need each other are invalid alone; compare with the defaults in that case.
         let companions = match run(&arguments, &[]) {
             Ok(Parsed::Serve(config)) => format!("{:?}", config.without_warnings()),
             _ => plain.clone(),
         };
-        let taken = run(&arguments, &[(&flags::variable(flag.name), value)]);
+        let taken = run(&arguments, &[(&flags::env_variable(flag.name), value)]);
         arguments.push(&argument);
         let by_flag = config(&arguments, &[]);
         let Ok(Parsed::Serve(by_variable)) = taken else { panic!("{}: {taken:?}", flag.name) };
         assert_eq!(format!("{by_flag:?}"), format!("{by_variable:?}"), "{}", flag.name);
         let changed = format!("{:?}", by_flag.clone().without_warnings()) != companions;
-        let warned = texts(&by_flag).iter().any(|text| text.contains(&format!("--{} ", flag.name)));
+        let warned =
+            warning_texts(&by_flag).iter().any(|text| text.contains(&format!("--{} ", flag.name)));
         match flag.effect {
-            Effect::Acts | Effect::Internal => {
+            FlagEffect::Supported | FlagEffect::Internal => {
                 assert!(changed || flag.name == "logger", "{} changes nothing", flag.name);
                 assert!(!warned, "{} is warned of", flag.name);
             }
-            Effect::Accepted(_)
-            | Effect::Deprecated(..)
-            | Effect::Removed(_)
-            | Effect::Former(_)
-            | Effect::Gate(_) => {
+            FlagEffect::NoEffect(_)
+            | FlagEffect::Deprecated(..)
+            | FlagEffect::Removed(_)
+            | FlagEffect::AliasOf(_)
+            | FlagEffect::Gate(_) => {
                 assert!(warned, "{} is not warned of", flag.name);
             }
         }
         let mut lines = vec![format!("{}: '{value}'", flag.name)];
-        for companion in self::companions(flag.name) {
+        for companion in prerequisites(flag.name) {
             let (name, value) = companion.trim_start_matches("--").split_once('=').unwrap();
             lines.push(format!("{name}: '{value}'"));
         }
@@ -703,32 +705,32 @@ impl Config {
     }
 }
 
-/// As in etcd, a member that has data ignores the fault.
+/// As in etcd, a member that has data ignores an invalid `--initial-cluster`.
 #[test]
 fn fs_01_an_invalid_initial_cluster_is_reported_only_when_it_is_needed() {
-    let fault = |flag: &str| config(&[flag], &[]).initial_cluster_fault;
+    let cluster_error = |flag: &str| config(&[flag], &[]).initial_cluster_error;
     let wrong = "--initial-cluster has \"default\", which is not of the form name=URL";
-    assert_eq!(fault("--initial-cluster=default").as_deref(), Some(wrong));
-    assert_eq!(fault("--initial-cluster=default=http://localhost:2380"), None);
+    assert_eq!(cluster_error("--initial-cluster=default").as_deref(), Some(wrong));
+    assert_eq!(cluster_error("--initial-cluster=default=http://localhost:2380"), None);
 }
 
 #[test]
 fn a_container_listens_on_all_addresses_by_default() {
     let host = ("HOSTNAME", "c1");
-    let told = config(&["--container"], &[host]);
-    assert_eq!(told.listen_client_urls[0].to_string(), "http://0.0.0.0:2379");
-    assert_eq!(told.node.advertise_client_urls, ["http://c1:2379"]);
-    assert_eq!(told.data_dir.to_str(), Some("/var/lib/coracle"));
-    // As `docker run --env-file` passes the value.
+    let observed = config(&["--container"], &[host]);
+    assert_eq!(observed.listen_client_urls[0].to_string(), "http://0.0.0.0:2379");
+    assert_eq!(observed.node.advertise_client_urls, ["http://c1:2379"]);
+    assert_eq!(observed.data_dir.to_str(), Some("/var/lib/coracle"));
+    // Quoted and with a carriage return, as `docker run --env-file` passes the value.
     let url = ("ETCD_LISTEN_CLIENT_URLS", "\"http://127.0.0.1:7\"\r");
-    let told = config(&["--container"], &[host, url]);
-    assert_eq!(told.listen_client_urls[0].to_string(), "http://127.0.0.1:7");
+    let observed = config(&["--container"], &[host, url]);
+    assert_eq!(observed.listen_client_urls[0].to_string(), "http://127.0.0.1:7");
 }
 
 #[test]
-fn cfg_02_a_file_may_come_from_any_editor() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("etcd.yml");
+fn cfg_02_a_file_may_use_a_bom_crlf_or_utf_16() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("etcd.yml");
     let text = "\u{feff}name: n1\r\ninitial-cluster: \"'n1=http://localhost:2380',\"\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for content in [text.as_bytes(), &utf16] {
@@ -738,8 +740,8 @@ fn cfg_02_a_file_may_come_from_any_editor() {
         assert_eq!(read.node.initial_cluster.len(), 1);
     }
     std::fs::write(&path, b"name: J\xfcrgen").unwrap();
-    let (_, refused) = error(&[&format!("--config-file={}", path.display())], &[]);
-    assert!(refused.contains("must be saved in UTF-8"), "{refused}");
+    let (_, rejected) = error(&[&format!("--config-file={}", path.display())], &[]);
+    assert!(rejected.contains("must be saved in UTF-8"), "{rejected}");
 }
 
 #[test]
@@ -774,6 +776,9 @@ fn cfg_02_a_file_is_read_as_yaml_1_1() {
         ("pre-vote: []", "its default applies"),
     ] {
         let config = read(text);
-        assert!(config.node.pre_vote && texts(&config).concat().contains(warning), "{text}");
+        assert!(
+            config.node.pre_vote && warning_texts(&config).concat().contains(warning),
+            "{text}"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! A YAML document as etcd's parser sees it.
 //!
-//! The library's own tree refuses a repeated key, and resolves `<<` by other rules: in etcd, the
-//! later of two entries counts, whether it is written or merged.
+//! The library's own value type rejects duplicate keys, and resolves `<<` merges differently: in
+//! etcd, the later of two entries wins, whether it is explicit or merged.
 
 use std::fmt;
 
@@ -14,11 +14,11 @@ use yaml_serde::Number;
 #[derive(Debug, PartialEq)]
 pub(super) enum Yaml {
     Null,
-    /// Also a boolean.
+    /// A string, or a boolean converted to one.
     Text(String),
     Number(Number),
     List(Vec<Yaml>),
-    /// In the order of the file, with repeated keys.
+    /// A mapping's entries in file order, including duplicate keys.
     Mapping(Vec<Entry>),
 }
 
@@ -26,7 +26,7 @@ pub(super) enum Yaml {
 pub(super) struct Entry {
     pub(super) key: String,
     pub(super) value: Yaml,
-    /// Whether it comes from `<<`, so that it is meant to be overridden.
+    /// Whether the entry comes from a `<<` merge, and so is meant to be overridden.
     pub(super) is_merged: bool,
 }
 
@@ -92,7 +92,7 @@ impl<'de> Visitor<'de> for YamlVisitor {
                 continue;
             }
             let sources = if let Yaml::List(sources) = value { sources } else { vec![value] };
-            // Within a list, the first mapping counts.
+            // In a list of merged mappings, the first one wins.
             for source in sources.into_iter().rev() {
                 let Yaml::Mapping(merged) = source else {
                     return Err(A::Error::custom(

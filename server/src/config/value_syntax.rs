@@ -1,10 +1,10 @@
-//! Reads switches, numbers and sizes as operators write them in Coracle's own settings.
+//! Parses booleans, numbers and sizes in the formats that Coracle-specific settings accept.
 //!
-//! A spelling with two meanings is refused, such as `5Mb` (bits or bytes) and `1,000`.
+//! Ambiguous values are rejected, such as `5Mb` (bits or bytes) and `1,000`.
 
-pub(crate) const SWITCH: &str = "true or false (also yes, no, on, off, 1 or 0)";
+pub(crate) const BOOL_SYNTAX: &str = "true or false (also yes, no, on, off, 1 or 0)";
 
-pub(crate) fn switch(text: &str) -> Option<bool> {
+pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
         "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
@@ -12,18 +12,18 @@ pub(crate) fn switch(text: &str) -> Option<bool> {
     }
 }
 
-/// A number from 0 on, such as `2.5`, `10_000`, `1e+06` or `10k`.
+/// Parses a non-negative number, such as `2.5`, `10_000`, `1e+06` or `10k`.
 pub(crate) fn number(text: &str) -> Option<f64> {
     let text = text.trim();
     match text.strip_suffix(['k', 'K']) {
-        Some(thousands) => Some(plain(thousands)? * 1e3),
-        None => plain(text),
+        Some(thousands) => Some(plain_number(thousands)? * 1e3),
+        None => plain_number(text),
     }
 }
 
 /// A [`number`] without a fraction.
 pub(crate) fn whole_number(text: &str) -> Option<u64> {
-    // In much of the world, `1.000` is a thousand.
+    // Reject `1.000`, which means a thousand in much of the world.
     let is_grouped = text.trim().ends_with(".000");
     let whole = || number(text).filter(|it| it.fract() == 0.0 && *it < 1e19 && !is_grouped);
     text.trim().parse().ok().or_else(|| Some(whole()? as u64))
@@ -50,9 +50,9 @@ pub(crate) fn bytes(text: &str) -> Option<f64> {
         "ti" => 1 << 40,
         _ => return None,
     };
-    Some(plain(amount)? * factor as f64)
+    Some(plain_number(amount)? * factor as f64)
 }
 
-fn plain(text: &str) -> Option<f64> {
+fn plain_number(text: &str) -> Option<f64> {
     text.trim().replace('_', "").parse().ok().filter(|it: &f64| it.is_finite() && *it >= 0.0)
 }

@@ -1,41 +1,43 @@
-//! Warns of Coracle's own settings that have no effect, or probably another one than was meant.
+//! Lints for Coracle-specific settings that have no effect, or probably not the intended one.
 //!
-//! None of this stops a start or changes a value: an earlier release has started with these
-//! settings, and the cluster may have stored what that release read. No warning shows a password.
+//! No lint prevents a start or changes a value: an earlier release has started with these settings,
+//! and the cluster may have stored what that release read. No warning shows a password.
 
 use std::time::Duration;
 
 use coracle_api::{go, text};
 
-use super::row::{Flag, Kind};
-use super::sources::Values;
+use super::row::{Flag, FlagKind};
+use super::sources::FlagValues;
 use super::table::FLAGS;
 use super::{backup, flags};
 
 /// A shorter duration is probably a number of seconds or hours without its unit.
-const SHORTEST_DURATION: Duration = Duration::from_millis(1);
+const MIN_PLAUSIBLE_DURATION: Duration = Duration::from_millis(1);
 
-/// Whether `flag` is Coracle's own, and is lost if it is empty or overridden.
+/// Whether `flag` is Coracle-specific and single-valued, so that an empty or repeated value loses a
+/// setting.
 pub(super) fn takes_one_value(flag: &Flag) -> bool {
-    flag.is_own && flag.name != backup::KEYS
+    flag.is_coracle_only && flag.name != backup::ENCRYPT_TO_FLAG
 }
 
-/// `source` is the flag, the variable or the key of the file.
-pub(super) fn empty(source: &str, flag: &Flag) -> String {
+/// The warning about an empty value. `source` names the flag, the variable or the file's key.
+pub(super) fn empty_value_warning(source: &str, flag: &Flag) -> String {
     match flag.default {
         "" => format!("{source} is empty, so it counts as not set"),
         default => format!("{source} is empty, so its default {default} applies"),
     }
 }
 
-pub(super) fn repeated(flag: &Flag) -> String {
-    let is_list = matches!(flag.kind, Kind::List | Kind::Urls);
+pub(super) fn repeated_flag_warning(flag: &Flag) -> String {
+    let is_list = matches!(flag.kind, FlagKind::List | FlagKind::Urls);
     let advice = if is_list { "; to use several, separate them with commas" } else { "" };
     format!("--{} is given more than once, and only the last value counts{advice}", flag.name)
 }
 
-/// For `--flag $UNSET --other`, where the shell has left the empty value out.
-pub(super) fn swallowed(flag: &Flag, value: &str) -> Option<String> {
+/// The warning for `--flag $UNSET --other`, where the shell has dropped the empty value, so that
+/// `--flag` consumes the next flag.
+pub(super) fn missing_value_warning(flag: &Flag, value: &str) -> Option<String> {
     let next = flags::find(value.strip_prefix("--")?.split('=').next()?)?.name;
     Some(format!(
         "--{} has no value and consumes the next argument, so --{next} has no effect",
@@ -43,22 +45,23 @@ pub(super) fn swallowed(flag: &Flag, value: &str) -> Option<String> {
     ))
 }
 
-/// The flags and variables that the configuration file, which has `values`, replaces.
-pub(super) fn replaced_by_file(
-    values: &Values,
+/// Warnings about flags and variables that are ignored in favour of the configuration file, whose
+/// content is `values`.
+pub(super) fn overridden_by_file(
+    values: &FlagValues,
     given: &[(&'static Flag, String)],
     environment: &[(String, String)],
 ) -> Vec<String> {
     let mut warnings = Vec::new();
     for flag in FLAGS.iter().filter(|flag| takes_one_value(flag)) {
         let name = flag.name;
-        let variable = flags::variable(name);
+        let variable = flags::env_variable(name);
         let argument = given.iter().find(|(it, _)| it.name == name);
         let argument = argument.map(|(_, value)| (format!("--{name}"), value));
         let inherited = environment.iter().find(|(it, _)| *it == variable);
         let inherited = inherited.map(|(_, value)| (variable, value));
         for (source, value) in argument.into_iter().chain(inherited) {
-            if !["", values.get(name)].contains(&flag.meant(value)) {
+            if !["", values.get(name)].contains(&flag.trim_value(value)) {
                 warnings.push(format!(
                     "{source} has no effect: --config-file replaces all flags and variables; set \
                      {name} in that file"
@@ -69,35 +72,37 @@ pub(super) fn replaced_by_file(
     warnings
 }
 
-/// The warnings about the values that count.
-pub(super) fn warnings(values: &Values) -> Vec<String> {
+/// The warnings about the effective values.
+pub(super) fn warnings(values: &FlagValues) -> Vec<String> {
     let mut warnings = Vec::new();
-    for flag in FLAGS.iter().filter(|flag| flag.is_own && values.is_given(flag.name)) {
+    for flag in FLAGS.iter().filter(|flag| flag.is_coracle_only && values.is_given(flag.name)) {
         let name = flag.name;
         if values.get(name).is_empty() {
-            let counts_as_given = super::join::keeps_empty(name);
-            warnings.extend((!counts_as_given).then(|| empty(&format!("--{name}"), flag)));
-        } else if let Some(cause) = without_effect(values, flag) {
+            let counts_as_given = super::join::empty_counts_as_set(name);
+            warnings.extend(
+                (!counts_as_given).then(|| empty_value_warning(&format!("--{name}"), flag)),
+            );
+        } else if let Some(cause) = no_effect_reason(values, flag) {
             warnings.push(format!("--{name} has no effect {cause}"));
-        } else if let Some(doubt) = doubt(values, flag) {
+        } else if let Some(doubt) = suspicious_value(values, flag) {
             warnings.push(format!("--{name} {doubt}"));
         }
     }
     warnings
 }
 
-fn without_effect(values: &Values, flag: &Flag) -> Option<&'static str> {
+fn no_effect_reason(values: &FlagValues, flag: &Flag) -> Option<&'static str> {
     let name = flag.name;
-    let asks_for_nothing = match flag.kind {
-        Kind::Bool => !values.boolean(name),
-        Kind::Duration => values.duration(name).is_zero() && !name.starts_with("backup-"),
+    let is_disabled = match flag.kind {
+        FlagKind::Bool => !values.boolean(name),
+        FlagKind::Duration => values.duration(name).is_zero() && !name.starts_with("backup-"),
         _ => false,
     };
     let lacks = |other: &str| values.get(other).is_empty();
-    let joins_with_tls = text::addresses(values.get("join"))
+    let joins_with_tls = text::split_addresses(values.get("join"))
         .any(|url| ["https:", "unixs:"].iter().any(|it| url.to_ascii_lowercase().starts_with(it)));
     match name {
-        _ if asks_for_nothing => None,
+        _ if is_disabled => None,
         _ if name.starts_with("backup-") && lacks("backup-to") => {
             Some("without --backup-to: this member makes no backup")
         }
@@ -133,16 +138,18 @@ fn without_effect(values: &Values, flag: &Flag) -> Option<&'static str> {
     }
 }
 
-fn is_in_initial_cluster(values: &Values) -> bool {
+fn is_in_initial_cluster(values: &FlagValues) -> bool {
     let members = coracle_net::urls::parse_initial_cluster(values.get("initial-cluster"));
     members.unwrap_or_default().iter().any(|(name, _)| name == values.get("name"))
 }
 
-/// What is odd about the value of `flag`, as the rest of a sentence.
-fn doubt(values: &Values, flag: &Flag) -> Option<String> {
+/// Describes a suspicious value of `flag`. The caller prepends the flag's name.
+fn suspicious_value(values: &FlagValues, flag: &Flag) -> Option<String> {
     let value = values.get(flag.name);
     let text = match flag.name {
-        _ if flag.kind == Kind::Duration => return odd_duration(value, values.duration(flag.name)),
+        _ if flag.kind == FlagKind::Duration => {
+            return suspicious_duration(value, values.duration(flag.name));
+        }
         "backup-log-bytes" if values.number(flag.name) == 0 => {
             return Some(format!("is 0, so its default {} applies", flag.default));
         }
@@ -158,18 +165,18 @@ fn doubt(values: &Values, flag: &Flag) -> Option<String> {
         "join-user" if value.contains(':') && !values.get("join-password").is_empty() => {
             "contains a colon, which is treated as part of the name because --join-password is set"
         }
-        "join-user" => return odd_password(value.split_once(':')?.1),
-        "join-password" => return odd_password(value),
+        "join-user" => return suspicious_password(value.split_once(':')?.1),
+        "join-password" => return suspicious_password(value),
         _ => return None,
     };
     Some(text.to_owned())
 }
 
-fn odd_duration(written: &str, duration: Duration) -> Option<String> {
+fn suspicious_duration(written: &str, duration: Duration) -> Option<String> {
     if written.starts_with('-') {
         return Some("is negative, which is treated as 0".to_owned());
     }
-    (!duration.is_zero() && duration < SHORTEST_DURATION).then(|| {
+    (!duration.is_zero() && duration < MIN_PLAUSIBLE_DURATION).then(|| {
         format!(
             "is only {}; in the configuration file, a number without a unit means nanoseconds",
             go::format_duration(duration)
@@ -177,8 +184,8 @@ fn odd_duration(written: &str, duration: Duration) -> Option<String> {
     })
 }
 
-/// The rest of a sentence that begins with the password's setting.
-pub(super) fn odd_password(password: &str) -> Option<String> {
+/// Describes suspicious characters in `password`. The caller prepends the setting's name.
+pub(super) fn suspicious_password(password: &str) -> Option<String> {
     let what = if password.trim() != password {
         "spaces or a line break around the password"
     } else if text::unquoted(password) != password {

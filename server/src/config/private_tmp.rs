@@ -1,7 +1,7 @@
 //! Finds data and backups in the private `/tmp` and `/var/tmp` of a service (`PrivateTmp=yes`).
-//! systemd deletes these folders whenever the service stops.
+//! systemd deletes these directories whenever the service stops.
 //!
-//! Other temporary places are not reported, because tests and trials choose them on purpose.
+//! Other temporary locations are not reported, because tests and trials choose them on purpose.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
@@ -11,15 +11,15 @@ use coracle_backup::destination::Address;
 
 use super::Config;
 
-/// Those of the member's folders that a stop of its service deletes, each after its flag.
+/// The member's directories that systemd deletes when the service stops, each as `--flag=path`.
 pub(crate) fn find(config: &Config) -> Vec<String> {
     let Ok(mounts) = fs::read("/proc/self/mountinfo") else { return Vec::new() };
     let mounts = String::from_utf8_lossy(&mounts);
     let backup = match &config.backup_to {
-        Some(Address::Folder(folder)) => Some(folder),
+        Some(Address::Directory(folder)) => Some(folder),
         _ => None,
     };
-    let folders: [(&str, Option<&PathBuf>); 3] = [
+    let directories: [(&str, Option<&PathBuf>); 3] = [
         ("--data-dir", Some(&config.data_dir)),
         ("--wal-dir", config.wal_dir.as_ref()),
         ("--backup-to", backup),
@@ -28,10 +28,10 @@ pub(crate) fn find(config: &Config) -> Vec<String> {
         let folder = folder?;
         is_private(&mounts, &mount_id(folder)?).then(|| format!("{flag}={}", folder.display()))
     };
-    folders.into_iter().filter_map(describe).collect()
+    directories.into_iter().filter_map(describe).collect()
 }
 
-/// Logs each folder that [`find`] returns.
+/// Logs a warning for each directory that [`find`] returns.
 pub(crate) fn warn(config: &Config) {
     for folder in find(config) {
         tracing::warn!(
@@ -43,17 +43,19 @@ pub(crate) fn warn(config: &Config) {
     }
 }
 
-/// The mount that has `folder`, or will have it. A comparison of paths would miss links, and would
-/// find a disk that is mounted there but hidden by the private folder.
+/// The ID of the mount that contains the directory, or will once it is created. Comparing paths
+/// would miss symlinks, and would match a disk that is mounted there but hidden by the private
+/// directory.
 fn mount_id(folder: &Path) -> Option<String> {
     let folder = path::absolute(folder).ok()?;
     let existing =
         folder.ancestors().filter(|it| it.is_dir()).find_map(|it| File::open(it).ok())?;
-    let facts = fs::read_to_string(format!("/proc/self/fdinfo/{}", existing.as_raw_fd())).ok()?;
-    facts.lines().find_map(|line| Some(line.strip_prefix("mnt_id:")?.trim().to_owned()))
+    let fdinfo = fs::read_to_string(format!("/proc/self/fdinfo/{}", existing.as_raw_fd())).ok()?;
+    fdinfo.lines().find_map(|line| Some(line.strip_prefix("mnt_id:")?.trim().to_owned()))
 }
 
-/// A line of `mounts` begins with the mount's ID, and its fourth word is the mounted folder.
+/// Whether the mount `id` is a systemd private directory. A line of `mounts` starts with the
+/// mount's ID, and its fourth field is the mounted directory.
 fn is_private(mounts: &str, id: &str) -> bool {
     let line = mounts.lines().find(|line| line.split(' ').next() == Some(id));
     let source = line.and_then(|line| line.split(' ').nth(3)).unwrap_or_default();
@@ -65,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_mounts_of_systemds_private_folders_count() {
+    fn only_systemd_private_tmp_mounts_are_detected() {
         let mounts = "\
             2 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
             21 2 0:30 / /tmp rw - tmpfs tmpfs rw\n\
