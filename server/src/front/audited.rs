@@ -1,4 +1,4 @@
-//! Tells the [`Audit`] about a gRPC or JSON call.
+//! Reports a gRPC or JSON call to the [`Audit`].
 
 use std::sync::Arc;
 
@@ -6,53 +6,59 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::Caller;
 use coracle_core::rpcs::AuditRule;
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 use prost::Message;
 
-use crate::audit::{Audit, CANCELED, CallAuditor, EndedCall, Operations};
+use crate::audit::{Audit, CANCELED, CallAuditor, FinishedCall, Operations};
 
 #[derive(Clone)]
-pub(super) struct Audited {
+pub(super) struct CallAudit {
     audit: Arc<Audit>,
     path: &'static str,
     rule: AuditRule,
-    /// Only for a write, and with `--audit-log`.
+    /// The call's auditor, which exists only for a write and with `--audit-log`.
     pub(super) auditor: Option<Arc<CallAuditor>>,
     /// The encoded request of a unary call.
     pub(super) request: Bytes,
 }
 
-impl Audited {
+impl CallAudit {
     pub(super) fn new(
         audit: &Arc<Audit>,
         path: &'static str,
         rule: AuditRule,
-        remote: &Remote,
-    ) -> Audited {
+        remote: &RemoteInfo,
+    ) -> CallAudit {
         let auditor = audit.call_auditor(|| method_name(path), rule, remote);
-        Audited { audit: audit.clone(), path, rule, auditor, request: Bytes::new() }
+        CallAudit { audit: audit.clone(), path, rule, auditor, request: Bytes::new() }
     }
 
-    /// `by` is called only if the call gets a line.
-    pub(super) fn ended(&self, remote: &Remote, by: &dyn Fn() -> Caller, error: Option<&str>) {
-        let operations = || Operations::of_call(method_name(self.path), self.request.clone());
+    /// Reports the end of the call. `by` is evaluated only if the call is logged.
+    pub(super) fn report_end(
+        &self,
+        remote: &RemoteInfo,
+        by: &dyn Fn() -> Caller,
+        error: Option<&str>,
+    ) {
+        let operations = || Operations::from_call(method_name(self.path), self.request.clone());
         if !(error.is_some() && self.auditor.as_ref().is_some_and(|it| it.has_reported_failure())) {
             self.report(remote, by, &operations, error);
         }
     }
 
-    /// For a login or an action, which may take effect although its client has gone.
-    pub(super) fn guard(&self, remote: &Remote, by: &dyn Fn() -> Caller) -> CancelGuard {
+    /// Returns a guard that reports a cancelled login or action, which may take effect even though
+    /// its client has gone.
+    pub(super) fn cancel_guard(&self, remote: &RemoteInfo, by: &dyn Fn() -> Caller) -> CancelGuard {
         let is_wanted = self.audit.has_log()
             && self.auditor.is_none()
             && matches!(self.rule, AuditRule::Action | AuditRule::Login);
-        let call = || AuditedStream { call: self.clone(), remote: remote.clone(), by: by() };
+        let call = || StreamAudit { call: self.clone(), remote: remote.clone(), by: by() };
         CancelGuard(is_wanted.then(|| Box::new(call())))
     }
 
     fn report(
         &self,
-        remote: &Remote,
+        remote: &RemoteInfo,
         by: &dyn Fn() -> Caller,
         operations: &dyn Fn() -> Operations,
         error: Option<&str>,
@@ -64,31 +70,38 @@ impl Audited {
             }
             _ => self.audit.user_of(&by()),
         };
-        self.audit.call_ended(&EndedCall { method, rule, remote, user: &user, operations, error });
+        self.audit.call_ended(&FinishedCall {
+            method,
+            rule,
+            remote,
+            user: &user,
+            operations,
+            error,
+        });
     }
 }
 
-/// The method's name in a gRPC path. etcd's are unique across its services.
+/// The method name in a gRPC path. etcd's method names are unique across its services.
 fn method_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// [`Audited`] for a stream, which outlives its [`Call`](super::call::Call).
-pub(crate) struct AuditedStream {
-    pub(super) call: Audited,
-    pub(super) remote: Remote,
+/// A [`CallAudit`] for a stream, which outlives its [`Call`](super::call::Call).
+pub(crate) struct StreamAudit {
+    pub(super) call: CallAudit,
+    pub(super) remote: RemoteInfo,
     pub(super) by: Caller,
 }
 
-impl AuditedStream {
+impl StreamAudit {
     /// Reports one request of the stream.
     pub(crate) fn report(&self, operations: &dyn Fn() -> Operations, error: Option<&str>) {
         self.call.report(&self.remote, &|| self.by.clone(), operations, error);
     }
 }
 
-/// Reports an unknown outcome unless it is disarmed.
-pub(super) struct CancelGuard(Option<Box<AuditedStream>>);
+/// Reports an unknown outcome when dropped, unless it was disarmed.
+pub(super) struct CancelGuard(Option<Box<StreamAudit>>);
 
 impl CancelGuard {
     pub(super) fn disarm(mut self) {

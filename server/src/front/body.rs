@@ -1,4 +1,4 @@
-//! Bodies of plain HTTP, read and written in pieces, the same for HTTP/1 and HTTP/2.
+//! Streaming bodies of plain HTTP requests and responses, shared by HTTP/1 and HTTP/2.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -17,83 +17,83 @@ use tokio::time::timeout;
 use super::limits;
 use super::stream::{RequestStream, ResponseStream};
 
-/// A request's body. An error means that the client stopped in the middle.
-pub(crate) type RequestBody = UnsyncBoxBody<Bytes, BrokenOff>;
+/// A request body. An error means that the client stopped sending partway through.
+pub(crate) type RequestBody = UnsyncBoxBody<Bytes, BodyInterrupted>;
 /// A response's body. After an error, the client sees that the body is incomplete.
-pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, BrokenOff>;
+pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, BodyInterrupted>;
 
-/// The answer to a request.
-pub(crate) struct Answer {
+/// The response to a plain HTTP request, with an optional protocol upgrade.
+pub(crate) struct HttpReply {
     pub(crate) response: http::Response<ResponseBody>,
-    /// The protocol that the connection changes to, if the answer announces one.
-    pub(crate) session: Option<Session>,
+    /// Runs the new protocol, if the response announces an upgrade.
+    pub(crate) upgrade_handler: Option<UpgradeHandler>,
 }
 
-/// Runs another protocol on a former HTTP/1 connection.
-pub(crate) type Session = Box<dyn FnOnce(Upgraded) -> BoxFuture<'static, ()> + Send>;
+/// Runs another protocol on an upgraded HTTP/1 connection.
+pub(crate) type UpgradeHandler = Box<dyn FnOnce(Upgraded) -> BoxFuture<'static, ()> + Send>;
 
-impl From<http::Response<ResponseBody>> for Answer {
-    fn from(response: http::Response<ResponseBody>) -> Answer {
-        Answer { response, session: None }
+impl From<http::Response<ResponseBody>> for HttpReply {
+    fn from(response: http::Response<ResponseBody>) -> HttpReply {
+        HttpReply { response, upgrade_handler: None }
     }
 }
 
 /// The sender stopped in the middle of a body.
 #[derive(Debug, thiserror::Error)]
 #[error("the request body was interrupted: {0}")]
-pub(crate) struct BrokenOff(pub(crate) String);
+pub(crate) struct BodyInterrupted(pub(crate) String);
 
-/// A body that is complete already.
-pub(crate) fn whole(bytes: impl Into<Bytes>) -> ResponseBody {
+/// A body that is already fully in memory.
+pub(crate) fn full(bytes: impl Into<Bytes>) -> ResponseBody {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// A body whose pieces arrive over time.
-pub(crate) fn pieces(pieces: impl Stream<Item = Bytes> + Send + 'static) -> ResponseBody {
-    StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))).boxed_unsync()
+/// A body that is streamed in chunks.
+pub(crate) fn streaming(streaming: impl Stream<Item = Bytes> + Send + 'static) -> ResponseBody {
+    StreamBody::new(streaming.map(|chunk| Ok(Frame::data(chunk)))).boxed_unsync()
 }
 
-/// As [`pieces`], for a body that can fail.
-pub(crate) fn try_pieces(
-    pieces: impl Stream<Item = Result<Bytes, BrokenOff>> + Send + 'static,
+/// Like [`streaming`], but the stream can fail.
+pub(crate) fn try_streaming(
+    streaming: impl Stream<Item = Result<Bytes, BodyInterrupted>> + Send + 'static,
 ) -> ResponseBody {
-    StreamBody::new(pieces.map(|piece| piece.map(Frame::data))).boxed_unsync()
+    StreamBody::new(streaming.map(|chunk| chunk.map(Frame::data))).boxed_unsync()
 }
 
 /// A request's body made of WebSocket messages.
-pub(crate) fn of_texts(texts: impl Stream<Item = Bytes> + Send + 'static) -> RequestBody {
+pub(crate) fn from_websocket(texts: impl Stream<Item = Bytes> + Send + 'static) -> RequestBody {
     StreamBody::new(texts.map(|text| Ok(Frame::data(text)))).boxed_unsync()
 }
 
-pub(super) fn of_http1(body: Incoming) -> RequestBody {
-    body.map_err(|error| BrokenOff(error.to_string())).boxed_unsync()
+pub(super) fn from_http1(body: Incoming) -> RequestBody {
+    body.map_err(|error| BodyInterrupted(error.to_string())).boxed_unsync()
 }
 
-pub(super) fn of_http2(mut body: RequestStream) -> RequestBody {
+pub(super) fn from_http2(mut body: RequestStream) -> RequestBody {
     let frames = stream::poll_fn(move |cx| {
-        let piece = ready!(body.poll_piece(cx));
-        Poll::Ready(piece.map(|piece| match piece {
-            Ok(piece) => Ok(Frame::data(piece)),
-            Err(_) => Err(BrokenOff("the client has reset the stream".to_owned())),
+        let chunk = ready!(body.poll_chunk(cx));
+        Poll::Ready(chunk.map(|chunk| match chunk {
+            Ok(chunk) => Ok(Frame::data(chunk)),
+            Err(_) => Err(BodyInterrupted("the client has reset the stream".to_owned())),
         }))
     });
     StreamBody::new(frames).boxed_unsync()
 }
 
-/// A request's body that sends its unread rest back when it is dropped.
-struct Lent {
+/// A request body that hands back its unread remainder when it is dropped.
+struct ReclaimableBody {
     body: Option<RequestBody>,
-    back: Option<oneshot::Sender<RequestBody>>,
+    remainder_tx: Option<oneshot::Sender<RequestBody>>,
 }
 
-impl Body for Lent {
+impl Body for ReclaimableBody {
     type Data = Bytes;
-    type Error = BrokenOff;
+    type Error = BodyInterrupted;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyInterrupted>>> {
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let frame = ready!(Pin::new(body).poll_frame(cx));
         if !matches!(frame, Some(Ok(_))) {
@@ -107,63 +107,67 @@ impl Body for Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for ReclaimableBody {
     fn drop(&mut self) {
-        if let (Some(body), Some(back)) = (self.body.take(), self.back.take()) {
+        if let (Some(body), Some(remainder_tx)) = (self.body.take(), self.remainder_tx.take()) {
             // Fails if the receiver is gone.
-            _ = back.send(body);
+            _ = remainder_tx.send(body);
         }
     }
 }
 
-/// Receives the unread rest of a request's body.
-pub(super) struct Rest(oneshot::Receiver<RequestBody>);
+/// Receives the unread remainder of a request body.
+pub(super) struct BodyRemainder(oneshot::Receiver<RequestBody>);
 
-/// Splits `body` into the part for its reader and the receiver of its unread rest.
-pub(super) fn lend(body: RequestBody) -> (RequestBody, Rest) {
-    let (back, rest) = oneshot::channel();
-    (Lent { body: Some(body), back: Some(back) }.boxed_unsync(), Rest(rest))
+/// Wraps `body` for its reader, and also returns the receiver of whatever that reader leaves
+/// unread.
+pub(super) fn reclaimable(body: RequestBody) -> (RequestBody, BodyRemainder) {
+    let (remainder_tx, rest) = oneshot::channel();
+    (
+        ReclaimableBody { body: Some(body), remainder_tx: Some(remainder_tx) }.boxed_unsync(),
+        BodyRemainder(rest),
+    )
 }
 
-impl Rest {
-    /// Discards the rest of the body, unless it is still being read. If the stream or connection
-    /// ends before they have sent everything, curl reports an error and Java's client hangs.
+impl BodyRemainder {
+    /// Drains the rest of the body, unless it is still being read. If the stream or connection
+    /// closes before the client has sent everything, curl reports an error and Java's client hangs.
     pub(super) async fn discard(mut self) {
         let Ok(Some(mut body)) = self.0.try_recv() else { return };
         let mut read = 0;
         let reading = async {
-            while read < limits::REST_BYTES
-                && let Ok(Some(Ok(frame))) = timeout(limits::REST_IDLE, body.frame()).await
+            while read < limits::MAX_DRAIN_BYTES
+                && let Ok(Some(Ok(frame))) = timeout(limits::DRAIN_IDLE_TIMEOUT, body.frame()).await
             {
                 read += frame.data_ref().map_or(0, Bytes::len);
             }
         };
-        _ = timeout(limits::REST_DEADLINE, reading).await;
+        _ = timeout(limits::DRAIN_TIMEOUT, reading).await;
     }
 }
 
-/// Sends `body` on an HTTP/2 stream as fast as the client reads. If the client leaves, it returns
+/// Sends `body` on an HTTP/2 stream as fast as the client reads. If the client disconnects, returns
 /// early and drops the body.
 pub(super) async fn send(stream: ResponseStream, body: ResponseBody) {
     let mut body = pin!(body);
-    while let Some(piece) = poll_fn(|cx| next_piece(&stream, body.as_mut(), cx)).await {
+    while let Some(chunk) = poll_fn(|cx| poll_next_chunk(&stream, body.as_mut(), cx)).await {
         // Dropping the stream resets it.
-        let Ok(piece) = piece else { return };
+        let Ok(chunk) = chunk else { return };
         if !poll_fn(|cx| stream.poll_ready(cx)).await {
             return;
         }
-        stream.send_bytes(piece);
+        stream.send_bytes(chunk);
     }
     // Has no effect if the client is gone.
     stream.end(None);
 }
 
-/// The next piece; `None` at the end of the body, or if the client is gone.
-fn next_piece(
+/// Polls the next chunk. Returns `None` at the end of the body, or if the client is gone.
+fn poll_next_chunk(
     stream: &ResponseStream,
     body: Pin<&mut ResponseBody>,
     cx: &mut Context<'_>,
-) -> Poll<Option<Result<Bytes, BrokenOff>>> {
+) -> Poll<Option<Result<Bytes, BodyInterrupted>>> {
     if stream.poll_gone(cx).is_ready() {
         return Poll::Ready(None);
     }

@@ -1,17 +1,17 @@
 //! One gRPC call on one HTTP/2 stream: message frames, status trailers, flow control.
 //!
-//! It does what a gRPC library does, as far as this server needs it: prost messages, no
-//! interceptors. A call then costs a small part of the processor time and memory that it would cost
-//! with such a library.
+//! This implements as much of a gRPC library as the server needs: prost messages, and no
+//! interceptors. A call then costs a fraction of the CPU time and memory that it would with a full
+//! library.
 //!
 //! ```text
 //! request   HEADERS (path, content-type)  DATA: 0 | length BE32 | message ...  END_STREAM
 //! response  HEADERS (200, content-type)   DATA: 0 | length BE32 | message ...  HEADERS grpc-status
-//! refusal   HEADERS (200, content-type, grpc-status, grpc-message) END_STREAM
+//! rejection HEADERS (200, content-type, grpc-status, grpc-message) END_STREAM
 //! ```
 //!
-//! A call's work stops when the client resets the stream or the deadline passes.
-//! Protocol: grpc/grpc, doc/PROTOCOL-HTTP2.md.
+//! A call is cancelled when the client resets the stream or the deadline expires. Protocol:
+//! grpc/grpc, doc/PROTOCOL-HTTP2.md.
 
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
@@ -26,31 +26,31 @@ use coracle_core::error::{Code, Error};
 use coracle_core::node::{LongResponse, Response};
 use coracle_core::platform::yield_now;
 use coracle_core::rpcs::{Cost, Properties};
-use coracle_gateway::metrics::Counters;
-use coracle_http2::Head;
-use coracle_net::socket::Remote;
+use coracle_gateway::metrics::RpcCounters;
+use coracle_http2::RequestHead;
+use coracle_net::socket::RemoteInfo;
 use futures_util::future::Either;
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use http::{HeaderMap, HeaderValue};
 use prost::Message;
 
-use super::audited::{Audited, AuditedStream, CancelGuard};
-use super::counters::{CancelOnDrop, Started};
+use super::audited::{CallAudit, CancelGuard, StreamAudit};
+use super::counters::{CallMetrics, CancelOnDrop};
 use super::credentials::{credentials, token};
 use super::local::{LocalRequests, Mailbox};
-use super::messages::Messages;
+use super::messages::MessageReader;
 use super::metadata::Metadata;
-use super::slow::{SlowLog, Watched};
+use super::slow_log::{CallTimer, SlowLog};
 use super::stream::ResponseStream;
-use super::traces::{CallTrace, Traced};
+use super::traces::{CallTrace, TracedRequest};
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
-use crate::activity::Holder;
+use crate::activity::StreamClient;
 use crate::audit::{Audit, Operations};
-use crate::callers::{Demand, Link, Pass, Session};
+use crate::callers::{CallerSession, ClientConnection, Permit, RequestClass};
 
-/// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
-const LONGEST_RESPONSE: usize = i32::MAX as usize;
+/// The largest message that etcd sends and that gRPC clients accept, in bytes.
+const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
 
 /// The gRPC code and message of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,28 +71,29 @@ impl From<Error> for Status {
     }
 }
 
-/// A call that has arrived and has no answer yet.
+/// An incoming gRPC call that has not been responded to yet.
 pub(crate) struct Call {
     metadata: Metadata,
-    messages: Messages,
+    messages: MessageReader,
     respond: Responder,
-    pub(super) remote: Remote,
-    /// `None` in the proxy, whose calls take their turns at the members.
-    pub(crate) link: Option<Arc<Link>>,
+    pub(super) remote: RemoteInfo,
+    /// The call's connection in the caller registry. `None` in the proxy, whose calls are queued
+    /// and rate-limited by the members.
+    pub(crate) client_connection: Option<Arc<ClientConnection>>,
     deadline: Option<Instant>,
-    counters: Started,
-    watched: Option<Watched>,
-    audited: Option<Audited>,
+    counters: CallMetrics,
+    timer: Option<CallTimer>,
+    audit: Option<CallAudit>,
     cost: Cost,
 }
 
 impl Call {
     pub(super) fn new(
-        head: Arc<Head>,
-        messages: Messages,
+        head: Arc<RequestHead>,
+        messages: MessageReader,
         respond: ResponseStream,
-        remote: Remote,
-        link: Option<Arc<Link>>,
+        remote: RemoteInfo,
+        client_connection: Option<Arc<ClientConnection>>,
         deadline: Option<Instant>,
     ) -> Call {
         Call {
@@ -100,17 +101,16 @@ impl Call {
             messages,
             respond: Responder::Http2(respond),
             remote,
-            link,
+            client_connection,
             deadline,
-            counters: Started::default(),
-            watched: None,
-            audited: None,
+            counters: CallMetrics::default(),
+            timer: None,
+            audit: None,
             cost: Cost::Other,
         }
     }
 
-    /// A call from within the process; see [`super::local::LocalCall`]. It has no client
-    /// certificate.
+    /// Creates an in-process call; see [`super::local::LocalCall`]. It has no client certificate.
     pub(super) fn local(
         headers: HeaderMap,
         requests: LocalRequests,
@@ -119,30 +119,34 @@ impl Call {
     ) -> Call {
         Call {
             metadata: Metadata::Local(headers),
-            messages: Messages::new(Inbound::Local(requests), max_message_bytes, None),
+            messages: MessageReader::new(Inbound::Local(requests), max_message_bytes, None),
             respond: Responder::Local(mailbox),
-            remote: Remote::default(),
-            link: None,
+            remote: RemoteInfo::default(),
+            client_connection: None,
             deadline: None,
-            counters: Started::default(),
-            watched: None,
-            audited: None,
+            counters: CallMetrics::default(),
+            timer: None,
+            audit: None,
             cost: Cost::Other,
         }
     }
 
-    /// Sets the client of a call from within the process. Its certificate gives no rights.
-    pub(crate) fn of(mut self, remote: Remote, link: Option<Arc<Link>>) -> Call {
+    /// Sets the client of an in-process call. The client's certificate grants no permissions.
+    pub(crate) fn with_client(
+        mut self,
+        remote: RemoteInfo,
+        client_connection: Option<Arc<ClientConnection>>,
+    ) -> Call {
         self.remote = remote;
-        self.link = link;
+        self.client_connection = client_connection;
         self
     }
 
-    pub(crate) fn remote(&self) -> &Remote {
+    pub(crate) fn remote(&self) -> &RemoteInfo {
         &self.remote
     }
 
-    /// The metadata, for a local call that continues this one.
+    /// The call's metadata as headers, for forwarding it as an in-process call.
     pub(crate) fn headers(&self) -> HeaderMap {
         let header = |name: &str| {
             Some((name.parse().ok()?, HeaderValue::from_bytes(self.metadata.get(name)?).ok()?))
@@ -150,9 +154,9 @@ impl Call {
         self.metadata.names().into_iter().filter_map(header).collect()
     }
 
-    /// Takes the encoded requests, and leaves only the way for the response.
+    /// Takes the stream of encoded requests, leaving only the response side in the call.
     pub(crate) fn take_requests(&mut self) -> impl Stream<Item = Result<Bytes, Status>> + use<> {
-        let none = Messages::new(Inbound::Local(stream::empty().boxed()), 0, None);
+        let none = MessageReader::new(Inbound::Local(stream::empty().boxed()), 0, None);
         let mut messages = std::mem::replace(&mut self.messages, none);
         stream::poll_fn(move |cx| messages.poll_next(cx).map(Result::transpose))
     }
@@ -162,53 +166,60 @@ impl Call {
         self.respond.poll_gone(cx)
     }
 
-    /// The caller on this call's connection.
-    pub(crate) fn session(&self) -> impl Future<Output = Option<Arc<Session>>> + use<> {
-        let known = self.link.as_ref().and_then(|link| link.known_session(token(self)));
-        match self.link.as_ref().filter(|_| known.is_none()) {
-            Some(link) => Either::Left(link.clone().identify(credentials(self)).map(Some).boxed()),
+    /// Resolves the caller's session on this call's connection.
+    pub(crate) fn session(&self) -> impl Future<Output = Option<Arc<CallerSession>>> + use<> {
+        let known = self
+            .client_connection
+            .as_ref()
+            .and_then(|client_connection| client_connection.cached_session(token(self)));
+        match self.client_connection.as_ref().filter(|_| known.is_none()) {
+            Some(client_connection) => Either::Left(
+                client_connection.clone().identify(credentials(self)).map(Some).boxed(),
+            ),
             None => Either::Right(std::future::ready(known)),
         }
     }
 
-    /// Records this call of the method `path`, and logs it if it is unary and slow.
-    pub(crate) fn watched(mut self, log: Arc<SlowLog>, path: &'static str) -> Call {
-        self.watched = Some(Watched::new(log, path));
+    /// Records this call of the method `path` in the activity history, and logs it if it is unary
+    /// and slow.
+    pub(crate) fn timer(mut self, log: Arc<SlowLog>, path: &'static str) -> Call {
+        self.timer = Some(CallTimer::new(log, path));
         self
     }
 
-    /// Audits and rate-limits the call as `properties` say.
-    pub(crate) fn classified(
+    /// Audits and rate-limits the call according to `properties`.
+    pub(crate) fn with_properties(
         mut self,
         audit: &Arc<Audit>,
         path: &'static str,
         properties: Properties,
     ) -> Call {
-        self.audited = Some(Audited::new(audit, path, properties.audit, &self.remote));
+        self.audit = Some(CallAudit::new(audit, path, properties.audit, &self.remote));
         self.cost = properties.cost;
         self
     }
 
-    /// The node tells it about the commands of this call.
+    /// The auditor to which the node reports this call's commands.
     pub(crate) fn auditor(&self) -> Option<Arc<dyn Auditor>> {
-        Some(self.audited.as_ref()?.auditor.clone()?)
+        Some(self.audit.as_ref()?.auditor.clone()?)
     }
 
     fn audit_end(&self, error: Option<&str>) {
-        self.audited.iter().for_each(|it| it.ended(&self.remote, &|| credentials(self), error));
+        self.audit.iter().for_each(|it| it.report_end(&self.remote, &|| credentials(self), error));
     }
 
-    /// Counts this call in `counters` from now on; `trace` makes its trace from its metadata.
-    pub(crate) fn counted(
+    /// Counts this call in `counters` from now on. `trace` creates the call's trace from its
+    /// metadata.
+    pub(crate) fn with_counters(
         mut self,
-        counters: Arc<Counters>,
+        counters: Arc<RpcCounters>,
         trace: impl FnOnce(&Metadata) -> Option<CallTrace>,
     ) -> Call {
-        self.counters = Started::now(counters, trace(&self.metadata), self.deadline);
+        self.counters = CallMetrics::start(counters, trace(&self.metadata), self.deadline);
         self
     }
 
-    /// The metadata entry `name`, if it exists and is text.
+    /// The metadata entry `name`, if it exists and is a valid string.
     pub(crate) fn metadata(&self, name: &str) -> Option<&str> {
         self.metadata.text(name)
     }
@@ -224,13 +235,13 @@ impl Call {
     }
 
     /// Ends the call with an error.
-    pub(crate) fn refuse(self, status: Status) {
+    pub(crate) fn reject(self, status: Status) {
         self.audit_end(Some(&status.message));
-        self.counters.ended(Some(&status));
-        self.respond.refuse(status);
+        self.counters.record_end(Some(&status));
+        self.respond.reject(status);
     }
 
-    /// Answers a unary call: `handle` makes the reply to the request.
+    /// Serves a unary call, using `handle` to produce the response.
     pub(crate) fn unary<Q, A, F>(self, handle: impl FnOnce(Q) -> F) -> impl Future<Output = ()>
     where
         Q: Message + Default + 'static,
@@ -240,7 +251,7 @@ impl Call {
         self.respond_to(|request| handle(request).map_ok(Response::Whole))
     }
 
-    /// As [`Call::unary`], for a response that may be long.
+    /// Like [`Call::unary`], for a response that may be large enough to be sent in chunks.
     pub(crate) async fn respond_to<Q, A, F>(mut self, handle: impl FnOnce(Q) -> F)
     where
         Q: Message + Default + 'static,
@@ -251,30 +262,31 @@ impl Call {
         let size = body.as_ref().map_or(0, Bytes::len);
         let mut request: Q = match body.and_then(decode) {
             Ok(request) => request,
-            Err(status) => return self.refuse(status),
+            Err(status) => return self.reject(status),
         };
         let session = self.session();
-        let mut pass = Pass::default();
-        let guard = self.audited.as_ref().map(|it| it.guard(&self.remote, &|| credentials(&self)));
+        let mut permit = Permit::default();
+        let guard =
+            self.audit.as_ref().map(|it| it.cancel_guard(&self.remote, &|| credentials(&self)));
         let waiting = CancelOnDrop(&self.counters);
         let result = {
-            // Not passed to another function, because that would store the work twice.
+            // Kept inline, because passing the future to a function would store it twice.
             let mut work = pin!(async {
-                let demand = Demand::of(self.cost, &mut request, size);
-                pass.enter(session.await, demand).await?;
-                pass.run(pin!(handle(request))).await
+                let class = RequestClass::classify(self.cost, &mut request, size);
+                permit.acquire(session.await, class).await?;
+                permit.run(pin!(handle(request))).await
             });
             let mut has_waited = false;
             poll_fn(|cx| {
-                // Checked before the work continues, so that an ended call cannot take a lock.
+                // Check before resuming the work, so that a cancelled call cannot take a lock.
                 if has_waited && self.respond.poll_gone(cx).is_ready() {
                     return Poll::Ready(None);
                 }
                 has_waited = true;
-                let began = self.watched.as_ref().and_then(Watched::begin_work);
+                let began = self.timer.as_ref().and_then(CallTimer::begin_work);
                 let polled = work.as_mut().poll(cx);
-                if let Some((watched, began)) = self.watched.as_mut().zip(began) {
-                    watched.end_work(began);
+                if let Some((timer, began)) = self.timer.as_mut().zip(began) {
+                    timer.end_work(began);
                 }
                 match polled {
                     Poll::Ready(result) => Poll::Ready(Some(result)),
@@ -284,83 +296,91 @@ impl Call {
             .await
         };
         waiting.disarm();
-        if let Some(mut watched) = self.watched.take() {
-            watched.omit(pass.delay());
-            watched.ended(&self, result.as_ref().and_then(|result| result.as_ref().ok()));
+        if let Some(mut timer) = self.timer.take() {
+            timer.exclude_delay(permit.delay());
+            timer.finish(&self, result.as_ref().and_then(|result| result.as_ref().ok()));
         }
         let Some(result) = result else {
-            return self.counters.canceled();
+            return self.counters.record_canceled();
         };
         guard.into_iter().for_each(CancelGuard::disarm);
         match &result {
-            Ok(Response::Whole(answer)) => pass.answered(&|| answer.encoded_len()),
-            Ok(Response::Long(answer)) => pass.answered(&|| answer.encoded_len()),
-            Err(error) => pass.failed(error),
+            Ok(Response::Whole(response)) => permit.record_success(&|| response.encoded_len()),
+            Ok(Response::Long(response)) => permit.record_success(&|| response.encoded_len()),
+            Err(error) => permit.record_failure(error),
         }
         match result {
-            Ok(Response::Whole(answer)) => self.answer(&answer),
+            Ok(Response::Whole(response)) => self.send_response(&response),
             // Boxed, so that the future of a short call stays small.
-            Ok(Response::Long(answer)) => Box::pin(self.answer_in_pieces(answer)).await,
-            Err(error) => self.refuse(error.into()),
+            Ok(Response::Long(response)) => Box::pin(self.send_chunked_response(response)).await,
+            Err(error) => self.reject(error.into()),
         }
     }
 
-    /// As [`Call::respond_to`], with a span of its own for `handle`.
+    /// Like [`Call::respond_to`], but runs `handle` in its own tracing span.
     pub(crate) fn traced<Q, A, F>(self, handle: impl FnOnce(Q) -> F) -> impl Future<Output = ()>
     where
-        Q: Message + Default + Traced + 'static,
+        Q: Message + Default + TracedRequest + 'static,
         A: Message + 'static,
         F: Future<Output = Result<Response<A>, Error>>,
     {
         let trace = self.counters.trace.clone();
         self.respond_to(async move |request| {
-            let _span = trace.map(|trace| trace.work(&request));
+            let _span = trace.map(|trace| trace.work_span(&request));
             handle(request).await
         })
     }
 
-    /// Answers a streaming call: any number of messages in both directions. The response begins at
-    /// once.
-    pub(crate) fn stream<Q: Message + Default>(self) -> (Requests<Q>, Responses) {
-        let recorder = self.watched.as_ref().and_then(Watched::recorder);
-        let holder = recorder
-            .map(|it| Box::new(Holder::new(it.clone(), credentials(&self), self.remote.clone())));
+    /// Serves a streaming call, with any number of messages in both directions. The response
+    /// headers are sent immediately.
+    pub(crate) fn stream<Q: Message + Default>(self) -> (RequestReceiver<Q>, ResponseSender) {
+        let recorder = self.timer.as_ref().and_then(CallTimer::recorder);
+        let client = recorder.map(|it| {
+            Box::new(StreamClient::new(it.clone(), credentials(&self), self.remote.clone()))
+        });
         let by = credentials(&self);
-        let Call { messages, respond, counters, audited, remote, .. } = self;
-        let audit = audited.map(|call| Arc::new(AuditedStream { call, remote, by }));
-        let requests = Requests { messages, counters: counters.clone(), message: PhantomData };
+        let Call { messages, respond, counters, audit: audited, remote, .. } = self;
+        let audit = audited.map(|call| Arc::new(StreamAudit { call, remote, by }));
+        let requests =
+            RequestReceiver { messages, counters: counters.clone(), message: PhantomData };
         (
             requests,
-            Responses { send: Some(respond.begin()), counters, holder, audit, sent_bytes: 0 },
+            ResponseSender {
+                send: Some(respond.start_stream()),
+                counters,
+                client,
+                audit,
+                sent_bytes: 0,
+            },
         )
     }
 
-    fn answer(self, answer: &impl Message) {
+    fn send_response(self, response: &impl Message) {
         self.audit_end(None);
-        self.counters.ended(None);
-        let size = self.respond.answer(answer);
-        self.counters.sent(size);
+        self.counters.record_end(None);
+        let size = self.respond.send_response(response);
+        self.counters.record_sent(size);
     }
 
-    /// Sends `answer` as fast as the client reads it.
-    async fn answer_in_pieces(self, mut answer: Box<LongResponse>) {
-        let size = answer.encoded_len();
-        if size > LONGEST_RESPONSE {
+    /// Sends a large `response` in chunks, as fast as the client reads it.
+    async fn send_chunked_response(self, mut response: Box<LongResponse>) {
+        let size = response.encoded_len();
+        if size > MAX_RESPONSE_BYTES {
             let text = format!(
-                "grpc: trying to send message larger than max ({size} vs. {LONGEST_RESPONSE})"
+                "grpc: trying to send message larger than max ({size} vs. {MAX_RESPONSE_BYTES})"
             );
-            return self.refuse(Status::new(Code::ResourceExhausted, text));
+            return self.reject(Status::new(Code::ResourceExhausted, text));
         }
         let Call { respond, counters, .. } = self;
-        let send = respond.begin();
+        let send = respond.start_stream();
         send.begin_message(size);
         let mut responses =
-            Responses { send: Some(send), counters, holder: None, audit: None, sent_bytes: 0 };
+            ResponseSender { send: Some(send), counters, client: None, audit: None, sent_bytes: 0 };
         while poll_fn(|cx| responses.poll_ready(cx)).await {
-            match answer.next_piece() {
-                Ok(Some(piece)) => responses.send_piece(piece),
+            match response.next_piece() {
+                Ok(Some(chunk)) => responses.send_chunk(chunk),
                 Ok(None) => {
-                    responses.counters.sent(size);
+                    responses.counters.record_sent(size);
                     return responses.finish(Ok(()));
                 }
                 Err(error) => return responses.finish(Err(error.into())),
@@ -369,7 +389,8 @@ impl Call {
         }
     }
 
-    /// The message of a unary call. As in etcd, the call does not wait for the rest of the request.
+    /// Reads the request message of a unary call. As in etcd, it does not wait for the end of the
+    /// request stream.
     async fn first_message(&mut self) -> Result<Bytes, Status> {
         let mut has_waited = false;
         let body = poll_fn(|cx| {
@@ -377,20 +398,20 @@ impl Call {
             has_waited |= next.is_pending();
             next
         });
-        let body = body.await?.ok_or_else(no_message)?;
-        self.counters.received(body.len());
-        if let Some(audited) = &mut self.audited {
+        let body = body.await?.ok_or_else(missing_request_error)?;
+        self.counters.record_received(body.len());
+        if let Some(audited) = &mut self.audit {
             audited.request = body.clone();
         }
-        if let Some(watched) = &mut self.watched {
-            watched.asks(&body, has_waited);
+        if let Some(timer) = &mut self.timer {
+            timer.record_request(&body, has_waited);
         }
         Ok(body)
     }
 }
 
-/// Runs `work` to its end; returns `None` if the client is `gone` earlier.
-pub(super) async fn unless<F: Future>(
+/// Runs `work_span` to completion, or returns `None` if `gone` becomes ready first.
+pub(super) async fn unless_cancelled<F: Future>(
     mut gone: impl FnMut(&mut Context<'_>) -> Poll<()>,
     work: F,
 ) -> Option<F::Output> {
@@ -404,7 +425,7 @@ pub(super) async fn unless<F: Future>(
     .await
 }
 
-pub(crate) fn no_message() -> Status {
+pub(crate) fn missing_request_error() -> Status {
     Status::new(Code::Internal, "cardinality violation: received no request message")
 }
 
@@ -415,69 +436,69 @@ pub(crate) fn decode<Q: Message + Default>(bytes: Bytes) -> Result<Q, Status> {
 }
 
 /// The client's messages in a stream.
-pub(crate) struct Requests<Q> {
-    messages: Messages,
-    counters: Started,
+pub(crate) struct RequestReceiver<Q> {
+    messages: MessageReader,
+    counters: CallMetrics,
     message: PhantomData<fn() -> Q>,
 }
 
-impl<Q: Message + Default> Requests<Q> {
-    /// The next message; `None` once the client has finished its side.
+impl<Q: Message + Default> RequestReceiver<Q> {
+    /// Polls the next message. Returns `None` once the client has closed its side of the stream.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Q, Status>>> {
         let Some(message) = ready!(self.messages.poll_next(cx)).transpose() else {
             return Poll::Ready(None);
         };
         let request = message.and_then(|message| {
-            self.counters.received(message.len());
+            self.counters.record_received(message.len());
             // Copied, because a watcher's key must not keep other messages in memory.
             decode(Bytes::copy_from_slice(&message))
         });
         Poll::Ready(Some(request.inspect_err(|_| self.counters.receive_failed())))
     }
 
-    /// [`Requests::poll_next`] as a future.
+    /// [`RequestReceiver::poll_next`] as a future.
     pub(crate) async fn next(&mut self) -> Option<Result<Q, Status>> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// The next message, not decoded.
+    /// Receives the next message without decoding it.
     pub(crate) async fn next_encoded(&mut self) -> Result<Option<Bytes>, Status> {
         let message = poll_fn(|cx| self.messages.poll_next(cx)).await?;
-        Ok(message.inspect(|message| self.counters.received(message.len())))
+        Ok(message.inspect(|message| self.counters.record_received(message.len())))
     }
 
-    /// The request of a method in which only the server streams.
+    /// Receives the single request of a server-streaming method.
     pub(crate) async fn first(&mut self) -> Result<Q, Status> {
-        self.next().await.ok_or_else(no_message)?
+        self.next().await.ok_or_else(missing_request_error)?
     }
 }
 
 /// Why a stream ends early.
-pub(crate) enum Abort {
+pub(crate) enum StreamAbort {
     Failed(Status),
-    /// The client has left.
-    Gone,
+    /// The client has disconnected or reset the stream.
+    ClientGone,
 }
 
-impl<S: Into<Status>> From<S> for Abort {
-    fn from(status: S) -> Abort {
-        Abort::Failed(status.into())
+impl<S: Into<Status>> From<S> for StreamAbort {
+    fn from(status: S) -> StreamAbort {
+        StreamAbort::Failed(status.into())
     }
 }
 
-/// The server's messages in a stream. If dropped without [`Responses::finish`], it resets the
+/// The server's messages in a stream. If dropped without [`ResponseSender::finish`], it resets the
 /// stream.
-pub(crate) struct Responses {
-    /// `None` once the stream is finished.
+pub(crate) struct ResponseSender {
+    /// The sending side, or `None` once the stream has finished.
     send: Option<Outbound>,
-    counters: Started,
-    /// The client, if its activity is recorded.
-    pub(crate) holder: Option<Box<Holder>>,
-    pub(crate) audit: Option<Arc<AuditedStream>>,
+    counters: CallMetrics,
+    /// The stream's client, if the activity history is recorded.
+    pub(crate) client: Option<Box<StreamClient>>,
+    pub(crate) audit: Option<Arc<StreamAudit>>,
     pub(crate) sent_bytes: u64,
 }
 
-impl Responses {
+impl ResponseSender {
     /// Waits until there is room for another message, so little is buffered for a slow client.
     /// Returns false if the client is gone.
     pub(crate) fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
@@ -487,79 +508,90 @@ impl Responses {
         }
     }
 
-    /// The bytes that wait for the client.
+    /// Number of bytes buffered for the client.
     pub(crate) fn buffered(&self) -> usize {
         self.send.as_ref().map_or(0, Outbound::buffered)
     }
 
-    /// Sends one message. If the client is gone, the next [`Responses::poll_ready`] reports it.
+    /// Sends one message. If the client is gone, the next [`ResponseSender::poll_ready`] reports
+    /// it.
     pub(crate) fn send(&mut self, message: &impl Message) {
         if let Some(send) = &mut self.send {
             let size = send.send(message);
             self.sent_bytes += size as u64;
-            self.counters.sent(size);
+            self.counters.record_sent(size);
         }
     }
 
-    /// Begins a message of `size` bytes, which [`Responses::send_piece`] continues.
+    /// Starts a message of `size` bytes, whose content follows through
+    /// [`ResponseSender::send_chunk`].
     pub(crate) fn begin_message(&mut self, size: usize) {
         if let Some(send) = &self.send {
             send.begin_message(size);
             self.sent_bytes += size as u64;
-            self.counters.sent(size);
+            self.counters.record_sent(size);
         }
     }
 
-    pub(crate) fn send_piece(&mut self, piece: Bytes) {
-        if let Some(send) = self.send.as_ref().filter(|_| !piece.is_empty()) {
-            send.send_piece(piece);
+    pub(crate) fn send_chunk(&mut self, chunk: Bytes) {
+        if let Some(send) = self.send.as_ref().filter(|_| !chunk.is_empty()) {
+            send.send_chunk(chunk);
         }
     }
 
-    /// Waits for room, then sends.
-    pub(crate) async fn send_when_ready(&mut self, message: &impl Message) -> Result<(), Abort> {
-        poll_fn(|cx| self.poll_ready(cx)).await.then(|| self.send(message)).ok_or(Abort::Gone)
+    /// Waits for buffer space, then sends `message`.
+    pub(crate) async fn send_when_ready(
+        &mut self,
+        message: &impl Message,
+    ) -> Result<(), StreamAbort> {
+        poll_fn(|cx| self.poll_ready(cx))
+            .await
+            .then(|| self.send(message))
+            .ok_or(StreamAbort::ClientGone)
     }
 
-    /// The same for a message that is already encoded.
-    pub(crate) async fn send_encoded(&mut self, message: Bytes) -> Result<(), Abort> {
+    /// Waits for buffer space, then sends an already encoded message.
+    pub(crate) async fn send_encoded(&mut self, message: Bytes) -> Result<(), StreamAbort> {
         poll_fn(|cx| self.poll_ready(cx))
             .await
             .then(|| self.begin_message(message.len()))
-            .ok_or(Abort::Gone)?;
-        self.send_piece(message);
+            .ok_or(StreamAbort::ClientGone)?;
+        self.send_chunk(message);
         Ok(())
     }
 
-    /// Runs `work` to its end, unless the client leaves earlier.
-    pub(crate) async fn unless_gone<F: Future>(&mut self, work: F) -> Result<F::Output, Abort> {
+    /// Runs `work_span` to completion, unless the client disconnects first.
+    pub(crate) async fn unless_client_gone<F: Future>(
+        &mut self,
+        work: F,
+    ) -> Result<F::Output, StreamAbort> {
         let gone = |cx: &mut Context<'_>| match &mut self.send {
             Some(send) => send.poll_gone(cx),
             None => Poll::Ready(()),
         };
-        unless(gone, work).await.ok_or(Abort::Gone)
+        unless_cancelled(gone, work).await.ok_or(StreamAbort::ClientGone)
     }
 
     /// Ends the stream, with OK or an error. If the client is gone, the call counts as cancelled.
-    pub(crate) fn finish(mut self, result: Result<(), Abort>) {
+    pub(crate) fn finish(mut self, result: Result<(), StreamAbort>) {
         let result = match result {
             Ok(()) => Ok(()),
-            Err(Abort::Failed(status)) => Err(status),
-            Err(Abort::Gone) => return,
+            Err(StreamAbort::Failed(status)) => Err(status),
+            Err(StreamAbort::ClientGone) => return,
         };
         let Some(send) = self.send.take() else { return };
         if let (Some(audit), Err(status)) = (&self.audit, &result) {
             audit.report(&Operations::default, Some(&status.message));
         }
-        self.counters.ended(result.as_ref().err());
+        self.counters.record_end(result.as_ref().err());
         send.finish(result);
     }
 }
 
-impl Drop for Responses {
+impl Drop for ResponseSender {
     fn drop(&mut self) {
         if self.send.is_some() {
-            self.counters.canceled();
+            self.counters.record_canceled();
             self.counters.send_failed();
         }
     }

@@ -1,46 +1,51 @@
-//! Counters of calls, for the `grpc_server_*` families of `/metrics`.
+//! Per-call counters for the `grpc_server_*` metric families.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use coracle_core::error::Code;
-use coracle_gateway::metrics::Counters;
+use coracle_gateway::metrics::RpcCounters;
 
 use super::call::Status;
 use super::deadline::exceeded;
 use super::traces::CallTrace;
 
-/// One call, counted from start to end, and traced if it has a trace.
+/// Records one call's metrics from start to end, and its trace if it has one.
 #[derive(Clone, Default)]
-pub(super) struct Started {
-    counters: Arc<Counters>,
-    since: Option<Instant>,
+pub(super) struct CallMetrics {
+    counters: Arc<RpcCounters>,
+    started_at: Option<Instant>,
     deadline: Option<Instant>,
     pub(super) trace: Option<Arc<CallTrace>>,
 }
 
-impl Started {
-    pub(super) fn now(
-        counters: Arc<Counters>,
+impl CallMetrics {
+    pub(super) fn start(
+        counters: Arc<RpcCounters>,
         trace: Option<CallTrace>,
         deadline: Option<Instant>,
-    ) -> Started {
+    ) -> CallMetrics {
         counters.started.fetch_add(1, Ordering::Relaxed);
-        Started { counters, since: Some(Instant::now()), deadline, trace: trace.map(Arc::new) }
+        CallMetrics {
+            counters,
+            started_at: Some(Instant::now()),
+            deadline,
+            trace: trace.map(Arc::new),
+        }
     }
 
-    pub(super) fn received(&self, bytes: usize) {
+    pub(super) fn record_received(&self, bytes: usize) {
         self.counters.count_received(bytes);
     }
 
-    pub(super) fn sent(&self, bytes: usize) {
+    pub(super) fn record_sent(&self, bytes: usize) {
         self.counters.count_sent(bytes);
     }
 
     /// Counts the end of the call; `failed` is its error, if any.
-    pub(super) fn ended(&self, failed: Option<&Status>) {
-        // For its work, a call that was ended at its deadline looks like a cancelled one.
+    pub(super) fn record_end(&self, failed: Option<&Status>) {
+        // To its handler, a call that hit its deadline looks like a cancelled one.
         let is_late = failed.is_some_and(|status| status.code == Code::Canceled)
             && self.deadline.is_some_and(|deadline| deadline <= Instant::now());
         let late = is_late.then(exceeded);
@@ -48,16 +53,16 @@ impl Started {
         let code = failed.map_or(0, |status| status.code as usize);
         self.counters.count_handled(code);
         if let Some(trace) = &self.trace {
-            trace.ended(failed.map(|status| (status.code, status.message.as_str())));
+            trace.finish(failed.map(|status| (status.code, status.message.as_str())));
         }
-        if let Some(since) = self.since {
-            self.counters.handling[usize::from(code == 0)].observe(since.elapsed());
+        if let Some(started_at) = self.started_at {
+            self.counters.latency[usize::from(code == 0)].observe(started_at.elapsed());
         }
     }
 
     /// Counts the call as cancelled by its client.
-    pub(super) fn canceled(&self) {
-        self.ended(Some(&Status::new(Code::Canceled, "context canceled")));
+    pub(super) fn record_canceled(&self) {
+        self.record_end(Some(&Status::new(Code::Canceled, "context canceled")));
     }
 
     pub(super) fn receive_failed(&self) {
@@ -70,7 +75,7 @@ impl Started {
 }
 
 /// Counts a call as cancelled if its work is dropped, which is how a JSON request is cancelled.
-pub(super) struct CancelOnDrop<'a>(pub(super) &'a Started);
+pub(super) struct CancelOnDrop<'a>(pub(super) &'a CallMetrics);
 
 impl CancelOnDrop<'_> {
     pub(super) fn disarm(self) {
@@ -80,6 +85,6 @@ impl CancelOnDrop<'_> {
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.canceled();
+        self.0.record_canceled();
     }
 }

@@ -1,4 +1,4 @@
-//! Reads who a client claims to be from its call.
+//! Extracts a client's unverified credentials from its call.
 
 use coracle_core::auth::{Caller, Credentials};
 

@@ -1,6 +1,6 @@
-//! Ends a gRPC call when its `grpc-timeout` has passed (W-11).
+//! Cancels a gRPC call when its `grpc-timeout` expires (W-11).
 //!
-//! Clients usually reset such a call themselves, but not while they are paused or cut off.
+//! Clients usually reset such a call themselves, but cannot while they are paused or partitioned.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -8,16 +8,17 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use coracle_core::error::Code;
-use coracle_http2::{Block, StreamKey};
+use coracle_http2::{HeaderBlock, StreamKey};
 use futures_util::future::BoxFuture;
 use tokio::time::{sleep_until, timeout};
 
 use super::call::Status;
-use super::stream::Shared;
-use super::wire::{HEAD, with_status};
+use super::stream::SharedConnection;
+use super::wire::{RESPONSE_HEADERS, with_status};
 
-/// How long a client that has a part of a message gets to end the call itself. grpc-go reports
-/// "unexpected EOF" for any end inside a message, also a reset, unless its own timer fires first.
+/// How long a client that has received part of a message gets to cancel the call itself. grpc-go
+/// reports "unexpected EOF" if a stream ends or is reset mid-message, unless its own timer fires
+/// first.
 const CLIENT_TIMER_GRACE: Duration = Duration::from_millis(200);
 
 /// The status of a call whose deadline has passed.
@@ -25,15 +26,15 @@ pub(crate) fn exceeded() -> Status {
     Status::new(Code::DeadlineExceeded, "context deadline exceeded")
 }
 
-/// Runs the `work` of a call, and ends its stream at `deadline`. The work then stops as after a
-/// reset by the client.
+/// Runs the `work` of a call, and aborts its stream at `deadline`. The work then stops as it would
+/// after a reset by the client.
 pub(super) async fn enforce(
     deadline: Instant,
-    connection: Shared,
+    connection: SharedConnection,
     stream: StreamKey,
     mut work: BoxFuture<'static, ()>,
 ) {
-    // Registered at its first poll, so not for a call that is answered at once.
+    // The timer is registered on first poll, so a call that completes at once never pays for it.
     let mut timer = pin!(sleep_until(deadline.into()));
     let is_late = poll_fn(|cx| {
         // After a stall, the work can be woken before the timer has fired.
@@ -51,8 +52,8 @@ pub(super) async fn enforce(
             // Boxed, so that the future of a call that ends in time stays small.
             _ = Box::pin(timeout(CLIENT_TIMER_GRACE, gone)).await;
         }
-        let head = with_status(HEAD.clone(), &exceeded());
-        connection.lock().abort(stream, &head, &with_status(Block::new(), &exceeded()));
+        let head = with_status(RESPONSE_HEADERS.clone(), &exceeded());
+        connection.lock().abort(stream, &head, &with_status(HeaderBlock::new(), &exceeded()));
         work.await;
     }
 }

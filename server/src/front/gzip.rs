@@ -1,4 +1,4 @@
-//! Decompresses the messages of clients, with limits for memory and processor time (W-12).
+//! Decompresses client messages, with limits on memory and CPU time (W-12).
 
 use std::io::Read;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use super::call::Status;
 use super::limits;
 
 /// The decompressor of one call.
-pub(super) struct Gzip {
-    /// Shared by the calls of a connection, with a permit for each decompressed byte.
+pub(super) struct GzipDecoder {
+    /// The memory budget shared by a connection's calls, with one permit per decompressed byte.
     memory: Arc<Semaphore>,
     /// The permits for the latest message.
-    held: Option<OwnedSemaphorePermit>,
+    permits: Option<OwnedSemaphorePermit>,
 }
 
-impl Gzip {
-    pub(super) fn new(memory: Arc<Semaphore>) -> Gzip {
-        Gzip { memory, held: None }
+impl GzipDecoder {
+    pub(super) fn new(memory: Arc<Semaphore>) -> GzipDecoder {
+        GzipDecoder { memory, permits: None }
     }
 
     /// Decompresses a message to at most `limit` bytes. Pending if other connections of the thread
@@ -37,14 +37,14 @@ impl Gzip {
         ready!(poll_proceed(cx)).made_progress();
         let mut message = Vec::new();
         let read = MultiGzDecoder::new(compressed).take(limit as u64 + 1).read_to_end(&mut message);
-        // Uses as much of the task's budget as reading the message from the socket would.
-        for _ in 0..message.len() / limits::READ_PIECE {
+        // Consume as much of tokio's task budget as reading the message from the socket would.
+        for _ in 0..message.len() / limits::READ_CHUNK_BYTES {
             let Poll::Ready(budget) = poll_proceed(cx) else { break };
             budget.made_progress();
         }
         Poll::Ready(match read {
             Ok(length) if length <= limit => {
-                self.hold(length).map(|()| message.into_boxed_slice().into())
+                self.reserve_memory(length).map(|()| message.into_boxed_slice().into())
             }
             Ok(_) => {
                 let text = "grpc: received message after decompression larger than max";
@@ -57,13 +57,13 @@ impl Gzip {
         })
     }
 
-    fn hold(&mut self, bytes: usize) -> Result<(), Status> {
-        self.held = None;
-        let permits = bytes.min(limits::DECOMPRESSED) as u32;
+    fn reserve_memory(&mut self, bytes: usize) -> Result<(), Status> {
+        self.permits = None;
+        let permits = bytes.min(limits::MAX_DECOMPRESSED_BYTES) as u32;
         let held = self.memory.clone().try_acquire_many_owned(permits).map_err(|_| {
             Status::new(Code::ResourceExhausted, "too much decompressed data on this connection")
         })?;
-        self.held = Some(held);
+        self.permits = Some(held);
         Ok(())
     }
 }

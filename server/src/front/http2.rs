@@ -1,12 +1,12 @@
 //! One HTTP/2 connection, with all of its calls in one task.
 //!
-//! With a task per call, each call would be scheduled and woken by itself, and each answer from the
-//! node's thread would wake this thread again. Here the calls are a [`FuturesUnordered`] within the
-//! connection's future: however many become ready at the same time, the connection is woken once,
-//! and writes all their frames at once.
+//! With a task per call, each call would be scheduled and woken separately, and each response from
+//! the node's thread would wake this thread again. Here the calls are a [`FuturesUnordered`] within
+//! the connection's future: however many become ready at the same time, the connection is woken
+//! once, and writes all their frames at once.
 //!
-//! Reading and writing alternate, so that a large response does not delay the requests of its own
-//! connection, and a [`Turn`] limits both, so that it does not delay other connections.
+//! Reading and writing alternate, so that a large response does not delay the requests on its own
+//! connection. An [`IoBudget`] limits both, so that it does not delay other connections.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -19,8 +19,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use coracle_core::error::Code;
-use coracle_http2::{Block, Config, Connection, Head, Reason, Request};
-use coracle_net::socket::{Remote, Stream};
+use coracle_http2::{Config, Connection, HeaderBlock, Reason, Request, RequestHead};
+use coracle_net::socket::{RemoteInfo, Stream};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -33,67 +33,70 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::call::{Call, Status, unless};
-use super::gzip::Gzip;
-use super::keepalive::{Pinger, Strikes};
-use super::messages::Messages;
-use super::stream::{RequestStream, ResponseStream, Shared};
+use super::call::{Call, Status, unless_cancelled};
+use super::gzip::GzipDecoder;
+use super::keepalive::{PingEnforcer, Pinger};
+use super::messages::MessageReader;
+use super::stream::{RequestStream, ResponseStream, SharedConnection};
 use super::wire::Inbound;
-use super::{Handler, Plain, Settings, Stop, body, deadline, headers, limits, report_disconnected};
-use crate::callers::Link;
+use super::{
+    Handler, HttpEndpoints, ListenerSettings, ShutdownSignals, body, deadline, headers, limits,
+    report_disconnected,
+};
+use crate::callers::ClientConnection;
 
-type Calls = FuturesUnordered<BoxFuture<'static, ()>>;
+type CallFutures = FuturesUnordered<BoxFuture<'static, ()>>;
 
 thread_local! {
-    /// The buffer for reading. It is empty between reads, so all connections of a thread share it.
-    static INPUT: RefCell<Box<[u8]>> = RefCell::new(vec![0; limits::READ_BYTES].into());
+    /// The read buffer. It is empty between reads, so all connections of a thread share it.
+    static READ_BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; limits::READ_BYTES].into());
 }
 
-/// Serves a connection until it ends. Once the front is leaving, it ends with its last call.
-/// `replay` was read from the stream before.
+/// Serves a connection until it closes. Once the front is draining, it closes after its last call.
+/// `replay` holds bytes that were already read from the stream.
 pub(super) async fn serve<H: Handler>(
     stream: Stream,
     replay: Bytes,
     handler: Arc<H>,
-    settings: Settings,
-    remote: Remote,
-    link: Option<Arc<Link>>,
-    stop: Stop,
+    settings: ListenerSettings,
+    remote: RemoteInfo,
+    client_connection: Option<Arc<ClientConnection>>,
+    stop: ShutdownSignals,
 ) {
-    // etcd has no minimum time between pings where gRPC shares a TLS port with HTTP.
-    let limits_pings = settings.grpc && (!remote.secure || settings.http == Plain::Nothing);
-    let mut driver = Driver {
+    // etcd enforces no minimum ping interval when gRPC shares a TLS port with HTTP.
+    let limits_pings = settings.grpc && (!remote.secure || settings.http == HttpEndpoints::Nothing);
+    let mut driver = ConnectionDriver {
         stream,
         replay,
-        connection: Shared::new(Connection::new(config(&settings), Instant::now())),
-        calls: Calls::new(),
+        connection: SharedConnection::new(Connection::new(config(&settings), Instant::now())),
+        calls: CallFutures::new(),
         reads: 0,
-        turn: Turn::default(),
-        strikes: limits_pings.then(|| Strikes::new(&settings.keepalive)),
-        decompressed: Arc::new(Semaphore::new(limits::DECOMPRESSED)),
+        io_budget: IoBudget::default(),
+        ping_enforcer: limits_pings.then(|| PingEnforcer::new(&settings.keepalive)),
+        decompression_memory: Arc::new(Semaphore::new(limits::MAX_DECOMPRESSED_BYTES)),
         pinger: Pinger::new(settings.keepalive),
         handler,
         settings,
         remote,
-        link,
+        client_connection,
     };
-    let mut ended = driver.run_until(&stop.leaving).await;
+    let mut ended = driver.run_until(&stop.draining).await;
     if ended.is_none() {
-        driver.connection.lock().leave();
-        ended = driver.run_until(&stop.ending).await;
+        driver.connection.lock().graceful_shutdown();
+        ended = driver.run_until(&stop.closing).await;
     }
     match ended {
-        Some(End::Closed) => {}
-        Some(End::SentAway) => {
-            _ = timeout(limits::STOP_GRACE, driver.hang_up()).await;
+        Some(CloseReason::Closed) => {}
+        Some(CloseReason::GoAway) => {
+            _ = timeout(limits::STOP_GRACE, driver.close_gracefully()).await;
         }
         None => _ = timeout(limits::STOP_GRACE, poll_fn(|cx| driver.poll(cx))).await,
     }
 }
 
-/// Windows large enough for normal clients, and limits for everything that a client can make the
-/// server keep.
-fn config(settings: &Settings) -> Config {
+/// The HTTP/2 settings: flow-control windows large enough for normal clients, and limits on
+/// everything that a client can make the server buffer.
+fn config(settings: &ListenerSettings) -> Config {
     Config {
         max_concurrent_streams: settings.max_concurrent_streams,
         stream_window: limits::STREAM_WINDOW,
@@ -104,47 +107,48 @@ fn config(settings: &Settings) -> Config {
 }
 
 /// How a connection ends.
-enum End {
-    /// It broke, its last call has ended, the client closed it, or the client no longer answers.
+enum CloseReason {
+    /// The connection broke, its last call finished, or the client closed it or stopped responding.
     Closed,
-    /// The output ends with a frame that tells the client the reason.
-    SentAway,
+    /// The server is closing it, and has queued a GOAWAY frame with the reason.
+    GoAway,
 }
 
-/// Makes a task yield after [`limits::TURN_BYTES`], until the runtime has run its other tasks and
-/// has polled the sockets. Before that, tokio does not know that further requests have arrived.
+/// Makes a task yield after [`limits::IO_BUDGET_BYTES`], until the runtime has run its other tasks
+/// and polled the sockets. Until that poll, tokio cannot know that more requests have arrived.
 #[derive(Default)]
-pub(super) struct Turn {
-    /// Bytes since the task last yielded, in however many polls.
+pub(super) struct IoBudget {
+    /// Bytes read and written since the task last yielded, across all polls.
     bytes: usize,
-    yielded: Option<Arc<Resume>>,
+    yielded: Option<Arc<YieldWaker>>,
 }
 
-/// The waker for [`yield_now`]. The calls of a connection wake its task too, and earlier.
-struct Resume {
+/// The waker passed to [`yield_now`]. It records the runtime's wake-up, because the connection's
+/// calls also wake the task, and earlier.
+struct YieldWaker {
     is_due: AtomicBool,
     task: Waker,
 }
 
-impl Wake for Resume {
+impl Wake for YieldWaker {
     fn wake(self: Arc<Self>) {
         self.is_due.store(true, Ordering::Release);
         self.task.wake_by_ref();
     }
 }
 
-impl Turn {
-    pub(super) fn count(&mut self, bytes: usize) {
+impl IoBudget {
+    pub(super) fn consume(&mut self, bytes: usize) {
         self.bytes += bytes;
     }
 
-    /// Ready while the task may go on.
+    /// Ready while the task has budget left, or once it has yielded.
     pub(super) fn poll_proceed(&mut self, cx: &Context<'_>) -> Poll<()> {
-        if self.bytes < limits::TURN_BYTES {
+        if self.bytes < limits::IO_BUDGET_BYTES {
             return Poll::Ready(());
         }
         let resume = self.yielded.get_or_insert_with(|| {
-            let resume = Arc::new(Resume { is_due: false.into(), task: cx.waker().clone() });
+            let resume = Arc::new(YieldWaker { is_due: false.into(), task: cx.waker().clone() });
             // The first poll passes the waker to the runtime.
             _ = pin!(yield_now()).poll(&mut Context::from_waker(&resume.clone().into()));
             resume
@@ -152,33 +156,33 @@ impl Turn {
         if !resume.is_due.load(Ordering::Acquire) {
             return Poll::Pending;
         }
-        *self = Turn::default();
+        *self = IoBudget::default();
         Poll::Ready(())
     }
 }
 
-struct Driver<H> {
+struct ConnectionDriver<H> {
     stream: Stream,
-    /// Bytes to handle before those of the stream.
+    /// Bytes consumed by protocol detection, to be processed before reading the stream.
     replay: Bytes,
-    connection: Shared,
-    calls: Calls,
-    /// How many reads have returned data; while it grows, the client is alive.
+    connection: SharedConnection,
+    calls: CallFutures,
+    /// Number of reads that returned data. As long as it grows, the client is alive.
     reads: u64,
-    turn: Turn,
-    strikes: Option<Strikes>,
-    /// The memory for decompressed messages; see [`Gzip`].
-    decompressed: Arc<Semaphore>,
+    io_budget: IoBudget,
+    ping_enforcer: Option<PingEnforcer>,
+    /// The memory budget for decompressed messages; see [`GzipDecoder`].
+    decompression_memory: Arc<Semaphore>,
     pinger: Pinger,
     handler: Arc<H>,
-    settings: Settings,
-    remote: Remote,
-    link: Option<Arc<Link>>,
+    settings: ListenerSettings,
+    remote: RemoteInfo,
+    client_connection: Option<Arc<ClientConnection>>,
 }
 
-impl<H: Handler> Driver<H> {
-    /// `None` if `stop` is cancelled before the connection ends.
-    async fn run_until(&mut self, stop: &CancellationToken) -> Option<End> {
+impl<H: Handler> ConnectionDriver<H> {
+    /// Drives the connection until it closes. Returns `None` if `stop` is cancelled first.
+    async fn run_until(&mut self, stop: &CancellationToken) -> Option<CloseReason> {
         let mut stop = pin!(stop.cancelled());
         poll_fn(|cx| match self.poll(cx) {
             Poll::Pending => stop.as_mut().poll(cx).map(|()| None),
@@ -187,20 +191,21 @@ impl<H: Handler> Driver<H> {
         .await
     }
 
-    /// Reads, runs the calls and writes, in turn; ready when the connection has ended.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+    /// Alternately reads, runs the calls and writes. Ready when the connection has ended.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
         if self.pinger.poll(cx, &mut self.connection.lock(), self.reads).is_ready() {
             let reason = "it did not respond to a ping within --grpc-keepalive-timeout";
             report_disconnected(self.remote.address, reason);
-            return Poll::Ready(End::Closed);
+            return Poll::Ready(CloseReason::Closed);
         }
         loop {
-            ready!(self.turn.poll_proceed(cx));
+            ready!(self.io_budget.poll_proceed(cx));
             self.run_calls(cx);
             let read = self.poll_read(cx);
             if let Poll::Ready(Err(end)) = read {
-                if matches!(end, End::Closed) {
-                    // The client may have closed only its own direction.
+                if matches!(end, CloseReason::Closed) {
+                    // Flush the output, because the client may have only half-closed the
+                    // connection.
                     _ = self.poll_write_all(cx);
                 }
                 return Poll::Ready(end);
@@ -209,10 +214,10 @@ impl<H: Handler> Driver<H> {
             let connection = self.connection.lock();
             let can_read = read.is_ready() && connection.has_room();
             match written {
-                Poll::Ready(Err(_)) => return Poll::Ready(End::Closed),
+                Poll::Ready(Err(_)) => return Poll::Ready(CloseReason::Closed),
                 Poll::Ready(Ok(false)) => {}
                 Poll::Ready(Ok(true)) if connection.is_finished() => {
-                    return Poll::Ready(End::Closed);
+                    return Poll::Ready(CloseReason::Closed);
                 }
                 _ if can_read || connection.has_request() => {}
                 _ => return Poll::Pending,
@@ -220,15 +225,15 @@ impl<H: Handler> Driver<H> {
         }
     }
 
-    /// Polls the calls that were woken, and begins those that have arrived.
+    /// Polls the calls that were woken, and starts those that have arrived.
     fn run_calls(&mut self, cx: &mut Context<'_>) {
         loop {
             let mut now = None;
-            for _ in 0..limits::CALLS_AT_ONCE {
-                // Not locked while the call begins, because it may be answered at once.
+            for _ in 0..limits::CALL_BATCH_SIZE {
+                // Do not hold the lock while starting the call, which may respond immediately.
                 let request = self.connection.lock().accept();
                 let Some(request) = request else { break };
-                self.begin(request, *now.get_or_insert_with(Instant::now));
+                self.start_call(request, *now.get_or_insert_with(Instant::now));
             }
             while let Poll::Ready(Some(())) = self.calls.poll_next_unpin(cx) {}
             if !self.connection.lock().has_request() {
@@ -237,44 +242,45 @@ impl<H: Handler> Driver<H> {
         }
     }
 
-    /// Reads and handles what has arrived. Ready if it stops earlier, so that the output is written
-    /// first, or if the connection ends.
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
+    /// Reads and processes the available input. Ready if it stops early so that output can be
+    /// written first, or if the connection ends.
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
         if !self.replay.is_empty() {
             let replay = std::mem::take(&mut self.replay);
-            self.handle(&replay, cx)?;
+            self.process_input(&replay, cx)?;
         }
-        INPUT.with_borrow_mut(|space| {
+        READ_BUFFER.with_borrow_mut(|space| {
             let mut count = 0;
-            // A client that does not read its responses cannot send further requests.
+            // Backpressure: a client that does not read its responses cannot send more requests.
             while count < limits::READ_BYTES && self.connection.lock().has_room() {
                 let mut input = ReadBuf::new(space);
                 let result = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut input));
                 if result.is_err() || input.filled().is_empty() {
-                    return Poll::Ready(Err(End::Closed));
+                    return Poll::Ready(Err(CloseReason::Closed));
                 }
                 count += input.filled().len();
-                self.handle(input.filled(), cx)?;
+                self.process_input(input.filled(), cx)?;
             }
             Poll::Ready(Ok(()))
         })
     }
 
     /// Passes the bytes of one read to the connection, and runs the calls.
-    fn handle(&mut self, bytes: &[u8], cx: &mut Context<'_>) -> Result<(), End> {
+    fn process_input(&mut self, bytes: &[u8], cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.reads += 1;
-        self.turn.count(bytes.len());
+        self.io_budget.consume(bytes.len());
         let now = Instant::now();
-        for piece in bytes.chunks(limits::READ_PIECE) {
-            if !self.receive(piece, now) {
-                return Err(End::SentAway);
+        for chunk in bytes.chunks(limits::READ_CHUNK_BYTES) {
+            if !self.receive(chunk, now) {
+                return Err(CloseReason::GoAway);
             }
             self.run_calls(cx);
         }
         Ok(())
     }
 
-    /// Returns false if the client has broken a rule.
+    /// Feeds `bytes` to the connection. Returns false if the client violated the protocol or a
+    /// limit.
     fn receive(&mut self, bytes: &[u8], now: Instant) -> bool {
         let mut connection = self.connection.lock();
         if let Err(reason) = connection.receive(bytes, now) {
@@ -287,8 +293,8 @@ impl<H: Handler> Driver<H> {
         }
         for _ in 0..connection.take_pings() {
             let is_busy = connection.open_streams() > 0;
-            if let Some(strikes) = &mut self.strikes
-                && !strikes.ping(now, is_busy, connection.take_answered())
+            if let Some(ping_enforcer) = &mut self.ping_enforcer
+                && !ping_enforcer.ping(now, is_busy, connection.take_has_responded())
             {
                 let reason = match is_busy {
                     true => "too_many_pings: more often than --grpc-keepalive-min-time allows",
@@ -302,7 +308,7 @@ impl<H: Handler> Driver<H> {
         true
     }
 
-    /// Writes once; returns whether everything is written that can be sent now.
+    /// Performs one write, and returns whether all output that can be sent now has been written.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let mut connection = self.connection.lock();
         let output = connection.output();
@@ -311,13 +317,13 @@ impl<H: Handler> Driver<H> {
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            connection.wrote(count);
-            self.turn.count(count);
+            connection.mark_written(count);
+            self.io_budget.consume(count);
             if !connection.output().is_empty() {
                 return Poll::Ready(Ok(false));
             }
         }
-        // TLS streams have a buffer of their own; for others this does nothing.
+        // Flushes a TLS stream's own buffer. A no-op for other streams.
         Pin::new(&mut self.stream).poll_flush(cx).map_ok(|()| true)
     }
 
@@ -326,9 +332,9 @@ impl<H: Handler> Driver<H> {
         Poll::Ready(Ok(()))
     }
 
-    /// Closes the connection so that the client can read the last bytes: closing a socket with
-    /// unread data discards what is still being sent.
-    async fn hang_up(&mut self) -> io::Result<()> {
+    /// Closes the connection gracefully, draining its input so that the client can read the last
+    /// bytes: closing a socket with unread data discards its unsent output.
+    async fn close_gracefully(&mut self) -> io::Result<()> {
         poll_fn(|cx| self.poll_write_all(cx)).await?;
         self.stream.shutdown().await?;
         let mut space = [0; 4096];
@@ -336,7 +342,7 @@ impl<H: Handler> Driver<H> {
         Ok(())
     }
 
-    fn begin(&mut self, request: Request, now: Instant) {
+    fn start_call(&mut self, request: Request, now: Instant) {
         let Request { stream, head } = request;
         let body = RequestStream::new(&self.connection, stream);
         let respond = ResponseStream::new(&self.connection, stream);
@@ -344,23 +350,31 @@ impl<H: Handler> Driver<H> {
         if !self.settings.grpc || !headers::is_grpc(&head) {
             match http_request(&head, remote) {
                 Some(mut request) => {
-                    request.extensions_mut().insert(self.link.clone());
+                    request.extensions_mut().insert(self.client_connection.clone());
                     let (handler, settings) = (self.handler.clone(), self.settings.clone());
-                    let work = plain(handler, settings, request, body, respond);
+                    let work = serve_plain_http(handler, settings, request, body, respond);
                     self.calls.push(Box::pin(work));
                 }
-                None => respond.send_only_head(&Block::of_status(400)),
+                None => respond.send_only_head(&HeaderBlock::with_status(400)),
             }
             return;
         }
         let options = match headers::check(&head) {
             Ok(options) => options,
-            Err(refusal) => return respond.send_only_head(&refusal),
+            Err(rejection) => return respond.send_only_head(&rejection),
         };
         let deadline = options.timeout.and_then(|timeout| now.checked_add(timeout));
-        let gzip = options.gzip.then(|| Gzip::new(self.decompressed.clone()));
-        let messages = Messages::new(Inbound::Http2(body), self.settings.max_message_bytes, gzip);
-        let call = Call::new(head.clone(), messages, respond, remote, self.link.clone(), deadline);
+        let gzip = options.gzip.then(|| GzipDecoder::new(self.decompression_memory.clone()));
+        let messages =
+            MessageReader::new(Inbound::Http2(body), self.settings.max_message_bytes, gzip);
+        let call = Call::new(
+            head.clone(),
+            messages,
+            respond,
+            remote,
+            self.client_connection.clone(),
+            deadline,
+        );
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
         match self.handler.grpc(&String::from_utf8_lossy(path), call) {
             Ok(mut work) => {
@@ -374,12 +388,12 @@ impl<H: Handler> Driver<H> {
                 }
                 self.calls.push(work);
             }
-            Err((call, status)) => call.refuse(status),
+            Err((call, status)) => call.reject(status),
         }
     }
 }
 
-/// The status for an unknown path, with grpc-go's text.
+/// The status for an unknown path, with grpc-go's message.
 pub(crate) fn unknown_method(path: &str, services: impl Fn(&str) -> bool) -> Status {
     let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.rsplit_once('/'))
     else {
@@ -395,8 +409,9 @@ pub(crate) fn unknown_method(path: &str, services: impl Fn(&str) -> bool) -> Sta
     )
 }
 
-/// The request for the handler of plain HTTP, without its body; `None` if it is invalid.
-fn http_request(head: &Head, remote: Remote) -> Option<http::Request<()>> {
+/// Converts `head` to a bodiless request for the plain HTTP handler. Returns `None` if it is
+/// invalid.
+fn http_request(head: &RequestHead, remote: RemoteInfo) -> Option<http::Request<()>> {
     let mut request = http::Request::new(());
     *request.version_mut() = Version::HTTP_2;
     *request.method_mut() = Method::from_bytes(head.method()).ok()?;
@@ -415,30 +430,30 @@ fn http_request(head: &Head, remote: Remote) -> Option<http::Request<()>> {
     Some(request)
 }
 
-/// Answers a request over HTTP/2 that is not gRPC, with the same handler as HTTP/1.
-async fn plain<H: Handler>(
+/// Serves a non-gRPC request over HTTP/2, with the same handler as for HTTP/1.
+async fn serve_plain_http<H: Handler>(
     handler: Arc<H>,
-    settings: Settings,
+    settings: ListenerSettings,
     request: http::Request<()>,
     body: RequestStream,
     respond: ResponseStream,
 ) {
     let head_only = request.method() == Method::HEAD;
-    let (body, rest) = body::lend(body::of_http2(body));
+    let (body, remainder) = body::reclaimable(body::from_http2(body));
     let expect = request.headers().get(http::header::EXPECT);
     if expect.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue")) {
-        respond.send_head(&Block::of_status(100));
+        respond.send_head(&HeaderBlock::with_status(100));
     }
-    let answer = async {
-        let answer = handler.http(settings, request.map(|()| body)).await;
-        rest.discard().await;
-        answer
+    let reply = async {
+        let reply = handler.http(settings, request.map(|()| body)).await;
+        remainder.discard().await;
+        reply
     };
-    // If the client leaves, the work stops: otherwise it could, for example, take a lock that no
-    // client holds.
-    let Some(answer) = unless(|cx| respond.poll_gone(cx), answer).await else { return };
-    let (head, body) = answer.response.into_parts();
-    let mut block = Block::of_status(head.status.as_u16());
+    // Cancel the work if the client disconnects. Otherwise it could, for example, acquire a lock
+    // that no client holds.
+    let Some(reply) = unless_cancelled(|cx| respond.poll_gone(cx), reply).await else { return };
+    let (head, body) = reply.response.into_parts();
+    let mut block = HeaderBlock::with_status(head.status.as_u16());
     for (name, value) in &head.headers {
         block.put(name.as_str(), value.as_bytes());
     }

@@ -1,9 +1,9 @@
-//! Pings: how many a client may send, and when the server sends its own (W-05).
+//! HTTP/2 keepalive: limits on a client's pings, and the server's own pings (W-05).
 //!
-//! The rules are grpc-go's. A ping that comes too early is a strike. Strikes are cleared when the
-//! server has sent something in between, because clients may measure their bandwidth with pings.
-//! One strike too many ends the connection with `ENHANCE_YOUR_CALM` and the text that makes clients
-//! ping less often.
+//! The rules are grpc-go's. A ping that comes too early is a strike. Strikes are cleared if the
+//! server has sent something in between, because clients may use pings to measure bandwidth. One
+//! strike too many closes the connection with `ENHANCE_YOUR_CALM` and `too_many_pings`, which makes
+//! clients ping less often.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -24,37 +24,39 @@ const DEFAULT_MIN_TIME: Duration = Duration::from_secs(5 * 60);
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The pings of a client.
-pub(super) struct Strikes {
+/// Enforces the keepalive policy by counting a client's ping strikes.
+pub(super) struct PingEnforcer {
     min_time: Duration,
     last_ping: Option<Instant>,
-    count: u32,
+    strikes: u32,
 }
 
-impl Strikes {
-    pub(super) fn new(keepalive: &KeepaliveConfig) -> Strikes {
+impl PingEnforcer {
+    pub(super) fn new(keepalive: &KeepaliveConfig) -> PingEnforcer {
         let min_time =
             if keepalive.min_time.is_zero() { DEFAULT_MIN_TIME } else { keepalive.min_time };
-        Strikes { min_time, last_ping: None, count: 0 }
+        PingEnforcer { min_time, last_ping: None, strikes: 0 }
     }
 
-    /// Counts a ping. `is_busy`: a call is running; `has_answered`: the server has sent headers or
-    /// data since the last ping. Returns false if the client pings too often.
-    pub(super) fn ping(&mut self, now: Instant, is_busy: bool, has_answered: bool) -> bool {
+    /// Counts a ping, and returns false if the client pings too often. `is_busy` is whether a call
+    /// is in flight, and `has_responded` whether the server has sent headers or data since the last
+    /// ping.
+    pub(super) fn ping(&mut self, now: Instant, is_busy: bool, has_responded: bool) -> bool {
         let last = self.last_ping.replace(now);
-        if has_answered {
-            self.count = 0;
+        if has_responded {
+            self.strikes = 0;
             return true;
         }
         let min_time = if is_busy { self.min_time } else { IDLE_MIN_TIME };
         if last.is_some_and(|last| now.duration_since(last) < min_time) {
-            self.count += 1;
+            self.strikes += 1;
         }
-        self.count <= MAX_STRIKES
+        self.strikes <= MAX_STRIKES
     }
 }
 
-/// The server's own pings: a client that is silent for an interval must answer one.
+/// Sends the server's keepalive pings. A client that is silent for an interval must acknowledge
+/// one.
 ///
 /// Silence is checked once per interval, so that reads need no clock. The ping is sent between one
 /// and two intervals after the last byte.
@@ -64,7 +66,7 @@ pub(super) struct Pinger {
     timer: Pin<Box<Sleep>>,
     /// Number of reads when the timer was set.
     reads: u64,
-    is_asking: bool,
+    awaits_pong: bool,
 }
 
 impl Pinger {
@@ -76,29 +78,28 @@ impl Pinger {
             (config.interval.max(Duration::from_secs(1)), config.timeout)
         };
         let timer = Box::pin(sleep(interval));
-        Pinger { interval, timeout, timer, reads: 0, is_asking: false }
+        Pinger { interval, timeout, timer, reads: 0, awaits_pong: false }
     }
 
-    /// Ready when the client no longer answers. `reads` is the number of reads that have returned
-    /// data.
+    /// Ready when a ping has timed out. `reads` is the number of reads that have returned data.
     pub(super) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         connection: &mut Connection,
         reads: u64,
     ) -> Poll<()> {
-        if self.is_asking && connection.take_pong() {
-            self.is_asking = false;
+        if self.awaits_pong && connection.take_pong() {
+            self.awaits_pong = false;
             self.timer.set(sleep(self.interval));
         }
         while self.timer.as_mut().poll(cx).is_ready() {
             let is_silent = std::mem::replace(&mut self.reads, reads) == reads;
-            if is_silent && self.is_asking {
+            if is_silent && self.awaits_pong {
                 return Poll::Ready(());
             }
             if is_silent {
                 connection.ping();
-                self.is_asking = true;
+                self.awaits_pong = true;
             }
             self.timer.set(sleep(if is_silent { self.timeout } else { self.interval }));
         }
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn w_05_zero_leaves_the_defaults_of_grpc_go() {
+    async fn w_05_zero_selects_the_defaults_of_grpc_go() {
         let (zero, second) = (Duration::ZERO, Duration::from_secs(1));
         for (interval, timeout, effect) in [
             (zero, zero, (7200, 20)),
@@ -123,7 +124,7 @@ mod tests {
             assert_eq!((pinger.interval.as_secs(), pinger.timeout.as_secs()), effect);
         }
         let config = KeepaliveConfig { min_time: zero, interval: zero, timeout: zero };
-        assert_eq!(Strikes::new(&config).min_time.as_secs(), 300);
+        assert_eq!(PingEnforcer::new(&config).min_time.as_secs(), 300);
     }
 
     const CONFIG: KeepaliveConfig = KeepaliveConfig {
@@ -134,22 +135,22 @@ mod tests {
 
     #[test]
     fn w_05_pings_are_limited_as_in_grpc_go() {
-        // Seconds between pings, whether a call is running, whether the server sends data between
-        // them, and the ping after which the connection ends.
-        for (seconds, is_busy, answers, last) in [
+        // Each case: seconds between pings, whether a call is in flight, whether the server sends
+        // data between pings, and the ping after which the connection is closed.
+        for (seconds, is_busy, responds, last) in [
             (1, true, false, Some(4)),
             (5, true, false, None),
             (10, false, false, Some(4)),
             (7200, false, false, None),
             (0, true, true, None),
         ] {
-            let mut strikes = Strikes::new(&CONFIG);
+            let mut enforcer = PingEnforcer::new(&CONFIG);
             let start = Instant::now();
             let ended = (1..=20).find(|number| {
                 let now = start + Duration::from_secs(seconds) * *number;
-                !strikes.ping(now, is_busy, answers && *number > 1)
+                !enforcer.ping(now, is_busy, responds && *number > 1)
             });
-            assert_eq!(ended, last, "every {seconds} s, busy: {is_busy}, answers: {answers}");
+            assert_eq!(ended, last, "every {seconds} s, busy: {is_busy}, answers: {responds}");
         }
     }
 }

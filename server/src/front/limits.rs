@@ -2,43 +2,44 @@
 
 use std::time::Duration;
 
-/// Unread data that one stream may send. Most requests are far smaller.
+/// The flow-control window of one stream. Most requests are far smaller.
 pub(super) const STREAM_WINDOW: u32 = 1024 * 1024;
-/// Unread data that one connection may send.
+/// The flow-control window of one connection.
 pub(super) const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 pub(super) const MAX_FRAME: u32 = 64 * 1024;
-/// Largest head of a request, as in Go's HTTP server.
+/// Maximum size of a request's headers, as in Go's HTTP server.
 pub(super) const MAX_HEADER_LIST: u32 = 1024 * 1024;
-/// Decompressed messages that the calls of one connection may hold.
-pub(super) const DECOMPRESSED: usize = 256 * 1024 * 1024;
+/// Maximum total size of the decompressed messages held by one connection's calls.
+pub(super) const MAX_DECOMPRESSED_BYTES: usize = 256 * 1024 * 1024;
 /// How much an HTTP/2 connection reads at once.
 pub(super) const READ_BYTES: usize = 128 * 1024;
-/// How much of that it handles before its calls run. A call thus learns the length of a large
-/// message before much of it is in a buffer that is too small.
-pub(super) const READ_PIECE: usize = 16 * 1024;
-/// How much an HTTP/2 connection reads and writes before the thread's other connections run.
-pub(super) const TURN_BYTES: usize = 512 * 1024;
-/// How many calls begin before those that have begun are polled. Their responses can then hold back
-/// further requests.
-pub(super) const CALLS_AT_ONCE: usize = 64;
-/// Unsent data in a socket's buffer. A small message waits behind it, and by default Linux allows
-/// 4 MiB. With 256 kB, large responses need more processor time.
+/// How much of a read is processed before the calls are polled. A call thus learns a large
+/// message's length before much of it lands in a buffer that is too small.
+pub(super) const READ_CHUNK_BYTES: usize = 16 * 1024;
+/// How much an HTTP/2 connection reads and writes before yielding to the thread's other
+/// connections.
+pub(super) const IO_BUDGET_BYTES: usize = 512 * 1024;
+/// Maximum number of calls started before the started ones are polled. Their responses can then
+/// apply backpressure to further requests.
+pub(super) const CALL_BATCH_SIZE: usize = 64;
+/// Maximum unsent data in a socket's send buffer. A small message waits behind it, and Linux allows
+/// 4 MiB by default. At 256 kB, large responses cost more CPU time.
 #[cfg(target_os = "linux")]
-pub(super) const UNSENT_BYTES: u32 = 1024 * 1024;
-/// Time limit for the TLS handshake and the first bytes of a connection.
-pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
-/// Time limit for the header of an HTTP/1 request, and so for an idle connection.
-pub(super) const HEADER_DEADLINE: Duration = Duration::from_secs(300);
-/// Limits for discarding the rest of a request whose answer is ready: its size, the whole time, and
-/// the time without data.
-pub(super) const REST_BYTES: usize = 1024 * 1024 * 1024;
-pub(super) const REST_DEADLINE: Duration = Duration::from_secs(60);
-pub(super) const REST_IDLE: Duration = Duration::from_secs(5);
-/// How long current calls may continue when the server stops.
+pub(super) const MAX_UNSENT_BYTES: u32 = 1024 * 1024;
+/// Timeout for the TLS handshake and the first bytes of a connection.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the headers of an HTTP/1 request, and therefore also the idle timeout.
+pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
+/// Limits on draining the unread request body once the response is ready: its size, the total
+/// timeout, and the idle timeout.
+pub(super) const MAX_DRAIN_BYTES: usize = 1024 * 1024 * 1024;
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long in-flight calls may continue when the server stops.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(1);
-/// Accepted sockets waiting for their thread.
-pub(super) const ACCEPTED_QUEUE: usize = 256;
-/// Pause after a failed `accept`, because file descriptors are not available again at once.
-pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Capacity of each front thread's queue of accepted sockets.
+pub(super) const ACCEPT_QUEUE_CAPACITY: usize = 256;
+/// Backoff after a failed `accept`, because file descriptors do not become available immediately.
+pub(super) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,8 +1,7 @@
-//! A gRPC call from within the process, without an HTTP/2 stream; the JSON gateway makes such
-//! calls.
+//! In-process gRPC calls, which have no HTTP/2 stream. The JSON gateway makes such calls.
 //!
-//! The caller owns the call's work and polls it itself, so both run in one task. If the client's
-//! connection ends, the work is dropped with it, as after a reset stream. At most one message is
+//! The caller owns the call's future and polls it, so both run in one task. If the client's
+//! connection closes, the future is dropped, as after a stream reset. At most one message is
 //! buffered.
 
 use std::pin::Pin;
@@ -24,39 +23,39 @@ use super::call::{Call, Status};
 /// The messages of a local call, each framed as on the wire (see [`super::call::framed`]).
 pub(crate) type LocalRequests = BoxStream<'static, Result<Bytes, Status>>;
 
-/// An encoded reply, or a part of a long one.
-pub(crate) struct Piece {
+/// An encoded reply, or one chunk of a large reply.
+pub(crate) struct ReplyChunk {
     pub(crate) bytes: Bytes,
-    /// Whether the reply ends with it.
+    /// Whether this is the last chunk of the reply.
     pub(crate) is_last: bool,
 }
 
-/// Carries the replies from the work to the caller.
+/// A single-slot channel that carries replies from the handler to the caller.
 #[derive(Clone, Default)]
-pub(super) struct Mailbox(Arc<Mutex<Letters>>);
+pub(super) struct Mailbox(Arc<Mutex<MailboxState>>);
 
 #[derive(Default)]
-struct Letters {
-    message: Option<Piece>,
-    /// The bytes that the current message still lacks.
+struct MailboxState {
+    message: Option<ReplyChunk>,
+    /// Number of bytes of the current message that have not been sent yet.
     unsent: usize,
-    /// How the call has ended; comes after `message`.
+    /// The call's final status, which is delivered after `message`.
     end: Option<Result<(), Status>>,
-    /// Wakes the work, which waits for room.
+    /// Wakes the handler when the slot is free again.
     writer: Option<Waker>,
 }
 
 impl Mailbox {
     pub(super) fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut letters = self.lock();
-        if letters.message.is_none() {
+        let mut state = self.lock();
+        if state.message.is_none() {
             return Poll::Ready(());
         }
-        letters.writer = Some(cx.waker().clone());
+        state.writer = Some(cx.waker().clone());
         Poll::Pending
     }
 
-    /// Stores a message, for which there must be room; returns its size.
+    /// Stores a message and returns its size. The slot must be free.
     pub(super) fn send(&self, message: &impl Message) -> usize {
         let message = Bytes::from(message.encode_to_vec());
         let size = message.len();
@@ -64,50 +63,50 @@ impl Mailbox {
         size
     }
 
-    /// Begins a message of `size` bytes, which [`Mailbox::put`] continues.
+    /// Starts a message of `size` bytes, whose content follows through [`Mailbox::put`].
     pub(super) fn begin_message(&self, size: usize) {
         self.lock().unsent = size;
     }
 
-    /// Stores encoded bytes, for which there must be room.
+    /// Stores a chunk of encoded bytes. The slot must be free.
     pub(super) fn put(&self, bytes: Bytes) {
-        let mut letters = self.lock();
-        letters.unsent = letters.unsent.saturating_sub(bytes.len());
-        letters.message = Some(Piece { bytes, is_last: letters.unsent == 0 });
+        let mut state = self.lock();
+        state.unsent = state.unsent.saturating_sub(bytes.len());
+        state.message = Some(ReplyChunk { bytes, is_last: state.unsent == 0 });
     }
 
     pub(super) fn end(&self, result: Result<(), Status>) {
         self.lock().end.get_or_insert(result);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Letters> {
+    fn lock(&self) -> MutexGuard<'_, MailboxState> {
         self.0.lock()
     }
 }
 
 /// The caller's side of a local call: a stream of replies, then an error if the call failed.
 pub(crate) struct LocalCall {
-    /// `None` once the work has ended.
+    /// The handler's future, or `None` once it has completed.
     work: Option<BoxFuture<'static, ()>>,
     mailbox: Mailbox,
     ended: bool,
-    /// Whether the last piece was not the end of its reply.
+    /// Whether the last chunk returned was in the middle of a reply.
     is_within_reply: bool,
-    /// The permit that limits calls at the same time.
-    turn: Option<OwnedSemaphorePermit>,
+    /// The permit that limits the number of concurrent calls.
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl LocalCall {
-    /// Keeps `turn` until the call has ended.
-    pub(crate) fn with_turn(mut self, turn: Option<OwnedSemaphorePermit>) -> LocalCall {
-        self.turn = turn;
+    /// Holds `permit` until the call has finished.
+    pub(crate) fn with_permit(mut self, permit: Option<OwnedSemaphorePermit>) -> LocalCall {
+        self.permit = permit;
         self
     }
 
-    /// Starts a call with `headers` as its metadata. `route` returns the call's work, or the call
-    /// itself with an error.
-    #[allow(clippy::result_large_err)] // As `Handler::grpc`.
-    pub(crate) fn begin(
+    /// Starts a call with `headers` as its metadata. `route` returns the handler's future, or the
+    /// call itself with an error.
+    #[allow(clippy::result_large_err)] // Same signature as `Handler::grpc`.
+    pub(crate) fn start(
         headers: HeaderMap,
         requests: LocalRequests,
         max_message_bytes: usize,
@@ -118,41 +117,41 @@ impl LocalCall {
         let work = match route(call) {
             Ok(work) => Some(work),
             Err((call, status)) => {
-                call.refuse(status);
+                call.reject(status);
                 None
             }
         };
-        LocalCall { work, mailbox, ended: false, is_within_reply: false, turn: None }
+        LocalCall { work, mailbox, ended: false, is_within_reply: false, permit: None }
     }
 }
 
 impl Stream for LocalCall {
-    type Item = Result<Piece, Status>;
+    type Item = Result<ReplyChunk, Status>;
 
     fn poll_next(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Piece, Status>>> {
-        // The work's own pause between two pieces does not reach the caller's task.
+    ) -> Poll<Option<Result<ReplyChunk, Status>>> {
+        // Yield between chunks, because the handler's own yield does not reach the caller's task.
         if std::mem::take(&mut self.is_within_reply) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         loop {
             {
-                let mut letters = self.mailbox.lock();
-                if let Some(message) = letters.message.take() {
-                    if let Some(writer) = letters.writer.take() {
+                let mut state = self.mailbox.lock();
+                if let Some(message) = state.message.take() {
+                    if let Some(writer) = state.writer.take() {
                         writer.wake();
                     }
-                    drop(letters);
+                    drop(state);
                     self.is_within_reply = !message.is_last;
                     return Poll::Ready(Some(Ok(message)));
                 }
-                if let Some(end) = letters.end.take() {
-                    drop(letters);
+                if let Some(end) = state.end.take() {
+                    drop(state);
                     self.ended = true;
-                    self.turn = None;
+                    self.permit = None;
                     return Poll::Ready(end.err().map(Err));
                 }
             }
@@ -162,8 +161,8 @@ impl Stream for LocalCall {
             match self.work.as_mut().map(|work| work.as_mut().poll(cx)) {
                 Some(Poll::Ready(())) => self.work = None,
                 Some(Poll::Pending) => {
-                    let letters = self.mailbox.lock();
-                    if letters.message.is_none() && letters.end.is_none() {
+                    let state = self.mailbox.lock();
+                    if state.message.is_none() && state.end.is_none() {
                         return Poll::Pending;
                     }
                 }
@@ -184,14 +183,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_tasks_run_between_the_pieces_of_a_reply() {
+    fn other_tasks_run_between_the_chunks_of_a_reply() {
         let mailbox = Mailbox::default();
         let mut call = LocalCall {
             work: None,
             mailbox: mailbox.clone(),
             ended: false,
             is_within_reply: false,
-            turn: None,
+            permit: None,
         };
         mailbox.begin_message(2);
         mailbox.put("a".into());

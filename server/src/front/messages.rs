@@ -7,35 +7,35 @@ use bytes::{Buf, Bytes, BytesMut};
 use coracle_core::error::Code;
 
 use super::call::Status;
-use super::gzip::Gzip;
-use super::wire::{FRAME_HEADER, Inbound};
+use super::gzip::GzipDecoder;
+use super::wire::{FRAME_HEADER_BYTES, Inbound};
 
-/// The encoded messages of a call.
-pub(super) struct Messages {
+/// Reads the encoded messages of a call from its request body.
+pub(super) struct MessageReader {
     body: Inbound,
     buffer: Bytes,
-    /// The largest message, before and after decompression.
+    /// Maximum size of a message, both before and after decompression.
     limit: usize,
-    gzip: Option<Gzip>,
+    gzip: Option<GzipDecoder>,
 }
 
-impl Messages {
-    pub(super) fn new(body: Inbound, limit: usize, gzip: Option<Gzip>) -> Messages {
-        Messages { body, buffer: Bytes::new(), limit, gzip }
+impl MessageReader {
+    pub(super) fn new(body: Inbound, limit: usize, gzip: Option<GzipDecoder>) -> MessageReader {
+        MessageReader { body, buffer: Bytes::new(), limit, gzip }
     }
 
-    /// The next message; `None` once the client has finished its side.
+    /// Polls the next message. Returns `None` once the client has closed its side of the stream.
     pub(super) fn poll_next(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Bytes>, Status>> {
         loop {
             if let Some(length) = check_length(&self.buffer, self.limit)? {
-                let end = FRAME_HEADER + length;
+                let end = FRAME_HEADER_BYTES + length;
                 if self.buffer.len() >= end {
                     return self.poll_take(cx, end).map_ok(Some);
                 }
-                // The connection collects the message, so that its bytes are copied only once.
+                // Let the connection assemble the message, so that its bytes are copied only once.
                 if let Inbound::Http2(stream) = &mut self.body {
                     stream.put_back(&mut self.buffer, end);
                 }
@@ -60,11 +60,11 @@ impl Messages {
         Poll::Ready(match (self.buffer[0], &mut self.gzip) {
             (0, _) => {
                 let mut message = self.buffer.split_to(end);
-                message.advance(FRAME_HEADER);
+                message.advance(FRAME_HEADER_BYTES);
                 Ok(message)
             }
             (1, Some(gzip)) => {
-                let compressed = &self.buffer[FRAME_HEADER..end];
+                let compressed = &self.buffer[FRAME_HEADER_BYTES..end];
                 let message = ready!(gzip.poll_decompress(cx, compressed, self.limit));
                 self.buffer.advance(end);
                 message
@@ -83,7 +83,9 @@ impl Messages {
 
 /// The length of the first message in `buffer`; `None` if its header is incomplete.
 fn check_length(buffer: &[u8], limit: usize) -> Result<Option<usize>, Status> {
-    let Some([_, length @ ..]) = buffer.first_chunk::<FRAME_HEADER>() else { return Ok(None) };
+    let Some([_, length @ ..]) = buffer.first_chunk::<FRAME_HEADER_BYTES>() else {
+        return Ok(None);
+    };
     let length = u32::from_be_bytes(*length) as usize;
     if length > limit {
         let text = format!("grpc: received message larger than max ({length} vs. {limit})");

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use coracle_http2::Head;
+use coracle_http2::RequestHead;
 use http::HeaderMap;
 
-/// The metadata as it came: most calls need only few entries, so nothing is converted.
+/// A call's metadata in its original form. Most calls need few entries, so nothing is converted.
 pub(crate) enum Metadata {
-    Http2(Arc<Head>),
-    /// Of a call from within the process.
+    Http2(Arc<RequestHead>),
+    /// The metadata of an in-process call.
     Local(HeaderMap),
 }
 
@@ -21,10 +21,10 @@ impl Metadata {
         }
     }
 
-    /// The same, if it is text.
+    /// The first value of the entry `name`, if it is printable ASCII.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
-        let is_shown = |byte: &u8| matches!(byte, b' '..=b'~' | b'\t');
-        let value = self.get(name).filter(|value| value.iter().all(is_shown))?;
+        let is_printable = |byte: &u8| matches!(byte, b' '..=b'~' | b'\t');
+        let value = self.get(name).filter(|value| value.iter().all(is_printable))?;
         std::str::from_utf8(value).ok()
     }
 

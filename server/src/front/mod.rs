@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! listener ──accept──► front thread 0, 1, … (round robin), each with its own runtime
-//!                        └─ a task per connection: first bytes ► HTTP/2 or HTTP/1 (hyper)
+//! └─ a task per connection: first bytes ► HTTP/2 or HTTP/1 (hyper)
 //!                             └─ gRPC ► Handler::grpc      anything else ► Handler::http
 //! ```
 //!
@@ -10,11 +10,13 @@
 //! one connection share its state, and moving them between threads doubles the CPU of a call. Both
 //! protocols are served on the same port; the first bytes show which one it is (W-01).
 //!
-//! Invariant: nothing that a client sends can end an accept loop or a thread.
+//! Invariant: no client input can terminate an accept loop or a thread.
 
 pub(crate) mod audited;
 pub(crate) mod body;
 pub(crate) mod call;
+mod chunked_buffer;
+mod connection_slots;
 pub(crate) mod counters;
 mod credentials;
 pub(crate) mod deadline;
@@ -28,11 +30,9 @@ pub(crate) mod local;
 mod messages;
 pub(crate) mod metadata;
 mod parked;
-mod pieces;
-mod places;
-mod rounds;
-pub(crate) mod slow;
+pub(crate) mod slow_log;
 mod stream;
+mod time_slices;
 pub(crate) mod traces;
 mod wire;
 
@@ -46,7 +46,7 @@ use std::{io as std_io, thread};
 
 use bytes::{Bytes, BytesMut};
 use coracle_http2::PREFACE;
-use coracle_net::socket::{Accepted, Listener, PlainStream, Remote, Stream};
+use coracle_net::socket::{AcceptedSocket, Listener, PlainStream, RemoteInfo, Stream};
 use coracle_net::tls::Acceptor;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -56,34 +56,35 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::body::{Answer, RequestBody};
+use self::body::{HttpReply, RequestBody};
 use self::call::{Call, Status};
+use self::connection_slots::{AdmittedConnection, GatedListener};
 pub(crate) use self::credentials::credentials;
 pub(crate) use self::http2::unknown_method;
-use self::places::{Entrance, Placed};
-use crate::callers::{Callers, Link};
+use crate::callers::{Callers, ClientConnection};
 use crate::config::settings::KeepaliveConfig;
-use crate::scheduling::{Control, turns};
+use crate::scheduling::{ConnectionControl, wake_batching};
 use crate::system::socket::{Socket, report_rejected};
 
-/// Answers the calls.
+/// Handles the gRPC calls and HTTP requests that the front receives.
 pub(crate) trait Handler: Send + Sync + 'static {
-    /// Returns the work of a gRPC call, or the call itself with the reason why it has no handler.
-    #[allow(clippy::result_large_err)] // The call is handed back once, not propagated.
+    /// Returns the future that serves a gRPC call, or returns the call with an error status if
+    /// there is no handler for it.
+    #[allow(clippy::result_large_err)] // The large `Err` is returned once, not propagated.
     fn grpc(
         self: &Arc<Self>,
         path: &str,
         call: Call,
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)>;
 
-    /// Answers a plain HTTP request from a listener with `settings`.
+    /// Responds to a plain HTTP request from a listener with `settings`.
     fn http(
         self: &Arc<Self>,
-        settings: Settings,
+        settings: ListenerSettings,
         request: http::Request<RequestBody>,
-    ) -> impl Future<Output = Answer> + Send;
+    ) -> impl Future<Output = HttpReply> + Send;
 
-    /// The table in which clients' connections are entered, if there is one.
+    /// The registry in which client connections are tracked, if any.
     fn callers(&self) -> Option<&Arc<Callers>> {
         None
     }
@@ -91,71 +92,71 @@ pub(crate) trait Handler: Send + Sync + 'static {
 
 /// The settings for the connections of one listener.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct ListenerSettings {
     /// Performs TLS handshakes.
     pub(crate) tls: Option<Arc<Acceptor>>,
     /// Whether connections without TLS are accepted.
-    pub(crate) plain: bool,
+    pub(crate) allows_plaintext: bool,
     /// Whether gRPC is served.
     pub(crate) grpc: bool,
-    /// Which plain HTTP pages are served.
-    pub(crate) http: Plain,
-    /// Largest message of a client, in bytes.
+    /// Which plain HTTP endpoints are served.
+    pub(crate) http: HttpEndpoints,
+    /// Maximum size of a client's message, in bytes.
     pub(crate) max_message_bytes: usize,
     pub(crate) max_concurrent_streams: u32,
     pub(crate) keepalive: KeepaliveConfig,
 }
 
-impl Settings {
+impl ListenerSettings {
     fn serves_clients(&self) -> bool {
-        matches!(self.http, Plain::Client | Plain::Nothing)
+        matches!(self.http, HttpEndpoints::Client | HttpEndpoints::Nothing)
     }
 }
 
-/// The plain HTTP pages of a listener.
+/// The set of plain HTTP endpoints that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Plain {
-    /// All of it: JSON, health, version, metrics.
+pub(crate) enum HttpEndpoints {
+    /// All client endpoints: the JSON gateway, health, version and metrics.
     Client,
     /// Health and metrics (`--listen-metrics-urls`).
     Metrics,
     /// The console (`--listen-console-urls`).
     Console,
-    /// None, because `--listen-client-http-urls` has its own listener.
+    /// No plain HTTP endpoints, because `--listen-client-http-urls` has its own listener.
     Nothing,
 }
 
-/// The running threads, which end after this is dropped.
+/// A handle to the running front threads, which exit when it is dropped.
 pub(crate) struct Front {
     threads: Vec<JoinHandle<()>>,
     running: DropGuard,
-    leaving: CancellationToken,
+    draining: CancellationToken,
 }
 
-/// The two steps in which a front stops.
+/// The signals for the two phases of a graceful shutdown.
 #[derive(Clone)]
-struct Stop {
-    /// The listeners close, and clients are told to make no further calls on their connections.
-    leaving: CancellationToken,
-    /// Calls get a last moment, and the connections close. This also cancels `leaving`.
-    ending: CancellationToken,
+struct ShutdownSignals {
+    /// Phase one: listeners close, and clients are told to start no new calls on their connections.
+    draining: CancellationToken,
+    /// Phase two: calls get a short grace period, then connections close. Also cancels `draining`.
+    closing: CancellationToken,
 }
 
 impl Front {
     /// Serves `listeners` on `threads` threads.
     pub(crate) fn start<H: Handler>(
-        listeners: Vec<(Listener, Settings)>,
+        listeners: Vec<(Listener, ListenerSettings)>,
         threads: usize,
         handler: &Arc<H>,
     ) -> std_io::Result<Front> {
-        let ending = CancellationToken::new();
-        let (running, leaving) = (ending.clone().drop_guard(), ending.child_token());
-        let stop = Stop { leaving: leaving.clone(), ending };
+        let closing = CancellationToken::new();
+        let (running, draining) = (closing.clone().drop_guard(), closing.child_token());
+        let shutdown = ShutdownSignals { draining: draining.clone(), closing };
         let mut queues = Vec::new();
-        let mut front = Front { threads: Vec::new(), running, leaving };
+        let mut front = Front { threads: Vec::new(), running, draining };
         let mut workers = Vec::new();
         for _ in 0..threads.max(1) {
-            let (queue, accepted) = mpsc::channel(limits::ACCEPTED_QUEUE);
+            let (queue, accepted) = mpsc::channel(limits::ACCEPT_QUEUE_CAPACITY);
             queues.push(queue);
             workers.push(accepted);
         }
@@ -163,19 +164,19 @@ impl Front {
         let mut listeners = Some(listeners);
         for (index, accepted) in workers.into_iter().enumerate() {
             let accepting = listeners.take().unwrap_or_default();
-            let runtime = turns::runtime()?;
-            let (handler, stop, queues) = (handler.clone(), stop.clone(), queues.clone());
+            let runtime = wake_batching::runtime()?;
+            let (handler, shutdown, queues) = (handler.clone(), shutdown.clone(), queues.clone());
             let run = move || {
-                turns::block_on(&runtime, async move {
+                wake_batching::block_on(&runtime, async move {
                     for (listener, settings) in accepting {
                         let accept =
-                            accept(listener, settings, queues.clone(), stop.leaving.clone());
+                            accept(listener, settings, queues.clone(), shutdown.draining.clone());
                         tokio::spawn(accept.boxed());
                     }
                     drop(queues);
-                    serve_accepted(accepted, handler, stop).await;
+                    serve_accepted(accepted, handler, shutdown).await;
                 });
-                // Does not wait for a disk that is still reading a certificate's file.
+                // Do not wait for a blocking read of a certificate file.
                 runtime.shutdown_background();
             };
             let thread = thread::Builder::new().name(format!("front-{index}")).spawn(run)?;
@@ -184,13 +185,14 @@ impl Front {
         Ok(front)
     }
 
-    /// Cancelling this closes the listeners and sends clients away. Their running calls go on.
-    pub(crate) fn leaving(&self) -> CancellationToken {
-        self.leaving.clone()
+    /// A token that starts draining when cancelled: listeners close and clients are told to
+    /// reconnect elsewhere. In-flight calls continue.
+    pub(crate) fn draining(&self) -> CancellationToken {
+        self.draining.clone()
     }
 
-    /// Stops accepting, gives current calls a moment to end, and closes all connections.
-    pub(crate) fn stop(self) {
+    /// Stops accepting, gives in-flight calls a short grace period, and closes all connections.
+    pub(crate) fn shutdown(self) {
         drop(self.running);
         for thread in self.threads {
             // If the thread panicked, that was logged already.
@@ -199,130 +201,137 @@ impl Front {
     }
 }
 
-/// An accepted connection on its way to its thread.
-type Handed = (Placed, Settings);
+/// An accepted connection and its listener's settings, queued for a front thread.
+type AcceptedConnection = (AdmittedConnection, ListenerSettings);
 
-/// Hands accepted sockets to the threads in turn. An error of `accept` (no file descriptors left, a
-/// client that is gone) does not end the loop.
+/// Distributes accepted sockets to the threads round-robin. An `accept` error (out of file
+/// descriptors, or the client has gone) does not end the loop.
 async fn accept(
     listener: Listener,
-    settings: Settings,
-    queues: Vec<mpsc::Sender<Handed>>,
+    settings: ListenerSettings,
+    queues: Vec<mpsc::Sender<AcceptedConnection>>,
     stopping: CancellationToken,
 ) {
     let listener = match listener.into_async() {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "cannot watch a listening socket"),
     };
-    let mut entrance = Entrance::new(listener, settings.http);
+    let mut gated_listener = GatedListener::new(listener, settings.http);
     let mut next = 0;
     loop {
         let accepted = tokio::select! {
-            accepted = entrance.next() => accepted,
+            accepted = gated_listener.next() => accepted,
             () = stopping.cancelled() => return,
         };
-        let placed = match accepted {
+        let admitted = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection; trying again");
-                sleep(limits::ACCEPT_PAUSE).await;
+                sleep(limits::ACCEPT_BACKOFF).await;
                 continue;
             }
         };
         let queue = &queues[next % queues.len()];
         next = next.wrapping_add(1);
-        if queue.send((placed, settings.clone())).await.is_err() {
+        if queue.send((admitted, settings.clone())).await.is_err() {
             return;
         }
     }
 }
 
-/// The main task of a front thread: starts a task for each connection that it is handed.
+/// The main task of a front thread: spawns a task for each connection that it receives.
 async fn serve_accepted<H: Handler>(
-    mut accepted: mpsc::Receiver<Handed>,
+    mut accepted: mpsc::Receiver<AcceptedConnection>,
     handler: Arc<H>,
-    stop: Stop,
+    shutdown: ShutdownSignals,
 ) {
     let connections = tokio_util::task::TaskTracker::new();
-    tokio::spawn(rounds::begin_rounds().boxed());
+    tokio::spawn(time_slices::run_scheduler().boxed());
     loop {
         let next = tokio::select! {
             next = accepted.recv() => next,
-            () = stop.leaving.cancelled() => None,
+            () = shutdown.draining.cancelled() => None,
         };
-        let Some((Placed { stream, place }, settings)) = next else { break };
-        let control = Arc::new(Control::new(place.address));
+        let Some((AdmittedConnection { stream, slot }, settings)) = next else { break };
+        let control = Arc::new(ConnectionControl::new(slot.address));
         let connection =
-            connection(stream, settings, handler.clone(), control.clone(), stop.clone()).boxed();
-        turns::spawn(connections.track_future(async move {
-            rounds::in_rounds(&control, pin!(control.closing.run_until_cancelled(connection)))
-                .await;
-            drop(place);
+            connection(stream, settings, handler.clone(), control.clone(), shutdown.clone())
+                .boxed();
+        wake_batching::spawn(connections.track_future(async move {
+            time_slices::run_fairly(
+                &control,
+                pin!(control.closing.run_until_cancelled(connection)),
+            )
+            .await;
+            drop(slot);
         }));
     }
     drop(accepted);
-    stop.ending.cancelled().await;
+    shutdown.closing.cancelled().await;
     connections.close();
     _ = timeout(limits::STOP_GRACE + Duration::from_secs(1), connections.wait()).await;
 }
 
 async fn connection<H: Handler>(
-    accepted: Accepted,
-    settings: Settings,
+    accepted: AcceptedSocket,
+    settings: ListenerSettings,
     handler: Arc<H>,
-    control: Arc<Control>,
-    stop: Stop,
+    control: Arc<ConnectionControl>,
+    shutdown: ShutdownSignals,
 ) {
     // Fails if the client is gone already.
     let Ok(stream) = accepted.into_async() else { return };
-    if prepare(&stream).is_err() {
+    if configure_socket(&stream).is_err() {
         return;
     }
     let address = stream.remote_address();
     let callers = handler.callers().filter(|_| settings.serves_clients());
-    let enter = |remote: &Remote| Some(Link::open(callers?, remote, control.clone()));
-    // A connection that stays silent counts for its address.
-    let mut link = enter(&Remote { address, ..Remote::default() });
-    let opening = open(stream, settings.tls.as_deref(), settings.plain);
-    let opened = in_time(limits::HANDSHAKE_DEADLINE, address, opening, &stop.leaving).await;
-    let Some(Opened { stream, remote, http2, replay }) = opened else { return };
+    let enter =
+        |remote: &RemoteInfo| Some(ClientConnection::open(callers?, remote, control.clone()));
+    // Register now, so that a connection that sends nothing still counts for its address.
+    let mut client_connection = enter(&RemoteInfo { address, ..RemoteInfo::default() });
+    let opening = open(stream, settings.tls.as_deref(), settings.allows_plaintext);
+    let opened =
+        with_handshake_timeout(limits::HANDSHAKE_TIMEOUT, address, opening, &shutdown.draining)
+            .await;
+    let Some(OpenedConnection { stream, remote, http2, replay }) = opened else { return };
     if remote.common_name.is_some() {
-        drop(link);
-        link = enter(&remote);
+        drop(client_connection);
+        client_connection = enter(&remote);
     }
-    if link.as_deref().is_some_and(Link::is_unwelcome) {
+    if client_connection.as_deref().is_some_and(ClientConnection::should_reject) {
         return;
     }
     if http2 {
-        http2::serve(stream, replay, handler, settings, remote, link, stop).await;
-    } else if settings.http != Plain::Nothing {
+        http2::serve(stream, replay, handler, settings, remote, client_connection, shutdown).await;
+    } else if settings.http != HttpEndpoints::Nothing {
         let socket = Socket::new(stream);
-        http1::serve(socket, replay, handler, settings, remote, link, stop).await;
+        http1::serve(socket, replay, handler, settings, remote, client_connection, shutdown).await;
     } else {
         report_disconnected(address, "it does not use HTTP/2, and this port serves only gRPC");
     }
 }
 
 /// A connection whose protocol is known.
-struct Opened {
+struct OpenedConnection {
     stream: Stream,
-    remote: Remote,
+    remote: RemoteInfo,
     http2: bool,
-    /// The bytes that were read to find out.
+    /// The bytes consumed by protocol detection, to be replayed to the protocol's handler.
     replay: Bytes,
 }
 
-/// The result of `opening`; `None` if it fails, takes longer than `limit`, or the server stops.
-/// There is one limit for all steps, because a client could otherwise be silent during each of
-/// them. The connection is closed in all these cases.
-async fn in_time(
+/// Awaits `opening`. Returns `None`, closing the connection, if it fails, exceeds `limit`, or the
+/// server stops. One timeout covers all steps, because a client could otherwise stall in each of
+/// them.
+async fn with_handshake_timeout(
     limit: Duration,
     remote: Option<SocketAddr>,
-    opening: impl Future<Output = Option<Opened>>,
+    opening: impl Future<Output = Option<OpenedConnection>>,
     stopping: &CancellationToken,
-) -> Option<Opened> {
-    // With a pattern in the branch, a result that does not match would only disable the branch, so
-    // the pattern matches everything.
+) -> Option<OpenedConnection> {
+    // Keep the branch pattern irrefutable: a result that did not match would merely disable the
+    // branch.
     tokio::select! {
         opened = timeout(limit, opening) => opened.unwrap_or_else(|_| {
             report_disconnected(remote, "it sent no handshake or request in time");
@@ -336,14 +345,18 @@ async fn in_time(
 const TLS_HANDSHAKE: u8 = 22;
 
 /// Performs the TLS handshake, if required, and determines whether the client speaks HTTP/2. With
-/// `plain`, a client may also connect without TLS.
-async fn open(stream: PlainStream, mut tls: Option<&Acceptor>, plain: bool) -> Option<Opened> {
+/// `allows_plaintext`, a client may also connect without TLS.
+async fn open(
+    stream: PlainStream,
+    mut tls: Option<&Acceptor>,
+    plain: bool,
+) -> Option<OpenedConnection> {
     if plain && tls.is_some() && stream.first_byte().await.ok()? != TLS_HANDSHAKE {
         tls = None;
     }
     let address = stream.remote_address();
     let (mut stream, mut remote) = match tls {
-        None => (Stream::Plain(stream), Remote::default()),
+        None => (Stream::Plain(stream), RemoteInfo::default()),
         Some(acceptor) => match acceptor.accept(stream).await {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -354,23 +367,23 @@ async fn open(stream: PlainStream, mut tls: Option<&Acceptor>, plain: bool) -> O
     };
     remote.address = address;
     let (http2, replay) = is_http2(&mut stream).await.ok()?;
-    Some(Opened { stream, remote, http2, replay })
+    Some(OpenedConnection { stream, remote, http2, replay })
 }
 
-/// Logs why the server ends a client's connection.
+/// Logs why the server closed a client's connection.
 fn report_disconnected(remote: Option<SocketAddr>, reason: &str) {
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
     tracing::warn!(remote_addr = remote, reason, "disconnected a client");
 }
 
-/// Disables Nagle's delay (up to 40 ms otherwise), limits the data that waits in the kernel, and
-/// lets TCP notice dead clients.
-fn prepare(stream: &PlainStream) -> std_io::Result<()> {
+/// Disables Nagle's algorithm (which adds up to 40 ms), limits the unsent data in the kernel, and
+/// enables TCP keepalive to detect dead clients.
+fn configure_socket(stream: &PlainStream) -> std_io::Result<()> {
     let Some(stream) = stream.tcp() else { return Ok(()) };
     stream.set_nodelay(true)?;
-    // Fails in sandboxes that imitate Linux without this option; the connection works without it.
+    // Fails in sandboxes that emulate Linux without this option, which is not essential.
     #[cfg(target_os = "linux")]
-    let _ = SockRef::from(stream).set_tcp_notsent_lowat(limits::UNSENT_BYTES);
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(limits::MAX_UNSENT_BYTES);
     let keepalive = TcpKeepalive::new()
         .with_time(limits::KEEPALIVE_IDLE)
         .with_interval(limits::KEEPALIVE_INTERVAL);

@@ -1,8 +1,8 @@
-//! A queue of open connections that take no file descriptors.
+//! A queue of open connections that use no file descriptors while they wait.
 //!
-//! Each is sent into a pair of unix sockets (`SCM_RIGHTS`), where the kernel keeps it open until it
-//! is received again. With Linux's defaults, a pair's buffer has room for about 550, and a user
-//! other than root can have as many in all buffers as its limit of open files.
+//! Each connection is sent into a unix socket pair (`SCM_RIGHTS`), where the kernel keeps it open
+//! until it is received again. With Linux's defaults, a pair's buffer holds about 550, and a
+//! non-root user's total in all buffers is bounded by its open file limit.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -10,7 +10,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 
-use coracle_net::socket::Accepted;
+use coracle_net::socket::AcceptedSocket;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -19,61 +19,62 @@ use rustix::net::{
 use socket2::SockRef;
 
 const BUFFER_BYTES: usize = 256 * 1024;
-/// The byte that is sent with each descriptor.
+/// Tags the socket type of each descriptor that is sent.
 const TCP: u8 = 0;
 const UNIX: u8 = 1;
 
-pub(super) struct Parked {
-    /// The oldest first. None is empty.
-    pairs: VecDeque<Sockets>,
-    most_pairs: usize,
+pub(super) struct ParkedConnections {
+    /// The socket pairs, oldest first. Each holds at least one connection.
+    pairs: VecDeque<SocketPair>,
+    max_pairs: usize,
 }
 
-impl Parked {
-    pub(super) fn new(most_pairs: usize) -> Parked {
-        Parked { pairs: VecDeque::new(), most_pairs }
+impl ParkedConnections {
+    pub(super) fn new(max_pairs: usize) -> ParkedConnections {
+        ParkedConnections { pairs: VecDeque::new(), max_pairs }
     }
 
     pub(super) fn count(&self) -> usize {
         self.pairs.iter().map(|pair| pair.count).sum()
     }
 
-    /// Returns whether there was room. Dropping `stream` then does not close the connection.
-    pub(super) fn push(&mut self, stream: &Accepted) -> bool {
+    /// Parks a connection, and returns whether there was room. If so, dropping `stream` does not
+    /// close the connection.
+    pub(super) fn push(&mut self, stream: &AcceptedSocket) -> bool {
         if self.pairs.back_mut().is_some_and(|pair| pair.push(stream).is_ok()) {
             return true;
         }
-        let open = || Sockets::open().and_then(|mut pair| pair.push(stream).map(|()| pair));
-        self.pairs.len() < self.most_pairs && open().map(|pair| self.pairs.push_back(pair)).is_ok()
+        let open = || SocketPair::open().and_then(|mut pair| pair.push(stream).map(|()| pair));
+        self.pairs.len() < self.max_pairs && open().map(|pair| self.pairs.push_back(pair)).is_ok()
     }
 
-    /// The oldest connection.
-    pub(super) fn pop(&mut self) -> io::Result<Accepted> {
+    /// Removes and returns the oldest connection.
+    pub(super) fn pop(&mut self) -> io::Result<AcceptedSocket> {
         let oldest = self.pairs.front_mut().ok_or(io::ErrorKind::WouldBlock)?.pop();
         self.pairs.pop_front_if(|pair| pair.count == 0);
         oldest
     }
 }
 
-struct Sockets {
+struct SocketPair {
     sender: UnixStream,
     receiver: UnixStream,
     count: usize,
 }
 
-impl Sockets {
-    fn open() -> io::Result<Sockets> {
+impl SocketPair {
+    fn open() -> io::Result<SocketPair> {
         let (sender, receiver) = UnixStream::pair()?;
         sender.set_nonblocking(true)?;
         receiver.set_nonblocking(true)?;
         SockRef::from(&sender).set_send_buffer_size(BUFFER_BYTES)?;
-        Ok(Sockets { sender, receiver, count: 0 })
+        Ok(SocketPair { sender, receiver, count: 0 })
     }
 
-    fn push(&mut self, stream: &Accepted) -> io::Result<()> {
+    fn push(&mut self, stream: &AcceptedSocket) -> io::Result<()> {
         let (kind, descriptors) = match stream {
-            Accepted::Tcp(stream) => (TCP, [stream.as_fd()]),
-            Accepted::Unix(stream) => (UNIX, [stream.as_fd()]),
+            AcceptedSocket::Tcp(stream) => (TCP, [stream.as_fd()]),
+            AcceptedSocket::Unix(stream) => (UNIX, [stream.as_fd()]),
         };
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
@@ -83,7 +84,7 @@ impl Sockets {
         Ok(())
     }
 
-    fn pop(&mut self) -> io::Result<Accepted> {
+    fn pop(&mut self) -> io::Result<AcceptedSocket> {
         let mut kind = [0];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
@@ -98,8 +99,8 @@ impl Sockets {
         let descriptor = descriptor.ok_or(rustix::io::Errno::MFILE)?;
         fcntl_setfd(&descriptor, FdFlags::CLOEXEC)?;
         Ok(match kind {
-            [TCP] => Accepted::Tcp(descriptor.into()),
-            _ => Accepted::Unix(descriptor.into()),
+            [TCP] => AcceptedSocket::Tcp(descriptor.into()),
+            _ => AcceptedSocket::Unix(descriptor.into()),
         })
     }
 }

@@ -8,15 +8,15 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use coracle_core::sync::Mutex;
-use coracle_http2::{Block, Connection, Gone, Reason, StreamKey};
+use coracle_http2::{Connection, HeaderBlock, Reason, StreamGone, StreamKey};
 
 /// A connection, shared by its driver and its calls.
 #[derive(Clone)]
-pub(super) struct Shared(Arc<Mutex<Connection>>);
+pub(super) struct SharedConnection(Arc<Mutex<Connection>>);
 
-impl Shared {
-    pub(super) fn new(connection: Connection) -> Shared {
-        Shared(Arc::new(Mutex::new(connection)))
+impl SharedConnection {
+    pub(super) fn new(connection: Connection) -> SharedConnection {
+        SharedConnection(Arc::new(Mutex::new(connection)))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Connection> {
@@ -26,28 +26,32 @@ impl Shared {
 
 /// A request's body. If it is dropped before its end, the rest is discarded.
 pub(super) struct RequestStream {
-    connection: Shared,
+    connection: SharedConnection,
     key: StreamKey,
     has_ended: bool,
 }
 
 impl RequestStream {
-    pub(super) fn new(connection: &Shared, key: StreamKey) -> RequestStream {
+    pub(super) fn new(connection: &SharedConnection, key: StreamKey) -> RequestStream {
         RequestStream { connection: connection.clone(), key, has_ended: false }
     }
 
-    /// The next bytes, cut anywhere. The client may send as much again at once, because readers
-    /// limit how much they take.
-    pub(super) fn poll_piece(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, Gone>>> {
+    /// Polls the next chunk, which may end anywhere. Its flow-control window is released
+    /// immediately, because readers limit how much they take.
+    pub(super) fn poll_chunk(
+        &mut self,
+        cx: &Context<'_>,
+    ) -> Poll<Option<Result<Bytes, StreamGone>>> {
         if self.has_ended {
             return Poll::Ready(None);
         }
-        let piece = self.connection.lock().poll_data(self.key, cx);
-        self.has_ended = matches!(piece, Poll::Ready(None | Some(Err(_))));
-        piece
+        let chunk = self.connection.lock().poll_data(self.key, cx);
+        self.has_ended = matches!(chunk, Poll::Ready(None | Some(Err(_))));
+        chunk
     }
 
-    /// Gives `data` back until `wanted` bytes have arrived; see [`Connection::put_back`].
+    /// Returns `data` to the connection until `wanted` bytes have arrived; see
+    /// [`Connection::put_back`].
     pub(super) fn put_back(&mut self, data: &mut Bytes, wanted: usize) {
         self.connection.lock().put_back(self.key, data, wanted);
     }
@@ -56,20 +60,21 @@ impl RequestStream {
 impl Drop for RequestStream {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.connection.lock().ignore_rest(self.key);
+            self.connection.lock().discard_body(self.key);
         }
     }
 }
 
-/// The way for the response. If it is dropped before the response is complete, the stream is reset.
+/// The sending half of a stream. If it is dropped before the response is complete, the stream is
+/// reset.
 pub(super) struct ResponseStream {
-    connection: Shared,
+    connection: SharedConnection,
     key: StreamKey,
     is_complete: bool,
 }
 
 impl ResponseStream {
-    pub(super) fn new(connection: &Shared, key: StreamKey) -> ResponseStream {
+    pub(super) fn new(connection: &SharedConnection, key: StreamKey) -> ResponseStream {
         ResponseStream { connection: connection.clone(), key, is_complete: false }
     }
 
@@ -83,29 +88,29 @@ impl ResponseStream {
         self.connection.lock().poll_room(self.key, cx).map(|ready| ready.is_ok())
     }
 
-    /// The bytes of the response that wait for the client.
+    /// Number of response bytes buffered for the client.
     pub(super) fn buffered(&self) -> usize {
-        self.connection.lock().waiting(self.key)
+        self.connection.lock().queued_bytes(self.key)
     }
 
     /// Sends a whole response; `write` appends the `length` bytes of its data.
     pub(super) fn reply(
         mut self,
-        head: &Block,
+        head: &HeaderBlock,
         length: usize,
         write: &dyn Fn(&mut Vec<u8>),
-        trailers: &Block,
+        trailers: &HeaderBlock,
     ) {
         self.is_complete = true;
         self.connection.lock().reply(self.key, head, length, write, trailers);
     }
 
-    pub(super) fn send_head(&self, head: &Block) {
+    pub(super) fn send_head(&self, head: &HeaderBlock) {
         self.connection.lock().send_head(self.key, head, false);
     }
 
-    /// Sends a response that consists of its head.
-    pub(super) fn send_only_head(mut self, head: &Block) {
+    /// Sends a headers-only response.
+    pub(super) fn send_only_head(mut self, head: &HeaderBlock) {
         self.is_complete = true;
         self.connection.lock().send_head(self.key, head, true);
     }
@@ -134,7 +139,7 @@ impl ResponseStream {
     }
 
     /// Completes the response, with trailers if there are any.
-    pub(super) fn end(mut self, trailers: Option<&Block>) {
+    pub(super) fn end(mut self, trailers: Option<&HeaderBlock>) {
         self.is_complete = true;
         let mut connection = self.connection.lock();
         match trailers {

@@ -1,7 +1,7 @@
-//! The front with real clients on the loopback interface: a tonic client and plain sockets.
+//! Tests the front over loopback with real clients: tonic and plain sockets.
 
 mod client;
-mod endings;
+mod partial_messages;
 mod protocol;
 mod sizes;
 
@@ -21,10 +21,11 @@ use tonic::transport::Channel;
 use self::client::TonicClient;
 use super::*;
 
-/// Answers a put with its own value as the previous one, echoes watch ids, and knows `/health`.
-struct Echo;
+/// A handler that returns a put's value as the previous value, numbers watch requests, and echoes
+/// the path of HTTP requests.
+struct EchoHandler;
 
-impl Handler for Echo {
+impl Handler for EchoHandler {
     fn grpc(
         self: &Arc<Self>,
         path: &str,
@@ -47,8 +48,8 @@ impl Handler for Echo {
                         return responses.finish(Err(status.into()));
                     }
                     count += 1;
-                    let answer = pb::WatchResponse { watch_id: count, ..Default::default() };
-                    _ = responses.send_when_ready(&answer).await;
+                    let response = pb::WatchResponse { watch_id: count, ..Default::default() };
+                    _ = responses.send_when_ready(&response).await;
                 }
                 responses.finish(Err(Error::NoLeader.into()));
             })),
@@ -56,9 +57,13 @@ impl Handler for Echo {
         }
     }
 
-    async fn http(self: &Arc<Self>, _: Settings, request: http::Request<RequestBody>) -> Answer {
+    async fn http(
+        self: &Arc<Self>,
+        _: ListenerSettings,
+        request: http::Request<RequestBody>,
+    ) -> HttpReply {
         let text = format!("{:?} {}", request.version(), request.uri().path());
-        http::Response::new(body::whole(text)).into()
+        http::Response::new(body::full(text)).into()
     }
 }
 
@@ -73,7 +78,7 @@ fn start() -> (Front, SocketAddr) {
 }
 
 fn start_with(tls: Option<Acceptor>) -> (Front, SocketAddr) {
-    serve(tls, Echo)
+    serve(tls, EchoHandler)
 }
 
 fn serve(tls: Option<Acceptor>, handler: impl Handler) -> (Front, SocketAddr) {
@@ -89,11 +94,11 @@ fn serve_up_to(
     let listener = Listener::bind(&address, SocketOptions::default()).unwrap();
     let Listener::Tcp(tcp) = &listener else { unreachable!("a TCP address was bound") };
     let address = tcp.local_addr().unwrap();
-    let settings = Settings {
-        plain: tls.is_none(),
+    let settings = ListenerSettings {
+        allows_plaintext: tls.is_none(),
         tls: tls.map(Arc::new),
         grpc: true,
-        http: Plain::Client,
+        http: HttpEndpoints::Client,
         max_message_bytes,
         max_concurrent_streams: 100,
         keepalive: KEEPALIVE,
@@ -110,30 +115,30 @@ fn put(key: &'static str, length: usize) -> pb::PutRequest {
 }
 
 #[tokio::test]
-async fn unary_calls_answer_errors_and_limits_as_grpc_go_does() {
+async fn unary_calls_report_errors_and_limits_as_grpc_go_does() {
     let (front, address) = start();
     let mut client = TonicClient::new(channel(address).await);
     for length in [0, 100, 1000, 2000] {
-        let answer = client.put(put("k", length)).await.unwrap().into_inner();
-        assert_eq!(answer.prev_kv.unwrap().value.len(), length);
+        let response = client.put(put("k", length)).await.unwrap().into_inner();
+        assert_eq!(response.prev_kv.unwrap().value.len(), length);
     }
-    let refused = client.put(put("", 1)).await.unwrap_err();
+    let rejected = client.put(put("", 1)).await.unwrap_err();
     assert_eq!(
-        (refused.code(), refused.message()),
+        (rejected.code(), rejected.message()),
         (Code::InvalidArgument, "etcdserver: key is not provided")
     );
-    let refused = client.put(put("k", 2043)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert_eq!(refused.message(), "grpc: received message larger than max (2049 vs. 2048)");
-    let refused = client.range(pb::RangeRequest::default()).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unimplemented);
-    assert_eq!(refused.message(), "unknown method Range for service etcdserverpb.KV");
+    let rejected = client.put(put("k", 2043)).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::ResourceExhausted);
+    assert_eq!(rejected.message(), "grpc: received message larger than max (2049 vs. 2048)");
+    let rejected = client.range(pb::RangeRequest::default()).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::Unimplemented);
+    assert_eq!(rejected.message(), "unknown method Range for service etcdserverpb.KV");
     drop(client);
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
-async fn streams_answer_message_by_message_and_end_with_a_status() {
+async fn streams_respond_message_by_message_and_end_with_a_status() {
     let (front, address) = start();
     let mut client = TonicClient::new(channel(address).await);
     let requests = tokio_stream::iter(vec![pb::WatchRequest::default(); 500]);
@@ -144,7 +149,7 @@ async fn streams_answer_message_by_message_and_end_with_a_status() {
     let end = responses.next().await.unwrap().unwrap_err();
     assert_eq!((end.code(), end.message()), (Code::Unavailable, "etcdserver: no leader"));
     drop(client);
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
@@ -173,7 +178,7 @@ async fn many_calls_share_connections_and_threads() {
         sum += length.unwrap();
     }
     assert_eq!(sum, 4 * (0..100).sum::<usize>());
-    front.stop();
+    front.shutdown();
 }
 
 #[test]
@@ -181,11 +186,11 @@ fn w_01_http1_on_the_same_port() {
     let (front, address) = start();
     let mut client = net::TcpStream::connect(address).unwrap();
     client.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    client.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-    assert!(answer.ends_with("\r\n\r\nHTTP/1.1 /health"), "{answer}");
-    front.stop();
+    let mut response = String::new();
+    client.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+    assert!(response.ends_with("\r\n\r\nHTTP/1.1 /health"), "{response}");
+    front.shutdown();
 }
 
 #[test]
@@ -198,28 +203,28 @@ fn invalid_and_silent_connections_do_not_affect_others() {
         let mut client = net::TcpStream::connect(address).unwrap();
         client.write_all(garbage).unwrap();
         client.shutdown(net::Shutdown::Write).unwrap();
-        // With or without an answer, the server must end the connection.
+        // The server must close the connection, with or without a response.
         _ = client.read_to_end(&mut Vec::new());
     }
     drop(silent);
     w_01_http1_on_the_same_port();
-    front.stop();
+    front.shutdown();
 }
 
 /// Both ends of a connection.
-async fn pair() -> (tokio::net::TcpStream, PlainStream) {
+async fn socket_pair() -> (tokio::net::TcpStream, PlainStream) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     (client, PlainStream::Tcp(listener.accept().await.unwrap().0))
 }
 
 #[tokio::test]
-async fn tls_01_a_handshake_that_fails_or_is_late_ends_with_its_connection() {
-    let folder = tempfile::tempdir().unwrap();
-    let (acceptor, _) = self_signed_pair(folder.path());
+async fn tls_01_a_failed_or_timed_out_handshake_closes_its_connection() {
+    let dir = tempfile::tempdir().unwrap();
+    let (acceptor, _) = self_signed_pair(dir.path());
     let stopping = CancellationToken::new();
     let (soon, late) = (Duration::from_millis(20), Duration::from_secs(3600));
-    for (said, closes, tls, limit) in [
+    for (sent, closes, tls, limit) in [
         (&b""[..], false, Some(&acceptor), soon),
         (b"\x16\x03\x01", false, Some(&acceptor), soon),
         (b"GET / HTTP/1.1\r\n\r\n", false, Some(&acceptor), late),
@@ -227,36 +232,41 @@ async fn tls_01_a_handshake_that_fails_or_is_late_ends_with_its_connection() {
         (b"", true, None, late),
         (b"PRI * HTTP/2.0", false, None, soon),
     ] {
-        let (mut client, server) = pair().await;
-        client.write_all(said).await.unwrap();
+        let (mut client, server) = socket_pair().await;
+        client.write_all(sent).await.unwrap();
         if closes {
             client.shutdown().await.unwrap();
         }
         // `open` must return, because its task then ends and the socket is closed.
         assert!(
-            in_time(limit, None, open(server, tls, false), &stopping).await.is_none(),
-            "{said:?}"
+            with_handshake_timeout(limit, None, open(server, tls, false), &stopping)
+                .await
+                .is_none(),
+            "{sent:?}"
         );
-        // By close or by reset.
+        // The server either closes or resets the connection.
         _ = client.read_to_end(&mut Vec::new()).await;
     }
-    let (_client, server) = pair().await;
+    let (_client, server) = socket_pair().await;
     stopping.cancel();
-    assert!(in_time(late, None, open(server, None, false), &stopping).await.is_none());
+    assert!(
+        with_handshake_timeout(late, None, open(server, None, false), &stopping).await.is_none()
+    );
 }
 
-/// Never answers plain HTTP; reports when work on a request begins and when it is dropped.
-struct Never(mpsc::UnboundedSender<&'static str>);
+/// A handler that never responds to plain HTTP, and reports when a request's future starts and when
+/// it is dropped.
+struct HangingHandler(mpsc::UnboundedSender<&'static str>);
 
-struct Work(mpsc::UnboundedSender<&'static str>);
+struct DropReporter(mpsc::UnboundedSender<&'static str>);
 
-impl Drop for Work {
+impl Drop for DropReporter {
     fn drop(&mut self) {
         _ = self.0.send("dropped");
     }
 }
 
-impl Handler for Never {
+impl Handler for HangingHandler {
     fn grpc(
         self: &Arc<Self>,
         path: &str,
@@ -265,37 +275,41 @@ impl Handler for Never {
         Err((call, unknown_method(path, |_| false)))
     }
 
-    async fn http(self: &Arc<Self>, _: Settings, _: http::Request<RequestBody>) -> Answer {
+    async fn http(
+        self: &Arc<Self>,
+        _: ListenerSettings,
+        _: http::Request<RequestBody>,
+    ) -> HttpReply {
         self.0.send("begun").unwrap();
-        let _work = Work(self.0.clone());
+        let _work = DropReporter(self.0.clone());
         std::future::pending().await
     }
 }
 
 #[tokio::test]
-async fn gw_05_the_work_for_a_request_ends_when_it_is_reset() {
-    let (told, mut tale) = mpsc::unbounded_channel();
-    let (front, address) = serve(None, Never(told));
+async fn gw_05_a_request_is_cancelled_when_its_stream_is_reset() {
+    let (events_tx, mut events) = mpsc::unbounded_channel();
+    let (front, address) = serve(None, HangingHandler(events_tx));
     let stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let (mut client, connection) = h2::client::handshake(stream).await.unwrap();
     let connection = tokio::spawn(connection);
     let request = http::Request::post(format!("http://{address}/v3/lock/lock")).body(()).unwrap();
     let (_response, mut body) = client.send_request(request, true).unwrap();
-    assert_eq!(tale.recv().await, Some("begun"));
+    assert_eq!(events.recv().await, Some("begun"));
     body.send_reset(h2::Reason::CANCEL);
-    // The connection continues: the reset alone ends the work.
-    assert_eq!(tale.recv().await, Some("dropped"));
+    // The connection stays open: the reset alone cancels the work.
+    assert_eq!(events.recv().await, Some("dropped"));
     assert!(!connection.is_finished());
     drop(client);
-    front.stop();
+    front.shutdown();
 }
 
-/// Some clients, such as curl, report an error if the answer comes before they have sent
+/// Some clients, such as curl, report an error if the response arrives before they have sent
 /// everything.
 #[tokio::test]
-async fn h_01_a_request_is_read_to_its_end_before_it_is_answered() {
+async fn h_01_a_request_body_is_drained_before_the_response() {
     let (front, address) = start();
-    let moment = Duration::from_millis(50);
+    let short_wait = Duration::from_millis(50);
 
     let stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let (mut client, connection) = h2::client::handshake(stream).await.unwrap();
@@ -303,11 +317,11 @@ async fn h_01_a_request_is_read_to_its_end_before_it_is_answered() {
     let request = || http::Request::post(format!("http://{address}/x")).body(()).unwrap();
     let (mut response, mut body) = client.send_request(request(), false).unwrap();
     body.send_data(vec![b'x'; 1024].into(), false).unwrap();
-    assert!(timeout(moment, &mut response).await.is_err(), "answered too early");
+    assert!(timeout(short_wait, &mut response).await.is_err(), "answered too early");
     body.send_data("x".into(), true).unwrap();
     assert_eq!(response.await.unwrap().status(), 200);
 
-    // The server reads only a limited time.
+    // The server drains the body only for a limited time.
     let (response, mut body) = client.send_request(request(), false).unwrap();
     body.send_data(vec![b'x'; 4096].into(), false).unwrap();
     assert_eq!(response.await.unwrap().status(), 200);
@@ -316,18 +330,18 @@ async fn h_01_a_request_is_read_to_its_end_before_it_is_answered() {
     let head = b"POST /x HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nConnection: close\r\n\r\n1";
     client.write_all(head).await.unwrap();
     let mut answer = String::new();
-    let early = timeout(moment, client.read_to_string(&mut answer)).await;
+    let early = timeout(short_wait, client.read_to_string(&mut answer)).await;
     assert!(early.is_err(), "answered too early");
     client.write_all(b"2").await.unwrap();
     client.read_to_string(&mut answer).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
 async fn tls_01_a_client_that_stalls_in_its_handshake_does_not_block_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let (acceptor, connector) = self_signed_pair(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let (acceptor, connector) = self_signed_pair(dir.path());
     let (front, address) = start_with(Some(acceptor));
     // More clients than there are threads; some send nothing, others only part of a handshake.
     let mut stalled = Vec::new();
@@ -343,26 +357,27 @@ async fn tls_01_a_client_that_stalls_in_its_handshake_does_not_block_others() {
         .write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         .await
         .unwrap();
-    let mut answer = String::new();
-    client.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.ends_with("HTTP/1.1 /health"), "{answer}");
-    // A client that does not know that it needs TLS gets no answer, only the end of the connection.
+    let mut response = String::new();
+    client.read_to_string(&mut response).await.unwrap();
+    assert!(response.ends_with("HTTP/1.1 /health"), "{response}");
+    // A plaintext client on a TLS port gets no response, only a closed connection.
     let mut plain = net::TcpStream::connect(address).unwrap();
     plain.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-    let mut answer = Vec::new();
-    // By close or by reset.
-    _ = plain.read_to_end(&mut answer);
-    assert!(!answer.starts_with(b"HTTP"), "{answer:?}");
+    let mut response = Vec::new();
+    // The server either closes or resets the connection.
+    _ = plain.read_to_end(&mut response);
+    assert!(!response.starts_with(b"HTTP"), "{response:?}");
     drop(stalled);
-    front.stop();
+    front.shutdown();
 }
 
-/// The two sides of a handshake with a certificate for 127.0.0.1, which is kept in `folder`.
-fn self_signed_pair(folder: &std::path::Path) -> (Acceptor, tls::Connector) {
-    let (cert_file, key_file) = tls::self_signed(folder, &["127.0.0.1".to_owned()], 1).unwrap();
+/// An acceptor and a connector that share a self-signed certificate for 127.0.0.1, stored in `dir`.
+fn self_signed_pair(dir: &std::path::Path) -> (Acceptor, tls::Connector) {
+    let (cert_file, key_file) = tls::self_signed(dir, &["127.0.0.1".to_owned()], 1).unwrap();
     let files = tls::TlsFlags { cert_file, key_file, ..tls::TlsFlags::default() };
     let identity =
         tls::Identity { trusted_ca_file: files.cert_file.clone(), ..tls::Identity::default() };
-    let acceptor = Acceptor::new(&files, tls::Side::Clients, &tls::Policy::default()).unwrap();
-    (acceptor, tls::Connector::new(identity, &tls::Policy::default()).unwrap())
+    let acceptor =
+        Acceptor::new(&files, tls::ListenerKind::Clients, &tls::TlsPolicy::default()).unwrap();
+    (acceptor, tls::Connector::new(identity, &tls::TlsPolicy::default()).unwrap())
 }

@@ -1,9 +1,9 @@
 //! Traces of calls for an OpenTelemetry collector (`--enable-distributed-tracing`).
 //!
-//! A call is a span with the method's name; the node's work for it is a span within. A call with a
-//! trace context (W3C's `traceparent`) is traced if its client traces it, others at the rate of
-//! `--distributed-tracing-sampling-rate`. Spans are sent to the collector in batches, some seconds
-//! later, by OTLP over plain gRPC. If the collector is unreachable, spans are lost and a line is
+//! Each call is a span named after its method, with a child span for the node's work. A call with a
+//! trace context (W3C `traceparent`) is sampled if its client sampled it, and other calls at
+//! `--distributed-tracing-sampling-rate`. Spans are exported in batches a few seconds later, with
+//! OTLP over plaintext gRPC. If the collector is unreachable, spans are dropped and a line is
 //! logged; calls are not affected.
 //!
 //! Names and attributes are those of etcd 3.7 (opentelemetry.io, semantic conventions for RPC).
@@ -28,23 +28,23 @@ use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider, Span};
 use super::metadata::Metadata;
 use crate::config::TracingConfig;
 
-/// Time limit for the last batch when the server stops.
-const LAST_BATCH_LIMIT: Duration = Duration::from_secs(1);
+/// Timeout for exporting the last batch at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const MILLION: f64 = 1_000_000.0;
 
 /// Creates spans and sends them to the collector.
-pub(crate) struct Traces {
+pub(crate) struct CallTracer {
     provider: SdkTracerProvider,
     tracer: Arc<SdkTracer>,
     propagator: TraceContextPropagator,
 }
 
-impl Traces {
+impl CallTracer {
     /// Starts tracing on the calling runtime. It connects to the collector when there are spans to
     /// send.
     ///
     /// Fails if the collector's address is invalid.
-    pub(crate) fn start(config: &TracingConfig) -> Result<Traces, String> {
+    pub(crate) fn start(config: &TracingConfig) -> Result<CallTracer, String> {
         let endpoint = format!("http://{}", config.address);
         let exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint).build();
         let exporter = exporter.map_err(|error| {
@@ -66,17 +66,18 @@ impl Traces {
             .build();
         let tracer = Arc::new(provider.tracer("coracle"));
         tracing::info!(address = config.address, "distributed tracing setup enabled");
-        Ok(Traces { provider, tracer, propagator: TraceContextPropagator::new() })
+        Ok(CallTracer { provider, tracer, propagator: TraceContextPropagator::new() })
     }
 
-    /// The trace of a call that has just arrived with `headers`.
-    pub(crate) fn call(
+    /// Starts the span of a call that has just arrived with `metadata`.
+    pub(crate) fn start_call(
         &self,
         service: &'static str,
         method: &'static str,
         metadata: &Metadata,
     ) -> CallTrace {
-        let parent = self.propagator.extract_with_context(&Context::new(), &Headers(metadata));
+        let parent =
+            self.propagator.extract_with_context(&Context::new(), &MetadataExtractor(metadata));
         let attributes = vec![
             KeyValue::new("rpc.system", "grpc"),
             KeyValue::new("rpc.service", service),
@@ -93,7 +94,7 @@ impl Traces {
     pub(crate) async fn stop(&self) {
         let provider = self.provider.clone();
         let stopped =
-            tokio::task::spawn_blocking(move || provider.shutdown_with_timeout(LAST_BATCH_LIMIT));
+            tokio::task::spawn_blocking(move || provider.shutdown_with_timeout(SHUTDOWN_TIMEOUT));
         if let Ok(Err(error)) = stopped.await {
             tracing::warn!(%error, "the last traces could not be sent");
         }
@@ -101,9 +102,9 @@ impl Traces {
 }
 
 /// Reads trace contexts from a call's metadata.
-struct Headers<'a>(&'a Metadata);
+struct MetadataExtractor<'a>(&'a Metadata);
 
-impl Extractor for Headers<'_> {
+impl Extractor for MetadataExtractor<'_> {
     fn get(&self, key: &str) -> Option<&str> {
         self.0.text(key)
     }
@@ -120,8 +121,8 @@ pub(crate) struct CallTrace {
 }
 
 impl CallTrace {
-    /// Records how the call has ended; `failed` is the code and the message of its error, if any.
-    pub(crate) fn ended(&self, failed: Option<(Code, &str)>) {
+    /// Ends the span with the call's status. `failed` is the code and message of its error, if any.
+    pub(crate) fn finish(&self, failed: Option<(Code, &str)>) {
         let span = self.context.span();
         let code = failed.map_or(0, |(code, _)| code as i64);
         span.set_attribute(KeyValue::new("rpc.grpc.status_code", code));
@@ -132,7 +133,7 @@ impl CallTrace {
     }
 
     /// A span for the node's work on `request`; it ends when it is dropped.
-    pub(crate) fn work<R: Traced>(&self, request: &R) -> Span {
+    pub(crate) fn work_span<R: TracedRequest>(&self, request: &R) -> Span {
         let span = SpanBuilder::from_name(R::SPAN).with_attributes(request.attributes());
         self.tracer.build_with_context(span, &self.context)
     }
@@ -144,15 +145,15 @@ fn is_servers_fault(code: Code) -> bool {
     matches!(code, Unknown | DeadlineExceeded | Unimplemented | Internal | Unavailable | DataLoss)
 }
 
-/// A request with a span of its own for the node's work.
-pub(crate) trait Traced {
+/// A request type that gets its own span for the node's work.
+pub(crate) trait TracedRequest {
     const SPAN: &'static str;
 
-    /// The span's attributes. They must not contain values.
+    /// The span's attributes. They must not contain the values of keys.
     fn attributes(&self) -> Vec<KeyValue>;
 }
 
-impl Traced for RangeRequest {
+impl TracedRequest for RangeRequest {
     const SPAN: &'static str = "range";
 
     fn attributes(&self) -> Vec<KeyValue> {
@@ -167,7 +168,7 @@ impl Traced for RangeRequest {
     }
 }
 
-impl Traced for PutRequest {
+impl TracedRequest for PutRequest {
     const SPAN: &'static str = "put";
 
     fn attributes(&self) -> Vec<KeyValue> {
@@ -175,7 +176,7 @@ impl Traced for PutRequest {
     }
 }
 
-impl Traced for TxnRequest {
+impl TracedRequest for TxnRequest {
     const SPAN: &'static str = "txn";
 
     fn attributes(&self) -> Vec<KeyValue> {

@@ -1,26 +1,27 @@
-//! How a call's messages travel: on an HTTP/2 stream, or through a mailbox within the process.
+//! The transports for a call's messages: an HTTP/2 stream, or an in-process mailbox.
 
 use std::sync::LazyLock;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use coracle_core::error::Code;
-use coracle_http2::{Block, Reason};
+use coracle_http2::{HeaderBlock, Reason};
 use futures_util::StreamExt;
 use prost::Message;
 
 use super::call::Status;
+use super::chunked_buffer::ChunkedBuffer;
 use super::local::{LocalRequests, Mailbox};
-use super::pieces::Pieces;
 use super::stream::{RequestStream, ResponseStream};
 
-pub(super) static HEAD: LazyLock<Block> =
-    LazyLock::new(|| Block::of_status(200).with("content-type", b"application/grpc"));
-static OK: LazyLock<Block> = LazyLock::new(|| Block::new().with("grpc-status", b"0"));
-/// The compression flag and the length before each message.
-pub(super) const FRAME_HEADER: usize = 5;
-/// From this size on, a message of a stream is queued without copying its values.
-const LARGE_MESSAGE: usize = 16 * 1024;
+pub(super) static RESPONSE_HEADERS: LazyLock<HeaderBlock> =
+    LazyLock::new(|| HeaderBlock::with_status(200).with("content-type", b"application/grpc"));
+static OK_TRAILERS: LazyLock<HeaderBlock> =
+    LazyLock::new(|| HeaderBlock::new().with("grpc-status", b"0"));
+/// Size of the header before each message: the compression flag and the length.
+pub(super) const FRAME_HEADER_BYTES: usize = 5;
+/// A streamed message of at least this size is queued without copying its values.
+const LARGE_MESSAGE_BYTES: usize = 16 * 1024;
 
 /// The source of a call's requests, each with its frame header.
 pub(super) enum Inbound {
@@ -29,22 +30,22 @@ pub(super) enum Inbound {
 }
 
 impl Inbound {
-    /// The next bytes, cut anywhere.
+    /// Polls the next chunk, which need not align with message boundaries.
     pub(super) fn poll_chunk(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Bytes>, Status>> {
         match self {
             Inbound::Http2(stream) => {
-                let piece = ready!(stream.poll_piece(cx)).transpose();
-                Poll::Ready(piece.map_err(|_| Status::new(Code::Canceled, "context canceled")))
+                let chunk = ready!(stream.poll_chunk(cx)).transpose();
+                Poll::Ready(chunk.map_err(|_| Status::new(Code::Canceled, "context canceled")))
             }
             Inbound::Local(requests) => requests.poll_next_unpin(cx).map(Option::transpose),
         }
     }
 }
 
-/// The way for a response that has not begun.
+/// The sending half of a call whose response has not started yet.
 pub(super) enum Responder {
     Http2(ResponseStream),
     Local(Mailbox),
@@ -52,35 +53,37 @@ pub(super) enum Responder {
 
 impl Responder {
     /// Ends the call with an error.
-    pub(super) fn refuse(self, status: Status) {
+    pub(super) fn reject(self, status: Status) {
         match self {
-            Responder::Http2(stream) => stream.send_only_head(&with_status(HEAD.clone(), &status)),
+            Responder::Http2(stream) => {
+                stream.send_only_head(&with_status(RESPONSE_HEADERS.clone(), &status))
+            }
             Responder::Local(mailbox) => mailbox.end(Err(status)),
         }
     }
 
-    /// Ends the call with one message; returns its size.
-    pub(super) fn answer(self, answer: &impl Message) -> usize {
+    /// Completes the call with a single message, and returns the message's size.
+    pub(super) fn send_response(self, response: &impl Message) -> usize {
         match self {
             Responder::Http2(stream) => {
-                let size = answer.encoded_len();
-                let write = |output: &mut Vec<u8>| put_frame(output, answer, size);
-                stream.reply(&HEAD, FRAME_HEADER + size, &write, &OK);
+                let size = response.encoded_len();
+                let write = |output: &mut Vec<u8>| put_frame(output, response, size);
+                stream.reply(&RESPONSE_HEADERS, FRAME_HEADER_BYTES + size, &write, &OK_TRAILERS);
                 size
             }
             Responder::Local(mailbox) => {
-                let size = mailbox.send(answer);
+                let size = mailbox.send(response);
                 mailbox.end(Ok(()));
                 size
             }
         }
     }
 
-    /// Begins a response of several messages.
-    pub(super) fn begin(self) -> Outbound {
+    /// Starts a streaming response.
+    pub(super) fn start_stream(self) -> Outbound {
         match self {
             Responder::Http2(stream) => {
-                stream.send_head(&HEAD);
+                stream.send_head(&RESPONSE_HEADERS);
                 Outbound::Http2(stream)
             }
             Responder::Local(mailbox) => Outbound::Local(mailbox),
@@ -91,13 +94,13 @@ impl Responder {
     pub(super) fn poll_gone(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
             Responder::Http2(stream) => stream.poll_gone(cx),
-            // A local caller that leaves drops the work.
+            // A local caller cancels by dropping the handler's future.
             Responder::Local(_) => Poll::Pending,
         }
     }
 }
 
-/// A response of several messages. If it is dropped before its end, the stream is reset.
+/// A streaming response. If it is dropped before it is finished, the stream is reset.
 pub(super) enum Outbound {
     Http2(ResponseStream),
     Local(Mailbox),
@@ -120,7 +123,8 @@ impl Outbound {
         }
     }
 
-    /// The bytes that wait for the client. A local caller takes a whole message at once.
+    /// Number of bytes buffered for the client. Zero for a local caller, which takes a whole
+    /// message at once.
     pub(super) fn buffered(&self) -> usize {
         match self {
             Outbound::Http2(stream) => stream.buffered(),
@@ -134,13 +138,13 @@ impl Outbound {
         match self {
             Outbound::Http2(stream) => {
                 let size = message.encoded_len();
-                if size < LARGE_MESSAGE {
+                if size < LARGE_MESSAGE_BYTES {
                     let write = |output: &mut Vec<u8>| put_frame(output, message, size);
-                    stream.send_with(FRAME_HEADER + size, &write);
+                    stream.send_with(FRAME_HEADER_BYTES + size, &write);
                 } else {
-                    let mut pieces = Pieces::default();
-                    put_frame(&mut pieces, message, size);
-                    pieces.finish().for_each(|piece| stream.send_bytes(piece));
+                    let mut chunks = ChunkedBuffer::default();
+                    put_frame(&mut chunks, message, size);
+                    chunks.finish().for_each(|chunk| stream.send_bytes(chunk));
                 }
                 size
             }
@@ -148,11 +152,11 @@ impl Outbound {
         }
     }
 
-    /// Begins a message of `size` bytes, which [`Outbound::send_piece`] continues.
+    /// Starts a message of `size` bytes, whose content follows through [`Outbound::send_chunk`].
     pub(super) fn begin_message(&self, size: usize) {
         match self {
             Outbound::Http2(stream) => {
-                let mut header = Vec::with_capacity(FRAME_HEADER);
+                let mut header = Vec::with_capacity(FRAME_HEADER_BYTES);
                 put_header(&mut header, size);
                 stream.begin_message(&header, size);
             }
@@ -161,10 +165,10 @@ impl Outbound {
     }
 
     /// Sends the next bytes of a message.
-    pub(super) fn send_piece(&self, piece: Bytes) {
+    pub(super) fn send_chunk(&self, chunk: Bytes) {
         match self {
-            Outbound::Http2(stream) => stream.send_bytes(piece),
-            Outbound::Local(mailbox) => mailbox.put(piece),
+            Outbound::Http2(stream) => stream.send_bytes(chunk),
+            Outbound::Local(mailbox) => mailbox.put(chunk),
         }
     }
 
@@ -175,16 +179,16 @@ impl Outbound {
             (Outbound::Http2(stream), result) if stream.is_inside_message() => {
                 stream.reset(reset_reason(result.err().map_or(Code::Internal, |it| it.code)));
             }
-            (Outbound::Http2(stream), Ok(())) => stream.end(Some(&OK)),
+            (Outbound::Http2(stream), Ok(())) => stream.end(Some(&OK_TRAILERS)),
             (Outbound::Http2(stream), Err(status)) => {
-                stream.end(Some(&with_status(Block::new(), &status)));
+                stream.end(Some(&with_status(HeaderBlock::new(), &status)));
             }
             (Outbound::Local(mailbox), result) => mailbox.end(result),
         }
     }
 }
 
-/// The reset that clients map to the status nearest to `code`.
+/// The `RST_STREAM` reason that clients map to the status closest to `code`.
 fn reset_reason(code: Code) -> Reason {
     match code {
         Code::Canceled | Code::DeadlineExceeded => Reason::Cancel,
@@ -208,14 +212,14 @@ fn put_header(output: &mut impl BufMut, size: usize) {
 
 /// An encoded message with its five-byte header.
 pub(crate) fn framed(message: &[u8]) -> Bytes {
-    let mut buffer = BytesMut::with_capacity(FRAME_HEADER + message.len());
+    let mut buffer = BytesMut::with_capacity(FRAME_HEADER_BYTES + message.len());
     put_header(&mut buffer, message.len());
     buffer.extend_from_slice(message);
     buffer.freeze()
 }
 
-/// Adds the fields that tell how a call has failed.
-pub(super) fn with_status(block: Block, status: &Status) -> Block {
+/// Adds the `grpc-status` and `grpc-message` fields of a failed call.
+pub(super) fn with_status(block: HeaderBlock, status: &Status) -> HeaderBlock {
     block
         .with("grpc-status", (status.code as u32).to_string().as_bytes())
         .with("grpc-message", percent_encoded(&status.message).as_bytes())

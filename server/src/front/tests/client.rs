@@ -8,7 +8,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-type Answer<T> = Result<Response<T>, Status>;
+type CallResult<T> = Result<Response<T>, Status>;
 
 #[derive(Clone)]
 pub(super) struct TonicClient(Grpc<Channel>);
@@ -18,13 +18,16 @@ impl TonicClient {
         TonicClient(Grpc::new(channel))
     }
 
-    pub(super) async fn put(&mut self, request: pb::PutRequest) -> Answer<pb::PutResponse> {
+    pub(super) async fn put(&mut self, request: pb::PutRequest) -> CallResult<pb::PutResponse> {
         self.0.ready().await.unwrap();
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
         self.0.unary(Request::new(request), path, ProstCodec::default()).await
     }
 
-    pub(super) async fn range(&mut self, request: pb::RangeRequest) -> Answer<pb::RangeResponse> {
+    pub(super) async fn range(
+        &mut self,
+        request: pb::RangeRequest,
+    ) -> CallResult<pb::RangeResponse> {
         self.0.ready().await.unwrap();
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
         self.0.unary(Request::new(request), path, ProstCodec::default()).await
@@ -33,7 +36,7 @@ impl TonicClient {
     pub(super) async fn watch(
         &mut self,
         request: impl Stream<Item = pb::WatchRequest> + Send + 'static,
-    ) -> Answer<Streaming<pb::WatchResponse>> {
+    ) -> CallResult<Streaming<pb::WatchResponse>> {
         self.0.ready().await.unwrap();
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         self.0.streaming(Request::new(request), path, ProstCodec::default()).await

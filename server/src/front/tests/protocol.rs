@@ -1,4 +1,4 @@
-//! The rules of gRPC over HTTP/2, with requests whose headers and bytes the tests choose.
+//! Tests the rules of gRPC over HTTP/2, using hand-built headers and bodies.
 
 use std::future::poll_fn;
 
@@ -88,7 +88,7 @@ async fn w_13_headers_are_checked() {
         let shown = format!("{head:?}");
         assert_eq!(outcome(address, head, &plain_put(), true).await, expected, "{shown:.300}");
     }
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
@@ -101,15 +101,15 @@ async fn w_13_incomplete_messages_and_wrong_flags_are_errors() {
         }
     }
     assert_eq!(outcome(address, grpc(PUT), &[], true).await, internal);
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
-async fn w_13_a_unary_call_is_answered_after_its_first_message() {
+async fn w_13_a_unary_call_responds_after_its_first_message() {
     let (front, address) = start();
     let two = plain_put().repeat(2);
     assert_eq!(outcome(address, grpc(PUT), &two, false).await, (200, Code::Ok, 1));
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
@@ -121,36 +121,37 @@ async fn w_11_calls_end_at_their_deadline() {
         let head = grpc(url).header("grpc-timeout", limit);
         assert_eq!(outcome(address, head, body, false).await, (200, Code::DeadlineExceeded, 0));
     }
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
 async fn w_12_each_message_may_be_compressed() {
     let (front, address) = start();
-    let mut damaged = compressed(&put("k", 1));
-    *damaged.last_mut().unwrap() ^= 1;
+    let mut corrupt = compressed(&put("k", 1));
+    *corrupt.last_mut().unwrap() ^= 1;
     let watch = compressed(&pb::WatchRequest::default());
     for (url, body, code, messages) in [
         (PUT, compressed(&put("k", 2042)), Code::Ok, 1),
         (PUT, compressed(&put("k", 2043)), Code::ResourceExhausted, 0),
         (PUT, plain_put().to_vec(), Code::Ok, 1),
-        (PUT, damaged, Code::Internal, 0),
+        (PUT, corrupt, Code::Internal, 0),
         (WATCH, [&watch[..], &[0; 5], &watch].concat(), Code::Unavailable, 3),
     ] {
         let head = grpc(url).header("grpc-encoding", "gzip");
         assert_eq!(outcome(address, head, &body, true).await, (200, code, messages));
     }
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
 async fn w_12_calls_share_the_memory_for_decompressed_messages() {
     let memory = Arc::new(Semaphore::new(1500));
     let message = compressed(&put("k", 1000));
-    let fits = async |call: &mut gzip::Gzip| {
+    let fits = async |call: &mut gzip::GzipDecoder| {
         poll_fn(|cx| call.poll_decompress(cx, &message[5..], 2048)).await.is_ok()
     };
-    let (mut first, mut second) = (gzip::Gzip::new(memory.clone()), gzip::Gzip::new(memory));
+    let (mut first, mut second) =
+        (gzip::GzipDecoder::new(memory.clone()), gzip::GzipDecoder::new(memory));
     assert!(fits(&mut first).await);
     assert!(!fits(&mut second).await);
     assert!(fits(&mut first).await, "a call's next message replaces its former one");
@@ -159,7 +160,7 @@ async fn w_12_calls_share_the_memory_for_decompressed_messages() {
 }
 
 #[tokio::test]
-async fn w_14_a_client_is_told_to_continue_and_can_send_a_large_body_to_its_end() {
+async fn w_14_a_client_gets_100_continue_and_can_send_a_large_body() {
     let (front, address) = start();
     let mut client = connect(address).await;
     let head = http::Request::post("http://member/x").header("expect", "100-Continue");
@@ -174,13 +175,13 @@ async fn w_14_a_client_is_told_to_continue_and_can_send_a_large_body_to_its_end(
         body.send_data(vec![0; room].into(), left == 0).unwrap();
     }
     assert_eq!(response.await.unwrap().status(), 200);
-    front.stop();
+    front.shutdown();
 }
 
 #[tokio::test]
 async fn w_05_an_idle_client_may_ping_under_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let (acceptor, connector) = self_signed_pair(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let (acceptor, connector) = self_signed_pair(dir.path());
     let (front, address) = start_with(Some(acceptor));
     let stream = PlainStream::Tcp(tokio::net::TcpStream::connect(address).await.unwrap());
     let stream = connector.connect(stream, "127.0.0.1").await.unwrap();
@@ -190,5 +191,5 @@ async fn w_05_an_idle_client_may_ping_under_tls() {
     for _ in 0..10 {
         pings.ping(h2::Ping::opaque()).await.unwrap();
     }
-    front.stop();
+    front.shutdown();
 }

@@ -1,5 +1,6 @@
-//! Logs slow unary calls with etcd's text, including the client and the keys, and keeps the latest
-//! ones for the console. At the level `debug` it logs all. It also has each call counted.
+//! Logs slow unary calls with etcd's message, including the client and the keys, and keeps the
+//! latest ones for the console. At `debug` level, logs all calls. Also reports each call to the
+//! activity recorder.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -16,28 +17,28 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::api::loggable;
 use coracle_core::node::Response;
 use coracle_core::sync::Mutex;
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 use prost::Message;
 
 use super::call::Call;
 use super::credentials::{credentials, token};
-use crate::activity::{Ended, Recorder, SHOWN_KEY_BYTES};
+use crate::activity::{FinishedRequest, Recorder, SHOWN_KEY_BYTES};
 
 /// The number of slow calls that are kept.
-const KEPT: usize = 10;
+const MAX_SLOW_CALLS: usize = 10;
 
 /// The latest slow calls, the newest first.
 pub(crate) struct SlowLog {
-    /// `--warning-unary-request-duration`
-    limit: Duration,
+    /// The threshold from `--warning-unary-request-duration`.
+    threshold: Duration,
     latest: Mutex<VecDeque<SlowRequest>>,
-    /// `None` with `--activity-history=false`.
+    /// The activity recorder, or `None` with `--activity-history=false`.
     pub(crate) recorder: Option<Arc<Recorder>>,
 }
 
 impl SlowLog {
-    pub(crate) fn new(limit: Duration, recorder: Option<Arc<Recorder>>) -> SlowLog {
-        SlowLog { limit, latest: Mutex::default(), recorder }
+    pub(crate) fn new(threshold: Duration, recorder: Option<Arc<Recorder>>) -> SlowLog {
+        SlowLog { threshold, latest: Mutex::default(), recorder }
     }
 
     pub(crate) fn latest(&self) -> Vec<SlowRequest> {
@@ -46,60 +47,61 @@ impl SlowLog {
 
     fn add(&self, request: SlowRequest) {
         let mut latest = self.latest.lock();
-        latest.truncate(KEPT - 1);
+        latest.truncate(MAX_SLOW_CALLS - 1);
         latest.push_front(request);
     }
 }
 
-/// A call whose duration is measured.
-pub(super) struct Watched {
+/// Measures the duration of one call.
+pub(super) struct CallTimer {
     log: Arc<SlowLog>,
     path: &'static str,
-    began: Instant,
+    started_at: Instant,
     /// The encoded request, which is decoded only if the call was slow.
     request: Bytes,
-    /// How long the request's body took to arrive, and how long its thread has worked on it.
+    /// How long the request body took to arrive, and how long this thread spent processing it.
     receiving: Duration,
     working: Duration,
 }
 
-/// What the log shows of a request and its reply, for calls about keys.
+/// The details of a KV request and its response that appear in the log.
 #[derive(Debug, PartialEq)]
-struct Stats {
+struct RequestStats {
     request_count: i64,
     response_count: i64,
     content: String,
 }
 
-impl Watched {
-    pub(super) fn new(log: Arc<SlowLog>, path: &'static str) -> Watched {
-        Watched {
+impl CallTimer {
+    pub(super) fn new(log: Arc<SlowLog>, path: &'static str) -> CallTimer {
+        CallTimer {
             log,
             path,
-            began: Instant::now(),
+            started_at: Instant::now(),
             request: Bytes::new(),
             receiving: Duration::ZERO,
             working: Duration::ZERO,
         }
     }
 
-    pub(super) fn asks(&mut self, request: &Bytes, has_waited: bool) {
+    pub(super) fn record_request(&mut self, request: &Bytes, has_waited: bool) {
         self.request = request.clone();
         if has_waited {
-            self.receiving = self.began.elapsed();
+            self.receiving = self.started_at.elapsed();
         }
     }
 
-    /// Leaves out the time for which a limit has delayed the call, which is no sign of trouble.
-    pub(super) fn omit(&mut self, delay: Duration) {
-        self.began += delay;
+    /// Excludes the time that a rate limit delayed the call, which does not indicate a problem.
+    pub(super) fn exclude_delay(&mut self, delay: Duration) {
+        self.started_at += delay;
     }
 
     pub(super) fn recorder(&self) -> Option<&Arc<Recorder>> {
         self.log.recorder.as_ref()
     }
 
-    /// The beginning of a step of the work, if it is timed. A put's work is on other threads.
+    /// Returns the start time of a poll, if polls are timed. Puts are not, because their work
+    /// happens on other threads.
     pub(super) fn begin_work(&self) -> Option<Instant> {
         (self.log.recorder.is_some() && !self.path.ends_with("/Put")).then(Instant::now)
     }
@@ -108,35 +110,36 @@ impl Watched {
         self.working += began.elapsed();
     }
 
-    /// Called when `call` has ended; without `answer` it has failed.
-    pub(super) fn ended<A: Message + 'static>(self, call: &Call, answer: Option<&Response<A>>) {
-        let spent = self.began.elapsed();
-        if spent <= self.log.limit && self.log.recorder.is_none() && !logs_all() {
+    /// Records the end of `call`. `response` is `None` if it failed.
+    pub(super) fn finish<A: Message + 'static>(self, call: &Call, response: Option<&Response<A>>) {
+        let spent = self.started_at.elapsed();
+        if spent <= self.log.threshold && self.log.recorder.is_none() && !logs_all() {
             return;
         }
         let (range, deletion);
-        let (size, answer): (_, Option<&dyn Any>) = match answer {
+        let (size, response): (_, Option<&dyn Any>) = match response {
             None => (0, None),
-            Some(Response::Whole(answer)) => (answer.encoded_len(), Some(answer)),
-            Some(Response::Long(answer)) if self.path.ends_with("/DeleteRange") => {
-                deletion = DeleteRangeResponse { deleted: answer.count(), ..Default::default() };
-                (answer.encoded_len(), Some(&deletion))
+            Some(Response::Whole(response)) => (response.encoded_len(), Some(response)),
+            Some(Response::Long(response)) if self.path.ends_with("/DeleteRange") => {
+                deletion = DeleteRangeResponse { deleted: response.count(), ..Default::default() };
+                (response.encoded_len(), Some(&deletion))
             }
-            Some(Response::Long(answer)) => {
-                range = RangeResponse { count: answer.count(), ..Default::default() };
-                (answer.encoded_len(), Some(&range))
+            Some(Response::Long(response)) => {
+                range = RangeResponse { count: response.count(), ..Default::default() };
+                (response.encoded_len(), Some(&range))
             }
         };
-        self.report(call, spent, size, answer);
+        self.report(call, spent, size, response);
     }
 
     /// Not generic, so that it is compiled once and not for each RPC.
-    fn report(self, call: &Call, spent: Duration, size: usize, answer: Option<&dyn Any>) {
-        let (remote, is_slow, recorder) = (&call.remote, spent > self.log.limit, self.recorder());
-        let ended = Ended {
+    fn report(self, call: &Call, spent: Duration, size: usize, response: Option<&dyn Any>) {
+        let (remote, is_slow, recorder) =
+            (&call.remote, spent > self.log.threshold, self.recorder());
+        let finished = FinishedRequest {
             path: self.path,
             request: &self.request,
-            answer,
+            response,
             size,
             took: spent,
             is_slow,
@@ -145,24 +148,25 @@ impl Watched {
             by: &|| credentials(call),
         };
         if let Some(recorder) = recorder {
-            recorder.count(&ended);
+            recorder.count_request(&finished);
         }
         if !is_slow {
             if logs_all() {
-                self.log_stats(remote, spent, size, answer);
+                self.log_stats(remote, spent, size, response);
             }
             return;
         }
-        let who = recorder.map(|it| it.who(&credentials(call), remote));
-        let phases = recorder.map(|it| it.phases(&ended, self.began, self.receiving, self.working));
-        // These calls wait for other clients by design.
+        let who = recorder.map(|it| it.identify_caller(&credentials(call), remote));
+        let phases = recorder
+            .map(|it| it.estimate_phases(&finished, self.started_at, self.receiving, self.working));
+        // Lock and Campaign wait for other clients by design, so they are not kept as slow.
         if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             self.log.add(SlowRequest {
                 at_ms: now.as_millis() as u64,
                 took_ms: spent.as_millis() as u64,
                 method: self.path.rsplit('.').next().unwrap_or_default().to_owned(),
-                has_failed: answer.is_none(),
+                has_failed: response.is_none(),
                 response_bytes: size as u64,
                 key: first_key(self.path, self.request.clone()),
                 client: remote.address.map(|address| address.to_string()),
@@ -170,17 +174,23 @@ impl Watched {
                 phases: phases.unwrap_or_default(),
             });
         }
-        self.log_stats(remote, spent, size, answer);
+        self.log_stats(remote, spent, size, response);
     }
 
-    fn log_stats(&self, remote: &Remote, spent: Duration, size: usize, answer: Option<&dyn Any>) {
+    fn log_stats(
+        &self,
+        remote: &RemoteInfo,
+        spent: Duration,
+        size: usize,
+        response: Option<&dyn Any>,
+    ) {
         let remote = remote.address.map(|address| address.to_string());
-        let stats = Stats::of(self.path, self.request.clone(), answer);
-        // tracing needs a constant level.
+        let stats = RequestStats::from_request(self.path, self.request.clone(), response);
+        // A macro, because `tracing` needs a constant level.
         macro_rules! log {
             ($level:ident) => {
                 tracing::$level!(
-                    "start time" = coracle_backup::time::show_micros(SystemTime::now() - spent),
+                    "start time" = coracle_backup::time::format_micros(SystemTime::now() - spent),
                     "time spent" = format!("{spent:?}"),
                     remote = remote.as_deref().unwrap_or("No remote client info."),
                     "response type" = self.path,
@@ -193,7 +203,7 @@ impl Watched {
                 )
             };
         }
-        if spent > self.log.limit { log!(warn) } else { log!(debug) }
+        if spent > self.log.threshold { log!(warn) } else { log!(debug) }
     }
 }
 
@@ -201,7 +211,7 @@ fn logs_all() -> bool {
     tracing::enabled!(tracing::Level::DEBUG)
 }
 
-/// The beginning of the first key in a request of the KV service.
+/// The first key in a KV request, truncated for display.
 fn first_key(path: &str, request: Bytes) -> Option<Data> {
     let key = match path.strip_prefix("/etcdserverpb.KV/")? {
         "Range" => RangeRequest::decode(request).ok()?.key,
@@ -221,9 +231,9 @@ fn first_key(path: &str, request: Bytes) -> Option<Data> {
     Some(key[..key.len().min(SHOWN_KEY_BYTES)].into())
 }
 
-impl Stats {
-    fn of(path: &str, request: Bytes, answer: Option<&dyn Any>) -> Stats {
-        let keys = |request_count, response_count, content| Stats {
+impl RequestStats {
+    fn from_request(path: &str, request: Bytes, response: Option<&dyn Any>) -> RequestStats {
+        let keys = |request_count, response_count, content| RequestStats {
             request_count,
             response_count,
             content,
@@ -231,7 +241,7 @@ impl Stats {
         match path {
             "/etcdserverpb.KV/Range" => {
                 let request = RangeRequest::decode(request).unwrap_or_default();
-                let found = answer.and_then(|answer| answer.downcast_ref::<RangeResponse>());
+                let found = response.and_then(|response| response.downcast_ref::<RangeResponse>());
                 keys(0, found.map_or(0, |found| found.count), loggable::range(&request))
             }
             "/etcdserverpb.KV/Put" => {
@@ -240,13 +250,13 @@ impl Stats {
             "/etcdserverpb.KV/DeleteRange" => {
                 let request = DeleteRangeRequest::decode(request).unwrap_or_default();
                 let deleted =
-                    answer.and_then(|answer| answer.downcast_ref::<DeleteRangeResponse>());
+                    response.and_then(|response| response.downcast_ref::<DeleteRangeResponse>());
                 let deleted = deleted.map_or(0, |deleted| deleted.deleted);
                 keys(0, deleted, loggable::delete_range(&request))
             }
             "/etcdserverpb.KV/Txn" => {
                 let request = TxnRequest::decode(request).unwrap_or_default();
-                let done = answer.and_then(|answer| answer.downcast_ref::<TxnResponse>());
+                let done = response.and_then(|response| response.downcast_ref::<TxnResponse>());
                 let done = done.map_or(0, |done| done.responses.len() as i64);
                 keys(done, 0, loggable::txn(&request))
             }
@@ -264,15 +274,21 @@ mod tests {
         let key = Bytes::from_static(b"/registry/pods/");
         let range_end = Bytes::from_static(b"/registry/pods0");
         let request = RangeRequest { key, range_end, ..<_>::default() }.encode_to_vec();
-        let answer = RangeResponse { count: 27_893, ..<_>::default() };
+        let response = RangeResponse { count: 27_893, ..<_>::default() };
         let content = r#"key:"/registry/pods/" range_end:"/registry/pods0" "#.to_owned();
-        let stats = Stats::of("/etcdserverpb.KV/Range", request.into(), Some(&answer));
-        assert_eq!(stats, Stats { request_count: 0, response_count: 27_893, content });
+        let stats =
+            RequestStats::from_request("/etcdserverpb.KV/Range", request.into(), Some(&response));
+        assert_eq!(stats, RequestStats { request_count: 0, response_count: 27_893, content });
         let secret = PutRequest { value: Bytes::from_static(b"secret"), ..<_>::default() };
-        let stats = Stats::of("/etcdserverpb.KV/Put", secret.encode_to_vec().into(), None);
+        let stats =
+            RequestStats::from_request("/etcdserverpb.KV/Put", secret.encode_to_vec().into(), None);
         assert_eq!(stats.content, "value_size:6 ");
         // Calls of the Auth service may contain passwords, so their content is not logged.
-        let stats = Stats::of("/etcdserverpb.Auth/UserAdd", Bytes::from_static(b"x"), None);
+        let stats = RequestStats::from_request(
+            "/etcdserverpb.Auth/UserAdd",
+            Bytes::from_static(b"x"),
+            None,
+        );
         assert_eq!((stats.request_count, &stats.content[..]), (-1, ""));
     }
 }

@@ -3,33 +3,33 @@
 use bytes::buf::UninitSlice;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// A field of this many bytes becomes a piece of its own.
-const SHARED_BYTES: usize = 4 * 1024;
-/// The size of the buffers for everything else.
-const COPIED_BYTES: usize = 32 * 1024;
+/// A field of at least this size becomes its own chunk instead of being copied.
+const MIN_SHARED_BYTES: usize = 4 * 1024;
+/// The size of the buffers into which all other bytes are copied.
+const COPY_BUFFER_BYTES: usize = 32 * 1024;
 
 /// A buffer that keeps references to large [`Bytes`], and copies everything else.
 #[derive(Default)]
-pub(super) struct Pieces {
+pub(super) struct ChunkedBuffer {
     complete: Vec<Bytes>,
     last: BytesMut,
 }
 
-impl Pieces {
-    /// All bytes, in their order.
+impl ChunkedBuffer {
+    /// Returns all chunks in order.
     pub(super) fn finish(self) -> impl Iterator<Item = Bytes> {
         self.complete.into_iter().chain([self.last.into()])
     }
 }
 
 // SAFETY: the three required methods are those of `last`.
-unsafe impl BufMut for Pieces {
+unsafe impl BufMut for ChunkedBuffer {
     fn remaining_mut(&self) -> usize {
         self.last.remaining_mut()
     }
 
     unsafe fn advance_mut(&mut self, count: usize) {
-        // SAFETY: the caller has initialised so many bytes of the chunk, which belongs to `last`.
+        // SAFETY: the caller has initialised `count` bytes of the chunk, which belongs to `last`.
         unsafe { self.last.advance_mut(count) };
     }
 
@@ -43,13 +43,15 @@ unsafe impl BufMut for Pieces {
 
     /// prost passes each field of the type [`Bytes`] to this method.
     fn put<T: Buf>(&mut self, mut field: T) {
-        if field.remaining() >= SHARED_BYTES {
+        if field.remaining() >= MIN_SHARED_BYTES {
             self.complete.push(self.last.split().freeze());
             return self.complete.push(field.copy_to_bytes(field.remaining()));
         }
-        // Growing a long piece would copy it.
-        if self.last.len() >= SHARED_BYTES && self.last.spare_capacity_mut().len() < SHARED_BYTES {
-            let next = BytesMut::with_capacity(COPIED_BYTES);
+        // Start a new chunk, because growing a large one would copy it.
+        if self.last.len() >= MIN_SHARED_BYTES
+            && self.last.spare_capacity_mut().len() < MIN_SHARED_BYTES
+        {
+            let next = BytesMut::with_capacity(COPY_BUFFER_BYTES);
             self.complete.push(std::mem::replace(&mut self.last, next).into());
         }
         self.last.put(field);
@@ -65,15 +67,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pieces_are_the_encoding_and_share_the_large_values() {
+    fn chunks_concatenate_to_the_encoding_and_share_large_values() {
         let large = Bytes::from(vec![7; 100_000]);
         let values = (0..500).map(|number| large.slice(..number * 10)).chain([large.clone()]);
         let kvs = values.map(|value| KeyValue { value, lease: 5, ..KeyValue::default() }).collect();
         let message = RangeResponse { kvs, count: 501, ..RangeResponse::default() };
-        let mut pieces = Pieces::default();
-        message.encode(&mut pieces).unwrap();
-        let pieces: Vec<Bytes> = pieces.finish().collect();
-        assert_eq!(pieces.concat(), message.encode_to_vec());
-        assert_eq!(pieces.iter().filter(|piece| piece.as_ptr() == large.as_ptr()).count(), 91);
+        let mut chunks = ChunkedBuffer::default();
+        message.encode(&mut chunks).unwrap();
+        let chunks: Vec<Bytes> = chunks.finish().collect();
+        assert_eq!(chunks.concat(), message.encode_to_vec());
+        assert_eq!(chunks.iter().filter(|chunk| chunk.as_ptr() == large.as_ptr()).count(), 91);
     }
 }

@@ -1,4 +1,4 @@
-//! Calls that end while they send a message in pieces.
+//! Tests of calls that end in the middle of a chunked message.
 
 use std::future::pending;
 
@@ -9,13 +9,13 @@ use super::*;
 
 const MESSAGE_BYTES: usize = 100;
 
-/// Sends a part of a message. Then fails with `error`, or waits without one.
-struct Partial {
+/// A handler that sends part of a message, then fails with `error`, or hangs if there is none.
+struct PartialMessageHandler {
     sent_bytes: usize,
     error: Option<Error>,
 }
 
-impl Handler for Partial {
+impl Handler for PartialMessageHandler {
     fn grpc(
         self: &Arc<Self>,
         _: &str,
@@ -23,24 +23,28 @@ impl Handler for Partial {
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
         let (_, mut responses) = call.stream::<()>();
         responses.begin_message(MESSAGE_BYTES);
-        responses.send_piece(vec![0; self.sent_bytes].into());
+        responses.send_chunk(vec![0; self.sent_bytes].into());
         let error = self.error.clone();
         Ok(Box::pin(async move {
             let ended = match error {
                 Some(error) => Err(error.into()),
-                None => responses.unless_gone(pending()).await,
+                None => responses.unless_client_gone(pending()).await,
             };
             responses.finish(ended);
         }))
     }
 
-    async fn http(self: &Arc<Self>, _: Settings, _: http::Request<RequestBody>) -> Answer {
+    async fn http(
+        self: &Arc<Self>,
+        _: ListenerSettings,
+        _: http::Request<RequestBody>,
+    ) -> HttpReply {
         unreachable!("these tests make only gRPC calls")
     }
 }
 
-/// The code in the call's trailers, or the reason of its reset.
-async fn ending(handler: Partial, limit: &str) -> Result<Code, Reason> {
+/// Makes a call, and returns the code in its trailers or the reason for its reset.
+async fn call_outcome(handler: PartialMessageHandler, limit: &str) -> Result<Code, Reason> {
     let (front, address) = serve(None, handler);
     let head = grpc("http://member/Service/Method").header("grpc-timeout", limit);
     let mut client = connect(address).await;
@@ -51,7 +55,7 @@ async fn ending(handler: Partial, limit: &str) -> Result<Code, Reason> {
         body.trailers().await
     };
     let trailers = trailers.await.map_err(|error| error.reason().unwrap());
-    front.stop();
+    front.shutdown();
     Ok(Code::from_bytes(trailers?.unwrap()["grpc-status"].as_bytes()))
 }
 
@@ -62,7 +66,10 @@ async fn a_deadline_inside_a_message_resets_the_stream() {
         (MESSAGE_BYTES - 1, Err(Reason::CANCEL)),
         (MESSAGE_BYTES, Ok(Code::DeadlineExceeded)),
     ] {
-        assert_eq!(ending(Partial { sent_bytes, error: None }, "300m").await, expected);
+        assert_eq!(
+            call_outcome(PartialMessageHandler { sent_bytes, error: None }, "300m").await,
+            expected
+        );
     }
 }
 
@@ -74,6 +81,9 @@ async fn an_error_inside_a_message_resets_the_stream() {
         (MESSAGE_BYTES - 1, Error::NoLeader, Err(Reason::INTERNAL_ERROR)),
         (MESSAGE_BYTES, Error::NoLeader, Ok(Code::Unavailable)),
     ] {
-        assert_eq!(ending(Partial { sent_bytes, error: Some(error) }, "1H").await, expected);
+        assert_eq!(
+            call_outcome(PartialMessageHandler { sent_bytes, error: Some(error) }, "1H").await,
+            expected
+        );
     }
 }
