@@ -1,6 +1,6 @@
-//! The console's routes that list users and roles, and that change them and leases.
+//! The console's routes that list users and roles, and that modify users, roles and leases.
 
-use coracle_api::console::{Accounts, Grant, ListAccounts, Manage};
+use coracle_api::console::{Accounts, AdminRequest, Grant, ListAccounts};
 use coracle_core::api::authpb::{Permission, UserAddOptions};
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::auth::{Caller, Identity};
@@ -8,17 +8,17 @@ use coracle_core::error::{Code, Error};
 use futures_util::future::try_join_all;
 
 use super::Console;
-use super::site::Refusal;
+use super::site::RouteError;
 
-/// The length of each list.
-const NAMES: usize = 100;
+/// Maximum number of users, and of roles, in a response.
+const MAX_NAMES: usize = 100;
 
 impl Console {
     pub(super) async fn accounts(
         &self,
         by: &Caller,
         list: ListAccounts,
-    ) -> Result<Accounts, Refusal> {
+    ) -> Result<Accounts, RouteError> {
         let member = &self.member;
         let user = |name: String| async move {
             let found = member.user_get(by, pb::AuthUserGetRequest { name: name.clone() }).await?;
@@ -33,7 +33,7 @@ impl Console {
             };
             Ok::<_, Error>((role, found.perm.iter().map(grant).collect()))
         };
-        let is_admin = member.inspector().rights(by).await?.is_none();
+        let is_admin = member.inspector().permissions(by).await?.is_none();
         let mut names = match member.authenticator().require_user(by).await? {
             Identity::User { name, .. } if !is_admin => [vec![name.clone()], user(name).await?.1],
             _ => [
@@ -42,8 +42,8 @@ impl Console {
             ],
         };
         names.iter_mut().for_each(|names| names.retain(|name| name.contains(&list.text)));
-        let has_more = names.iter().any(|names| names.len() > NAMES);
-        let [users, roles] = names.map(|names| names.into_iter().take(NAMES));
+        let has_more = names.iter().any(|names| names.len() > MAX_NAMES);
+        let [users, roles] = names.map(|names| names.into_iter().take(MAX_NAMES));
         let users = try_join_all(users.map(user)).await?;
         Ok(Accounts { is_admin, users, roles: try_join_all(roles.map(role)).await?, has_more })
     }
@@ -51,66 +51,66 @@ impl Console {
     pub(super) async fn manage(
         &self,
         by: &Caller,
-        change: Manage,
-    ) -> Result<Option<String>, Refusal> {
+        change: AdminRequest,
+    ) -> Result<Option<String>, RouteError> {
         let member = &self.member;
-        let _turn = match change {
-            Manage::AddUser { .. } | Manage::SetPassword { .. } => {
-                Some(self.reporter.callers.console_login(None, 0).await?)
+        let _permit = match change {
+            AdminRequest::AddUser { .. } | AdminRequest::SetPassword { .. } => {
+                Some(self.reporter.callers.admit_console_login(None, 0).await?)
             }
             _ => None,
         };
         match change {
-            Manage::AddUser { user: name, password } => {
+            AdminRequest::AddUser { user: name, password } => {
                 let options = Some(UserAddOptions { no_password: password.is_empty() });
                 let request =
                     pb::AuthUserAddRequest { name, password, options, ..Default::default() };
                 member.user_add(by, request).await?;
             }
-            Manage::SetPassword { user: name, password } => {
+            AdminRequest::SetPassword { user: name, password } => {
                 let request =
                     pb::AuthUserChangePasswordRequest { name, password, ..Default::default() };
                 member.user_change_password(by, request).await?;
             }
-            Manage::DeleteUser { user: name } => {
+            AdminRequest::DeleteUser { user: name } => {
                 member.user_delete(by, pb::AuthUserDeleteRequest { name }).await?;
             }
-            Manage::GrantRole { user, role } => {
+            AdminRequest::GrantRole { user, role } => {
                 member.user_grant_role(by, pb::AuthUserGrantRoleRequest { user, role }).await?;
             }
-            Manage::RevokeRole { user: name, role } => {
+            AdminRequest::RevokeRole { user: name, role } => {
                 member.user_revoke_role(by, pb::AuthUserRevokeRoleRequest { name, role }).await?;
             }
-            Manage::AddRole { role: name } => {
+            AdminRequest::AddRole { role: name } => {
                 member.role_add(by, pb::AuthRoleAddRequest { name }).await?;
             }
-            Manage::DeleteRole { role } => {
+            AdminRequest::DeleteRole { role } => {
                 member.role_delete(by, pb::AuthRoleDeleteRequest { role }).await?;
             }
-            Manage::GrantPermission { role: name, grant } => {
+            AdminRequest::GrantPermission { role: name, grant } => {
                 let request =
                     pb::AuthRoleGrantPermissionRequest { name, perm: Some(permission(grant)) };
                 member.role_grant_permission(by, request).await?;
             }
-            Manage::RevokePermission { role, grant } => {
+            AdminRequest::RevokePermission { role, grant } => {
                 let Permission { key, range_end, .. } = permission(grant);
                 let request = pb::AuthRoleRevokePermissionRequest { role, key, range_end };
                 member.role_revoke_permission(by, request).await?;
             }
-            Manage::GrantLease { ttl } => {
+            AdminRequest::GrantLease { ttl } => {
                 let lease = member.lease_grant(by, pb::LeaseGrantRequest { ttl, id: 0 }).await?;
                 return Ok(Some(format!("{:016x}", lease.id)));
             }
-            Manage::RenewLease { lease } => {
+            AdminRequest::RenewLease { lease } => {
                 let request = pb::LeaseKeepAliveRequest { id: lease_id(&lease)? };
                 if member.lease_keep_alive(by, request).await?.ttl <= 0 {
                     return Err(Error::LeaseNotFound.into());
                 }
             }
-            Manage::RevokeLease { lease } => {
+            AdminRequest::RevokeLease { lease } => {
                 member.lease_revoke(by, pb::LeaseRevokeRequest { id: lease_id(&lease)? }).await?;
             }
-            Manage::AttachKey { lease, key } => {
+            AdminRequest::AttachKey { lease, key } => {
                 let (key, lease) = (key.0.into(), lease_id(&lease)?);
                 let request =
                     pb::PutRequest { key, lease, ignore_value: true, ..Default::default() };
@@ -125,7 +125,7 @@ fn permission(Grant { access, key, range_end }: Grant) -> Permission {
     Permission { perm_type: access, key: key.0.into(), range_end: range_end.0.into() }
 }
 
-fn lease_id(text: &str) -> Result<i64, Refusal> {
+fn lease_id(text: &str) -> Result<i64, RouteError> {
     let id = u64::from_str_radix(text, 16).map(u64::cast_signed);
-    id.map_err(|_| Refusal::new(Code::InvalidArgument, "a lease ID must be hexadecimal"))
+    id.map_err(|_| RouteError::new(Code::InvalidArgument, "a lease ID must be hexadecimal"))
 }

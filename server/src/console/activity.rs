@@ -1,10 +1,12 @@
-//! The console's routes for the history and the clients, which gather the answers of all members.
+//! The console's routes for the activity history and for clients, which gather responses from all
+//! members.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::console::{
-    Clients, Gathered, GetClients, GetTimeline, Occurrence, Part, Recent, Timeline,
+    Clients, GetClients, GetTimeline, MemberResponse, MemberResponses, RecentActivity, Timeline,
+    TimelineEvent,
 };
 use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
 use coracle_core::auth::Caller;
@@ -14,46 +16,47 @@ use coracle_core::node::Node;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
-use super::callers::LISTED;
-use super::site::{Refusal, json};
-use super::{Console, Reporter};
-use crate::activity::{Progress, Question, Recorded, SHOWN_KEY_BYTES};
-use crate::callers::{Link, short_name};
+use super::callers::MAX_LISTED_CALLERS;
+use super::site::{RouteError, json};
+use super::{Console, MemberReporter};
+use crate::activity::{HostQuery, PeerProgress, RecordedResponse, SHOWN_KEY_BYTES};
+use crate::callers::{ClientConnection, short_name};
 
-/// How long another member may take for its answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// The longest question that is passed on to the other members.
-const QUESTION_BYTES: usize = 8_192;
+/// Timeout for a query to another member.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum size of a query that is forwarded to the other members.
+const MAX_QUERY_BYTES: usize = 8_192;
 
-impl Reporter {
-    /// The answer for an administrator, who has asked through `link` if that is given.
-    pub(super) fn answer_question(
+impl MemberReporter {
+    /// Executes an encoded query on this member, without redaction. `client_connection` is the
+    /// requester's connection, if it has one here.
+    pub(super) fn handle_query(
         &self,
         member: &Node,
-        question: &[u8],
-        link: Option<&Link>,
+        host_query: &[u8],
+        client_connection: Option<&ClientConnection>,
     ) -> Bytes {
-        match (serde_json::from_slice(question), &self.slow.recorder) {
-            (Ok(Question::Progress), _) => json(&Progress {
+        match (serde_json::from_slice(host_query), &self.slow.recorder) {
+            (Ok(HostQuery::Progress), _) => json(&PeerProgress {
                 committed: member.progress().committed,
                 traffic: self.callers.traffic(),
             }),
-            (Ok(Question::Timeline(asked)), Some(it)) => {
-                json(&Recorded { recorded: Some(it.timeline(&asked)) })
+            (Ok(HostQuery::Timeline(query)), Some(it)) => {
+                json(&RecordedResponse { recorded: Some(it.timeline(&query)) })
             }
-            (Ok(Question::Clients(asked)), Some(it)) => {
-                json(&Recorded { recorded: Some(it.clients(member, &asked)) })
+            (Ok(HostQuery::Clients(query)), Some(it)) => {
+                json(&RecordedResponse { recorded: Some(it.clients(member, &query)) })
             }
-            (Ok(Question::Callers(asked)), _) => {
-                json(&Recorded { recorded: Some(self.callers.list(&asked.who, LISTED)) })
+            (Ok(HostQuery::Callers(query)), _) => json(&RecordedResponse {
+                recorded: Some(self.callers.list(&query.who, MAX_LISTED_CALLERS)),
+            }),
+            (Ok(HostQuery::Disconnect(query)), _) => json(&RecordedResponse {
+                recorded: Some(self.callers.disconnect(&query.who, client_connection)),
+            }),
+            (Ok(HostQuery::LeaseHolders(ids)), Some(it)) => {
+                json(&RecordedResponse { recorded: Some(it.lease_holders(&ids)) })
             }
-            (Ok(Question::Disconnect(asked)), _) => {
-                json(&Recorded { recorded: Some(self.callers.disconnect(&asked.who, link)) })
-            }
-            (Ok(Question::LeaseHolders(ids)), Some(it)) => {
-                json(&Recorded { recorded: Some(it.lease_holders(&ids)) })
-            }
-            _ => json(&Recorded::<()> { recorded: None }),
+            _ => json(&RecordedResponse::<()> { recorded: None }),
         }
     }
 }
@@ -62,10 +65,11 @@ impl Console {
     pub(super) async fn timeline(
         &self,
         by: &Caller,
-        asked: GetTimeline,
-    ) -> Result<Gathered<Timeline>, Refusal> {
-        let mut all: Gathered<Timeline> = self.gather(by, &Question::Timeline(asked)).await?;
-        if self.member.inspector().rights(by).await?.is_some() {
+        query: GetTimeline,
+    ) -> Result<MemberResponses<Timeline>, RouteError> {
+        let mut all: MemberResponses<Timeline> =
+            self.gather(by, &HostQuery::Timeline(query)).await?;
+        if self.member.inspector().permissions(by).await?.is_some() {
             all.is_restricted = true;
             all.members
                 .iter_mut()
@@ -78,20 +82,20 @@ impl Console {
     pub(super) async fn clients(
         &self,
         by: &Caller,
-        mut asked: GetClients,
-    ) -> Result<Gathered<Clients>, Refusal> {
+        mut query: GetClients,
+    ) -> Result<MemberResponses<Clients>, RouteError> {
         self.member.authenticator().require_user(by).await?;
-        let Some(rights) = self.member.inspector().rights(by).await? else {
-            return self.gather(by, &Question::Clients(asked)).await;
+        let Some(rights) = self.member.inspector().permissions(by).await? else {
+            return self.gather(by, &HostQuery::Clients(query)).await;
         };
-        asked.who.user = own_name(&self.member, by)?;
-        let has_prefix = !asked.prefix.is_empty();
-        let mut all: Gathered<Clients> = self.gather(by, &Question::Clients(asked)).await?;
+        query.who.user = caller_user_name(&self.member, by)?;
+        let has_prefix = !query.prefix.is_empty();
+        let mut all: MemberResponses<Clients> = self.gather(by, &HostQuery::Clients(query)).await?;
         for Clients { leases, has_more_leases, .. } in
             all.members.iter_mut().flat_map(|it| &mut it.answer)
         {
-            // Other users can attach their keys to this user's lease. A filter must not reveal them
-            // either.
+            // Other users can attach their keys to this user's lease. Hide those keys, also from
+            // the prefix filter.
             leases.retain_mut(|lease| {
                 lease.key.take_if(|key| {
                     key.len() >= SHOWN_KEY_BYTES || !rights.may_read(&KeyRange::Key(key))
@@ -100,85 +104,91 @@ impl Console {
             });
             *has_more_leases &= !has_prefix;
         }
-        Ok(Gathered { is_restricted: true, ..all })
+        Ok(MemberResponses { is_restricted: true, ..all })
     }
 
     async fn gather<T: DeserializeOwned>(
         &self,
         by: &Caller,
-        question: &Question,
-    ) -> Result<Gathered<T>, Refusal> {
-        Ok(self.reporter.gather(&self.member, by, question, None).await?)
+        host_query: &HostQuery,
+    ) -> Result<MemberResponses<T>, RouteError> {
+        Ok(self.reporter.gather(&self.member, by, host_query, None).await?)
     }
 }
 
-impl Reporter {
-    /// Asks all members.
+impl MemberReporter {
+    /// Sends `host_query` to all members and collects their responses.
     pub(super) async fn gather<T: DeserializeOwned>(
         &self,
         member: &Node,
         by: &Caller,
-        question: &Question,
-        link: Option<&Link>,
-    ) -> Result<Gathered<T>, Error> {
+        host_query: &HostQuery,
+        client_connection: Option<&ClientConnection>,
+    ) -> Result<MemberResponses<T>, Error> {
         let listed = member.member_list(by, MemberListRequest { linearizable: false }).await?;
-        let question = &json(question);
-        if question.len() > QUESTION_BYTES {
+        let host_query = &json(host_query);
+        if host_query.len() > MAX_QUERY_BYTES {
             return Err(Error::RequestTooLarge);
         }
-        let ask = |pb::Member { id, name, .. }| async move {
-            let answer = match id == member.member_id() {
-                true => Ok(Some(self.answer_question(member, question, link))),
-                false => member.inspector().ask_host(id, question.clone(), ANSWER_LIMIT).await,
+        let query_member = |pb::Member { id, name, .. }| async move {
+            let response = match id == member.member_id() {
+                true => Ok(Some(self.handle_query(member, host_query, client_connection))),
+                false => member.inspector().query_host(id, host_query.clone(), QUERY_TIMEOUT).await,
             };
-            let error = answer.as_ref().err().map(ToString::to_string);
-            let read = |json: Bytes| serde_json::from_slice::<Recorded<T>>(&json).ok()?.recorded;
-            Part {
+            let error = response.as_ref().err().map(ToString::to_string);
+            let read =
+                |json: Bytes| serde_json::from_slice::<RecordedResponse<T>>(&json).ok()?.recorded;
+            MemberResponse {
                 id: format!("{id:x}"),
                 name,
-                answer: answer.ok().flatten().and_then(read),
+                answer: response.ok().flatten().and_then(read),
                 error,
             }
         };
-        let mut members = join_all(listed.members.into_iter().map(ask)).await;
+        let mut members = join_all(listed.members.into_iter().map(query_member)).await;
         members.sort_by_cached_key(|it| (it.name.is_empty(), it.name.clone()));
-        Ok(Gathered { now_ms: member.platform().unix_millis(), is_restricted: false, members })
+        Ok(MemberResponses {
+            now_ms: member.platform().unix_millis(),
+            is_restricted: false,
+            members,
+        })
     }
 }
 
-/// The name under which the caller's requests are counted. An empty one would match all callers.
-pub(super) fn own_name(member: &Node, by: &Caller) -> Result<String, Error> {
+/// The user name under which the caller's requests are counted. An empty name is an error, since it
+/// would match all callers.
+pub(super) fn caller_user_name(member: &Node, by: &Caller) -> Result<String, Error> {
     let name = member.authenticator().user_of(by).filter(|name| !name.is_empty());
     Ok(short_name(&name.ok_or(Error::UserEmpty)?))
 }
 
-/// Leaves what `/metrics` also shows, and the requests of `user`.
-pub(super) fn redact_recent(recent: &mut Recent, user: &str) {
+/// Redacts `recent`, keeping only what `/metrics` also shows and the requests of `user`.
+pub(super) fn redact_recent(recent: &mut RecentActivity, user: &str) {
     recent.writers.retain(|load| load.who.user == user);
     recent.listers.retain(|load| load.who.user == user);
     recent.slow_watches.retain(|watch| watch.who.user == user);
     redact_events(&mut recent.events);
 }
 
-fn redact_events(events: &mut Vec<Occurrence>) {
+fn redact_events(events: &mut Vec<TimelineEvent>) {
     events.retain(|event| event.deletion.is_none());
     events.iter_mut().for_each(|event| event.text.redact());
 }
 
 #[cfg(test)]
 mod tests {
-    use coracle_api::console::{SelfHealing, Sentence};
+    use coracle_api::console::{EventMessage, SelfHealingEvent};
 
     use super::*;
 
-    /// Older members send this form, and cut what they receive at the first " because ".
+    /// Older members send this format, and truncate received text at the first " because ".
     #[test]
-    fn a_cause_travels_as_older_members_expect() {
+    fn a_cause_is_serialized_as_older_members_expect() {
         let sent = r#"{"at_ms":1,"follows_damage":true,"text":"restarts because db-1 is bad"}"#;
-        let text = Sentence { action: "restarts".into(), cause: Some("db-1 is bad".into()) };
-        let repair = SelfHealing { at_ms: 1, follows_damage: true, text };
+        let text = EventMessage { action: "restarts".into(), cause: Some("db-1 is bad".into()) };
+        let repair = SelfHealingEvent { at_ms: 1, follows_damage: true, text };
         assert_eq!(serde_json::to_string(&repair).unwrap(), sent);
-        assert_eq!(serde_json::from_str::<SelfHealing>(sent).unwrap(), repair);
+        assert_eq!(serde_json::from_str::<SelfHealingEvent>(sent).unwrap(), repair);
     }
 
     #[test]

@@ -1,8 +1,8 @@
-//! The console's routes for many keys: search, export and import.
+//! The console's bulk routes: search, export and import.
 
 use bytes::Bytes;
 use coracle_api::console::{
-    CompareKeys, Compared, Data, EditKeys, Export, GetKey, KeyPage, Search,
+    CompareKeys, Data, EditKeys, Export, GetKey, KeyComparison, KeyPage, Search,
 };
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::auth::Caller;
@@ -11,65 +11,74 @@ use coracle_core::key_range::intersection;
 use coracle_core::platform::yield_now;
 
 use super::Console;
-use super::keys::{below, range_request, shown, transaction};
-use super::site::Refusal;
+use super::keys::{console_kv, edit_txn, prefix_range, range_request};
+use super::site::RouteError;
 
-/// A page ends after this many found keys, visited keys, or bytes.
-const FOUND: usize = 100;
-const VISITED: usize = 50_000;
-const PAGE_BYTES: usize = 1 << 20;
-/// What a key adds to a page besides its name and its value.
-const ENTRY_BYTES: usize = 100;
-/// The names that are read at a time.
-const STEP_KEYS: i64 = 1_000;
-const TEXT_BYTES: usize = 256;
-/// The keys in one request of an import.
-const BATCH: usize = 128;
+/// Limits per page of results: matching keys, visited keys, and bytes.
+const MAX_MATCHES: usize = 100;
+const MAX_VISITED_KEYS: usize = 50_000;
+const MAX_PAGE_BYTES: usize = 1 << 20;
+/// Estimated size of an entry in a page, excluding its key and value.
+const ENTRY_OVERHEAD_BYTES: usize = 100;
+/// Number of keys read per range request.
+const KEYS_PER_RANGE: i64 = 1_000;
+const MAX_SEARCH_BYTES: usize = 256;
+/// Maximum number of keys in one import request.
+const MAX_BATCH_KEYS: usize = 128;
 
 impl Console {
-    pub(super) async fn search(&self, by: &Caller, search: Search) -> Result<KeyPage, Refusal> {
+    pub(super) async fn search(&self, by: &Caller, search: Search) -> Result<KeyPage, RouteError> {
         let Search { prefix, text, revision, from } = search;
-        if text.len() > TEXT_BYTES {
-            let text = format!("a search can have at most {TEXT_BYTES} bytes");
-            return Err(Refusal::new(Code::InvalidArgument, text));
+        if text.len() > MAX_SEARCH_BYTES {
+            let text = format!("a search can have at most {MAX_SEARCH_BYTES} bytes");
+            return Err(RouteError::new(Code::InvalidArgument, text));
         }
-        self.page(by, Export { prefix, revision, from }, Some(&text)).await
+        self.key_page(by, Export { prefix, revision, from }, Some(&text)).await
     }
 
-    pub(super) async fn export(&self, by: &Caller, export: Export) -> Result<KeyPage, Refusal> {
-        self.page(by, export, None).await
+    pub(super) async fn export(&self, by: &Caller, export: Export) -> Result<KeyPage, RouteError> {
+        self.key_page(by, export, None).await
     }
 
-    /// The names that contain `text`, or else all keys with their values.
-    async fn page(&self, by: &Caller, of: Export, text: Option<&[u8]>) -> Result<KeyPage, Refusal> {
-        let ranges = self.member.inspector().readable(by, below(&of.prefix)).await?;
-        let revision = if of.revision > 0 { of.revision } else { self.member.progress().revision };
-        let rest = (Bytes::from(of.from.unwrap_or_default().0), None);
+    /// Returns a page of the keys that contain `text`, or, without `text`, of all keys with their
+    /// values.
+    async fn key_page(
+        &self,
+        by: &Caller,
+        export: Export,
+        text: Option<&[u8]>,
+    ) -> Result<KeyPage, RouteError> {
+        let ranges =
+            self.member.inspector().readable_ranges(by, prefix_range(&export.prefix)).await?;
+        let revision =
+            if export.revision > 0 { export.revision } else { self.member.progress().revision };
+        let rest = (Bytes::from(export.from.unwrap_or_default().0), None);
         let (mut kvs, mut visited, mut bytes) = (Vec::new(), 0, 0);
         for range in ranges.iter().filter_map(|range| intersection(range, &rest)) {
             let mut request = RangeRequest {
                 revision,
                 keys_only: true,
-                limit: STEP_KEYS,
+                limit: KEYS_PER_RANGE,
                 ..range_request(range)
             };
             loop {
                 let names = self.member.range(by, request.clone()).await?;
                 for name in &names.kvs {
-                    if visited >= VISITED
-                        || bytes >= PAGE_BYTES
-                        || text.is_some() && kvs.len() >= FOUND
+                    if visited >= MAX_VISITED_KEYS
+                        || bytes >= MAX_PAGE_BYTES
+                        || text.is_some() && kvs.len() >= MAX_MATCHES
                     {
                         return Ok(KeyPage { revision, kvs, next: Some(name.key[..].into()) });
                     }
                     visited += 1;
-                    // Values are read one by one, because their sizes are not known before.
+                    // Values are read one at a time, because their sizes are not known in advance.
                     let kv = match text {
-                        Some(text) => contains(&name.key, text).then(|| shown(name, &[])),
+                        Some(text) => contains(&name.key, text).then(|| console_kv(name, &[])),
                         None => self.key(by, GetKey { key: name.key[..].into(), revision }).await?,
                     };
-                    bytes +=
-                        kv.as_ref().map_or(0, |kv| ENTRY_BYTES + kv.key.len() + kv.value.len());
+                    bytes += kv
+                        .as_ref()
+                        .map_or(0, |kv| ENTRY_OVERHEAD_BYTES + kv.key.len() + kv.value.len());
                     kvs.extend(kv);
                 }
                 yield_now().await;
@@ -84,29 +93,32 @@ impl Console {
         &self,
         by: &Caller,
         CompareKeys { pairs }: CompareKeys,
-    ) -> Result<Vec<Compared>, Refusal> {
+    ) -> Result<Vec<KeyComparison>, RouteError> {
         check_batch(pairs.len())?;
         let mut compared = Vec::new();
         for (key, value) in pairs {
             let kv = self.key(by, GetKey { key, revision: 0 }).await?;
             let mod_revision = kv.as_ref().map_or(0, |kv| kv.mod_revision);
-            compared
-                .push(Compared { mod_revision, is_equal: kv.is_some_and(|kv| kv.value == value) });
+            compared.push(KeyComparison {
+                mod_revision,
+                is_equal: kv.is_some_and(|kv| kv.value == value),
+            });
             yield_now().await;
         }
         Ok(compared)
     }
 
-    /// Halves a transaction until it fits the member's limits and has no changed key.
+    /// Applies the edits and returns the skipped keys. A transaction is split in half until it fits
+    /// the member's limits and has no conflicting key.
     pub(super) async fn edit_keys(
         &self,
         by: &Caller,
         EditKeys { edits }: EditKeys,
-    ) -> Result<Vec<Data>, Refusal> {
+    ) -> Result<Vec<Data>, RouteError> {
         check_batch(edits.len())?;
         let (mut parts, mut skipped) = (vec![&edits[..]], Vec::new());
         while let Some(part) = parts.pop() {
-            match self.member.kv().guarded_write(by, transaction(part)).await {
+            match self.member.kv().guarded_write(by, edit_txn(part)).await {
                 Ok(response) if response.succeeded => {}
                 Ok(_) | Err(Error::TooManyOps | Error::RequestTooLarge) if part.len() > 1 => {
                     parts.extend(part.rchunks(part.len().div_ceil(2)));
@@ -122,7 +134,7 @@ impl Console {
 }
 
 pub(super) fn check_batch(keys: usize) -> Result<(), Error> {
-    if keys > BATCH { Err(Error::TooManyOps) } else { Ok(()) }
+    if keys > MAX_BATCH_KEYS { Err(Error::TooManyOps) } else { Ok(()) }
 }
 
 fn contains(name: &[u8], text: &[u8]) -> bool {

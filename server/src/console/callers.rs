@@ -4,83 +4,88 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_api::console::{Callers, Disconnect, Disconnected, Gathered, GetCallers, Who};
+use coracle_api::console::{
+    CallerId, Callers, Disconnect, DisconnectResult, GetCallers, MemberResponses,
+};
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use coracle_core::node::Node;
 use serde::de::DeserializeOwned;
 
-use super::Reporter;
-use super::activity::own_name;
+use super::MemberReporter;
+use super::activity::caller_user_name;
 use super::site::json;
-use crate::activity::Question;
-use crate::callers::Link;
+use crate::activity::HostQuery;
+use crate::callers::ClientConnection;
 use crate::front::call::Call;
 use crate::front::credentials;
 
-/// The callers that are listed for each figure: in an answer, and in a member's report.
-pub(super) const LISTED: usize = 50;
-pub(super) const REPORTED: usize = 3;
+/// Number of top callers listed per statistic: in a response, and in a member's report.
+pub(super) const MAX_LISTED_CALLERS: usize = 50;
+pub(super) const MAX_REPORTED_CALLERS: usize = 3;
 
-impl Reporter {
+impl MemberReporter {
     pub(super) async fn list_callers(
         &self,
         member: &Node,
         by: &Caller,
-        mut asked: GetCallers,
-    ) -> Result<Gathered<Callers>, Error> {
+        mut query: GetCallers,
+    ) -> Result<MemberResponses<Callers>, Error> {
         member.authenticator().require_user_for_status(by).await?;
-        if member.inspector().rights(by).await?.is_none() {
-            return self.gather(member, by, &Question::Callers(asked), None).await;
+        if member.inspector().permissions(by).await?.is_none() {
+            return self.gather(member, by, &HostQuery::Callers(query), None).await;
         }
-        let user = own_name(member, by)?;
-        asked.who.user = user.clone();
-        let mut all = self.gather(member, by, &Question::Callers(asked), None).await?;
+        let user = caller_user_name(member, by)?;
+        query.who.user = user.clone();
+        let mut all = self.gather(member, by, &HostQuery::Callers(query), None).await?;
         all.members.iter_mut().flat_map(|it| &mut it.answer).for_each(|it| redact(it, &user));
-        Ok(Gathered { is_restricted: true, ..all })
+        Ok(MemberResponses { is_restricted: true, ..all })
     }
 
-    /// `link` is the connection of the request, if it is a client's.
+    /// Disconnects the matching callers on all members. `client_connection` is the requester's
+    /// connection, if it is a client connection.
     pub(super) async fn disconnect(
         &self,
         member: &Node,
         by: &Caller,
-        asked: Disconnect,
-        link: Option<&Link>,
-    ) -> Result<Gathered<Disconnected>, Error> {
+        query: Disconnect,
+        client_connection: Option<&ClientConnection>,
+    ) -> Result<MemberResponses<DisconnectResult>, Error> {
         member.authenticator().require_user_for_status(by).await?;
-        if member.inspector().rights(by).await?.is_some() {
+        if member.inspector().permissions(by).await?.is_some() {
             return Err(Error::PermissionDenied);
         }
-        if asked.who == Who::default() {
+        if query.who == CallerId::default() {
             return Err(invalid("specify a user, a certificate or an address to disconnect"));
         }
-        let address = asked.who.address.as_str();
+        let address = query.who.address.as_str();
         if !["", "unix socket"].contains(&address) && address.parse::<IpAddr>().is_err() {
             return Err(invalid("the address must be one IP address, without a port"));
         }
-        self.gather(member, by, &Question::Disconnect(asked), link).await
+        self.gather(member, by, &HostQuery::Disconnect(query), client_connection).await
     }
 
-    /// Answers [`coracle_api::console::CALLERS_RPC`].
-    pub(crate) async fn answer_callers(self: Arc<Self>, member: Arc<Node>, call: Call) {
+    /// Handles [`coracle_api::console::CALLERS_RPC`].
+    pub(crate) async fn handle_callers_rpc(self: Arc<Self>, member: Arc<Node>, call: Call) {
         let by = credentials(&call);
-        let list = async |asked| Ok(json(&self.list_callers(&member, &by, parse(asked)?).await?));
+        let list = async |query| Ok(json(&self.list_callers(&member, &by, parse(query)?).await?));
         call.unary(list).await;
     }
 
-    /// Answers [`coracle_api::console::DISCONNECT_RPC`].
-    pub(crate) async fn answer_disconnect(self: Arc<Self>, member: Arc<Node>, call: Call) {
+    /// Handles [`coracle_api::console::DISCONNECT_RPC`].
+    pub(crate) async fn handle_disconnect_rpc(self: Arc<Self>, member: Arc<Node>, call: Call) {
         let by = credentials(&call);
-        let link = call.link.clone();
-        call.unary(async |asked| {
-            Ok(json(&self.disconnect(&member, &by, parse(asked)?, link.as_deref()).await?))
+        let client_connection = call.client_connection.clone();
+        call.unary(async |query| {
+            Ok(json(
+                &self.disconnect(&member, &by, parse(query)?, client_connection.as_deref()).await?,
+            ))
         })
         .await;
     }
 }
 
-/// Leaves what `/metrics` also shows, and the callers of `user`.
+/// Redacts `callers`, keeping only what `/metrics` also shows and the callers of `user`.
 pub(super) fn redact(callers: &mut Callers, user: &str) {
     callers.callers.retain(|caller| caller.who.user == user);
     if let Some(limits) = &mut callers.limits {

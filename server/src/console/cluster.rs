@@ -1,26 +1,28 @@
-//! The reports of members: this member's own, and those that it collects for its console.
+//! Builds this member's status report, and collects the other members' reports for the console.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_api::console::{self as console, Cluster, Disk, DryRuns, Entry, GetCluster, Report};
+use coracle_api::console::{
+    self as console, Cluster, Disk, Entry, GetCluster, RecoveryDryRuns, Report,
+};
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
-use coracle_core::auth::{Caller, Rights};
+use coracle_core::auth::{Caller, Permissions};
 use coracle_core::error::Error;
 use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
-use coracle_core::node::{Difference, Node};
+use coracle_core::node::{Divergence, Node};
 use coracle_core::sync::Mutex;
 use coracle_core::trace::Change;
 use coracle_ctl::findings::warnings::is_nearly_full;
 use coracle_native::disk::NativeDisk;
 use futures_util::future::join_all;
 
-use super::activity::{own_name, redact_recent};
+use super::activity::{caller_user_name, redact_recent};
 use super::contacts::contacts;
 use super::history_share::HistoryShare;
 use super::site::json;
@@ -31,96 +33,103 @@ use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
 use crate::front::call::Call;
 use crate::front::credentials;
-use crate::front::slow::SlowLog;
+use crate::front::slow_log::SlowLog;
 use crate::platform::reaches;
-use crate::security::expiry::Expiries;
+use crate::security::expiry::CertificateExpiries;
 
-/// The number of entries at the end of the log in a report.
-const TAIL: u64 = 5;
-/// How long another member may take for its report.
-pub(super) const REPORT_LIMIT: Duration = Duration::from_millis(900);
+/// Number of entries from the tail of the Raft log that a report includes.
+const LOG_TAIL_ENTRIES: u64 = 5;
+/// Timeout for fetching another member's report.
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// Makes this member's report. Every member has one, because another member may have the console.
-pub(crate) struct Reporter {
+/// Builds this member's report. It exists on every member, because the console may run on another
+/// one.
+pub(crate) struct MemberReporter {
     pub(crate) slow: Arc<SlowLog>,
     pub(crate) callers: Arc<Callers>,
     pub(crate) audit: Arc<Audit>,
-    pub(crate) expiries: Expiries,
+    pub(crate) expiries: CertificateExpiries,
     pub(crate) backup: BackupStatus,
-    /// The URLs of `--join` that lead to another cluster.
+    /// The `--join` URLs that belong to a different cluster.
     pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
-    /// The next step, while the member has ignored `--force-new-cluster` and has no leader.
-    pub(crate) ignored_force: Mutex<Option<String>>,
-    pub(crate) dry_runs: Arc<Mutex<DryRuns>>,
+    /// Advice on what to do next, set while the member has ignored `--force-new-cluster` and has no
+    /// leader.
+    pub(crate) ignored_force_advice: Mutex<Option<String>>,
+    pub(crate) dry_runs: Arc<Mutex<RecoveryDryRuns>>,
     history_share: HistoryShare,
-    private_folders: Vec<String>,
-    /// Held during a search for locks, so that such searches take at most one core.
-    pub(super) finding_locks: tokio::sync::Mutex<()>,
+    private_directories: Vec<String>,
+    /// Held during a search for locks, so that such searches use at most one CPU.
+    pub(super) lock_search: tokio::sync::Mutex<()>,
     auto_compaction: bool,
     heartbeat_ms: u32,
     election_ms: u32,
 }
 
-impl Reporter {
+impl MemberReporter {
     pub(crate) fn new(
         config: &Config,
         disk: &NativeDisk,
-        expiries: Expiries,
+        expiries: CertificateExpiries,
         limits: Option<Arc<LimitsFile>>,
         audit: Arc<Audit>,
-    ) -> Reporter {
+    ) -> MemberReporter {
         let recorder = config.activity_history.then(|| Arc::new(Recorder::new(disk.long_syncs())));
-        Reporter {
+        MemberReporter {
             slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
             callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
             audit,
             expiries,
             backup: BackupStatus::default(),
             foreign_join_urls: Mutex::default(),
-            ignored_force: Mutex::default(),
+            ignored_force_advice: Mutex::default(),
             dry_runs: Arc::default(),
             history_share: HistoryShare::default(),
-            private_folders: crate::config::private_folders::find(config),
-            finding_locks: Default::default(),
+            private_directories: crate::config::private_tmp::find(config),
+            lock_search: Default::default(),
             auto_compaction: config.node.auto_compaction.is_some(),
             heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
             election_ms: config.node.election_timeout.as_millis() as u32,
         }
     }
 
-    /// Answers the peer `from` if it asks for a report. The node answers all other requests.
-    pub(crate) fn answer(
+    /// Handles a report request from the peer `from`. Returns `None` for other requests, which the
+    /// node handles.
+    pub(crate) fn handle_peer_request(
         &self,
         member: &Node,
         from: u64,
         request: &PeerRequest,
     ) -> Option<PeerResponse> {
-        let Some(Request::Report(asked)) = &request.request else { return None };
-        let answer = || match asked.question.is_empty() {
+        let Some(Request::Report(query)) = &request.request else { return None };
+        let answer = || match query.question.is_empty() {
             true => json(&self.report(member)),
-            false => self.answer_question(member, &asked.question, None),
+            false => self.handle_query(member, &query.question, None),
         };
-        member.others().contains(&from).then(|| PeerResponse::of(Response::Report(answer())))
+        member.peer_ids().contains(&from).then(|| PeerResponse::new(Response::Report(answer())))
     }
 
-    /// The report for an administrator.
+    /// Builds the unredacted report, as an administrator sees it.
     fn report(&self, member: &Node) -> Report {
         let (info, progress) = (member.info(), member.progress());
         let alarm = |it: &pb::AlarmMember| (it.member_id, it.alarm().as_str_name().to_owned());
         let entry = |(index, term, change, write): (_, _, _, Option<Change>)| Entry {
             index,
             term,
-            change: shortened(change),
-            first_write: write.map(shortened),
+            change: truncate_keys(change),
+            first_write: write.map(truncate_keys),
         };
-        let mut unreachable = member.others();
+        let mut unreachable = member.peer_ids();
         unreachable.retain(|id| !reaches(member, *id));
-        let standing = member.reporter().standing();
+        let divergence_status = member.reporter().divergence_status();
         Report {
-            refuses_clients: standing.is_refusing,
-            differences: standing.differences.into_iter().map(difference).collect(),
+            refuses_clients: divergence_status.is_rejecting,
+            differences: divergence_status
+                .divergences
+                .into_iter()
+                .map(to_console_divergence)
+                .collect(),
             foreign_join_urls: self.foreign_join_urls.lock().iter().cloned().collect(),
-            ignored_force: self.ignored_force.lock().clone(),
+            ignored_force: self.ignored_force_advice.lock().clone(),
             dry_runs: self.dry_runs.lock().clone(),
             audit_log: self.audit.status(),
             failing_clients: self.audit.failing_clients(),
@@ -133,18 +142,20 @@ impl Reporter {
             applied: progress.applied,
             revision: progress.revision,
             compact_revision: info.compact_revision.max(0),
-            tail: member.inspector().log_tail(TAIL).into_iter().map(entry).collect(),
+            tail: member.inspector().log_tail(LOG_TAIL_ENTRIES).into_iter().map(entry).collect(),
             unreachable,
             contacts: contacts(member),
             alarms: info.alarms.iter().map(alarm).collect(),
-            private_folders: self.private_folders.clone(),
+            private_folders: self.private_directories.clone(),
             keys: info.keys,
             leases: info.leases,
             watchers: info.watchers,
             slow_watchers: info.slow_watchers,
             leader_changes: info.leader_changes_seen,
-            recent: self.slow.recorder.as_ref().map(|recorder| recorder.recent()),
-            callers: Some(self.callers.list(&Default::default(), super::callers::REPORTED)),
+            recent: self.slow.recorder.as_ref().map(|recorder| recorder.recent_activity()),
+            callers: Some(
+                self.callers.list(&Default::default(), super::callers::MAX_REPORTED_CALLERS),
+            ),
             disk: Disk {
                 size: info.db_size,
                 size_in_use: info.db_size_in_use,
@@ -163,8 +174,8 @@ impl Reporter {
         }
     }
 
-    /// Answers [`console::CLUSTER_RPC`].
-    pub(crate) async fn answer_call(self: Arc<Self>, node: Arc<Node>, call: Call) {
+    /// Handles [`console::CLUSTER_RPC`].
+    pub(crate) async fn handle_cluster_rpc(self: Arc<Self>, node: Arc<Node>, call: Call) {
         let by = credentials(&call);
         let cluster = self.cluster(&node, &by, GetCluster::default());
         call.unary(|(): ()| async { Ok(json(&cluster.await?)) }).await;
@@ -174,14 +185,14 @@ impl Reporter {
         &self,
         node: &Node,
         by: &Caller,
-        asked: GetCluster,
+        query: GetCluster,
     ) -> Result<Cluster, Error> {
         let listed = node.member_list(by, MemberListRequest { linearizable: false }).await?;
         let described =
-            listed.members.into_iter().map(|it| self.describe(node, it, asked.is_local));
+            listed.members.into_iter().map(|it| self.describe_member(node, it, query.is_local));
         let mut members = join_all(described).await;
-        members.sort_by(|one, other| order(one).cmp(&order(other)));
-        let rights = node.inspector().rights(by).await?;
+        members.sort_by(|one, other| sort_key(one).cmp(&sort_key(other)));
+        let rights = node.inspector().permissions(by).await?;
         let is_full = |report: &Report| is_nearly_full(report) || !report.alarms.is_empty();
         if members.iter().flat_map(|it| &it.report).any(is_full)
             && let Some(own) = members.iter_mut().find(|it| it.id == node.member_id())
@@ -190,7 +201,7 @@ impl Reporter {
             report.disk.history_percent = self.history_share.percent(node).await;
         }
         if let Some(rights) = &rights {
-            let user = own_name(node, by)?;
+            let user = caller_user_name(node, by)?;
             let reports = members.iter_mut().filter_map(|member| member.report.as_mut());
             reports.for_each(|report| redact(report, rights, &user));
         }
@@ -206,11 +217,16 @@ impl Reporter {
         })
     }
 
-    async fn describe(&self, node: &Node, member: pb::Member, is_local: bool) -> console::Member {
+    async fn describe_member(
+        &self,
+        node: &Node,
+        member: pb::Member,
+        is_local: bool,
+    ) -> console::Member {
         let (report, error) = match member.id {
             own if own == node.member_id() => (Some(self.report(node)), None),
             _ if is_local => (None, None),
-            other => match node.inspector().report_of(other, REPORT_LIMIT).await {
+            other => match node.inspector().fetch_report(other, REPORT_TIMEOUT).await {
                 Ok(json) => (json.and_then(|json| serde_json::from_slice(&json).ok()), None),
                 Err(error) => (None, Some(error.to_string())),
             },
@@ -221,37 +237,38 @@ impl Reporter {
     }
 }
 
-/// Members that have never started come last, so that adding one changes no other's number.
-fn order(member: &console::Member) -> (bool, &str, u64) {
+/// Sort key for members. Those that have never started come last, so that adding a member does not
+/// renumber the others.
+fn sort_key(member: &console::Member) -> (bool, &str, u64) {
     (member.name.is_empty(), &member.name, member.id)
 }
 
-/// The journal also has the backup's snapshots, which the charts show.
-fn self_healing(member: &Node) -> Vec<console::SelfHealing> {
+/// The journal's self-healing actions. Backup snapshots are omitted, because the charts show them.
+fn self_healing(member: &Node) -> Vec<console::SelfHealingEvent> {
     let entries = member.platform().journal().latest().into_iter();
-    entries.filter(|entry| entry.action != journal::Action::Backup).map(healed).collect()
+    entries.filter(|entry| entry.action != journal::Action::Backup).map(to_self_healing).collect()
 }
 
-fn healed(entry: journal::Entry) -> console::SelfHealing {
-    console::SelfHealing {
+fn to_self_healing(entry: journal::Entry) -> console::SelfHealingEvent {
+    console::SelfHealingEvent {
         at_ms: entry.unix_millis,
-        follows_damage: entry.action.follows_damage(),
-        text: console::Sentence { action: entry.text, cause: entry.cause },
+        follows_damage: entry.action.is_corruption_recovery(),
+        text: console::EventMessage { action: entry.text, cause: entry.cause },
     }
 }
 
-fn difference(found: Difference) -> console::Difference {
-    console::Difference {
-        member: found.member.id,
-        name: found.member.name,
-        since_ms: found.unix_millis,
-        evidence: found.finding.describe(),
-        agreeing: found.agreeing,
-        is_outvoted: found.is_outvoted,
+fn to_console_divergence(divergence: Divergence) -> console::Divergence {
+    console::Divergence {
+        member: divergence.member.id,
+        name: divergence.member.name,
+        since_ms: divergence.unix_millis,
+        evidence: divergence.finding.describe(),
+        agreeing: divergence.agreeing,
+        is_outvoted: divergence.is_outvoted,
     }
 }
 
-fn shortened(mut change: Change) -> Change {
+fn truncate_keys(mut change: Change) -> Change {
     match &mut change {
         Change::Put { key, .. } => key.truncate(SHOWN_KEY_BYTES),
         Change::DeleteRange { key, range_end } => {
@@ -263,20 +280,20 @@ fn shortened(mut change: Change) -> Change {
     change
 }
 
-/// Removes what a user without the role root cannot find out through the API.
-fn redact(report: &mut Report, rights: &Rights, user: &str) {
+/// Removes everything that a user without the root role could not learn through the API.
+fn redact(report: &mut Report, rights: &Permissions, user: &str) {
     report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
     report.callers.iter_mut().for_each(|callers| super::callers::redact(callers, user));
     report.self_healing.iter_mut().for_each(|entry| entry.text.redact());
     report.failing_clients.clear();
-    let DryRuns { join, backup, .. } = &mut report.dry_runs;
+    let RecoveryDryRuns { join, backup, .. } = &mut report.dry_runs;
     for error in report.backup.iter_mut().flat_map(|it| &mut it.error).chain(join).chain(backup) {
         *error = "its log has the cause".to_owned();
     }
     for slow in &mut report.slow_requests {
         (slow.key, slow.client, slow.who) = (None, None, None);
     }
-    // The rights on a shortened key are unknown.
+    // Permissions cannot be checked for a truncated key.
     let may_read = |key: &[u8]| key.len() < SHOWN_KEY_BYTES && rights.may_read(&KeyRange::Key(key));
     for entry in &mut report.tail {
         match entry.first_write.as_mut().unwrap_or(&mut entry.change) {
@@ -286,7 +303,7 @@ fn redact(report: &mut Report, rights: &Rights, user: &str) {
                     key.clear();
                 }
             }
-            // A watcher learns the deleted keys, but not the range that a client has named.
+            // A watcher sees the deleted keys, but not the range that the client requested.
             Change::DeleteRange { key, range_end } if !(range_end.is_empty() && may_read(key)) => {
                 (*key, *range_end) = Default::default();
             }

@@ -1,21 +1,21 @@
-//! The part of a member's report that says which peers it reaches.
+//! The part of a member's report that describes its connectivity to each peer.
 
-use coracle_api::console::Contact;
+use coracle_api::console::PeerContact;
 use coracle_core::node::Node;
 
-use crate::platform::{Native, reaches};
+use crate::platform::{NativePlatform, reaches};
 
-pub(super) fn contacts(member: &Node) -> Vec<Contact> {
+pub(super) fn contacts(member: &Node) -> Vec<PeerContact> {
     let contact = |peer| {
         let heard = member.reporter().contact(peer)?;
         let is_reached = reaches(member, peer);
-        Some(Contact {
+        Some(PeerContact {
             peer,
-            has_answered: heard.has_answered,
-            quiet_ms: heard.quiet.as_millis() as u64,
-            is_one_way: is_reached && !Native::of(member).traffic().counts(peer).active,
+            has_answered: heard.has_responded,
+            quiet_ms: heard.silent_for.as_millis() as u64,
+            is_one_way: is_reached && !NativePlatform::of(member).traffic().counts(peer).active,
             clock_ahead_ms: heard.clock_ahead_ms.filter(|_| is_reached),
         })
     };
-    member.others().into_iter().filter_map(contact).collect()
+    member.peer_ids().into_iter().filter_map(contact).collect()
 }

@@ -1,4 +1,4 @@
-//! Estimates which part of a store is history, for the advice about its quota.
+//! Estimates the share of the database taken up by old revisions, for advice about the quota.
 
 use std::time::Instant;
 
@@ -6,16 +6,16 @@ use coracle_core::auth::Caller;
 use coracle_core::node::Node;
 use tokio::sync::Mutex;
 
-use super::keys::{SCAN_PAUSE, SCAN_PAUSE_MIN};
+use super::keys::{MIN_SCAN_INTERVAL, SCAN_INTERVAL_FACTOR};
 
-/// Keeps the last estimate, because each one visits all keys.
+/// Caches the last estimate, because computing one scans all keys.
 #[derive(Default)]
 pub(super) struct HistoryShare(Mutex<Option<Estimate>>);
 
 struct Estimate {
     percent: u64,
     compact_revision: i64,
-    /// A compaction goes on freeing space after it has set its revision.
+    /// Tracked because a compaction keeps freeing space after it has set the compact revision.
     size_in_use: u64,
     keys: u64,
     expires: Instant,
@@ -27,13 +27,13 @@ impl HistoryShare {
         let info = member.info();
         let began = Instant::now();
         let is_near = |then: u64, now: u64| then.abs_diff(now) <= then / 10;
-        let holds = |it: &Estimate| {
+        let is_fresh = |it: &Estimate| {
             began < it.expires
                 && it.compact_revision == info.compact_revision
                 && is_near(it.size_in_use, info.db_size_in_use)
                 && is_near(it.keys, info.keys)
         };
-        if !last.as_ref().is_some_and(holds) {
+        if !last.as_ref().is_some_and(is_fresh) {
             let usage = member.inspector().usage(&Caller::Internal, false).await.ok()?;
             let history = usage.total.bytes.saturating_sub(usage.current_bytes);
             *last = Some(Estimate {
@@ -41,7 +41,7 @@ impl HistoryShare {
                 compact_revision: info.compact_revision,
                 size_in_use: info.db_size_in_use,
                 keys: info.keys,
-                expires: began + (began.elapsed() * SCAN_PAUSE).max(SCAN_PAUSE_MIN),
+                expires: began + (began.elapsed() * SCAN_INTERVAL_FACTOR).max(MIN_SCAN_INTERVAL),
             });
         }
         last.as_ref().map(|estimate| estimate.percent)

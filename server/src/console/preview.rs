@@ -1,11 +1,11 @@
-//! What the console's lists show of a value. `www/values/secrets.js` hides the same secrets.
+//! Previews of values for the console's lists. `www/values/secrets.js` hides the same secrets.
 
 use std::borrow::Cow;
 
 use prost::Message;
 
 const PREVIEW_BYTES: usize = 120;
-/// Words that mark a secret, without the signs between their parts.
+/// Words that indicate a secret, with separators removed.
 const SECRET_WORDS: [&str; 10] = [
     "password",
     "passwd",
@@ -19,7 +19,7 @@ const SECRET_WORDS: [&str; 10] = [
     "keydata",
 ];
 
-/// The beginning of a Kubernetes object in protobuf.
+/// The envelope at the start of a protobuf-encoded Kubernetes object.
 #[derive(Message)]
 struct Envelope {
     #[prost(message, required, tag = "1")]
@@ -32,7 +32,7 @@ struct TypeMeta {
     kind: String,
 }
 
-/// The beginning of `value`, or a description in parentheses.
+/// The first bytes of `value`, or a description in parentheses if it should not be shown.
 pub(super) fn preview<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
     if value.starts_with(b"k8s:enc:") {
         return b"(encrypted)".into();
@@ -42,7 +42,7 @@ pub(super) fn preview<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
         return format!("(Kubernetes {kind:.60})").into_bytes().into();
     }
     let head = &value[..value.len().min(PREVIEW_BYTES)];
-    // The kind of a manifest can follow its data.
+    // Search the whole value, because a manifest's `kind` can come after its data.
     let is_manifest = || str::from_utf8(value).is_ok_and(|text| text.contains("Secret"));
     if !value.is_empty() && (is_secret_key(key) || mentions_secret(head) || is_manifest()) {
         return b"(may contain a secret)".into();
@@ -51,14 +51,14 @@ pub(super) fn preview<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
 }
 
 fn is_secret_key(key: &[u8]) -> bool {
-    let key = simplified(key);
+    let key = normalize(key);
     key.split('/').any(|part| part == "secrets")
         || SECRET_WORDS.iter().any(|word| key.ends_with(word))
 }
 
 fn mentions_secret(text: &[u8]) -> bool {
-    let (is_full, text) = (text.len() == PREVIEW_BYTES, simplified(text));
-    // The `@` after the password of a URL can be beyond the end of the text.
+    let (is_full, text) = (text.len() == PREVIEW_BYTES, normalize(text));
+    // The `@` after a URL's password may lie beyond the end of the truncated text.
     let has_password = |url: &str| {
         let authority = url.split(['/', '"', ',', '\n']).next().unwrap_or_default();
         let is_cut = text.ends_with(authority) && is_full;
@@ -68,6 +68,6 @@ fn mentions_secret(text: &[u8]) -> bool {
         || text.split("://").skip(1).any(has_password)
 }
 
-fn simplified(text: &[u8]) -> String {
+fn normalize(text: &[u8]) -> String {
     String::from_utf8_lossy(text).to_ascii_lowercase().replace(['-', '_', ' '], "")
 }

@@ -1,19 +1,19 @@
-//! The HTTP of a console, at a member and in the demo: which requests are admitted, the page, and
-//! how JSON is read and sent.
+//! The console's HTTP layer, for both a member and the demo: request validation, static files, and
+//! JSON encoding.
 //!
-//! A browser sends a client certificate, and reaches loopback, for any page that asks. So a request
-//! must name a known host (against DNS rebinding) and must not come from another origin.
+//! A browser sends a client certificate, and connects to loopback, on behalf of any web page. So a
+//! request must name a known host (against DNS rebinding) and must not be cross-origin.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_api::console::{Failure, LogIn, PATH, Route};
+use coracle_api::console::{ErrorResponse, LogIn, PATH, Route};
 use coracle_core::error::{Code, Error};
 use coracle_gateway::http_status;
 use coracle_gateway::pages::{JSON, content, error};
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 use futures_util::stream::{self, StreamExt};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN};
 use http::uri::Authority;
@@ -23,21 +23,21 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::page::Page;
-use crate::front::body::{Answer, RequestBody, ResponseBody, pieces, whole};
+use super::assets::WebAssets;
+use crate::front::body::{HttpReply, RequestBody, ResponseBody, full, streaming};
 
-/// Requests that are carried out at the same time.
-const REQUESTS: usize = 64;
-/// How long a request's body may take, and how long its work may take.
-const BODY_LIMIT: Duration = Duration::from_secs(10);
-const WORK_LIMIT: Duration = Duration::from_secs(120);
-/// Larger responses are sent in pieces of this size, and count towards [`UNSENT_BYTES`].
-const PIECE_BYTES: usize = 64 << 10;
-/// The memory of all large responses that their clients have not read.
-const UNSENT_BYTES: usize = 32 << 20;
+/// Maximum number of concurrent requests.
+const MAX_CONCURRENT_REQUESTS: usize = 64;
+/// Timeouts for reading a request's body, and for executing the request.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// Larger responses are sent in chunks of this size, and count toward [`MAX_UNSENT_BYTES`].
+const CHUNK_BYTES: usize = 64 << 10;
+/// Maximum total size of the large responses that clients have not read yet.
+const MAX_UNSENT_BYTES: usize = 32 << 20;
 
-/// Other pages may not frame, open or embed the console.
-const HEADERS: [(&str, &str); 5] = [
+/// Security headers that stop other sites from framing, opening or embedding the console.
+const SECURITY_HEADERS: [(&str, &str); 5] = [
     ("content-security-policy", "frame-ancestors 'none'"),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
@@ -46,27 +46,27 @@ const HEADERS: [(&str, &str); 5] = [
 ];
 
 /// A request to one of the routes.
-pub(crate) struct Call {
+pub(crate) struct RouteCall {
     pub(crate) name: String,
     pub(crate) head: request::Parts,
     pub(crate) body: Bytes,
 }
 
-/// Begins an error that may quote the request.
+/// The prefix of error messages that may quote the request.
 pub(super) const INVALID_REQUEST: &str = "invalid request";
 
-impl Call {
+impl RouteCall {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head.headers.get(name)?.to_str().ok()
     }
 
-    /// Decodes the request, and encodes the result of `work` for it.
-    pub(crate) async fn run<R: Route, F: Future<Output = Result<R::Response, Refusal>>>(
+    /// Decodes the request, passes it to `work`, and encodes the result.
+    pub(crate) async fn run<R: Route, F: Future<Output = Result<R::Response, RouteError>>>(
         &self,
         work: impl FnOnce(R) -> F,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Bytes, RouteError> {
         let request = serde_json::from_slice(&self.body).map_err(|error| {
-            Refusal::new(
+            RouteError::new(
                 Code::InvalidArgument,
                 format!("{INVALID_REQUEST} for {}: {error}", R::NAME),
             )
@@ -77,61 +77,65 @@ impl Call {
 
 /// The error of a route.
 #[derive(Debug)]
-pub(crate) struct Refusal(pub(crate) Failure);
+pub(crate) struct RouteError(pub(crate) ErrorResponse);
 
-impl Refusal {
-    pub(crate) fn new(code: Code, message: impl Into<String>) -> Refusal {
-        Refusal(Failure { code: code as u32, message: message.into(), needs_login: false })
+impl RouteError {
+    pub(crate) fn new(code: Code, message: impl Into<String>) -> RouteError {
+        RouteError(ErrorResponse { code: code as u32, message: message.into(), needs_login: false })
     }
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
+impl From<Error> for RouteError {
+    fn from(error: Error) -> RouteError {
         let needs_login =
             matches!(error, Error::UserEmpty | Error::InvalidAuthToken | Error::AuthOldRevision);
-        Refusal(Failure { needs_login, ..Refusal::new(error.code(), error.message()).0 })
+        RouteError(ErrorResponse {
+            needs_login,
+            ..RouteError::new(error.code(), error.message()).0
+        })
     }
 }
 
 pub(crate) fn json(message: &impl Serialize) -> Bytes {
-    // The messages have no maps, whose keys could fail.
+    // Cannot fail, because the messages contain no maps, whose keys might not serialize.
     serde_json::to_vec(message).unwrap_or_default().into()
 }
 
-/// Serves the page, and passes requests for routes on.
+/// Serves the static files, and dispatches API requests to their routes.
 pub(crate) struct Site {
-    page: Page,
-    /// The host names that are accepted besides addresses and `localhost`.
+    assets: WebAssets,
+    /// The accepted host names, in addition to IP addresses and `localhost`.
     hosts: Vec<String>,
     max_body_bytes: usize,
-    requests: Semaphore,
-    unsent: Arc<Semaphore>,
+    request_permits: Semaphore,
+    unsent_bytes: Arc<Semaphore>,
 }
 
 impl Site {
-    pub(crate) fn new(page: Page, hosts: Vec<String>, max_body_bytes: usize) -> Site {
-        let (requests, unsent) = (Semaphore::new(REQUESTS), Semaphore::new(UNSENT_BYTES).into());
-        Site { page, hosts, max_body_bytes, requests, unsent }
+    pub(crate) fn new(assets: WebAssets, hosts: Vec<String>, max_body_bytes: usize) -> Site {
+        let (request_permits, unsent_bytes) =
+            (Semaphore::new(MAX_CONCURRENT_REQUESTS), Semaphore::new(MAX_UNSENT_BYTES).into());
+        Site { assets, hosts, max_body_bytes, request_permits, unsent_bytes }
     }
 
-    pub(crate) async fn answer<F: Future<Output = Result<Bytes, Refusal>>>(
+    pub(crate) async fn respond<F: Future<Output = Result<Bytes, RouteError>>>(
         &self,
         request: Request<RequestBody>,
-        route: impl FnOnce(Call) -> F,
-    ) -> Answer {
+        route: impl FnOnce(RouteCall) -> F,
+    ) -> HttpReply {
         let (head, body) = request.into_parts();
         let mut response = match (self.check_host(&head), head.uri.path().strip_prefix(PATH)) {
-            (Err(text), _) => error(StatusCode::MISDIRECTED_REQUEST, &text).map(whole),
-            (Ok(()), None) => self.page.answer(&head).map(|file| {
+            (Err(text), _) => error(StatusCode::MISDIRECTED_REQUEST, &text).map(full),
+            (Ok(()), None) => self.assets.respond(&head).map(|file| {
                 let is_head = head.method == Method::HEAD;
-                if is_head { whole("") } else { in_pieces(file, ()) }
+                if is_head { full("") } else { chunked_body(file, ()) }
             }),
             (Ok(()), Some(name)) => {
-                let result = self.call(name.to_owned(), head, body, route).await;
+                let result = self.dispatch(name.to_owned(), head, body, route).await;
                 self.response(result)
             }
         };
-        for (name, value) in HEADERS {
+        for (name, value) in SECURITY_HEADERS {
             let (name, value) = (HeaderName::from_static(name), HeaderValue::from_static(value));
             response.headers_mut().insert(name, value);
         }
@@ -151,33 +155,36 @@ impl Site {
         ))
     }
 
-    async fn call<F: Future<Output = Result<Bytes, Refusal>>>(
+    async fn dispatch<F: Future<Output = Result<Bytes, RouteError>>>(
         &self,
         name: String,
         head: request::Parts,
         body: RequestBody,
-        route: impl FnOnce(Call) -> F,
-    ) -> Result<Bytes, Refusal> {
+        route: impl FnOnce(RouteCall) -> F,
+    ) -> Result<Bytes, RouteError> {
         check_request(&head)?;
-        let late = |_| Refusal::new(Code::DeadlineExceeded, "the request timed out");
-        let body = timeout(BODY_LIMIT, Limited::new(body, self.max_body_bytes).collect());
+        let late = |_| RouteError::new(Code::DeadlineExceeded, "the request timed out");
+        let body = timeout(BODY_TIMEOUT, Limited::new(body, self.max_body_bytes).collect());
         let body = body.await.map_err(late)?.map_err(|_| Error::RequestTooLarge)?.to_bytes();
-        // Logins wait in a queue that has its own bound.
-        let permit = (name != LogIn::NAME).then(|| self.requests.try_acquire());
+        // Logins need no permit, because they wait in their own bounded queue.
+        let permit = (name != LogIn::NAME).then(|| self.request_permits.try_acquire());
         let _permit = permit.transpose().map_err(|_| Error::RequestTooManyRequests)?;
-        timeout(WORK_LIMIT, route(Call { name, head, body })).await.map_err(late)?
+        timeout(REQUEST_TIMEOUT, route(RouteCall { name, head, body })).await.map_err(late)?
     }
 
-    fn response(&self, result: Result<Bytes, Refusal>) -> Response<ResponseBody> {
+    fn response(&self, result: Result<Bytes, RouteError>) -> Response<ResponseBody> {
         let body = result.and_then(|json| {
-            let bytes = if json.len() > PIECE_BYTES { json.len().min(UNSENT_BYTES) } else { 0 };
+            let bytes = if json.len() > CHUNK_BYTES { json.len().min(MAX_UNSENT_BYTES) } else { 0 };
             let text = "other console clients have not read their large responses yet";
-            let permit = self.unsent.clone().try_acquire_many_owned(bytes as u32);
-            Ok(in_pieces(json, permit.map_err(|_| Refusal::new(Code::ResourceExhausted, text))?))
+            let permit = self.unsent_bytes.clone().try_acquire_many_owned(bytes as u32);
+            Ok(chunked_body(
+                json,
+                permit.map_err(|_| RouteError::new(Code::ResourceExhausted, text))?,
+            ))
         });
         let (status, body) = match body {
             Ok(body) => (200, body),
-            Err(Refusal(failure)) => (http_status(failure.code), whole(json(&failure))),
+            Err(RouteError(failure)) => (http_status(failure.code), full(json(&failure))),
         };
         let mut response = content(JSON, "").map(|_| body);
         *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
@@ -186,14 +193,15 @@ impl Site {
     }
 }
 
-/// A body of which the connection copies one piece at a time. `permit` lives as long as it.
-fn in_pieces(bytes: Bytes, permit: impl Send + 'static) -> ResponseBody {
-    if bytes.len() <= PIECE_BYTES {
-        return whole(bytes);
+/// A body that the connection copies one chunk at a time. `permit` is held until the body is
+/// dropped.
+fn chunked_body(bytes: Bytes, permit: impl Send + 'static) -> ResponseBody {
+    if bytes.len() <= CHUNK_BYTES {
+        return full(bytes);
     }
-    pieces(stream::iter((0..bytes.len()).step_by(PIECE_BYTES)).map(move |start| {
+    streaming(stream::iter((0..bytes.len()).step_by(CHUNK_BYTES)).map(move |start| {
         let _held = &permit;
-        bytes.slice(start..bytes.len().min(start + PIECE_BYTES))
+        bytes.slice(start..bytes.len().min(start + CHUNK_BYTES))
     }))
 }
 
@@ -203,11 +211,11 @@ fn authority(head: &request::Parts) -> &str {
     head.uri.authority().map(Authority::as_str).or(header).unwrap_or_default()
 }
 
-/// Whether a browser has sent the request for a page of another origin.
+/// Whether a browser sent the request on behalf of a page from another origin.
 pub(crate) fn is_cross_origin(head: &request::Parts) -> bool {
     let header = |name| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let is_secure = head.extensions.get::<Remote>().is_some_and(|remote| remote.secure);
-    // A proxy may have ended TLS.
+    let is_secure = head.extensions.get::<RemoteInfo>().is_some_and(|remote| remote.secure);
+    // A proxy may have terminated TLS, so `https` is accepted on a plain connection too.
     let is_own = |origin: &str| {
         let plain = origin.strip_prefix("http://").filter(|_| !is_secure);
         plain.or(origin.strip_prefix("https://")) == Some(authority(head))
@@ -216,19 +224,19 @@ pub(crate) fn is_cross_origin(head: &request::Parts) -> bool {
     !(header(ORIGIN).is_none_or(is_own) && site.is_none_or(|site| site == "same-origin"))
 }
 
-/// Rejects requests of other origins' pages. A browser sends JSON to another origin only after a
-/// preflight, which fails here; the headers are checked as well.
-fn check_request(head: &request::Parts) -> Result<(), Refusal> {
+/// Rejects cross-origin requests. A browser sends JSON cross-origin only after a CORS preflight,
+/// which fails here; the headers are checked as well.
+fn check_request(head: &request::Parts) -> Result<(), RouteError> {
     if is_cross_origin(head) {
         let text =
             "the console accepts only same-origin requests; a proxy must forward the Host header";
-        return Err(Refusal::new(Code::PermissionDenied, text));
+        return Err(RouteError::new(Code::PermissionDenied, text));
     }
     let kind = head.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let kind = kind.and_then(|kind| kind.split(';').next());
     if head.method != Method::POST || kind != Some("application/json") {
         let text = "a request must be a POST with Content-Type: application/json";
-        return Err(Refusal::new(Code::InvalidArgument, text));
+        return Err(RouteError::new(Code::InvalidArgument, text));
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The console's routes that bring keys back, by the rules of `coracle ctl undo`.
+//! The console's routes that restore keys to an earlier revision, with the same rules as `coracle
+//! ctl undo`.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,19 +15,23 @@ use futures_util::future::try_join_all;
 
 use super::Console;
 use super::bulk::check_batch;
-use super::site::Refusal;
+use super::site::RouteError;
 
-/// The bytes of values that are written at the same time.
-const WRITE_BYTES: usize = 1 << 20;
+/// Total size of the values that are written concurrently in one batch.
+const WRITE_BATCH_BYTES: usize = 1 << 20;
 
-/// For each lease that a request has looked up, whether it exists.
-type Leases = HashMap<i64, bool>;
+/// Caches, for the duration of a request, whether each lease exists.
+type LeaseCache = HashMap<i64, bool>;
 
 impl Console {
-    pub(super) async fn plan_undo(&self, by: &Caller, plan: PlanUndo) -> Result<UndoPlan, Refusal> {
-        let (keys, next) = self.keys_then_or_now(by, &plan).await?;
-        let (mut steps, mut leases) = (Vec::new(), Leases::new());
-        let rights = self.member.inspector().rights(by).await?;
+    pub(super) async fn plan_undo(
+        &self,
+        by: &Caller,
+        plan: PlanUndo,
+    ) -> Result<UndoPlan, RouteError> {
+        let (keys, next) = self.candidate_keys(by, &plan).await?;
+        let (mut steps, mut leases) = (Vec::new(), LeaseCache::new());
+        let rights = self.member.inspector().permissions(by).await?;
         let is_denied =
             |key: &[u8]| rights.as_ref().is_some_and(|it| !it.may_write(&KeyRange::Key(key)));
         for key in keys {
@@ -44,12 +49,13 @@ impl Console {
         Ok(UndoPlan { steps, next })
     }
 
-    /// A page of the keys, and the beginning of the next one.
-    async fn keys_then_or_now(
+    /// A page of the keys that exist now or existed at the plan's revision, and the first key of
+    /// the next page.
+    async fn candidate_keys(
         &self,
         by: &Caller,
         plan: &PlanUndo,
-    ) -> Result<(BTreeSet<Data>, Option<Data>), Refusal> {
+    ) -> Result<(BTreeSet<Data>, Option<Data>), RouteError> {
         if plan.is_key {
             return Ok(([plan.prefix.clone()].into(), None));
         }
@@ -67,7 +73,7 @@ impl Console {
         by: &Caller,
         key: &[u8],
         revision: i64,
-        leases: &mut Leases,
+        leases: &mut LeaseCache,
     ) -> Result<Decision, Error> {
         yield_now().await;
         let key = Bytes::copy_from_slice(key);
@@ -82,20 +88,20 @@ impl Console {
         Ok(decide(then.as_ref(), now.as_ref(), leases.get(&id) == Some(&true)))
     }
 
-    pub(super) async fn undo(&self, by: &Caller, undo: Undo) -> Result<Vec<Data>, Refusal> {
+    pub(super) async fn undo(&self, by: &Caller, undo: Undo) -> Result<Vec<Data>, RouteError> {
         check_batch(undo.keys.len())?;
-        let (mut writes, mut bytes, mut leases) = (Vec::new(), 0, Leases::new());
+        let (mut writes, mut bytes, mut leases) = (Vec::new(), 0, LeaseCache::new());
         let mut skipped = Vec::new();
         for (key, seen) in undo.keys {
             match self.decide(by, &key, undo.revision, &mut leases).await? {
                 Decision::Unchanged => {}
                 Decision::Change(step) if step.seen == seen => {
                     bytes += step.value.as_ref().map_or(0, Bytes::len);
-                    writes.push(self.carry_out(by, step));
+                    writes.push(self.execute_step(by, step));
                 }
                 _ => skipped.push(Some(key)),
             }
-            if bytes >= WRITE_BYTES {
+            if bytes >= WRITE_BATCH_BYTES {
                 skipped.extend(try_join_all(std::mem::take(&mut writes)).await?);
                 bytes = 0;
             }
@@ -104,10 +110,10 @@ impl Console {
         Ok(skipped.into_iter().flatten().collect())
     }
 
-    /// Returns the key if it was left alone.
-    async fn carry_out(&self, by: &Caller, step: Step) -> Result<Option<Data>, Error> {
+    /// Executes one undo step. Returns the key if it was skipped.
+    async fn execute_step(&self, by: &Caller, step: Step) -> Result<Option<Data>, Error> {
         match self.member.kv().guarded_write(by, step.txn()).await {
-            Ok(response) if step.outcome(&response) != Outcome::WrittenMeanwhile => Ok(None),
+            Ok(response) if step.outcome(&response) != Outcome::Conflict => Ok(None),
             Ok(_)
             | Err(Error::LeaseNotFound | Error::PermissionDenied | Error::RequestTooLarge) => {
                 Ok(Some(step.key[..].into()))

@@ -1,4 +1,4 @@
-//! The files of the page: the console, the lessons and the laboratory.
+//! The static files of the site: the console, the lessons and the laboratory.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -10,47 +10,50 @@ use http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
 use http::{HeaderValue, Method, Response, StatusCode, request};
 
 /// The path and the content of each file that `build.rs` has embedded.
-const EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/page.rs"));
-/// The variable with a folder whose files are served instead.
-pub(crate) const FOLDER: &str = "CORACLE_PAGE_DIR";
+const EMBEDDED_FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/page.rs"));
+/// The environment variable that names a directory to serve instead of the embedded files.
+pub(crate) const DIR_ENV_VAR: &str = "CORACLE_PAGE_DIR";
 const INDEX: &str = "/index.html";
 
-/// How to get the page, for a binary without it.
-pub(crate) const MISSING: &str = "This binary was built without the web UI. `cargo xtask install` \
+/// The message that explains how to get the web UI, for a binary built without it.
+pub(crate) const MISSING_UI_MESSAGE: &str = "This binary was built without the web UI. `cargo xtask install` \
                                   and the packages of `cargo xtask dist` include it. Or run `cargo \
                                   xtask www` in Coracle's source, and set CORACLE_PAGE_DIR to its \
                                   www/dist directory.";
 
-/// The files by their paths, which begin with a slash, each with its checksum.
-pub(crate) struct Page(HashMap<String, (Bytes, u32)>);
+/// The site's files, each with its checksum, keyed by a path that starts with a slash.
+pub(crate) struct WebAssets(HashMap<String, (Bytes, u32)>);
 
-impl Page {
-    /// The page in `CORACLE_PAGE_DIR`, or else the embedded one, which may have no files.
-    pub(crate) fn load() -> io::Result<Page> {
-        let mut page = Page(HashMap::new());
-        match env::var_os(FOLDER).filter(|folder| !folder.is_empty()) {
-            None => EMBEDDED.iter().for_each(|(path, file)| page.add(path, Bytes::from(*file))),
-            Some(folder) => page.read(folder.as_ref()).map_err(|cause| {
-                let text = format!("{FOLDER} is {}: {cause}", folder.display());
+impl WebAssets {
+    /// Loads the files from `CORACLE_PAGE_DIR` if it is set, and otherwise the embedded ones, of
+    /// which there may be none.
+    pub(crate) fn load() -> io::Result<WebAssets> {
+        let mut assets = WebAssets(HashMap::new());
+        match env::var_os(DIR_ENV_VAR).filter(|dir| !dir.is_empty()) {
+            None => {
+                EMBEDDED_FILES.iter().for_each(|(path, file)| assets.add(path, Bytes::from(*file)))
+            }
+            Some(dir) => assets.load_dir(dir.as_ref()).map_err(|cause| {
+                let text = format!("{DIR_ENV_VAR} is {}: {cause}", dir.display());
                 io::Error::new(cause.kind(), text)
             })?,
         }
-        Ok(page)
+        Ok(assets)
     }
 
-    fn read(&mut self, folder: &Path) -> io::Result<()> {
-        // A wrong folder, such as a home directory, must not be published.
-        if !["index.html", "coracle.wasm"].iter().all(|file| folder.join(file).is_file()) {
+    fn load_dir(&mut self, dir: &Path) -> io::Result<()> {
+        // Never publish an unrelated directory, such as a home directory, by mistake.
+        if !["index.html", "coracle.wasm"].iter().all(|file| dir.join(file).is_file()) {
             return Err(io::Error::other("it is not a directory built by `cargo xtask www`"));
         }
-        let mut folders = vec![(folder.to_owned(), String::new())];
-        while let Some((folder, place)) = folders.pop() {
-            for entry in fs::read_dir(folder)? {
+        let mut dirs = vec![(dir.to_owned(), String::new())];
+        while let Some((dir, url_path)) = dirs.pop() {
+            for entry in fs::read_dir(dir)? {
                 let entry = entry?;
-                let place = format!("{place}/{}", entry.file_name().display());
+                let url_path = format!("{url_path}/{}", entry.file_name().display());
                 match entry.file_type()?.is_dir() {
-                    true => folders.push((entry.path(), place)),
-                    false => self.add(&place, fs::read(entry.path())?.into()),
+                    true => dirs.push((entry.path(), url_path)),
+                    false => self.add(&url_path, fs::read(entry.path())?.into()),
                 }
             }
         }
@@ -70,12 +73,12 @@ impl Page {
         self.0.get(path).map(|(file, _)| file.clone())
     }
 
-    pub(crate) fn answer(&self, head: &request::Parts) -> Response<Bytes> {
+    pub(crate) fn respond(&self, head: &request::Parts) -> Response<Bytes> {
         if !matches!(head.method, Method::GET | Method::HEAD) {
             return method_not_allowed();
         }
         if !self.exists() {
-            return error(StatusCode::NOT_FOUND, MISSING);
+            return error(StatusCode::NOT_FOUND, MISSING_UI_MESSAGE);
         }
         let path = Some(head.uri.path()).filter(|path| *path != "/").unwrap_or(INDEX);
         let Some((file, checksum)) = self.0.get(path) else { return not_found() };
