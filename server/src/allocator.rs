@@ -1,8 +1,8 @@
 //! The program's allocator: mimalloc, with large buffers at varying offsets within a page.
 //!
-//! A value is copied from buffer to buffer, each time behind a header of another length. mimalloc
-//! begins large buffers at the beginning of a page, so the copy is often a few bytes further into
-//! its page than the original. AMD's Zen 3 then copies 25 times more slowly than otherwise.
+//! A value is copied from buffer to buffer, each time after a header of a different length.
+//! mimalloc page-aligns large buffers, so the copy often starts a few bytes further into its page
+//! than the original. AMD's Zen 3 then copies 25 times more slowly than usual.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,28 +11,32 @@ use libmimalloc_sys::{mi_malloc, mi_malloc_aligned_at, mi_zalloc_aligned_at};
 use mimalloc::MiMalloc;
 
 /// Buffers of at least this many bytes get an offset.
-const LARGE: usize = 6 * 1024;
-/// Offsets are multiples of `STEP` below `SPAN`. Each such buffer takes `SPAN` more bytes.
-const STEP: usize = 64;
-const SPAN: usize = 1024;
+const MIN_STAGGERED_BYTES: usize = 6 * 1024;
+/// Offsets are multiples of `OFFSET_STEP` below `OFFSET_SPAN`. Each staggered buffer takes
+/// `OFFSET_SPAN` more bytes.
+const OFFSET_STEP: usize = 64;
+const OFFSET_SPAN: usize = 1024;
 
-pub(crate) struct Staggered;
+pub(crate) struct StaggeredAllocator;
 
-/// The offset for the next buffer, if it gets one.
+/// The page offset for the next buffer; `None` if `layout` is too small or too strictly aligned.
 fn next_offset(layout: Layout) -> Option<usize> {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
-    let is_staggered = layout.size() >= LARGE && layout.align() <= STEP;
-    is_staggered.then(|| NEXT.fetch_add(STEP, Ordering::Relaxed) % SPAN)
+    let is_staggered = layout.size() >= MIN_STAGGERED_BYTES && layout.align() <= OFFSET_STEP;
+    is_staggered.then(|| NEXT.fetch_add(OFFSET_STEP, Ordering::Relaxed) % OFFSET_SPAN)
 }
 
-// SAFETY: all blocks are mimalloc's, which frees and resizes them however they were aligned. An
-// address plus its offset is a multiple of `SPAN`, so the address is one of `STEP`, and thereby of
-// the layout's alignment. Everything else is passed on with the caller's guarantees.
-unsafe impl GlobalAlloc for Staggered {
+// SAFETY: all blocks come from mimalloc, which frees and resizes them however they were aligned. An
+// address plus its offset is a multiple of `OFFSET_SPAN`, so the address is a multiple of
+// `OFFSET_STEP`, and therefore of the layout's alignment. Everything else is forwarded with the
+// caller's guarantees.
+unsafe impl GlobalAlloc for StaggeredAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         match next_offset(layout) {
-            Some(offset) => unsafe { mi_malloc_aligned_at(layout.size(), SPAN, offset).cast() },
-            // Every block is aligned to a word, and this call is quicker.
+            Some(offset) => unsafe {
+                mi_malloc_aligned_at(layout.size(), OFFSET_SPAN, offset).cast()
+            },
+            // Every block is word-aligned, and the plain call is faster.
             None if layout.align() <= size_of::<usize>() => unsafe {
                 mi_malloc(layout.size()).cast()
             },
@@ -42,7 +46,9 @@ unsafe impl GlobalAlloc for Staggered {
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         match next_offset(layout) {
-            Some(offset) => unsafe { mi_zalloc_aligned_at(layout.size(), SPAN, offset).cast() },
+            Some(offset) => unsafe {
+                mi_zalloc_aligned_at(layout.size(), OFFSET_SPAN, offset).cast()
+            },
             None => unsafe { MiMalloc.alloc_zeroed(layout) },
         }
     }
@@ -64,18 +70,18 @@ mod tests {
 
     #[test]
     fn large_buffers_begin_at_all_offsets_and_keep_their_content() {
-        for size in [LARGE, 100_000, 3_000_000] {
+        for size in [MIN_STAGGERED_BYTES, 100_000, 3_000_000] {
             let mut offsets = BTreeSet::new();
-            for _ in 0..4 * SPAN / STEP {
+            for _ in 0..4 * OFFSET_SPAN / OFFSET_STEP {
                 let mut buffer = vec![0_u8; size];
-                offsets.insert(buffer.as_ptr().addr() % SPAN);
+                offsets.insert(buffer.as_ptr().addr() % OFFSET_SPAN);
                 assert_eq!([buffer[0], buffer[size - 1]], [0, 0]);
                 buffer[0] = 1;
                 buffer[size - 1] = 2;
                 buffer.reserve(size);
                 assert_eq!([buffer[0], buffer[size - 1]], [1, 2]);
             }
-            assert!(offsets.into_iter().eq((0..SPAN).step_by(STEP)));
+            assert!(offsets.into_iter().eq((0..OFFSET_SPAN).step_by(OFFSET_STEP)));
         }
     }
 }

@@ -8,15 +8,17 @@ use anyhow::Result;
 use bytes::Bytes;
 use coracle_api::console::{Backup, Report};
 use coracle_backup::destination::Destination;
-use coracle_backup::format::{End, Hash, Position};
-use coracle_backup::writer::{Counts, Export, Onlooker, OtherRetention, Source, Threads, Writer};
+use coracle_backup::format::{EndMarker, KvHash, Position};
+use coracle_backup::writer::{
+    BackupCounters, BackupMonitor, BackupSource, Export, PeerRetention, Writer, WriterThreads,
+};
 use coracle_core::api::coraclepb::BackupMark;
 use coracle_core::api::etcdserverpb::HashKvRequest;
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::journal::{self, Action};
 use coracle_core::node::Node;
-use coracle_gateway::metrics::Page;
+use coracle_gateway::metrics::MetricsPage;
 use coracle_native::directory::Directory;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -25,21 +27,22 @@ use tokio::sync::oneshot;
 
 use crate::config::Config;
 
-/// How long a member that stops waits for the upload of its last writes.
-const STOP_LIMIT: Duration = Duration::from_secs(3);
-/// How often a member without `--backup-to` looks at the cluster's backup.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
-/// How long another member may take to tell its retention.
-const REPORT_LIMIT: Duration = Duration::from_secs(2);
+/// How long a stopping member waits for the upload of its last writes.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a member without `--backup-to` polls the state of the cluster's backup.
+const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout for querying another member's backup retention.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Tells how the backup is doing, once it has started.
+/// Reports the status of the backup, once it has started.
 #[derive(Clone, Default)]
-pub(crate) struct BackupStatus(Arc<OnceLock<Observer>>);
+pub(crate) struct BackupStatus(Arc<OnceLock<StatusSource>>);
 
-/// Both kinds own the node. A status that outlives them must not keep its files locked.
-enum Observer {
+/// The source of the backup's status. The references are weak because both kinds own the node, and
+/// a `BackupStatus` that outlives them must not keep the node's files locked.
+enum StatusSource {
     Writer(Weak<Writer>),
-    Onlooker(Weak<Onlooker>),
+    Monitor(Weak<BackupMonitor>),
 }
 
 pub(crate) fn destination(config: &Config) -> Result<Option<Arc<dyn Destination>>> {
@@ -47,59 +50,61 @@ pub(crate) fn destination(config: &Config) -> Result<Option<Arc<dyn Destination>
     config.backup_to.as_ref().map(|address| address.open(&own)).transpose()
 }
 
-/// Without a destination, the member only watches whether others continue the backup.
+/// Starts the backup writer. Without a destination, the member only monitors whether other members
+/// keep the backup up to date.
 pub(crate) fn start(
     config: &Config,
-    folder: Arc<Directory>,
+    dir: Arc<Directory>,
     destination: Option<Arc<dyn Destination>>,
     member: &Arc<Node>,
     runtime: &Handle,
-    BackupStatus(observer): &BackupStatus,
-) -> Result<Option<Threads>> {
+    BackupStatus(status_source): &BackupStatus,
+) -> Result<Option<WriterThreads>> {
     let source = Box::new(MemberSource {
         member: member.clone(),
         runtime: runtime.clone(),
         name: config.node.name.clone(),
     });
     let Some(destination) = destination else {
-        let onlooker = Arc::new(Onlooker::new(source));
-        observer.get_or_init(|| Observer::Onlooker(Arc::downgrade(&onlooker)));
+        let monitor = Arc::new(BackupMonitor::new(source));
+        status_source.get_or_init(|| StatusSource::Monitor(Arc::downgrade(&monitor)));
         runtime.spawn(async move {
             loop {
-                onlooker.observe();
-                tokio::time::sleep(LOOK_PAUSE).await;
+                monitor.observe();
+                tokio::time::sleep(MONITOR_INTERVAL).await;
             }
         });
         return Ok(None);
     };
     let encoding = config.backup_encoding.clone();
     let threads =
-        Threads::start(Writer::new(source, destination, config.backup, encoding, folder))?;
-    observer.get_or_init(|| Observer::Writer(Arc::downgrade(threads.writer())));
+        WriterThreads::start(Writer::new(source, destination, config.backup, encoding, dir))?;
+    status_source.get_or_init(|| StatusSource::Writer(Arc::downgrade(threads.writer())));
     Ok(Some(threads))
 }
 
-/// A thread that hangs in its destination is left behind.
-pub(crate) async fn stop(threads: Threads) {
+/// Stops the writer's threads. A thread that is stuck in I/O to the destination is abandoned.
+pub(crate) async fn stop(threads: WriterThreads) {
     let began = Instant::now();
-    while !threads.stop() && began.elapsed() < STOP_LIMIT {
+    while !threads.stop() && began.elapsed() < STOP_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     threads.abandon();
 }
 
 impl BackupStatus {
-    /// `None` if the member has no `--backup-to`, and its cluster no backup.
-    pub(crate) fn get(&self) -> Option<(Backup, Counts)> {
+    /// The backup's status and counters. `None` if the member has no `--backup-to` and its cluster
+    /// has no backup.
+    pub(crate) fn get(&self) -> Option<(Backup, BackupCounters)> {
         match self.0.get()? {
-            Observer::Writer(writer) => Some(writer.upgrade()?.status()),
-            Observer::Onlooker(onlooker) => {
-                Some((onlooker.upgrade()?.observe()?, Counts::default()))
+            StatusSource::Writer(writer) => Some(writer.upgrade()?.status()),
+            StatusSource::Monitor(monitor) => {
+                Some((monitor.upgrade()?.observe()?, BackupCounters::default()))
             }
         }
     }
 
-    pub(crate) fn metrics(&self, page: &mut Page) {
+    pub(crate) fn metrics(&self, page: &mut MetricsPage) {
         let Some((backup, counts)) = self.get() else { return };
         let lag = backup.lag_ms as f64 / 1e3;
         page.gauge("coracle_backup_lag_seconds", lag, "Age of the oldest write not yet backed up.");
@@ -130,14 +135,16 @@ impl BackupStatus {
     }
 }
 
-async fn retention_of(member: &Node, other: u64) -> OtherRetention {
-    let json = member.inspector().report_of(other, REPORT_LIMIT).await.ok().flatten();
+async fn retention_of(member: &Node, other: u64) -> PeerRetention {
+    let json = member.inspector().fetch_report(other, REPORT_TIMEOUT).await.ok().flatten();
     let report = json.and_then(|json| serde_json::from_slice::<Report>(&json).ok());
-    // A member that is starting has no report of the backup yet.
+    // A member that is still starting does not report on the backup yet.
     match report.and_then(|report| report.backup) {
-        None => OtherRetention::Silent,
-        Some(backup) if backup.lacks_flag => OtherRetention::NoDestination,
-        Some(backup) => backup.retention_ms.map_or(OtherRetention::Untold, OtherRetention::Millis),
+        None => PeerRetention::Unreachable,
+        Some(backup) if backup.lacks_flag => PeerRetention::NoDestination,
+        Some(backup) => {
+            backup.retention_ms.map_or(PeerRetention::Unreported, PeerRetention::Millis)
+        }
     }
 }
 
@@ -159,7 +166,7 @@ impl MemberSource {
     }
 }
 
-impl Source for MemberSource {
+impl BackupSource for MemberSource {
     fn member_id(&self) -> u64 {
         self.member.member_id()
     }
@@ -169,11 +176,11 @@ impl Source for MemberSource {
     }
 
     fn has_peers(&self) -> bool {
-        !self.member.others().is_empty()
+        !self.member.peer_ids().is_empty()
     }
 
     fn may_have_diverged(&self) -> bool {
-        self.member.refusal().is_some()
+        self.member.client_rejection().is_some()
     }
 
     fn monotonic(&self) -> Duration {
@@ -184,7 +191,7 @@ impl Source for MemberSource {
         self.member.cluster_clock().trusted_time()
     }
 
-    fn lag_by_times(&self) -> Duration {
+    fn lag_from_revision_times(&self) -> Duration {
         let revision = self.position().map_or(0, |position| position.revision);
         let saved = self.mark().and_then(|mark| mark.saved).filter(|it| it.revision < revision);
         let made = saved.map(|it| {
@@ -218,26 +225,26 @@ impl Source for MemberSource {
         Ok((position.into(), Box::new(move || Ok(export.step()?))))
     }
 
-    fn hash(&self, revision: i64) -> Result<Hash> {
+    fn hash(&self, revision: i64) -> Result<KvHash> {
         let request = HashKvRequest { revision };
         let hash =
             self.call(|member| async move { member.hash_kv(&Caller::Internal, request).await })?;
-        Ok(Hash { value: hash.hash, revision, compact_revision: hash.compact_revision })
+        Ok(KvHash { value: hash.hash, revision, compact_revision: hash.compact_revision })
     }
 
-    fn retentions(&self) -> Vec<OtherRetention> {
+    fn peer_retentions(&self) -> Vec<PeerRetention> {
         let all = self.call(|member| async move {
-            Ok(join_all(member.others().into_iter().map(|id| retention_of(&member, id))).await)
+            Ok(join_all(member.peer_ids().into_iter().map(|id| retention_of(&member, id))).await)
         });
-        all.unwrap_or_else(|_| vec![OtherRetention::Silent])
+        all.unwrap_or_else(|_| vec![PeerRetention::Unreachable])
     }
 
-    fn describe(&self, end: &mut End) {
+    fn fill_end_marker(&self, end: &mut EndMarker) {
         (end.cluster_id, end.member) = (self.member.cluster_id(), self.name.clone());
         (end.protocol, end.term) = (self.member.reporter().protocol(), self.member.progress().term);
     }
 
-    fn record(&self, text: String) {
+    fn record_in_journal(&self, text: String) {
         journal::record(self.member.platform(), Action::Backup, text);
     }
 }

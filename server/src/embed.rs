@@ -27,17 +27,17 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{self, Config, ConfigError, Parsed};
 use crate::server::{ServeError, Server};
 use crate::system::descriptors;
-use crate::system::ports::Ports;
+use crate::system::ports::ReservedPorts;
 
-/// The most members of a [`Cluster`].
+/// The maximum size of a [`Cluster`].
 const MAX_MEMBERS: usize = 15;
-/// The file in a kept data directory with the port that was chosen for peers. The cluster has
+/// The file in a persistent data directory that records the chosen peer port. The cluster has
 /// stored that address, so a later start must listen there again.
 const PEER_PORT_FILE: &str = "embed-peer-port";
 const CLIENT_FLAGS: [&str; 2] = ["listen-client-urls", "advertise-client-urls"];
 const PEER_FLAGS: [&str; 2] = ["listen-peer-urls", "initial-advertise-peer-urls"];
-/// The flags that differ between the members of a cluster.
-const OWN_FLAGS: [&str; 9] = [
+/// The flags whose values are specific to each member of a cluster.
+const PER_MEMBER_FLAGS: [&str; 9] = [
     "name",
     "data-dir",
     "wal-dir",
@@ -49,7 +49,7 @@ const OWN_FLAGS: [&str; 9] = [
     "config-file",
 ];
 
-/// Why a member has not started.
+/// Why a member failed to start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -68,7 +68,7 @@ pub enum Error {
     Failed(String),
     #[error(transparent)]
     Serve(#[from] ServeError),
-    /// There is no port, temporary folder, file descriptor or thread.
+    /// Failed to allocate a port, temporary directory, file descriptor or thread.
     #[error(transparent)]
     System(#[from] io::Error),
 }
@@ -76,19 +76,20 @@ pub enum Error {
 /// One member. Dropping it stops it.
 pub struct Member {
     config: Config,
-    running: Option<Running>,
-    /// Both outlive a stop, for a restart.
+    running: Option<MemberThread>,
+    /// The temporary directory and the reserved ports survive a stop, so that the member can
+    /// restart.
     _data: Option<TempDir>,
-    _ports: Ports,
+    _ports: ReservedPorts,
 }
 
-struct Running {
+struct MemberThread {
     stopping: CancellationToken,
     thread: JoinHandle<()>,
 }
 
-/// Receives the outcome of a start.
-type Started = mpsc::Receiver<Result<(), Error>>;
+/// Receives the result of starting a member.
+type StartReceiver = mpsc::Receiver<Result<(), Error>>;
 
 impl Member {
     /// Starts a member with the flags of `coracle serve`, and returns when it serves clients.
@@ -96,14 +97,14 @@ impl Member {
     /// Unless `flags` set them, it has free ports on 127.0.0.1, and a temporary data directory that
     /// is deleted when the member is dropped.
     pub fn start(flags: &[&str]) -> Result<Member, Error> {
-        descriptors::raise()?;
-        let mut ports = Ports::default();
-        if PEER_FLAGS.iter().any(|name| flag(flags, name).is_some()) {
+        descriptors::raise_limit()?;
+        let mut ports = ReservedPorts::default();
+        if PEER_FLAGS.iter().any(|name| flag_value(flags, name).is_some()) {
             let mut member = Member::prepare(flags, ports)?;
             return member.restart().map(|()| member);
         }
-        let folder = flag(flags, "data-dir").filter(|folder| !folder.is_empty());
-        let file = folder.map(|folder| Path::new(folder).join(PEER_PORT_FILE));
+        let dir = flag_value(flags, "data-dir").filter(|dir| !dir.is_empty());
+        let file = dir.map(|dir| Path::new(dir).join(PEER_PORT_FILE));
         let stored = file.as_ref().and_then(|file| fs::read_to_string(file).ok()?.parse().ok());
         let port = match stored {
             Some(port) if ports.reserve_all(&[port]) => port,
@@ -119,8 +120,8 @@ impl Member {
         Ok(member)
     }
 
-    fn prepare(flags: &[&str], mut ports: Ports) -> Result<Member, Error> {
-        let lacks = |names: &[&str]| names.iter().all(|name| flag(flags, name).is_none());
+    fn prepare(flags: &[&str], mut ports: ReservedPorts) -> Result<Member, Error> {
+        let lacks = |names: &[&str]| names.iter().all(|name| flag_value(flags, name).is_none());
         let mut all = vec!["--former-peers-wait=0s".to_owned()];
         if lacks(&CLIENT_FLAGS) {
             let url = url(ports.reserve()?);
@@ -148,17 +149,17 @@ impl Member {
         self.config.node.advertise_client_urls.first().map_or("", String::as_str)
     }
 
-    /// False after [`Member::stop`], and after the member has stopped by itself: it was removed, or
-    /// its storage has failed.
+    /// False after [`Member::stop`], and after the member has stopped on its own: it was removed,
+    /// or its storage has failed.
     pub fn is_running(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !running.thread.is_finished())
     }
 
     /// Transfers leadership, makes the state durable, and closes ports and files.
     pub fn stop(&mut self) {
-        if let Some(Running { stopping, thread }) = self.running.take() {
+        if let Some(MemberThread { stopping, thread }) = self.running.take() {
             stopping.cancel();
-            // A panic was printed already.
+            // If the thread panicked, the panic has already been printed.
             _ = thread.join();
         }
     }
@@ -168,7 +169,7 @@ impl Member {
         wait(self.spawn()?).inspect_err(|_| self.stop())
     }
 
-    fn spawn(&mut self) -> Result<Started, Error> {
+    fn spawn(&mut self) -> Result<StartReceiver, Error> {
         self.stop();
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
         let (config, stopping) = (self.config.clone(), CancellationToken::new());
@@ -178,7 +179,7 @@ impl Member {
             Err(error) => _ = result.send(Err(error.into())),
         };
         let thread = thread::Builder::new().name("coracle".to_owned()).spawn(run)?;
-        self.running = Some(Running { stopping, thread });
+        self.running = Some(MemberThread { stopping, thread });
         Ok(started)
     }
 }
@@ -189,7 +190,7 @@ impl Drop for Member {
     }
 }
 
-/// Runs a member until it is stopped. Sending fails only if the start was given up.
+/// Runs a member until it is stopped. Sending to `result` fails only if the start was abandoned.
 async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Result<(), Error>>) {
     let mut server = match stop.run_until_cancelled(Server::start(config)).await {
         Some(Ok(server)) => server,
@@ -211,7 +212,7 @@ async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Res
     server.stop().await;
 }
 
-fn wait(started: Started) -> Result<(), Error> {
+fn wait(started: StartReceiver) -> Result<(), Error> {
     started.recv().map_err(|_| io::Error::other("the member's thread has panicked"))?
 }
 
@@ -226,13 +227,15 @@ impl Cluster {
         if !(1..=MAX_MEMBERS).contains(&size) {
             return Err(Error::Size(size));
         }
-        if let Some(name) = OWN_FLAGS.into_iter().find(|name| flag(flags, name).is_some()) {
+        if let Some(name) =
+            PER_MEMBER_FLAGS.into_iter().find(|name| flag_value(flags, name).is_some())
+        {
             return Err(Error::OwnFlag(name));
         }
-        descriptors::raise()?;
+        descriptors::raise_limit()?;
         let (mut peers, mut initial) = (Vec::new(), Vec::new());
         for number in 1..=size {
-            let mut ports = Ports::default();
+            let mut ports = ReservedPorts::default();
             let (name, url) = (format!("member-{number}"), url(ports.reserve()?));
             initial.push(format!("{name}={url}"));
             peers.push((name, url, ports));
@@ -252,7 +255,7 @@ impl Cluster {
         started.into_iter().try_for_each(wait).map(|()| Cluster { members })
     }
 
-    /// The URL for clients of each member, whether it runs or not.
+    /// Each member's client URL, whether or not the member is running.
     pub fn endpoints(&self) -> Vec<String> {
         self.members.iter().map(|member| member.endpoint().to_owned()).collect()
     }
@@ -260,7 +263,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // All at once, so that leadership is not passed from one to the next.
+        // Stop all members at once, so that leadership is not transferred from one to the next.
         let running = self.members.iter().filter_map(|member| member.running.as_ref());
         running.for_each(|running| running.stopping.cancel());
     }
@@ -271,7 +274,7 @@ fn url(port: u16) -> String {
 }
 
 /// The last value of the flag `name`, if it is set.
-fn flag<'a>(flags: &[&'a str], name: &str) -> Option<&'a str> {
+fn flag_value<'a>(flags: &[&'a str], name: &str) -> Option<&'a str> {
     flags.iter().enumerate().rev().find_map(|(index, word)| {
         match word.strip_prefix('-')?.trim_start_matches('-').strip_prefix(name)? {
             "" => Some(flags.get(index + 1).copied().unwrap_or_default()),

@@ -3,24 +3,25 @@
 //! [`embed`] runs members inside another program.
 //!
 //! The modules form layers. Each imports only from the rows below its own, which
-//! `xtask/tests/source/layers.rs` checks. To reach upwards, a module takes a trait or a closure.
+//! `xtask/tests/source/layers.rs` checks. To call a higher layer, a module takes a trait or a
+//! closure.
 //!
 //! | modules | job |
 //! |---|---|
-//! | `commands` | the subcommands that serve nothing |
+//! | `commands` | the subcommands that run no server |
 //! | [`demo`], [`testing`] | `coracle demo`; `coracle test` and `coracle fault` |
-//! | [`embed`], `local_cluster`, [`proxy`] | members in a program or in processes; a front |
+//! | [`embed`], `local_cluster`, [`proxy`] | in-process members; child processes; proxies |
 //! | [`server`] | starts and stops everything |
 //! | `http` | the JSON gateway, health checks and metrics |
 //! | `rpc`, `console` | the services: translate calls for [`coracle_core::node::Node`] |
 //! | [`supervised`] | a member's link to `local_cluster`, which can intercept its calls |
-//! | `front` | the clients' transport: reads calls from sockets, and passes them to a handler |
-//! | `activity`, `audit` | record the history and the clients; the audit log |
+//! | `front` | the client transport: reads calls from sockets, and passes them to a handler |
+//! | `activity`, `audit` | the activity history and client statistics; the audit log |
 //! | `callers`, `platform`, `backup` | rate limits; the node's files and peers; its backup |
 //! | `scheduling`, `secrets`, `security`, `discovery` | fair queuing; tokens; TLS; bootstrap |
-//! | [`config`], `system`, `proto`, `trust` | flags; the OS; gRPC's messages; rules for joining |
+//! | [`config`], `system`, `proto`, `join_policy` | flags; the OS; gRPC messages; join rules |
 //!
-//! What a request does is decided in core.
+//! The semantics of requests are implemented in core.
 
 pub mod config;
 pub mod demo;
@@ -39,6 +40,7 @@ mod console;
 mod discovery;
 mod front;
 mod http;
+mod join_policy;
 mod local_cluster;
 mod platform;
 mod proto;
@@ -47,8 +49,7 @@ mod scheduling;
 mod secrets;
 mod security;
 mod system;
-mod trust;
 
 pub use self::commands::{links, outline, restore, suggestion};
-pub use self::server::refusal;
+pub use self::server::start_failure;
 pub use self::system::{descriptors, sd_notify};

@@ -19,16 +19,17 @@ use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::{Server, check_settings};
 use coracle_server::{demo, descriptors, links, outline, proxy};
-use coracle_server::{refusal, restore, sd_notify, suggestion, supervised, testing};
+use coracle_server::{restore, sd_notify, start_failure, suggestion, supervised, testing};
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use {coracle_tools::tcp_gateway, coracle_tools::utl};
 
-/// Threads allocate and free parts of every request; `Cargo.toml` explains the choice.
+/// Parts of every request are allocated and freed on different threads; `Cargo.toml` explains the
+/// choice of allocator.
 #[global_allocator]
-static ALLOCATOR: allocator::Staggered = allocator::Staggered;
+static ALLOCATOR: allocator::StaggeredAllocator = allocator::StaggeredAllocator;
 
-const COMMANDS: &str = "\
+const COMMANDS_HELP: &str = "\
 Coracle is an etcd-compatible key-value store.
 
 Commands:
@@ -55,12 +56,12 @@ fn main() -> ExitCode {
 }
 
 fn dispatch() -> ExitCode {
-    let mut given = env::args_os();
-    let program = given.next().unwrap_or_default();
-    let mut given: Vec<OsString> = given.collect();
-    // Keys and values of `ctl` may be any bytes; flags of `serve` are text.
+    let mut raw_arguments = env::args_os();
+    let program = raw_arguments.next().unwrap_or_default();
+    let mut raw_arguments: Vec<OsString> = raw_arguments.collect();
+    // Keys and values of `ctl` may be any bytes; flags of `serve` are UTF-8 strings.
     let text = |word: &OsString| word.to_string_lossy().into_owned();
-    let arguments: Vec<String> = given.iter().map(text).collect();
+    let arguments: Vec<String> = raw_arguments.iter().map(text).collect();
     let name = Path::new(&program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let invocation = match name {
         "etcd" | "etcdctl" | "etcdutl" => Invocation::Etcd,
@@ -72,19 +73,19 @@ fn dispatch() -> ExitCode {
         return print(&script);
     }
     match (name, arguments.first().map(String::as_str)) {
-        ("etcdctl", _) => ctl(invocation, &arguments, given),
+        ("etcdctl", _) => ctl(invocation, &arguments, raw_arguments),
         ("etcdutl", _) => utl::run(invocation, &arguments),
         (_, Some("gateway")) => gateway(invocation, &arguments[1..]),
         (_, Some("grpc-proxy")) => grpc_proxy(invocation, &arguments[1..]),
         ("etcd", _) => serve(invocation, &arguments),
         (_, Some("demo")) => run_demo(&arguments[1..]),
-        (_, Some("test")) => testing::run(&given[1..]),
-        (_, Some(testing::SUPERVISOR_COMMAND)) => testing::supervise(&given[1..]),
-        (_, Some(testing::WITNESS_COMMAND)) => testing::witness(),
+        (_, Some("test")) => testing::run(&raw_arguments[1..]),
+        (_, Some(testing::SUPERVISOR_COMMAND)) => testing::supervise(&raw_arguments[1..]),
+        (_, Some(testing::SENTINEL_COMMAND)) => testing::sentinel(),
         (_, Some("fault")) => testing::fault_command::run(&arguments[1..]),
         (_, Some("serve")) => serve(invocation, &arguments[1..]),
         (_, Some("check-settings")) => with_config(invocation, &arguments[1..], check),
-        (_, Some("ctl")) => ctl(invocation, &arguments[1..], given.split_off(1)),
+        (_, Some("ctl")) => ctl(invocation, &arguments[1..], raw_arguments.split_off(1)),
         (_, Some("utl")) => utl::run(invocation, &arguments[1..]),
         (_, Some("restore")) => match restore::run(&arguments[1..]) {
             Ok(help) => print(&help),
@@ -93,7 +94,7 @@ fn dispatch() -> ExitCode {
                 ExitCode::FAILURE
             }
         },
-        (_, Some("links")) => match links::make(&arguments[1..]) {
+        (_, Some("links")) => match links::create(&arguments[1..]) {
             Ok(made) => print(&made),
             Err(error) => {
                 print_error(&format!("Error: {error}"));
@@ -104,13 +105,13 @@ fn dispatch() -> ExitCode {
         (_, Some("version")) => {
             print(&format!("{}etcd version: {ETCD_VERSION}\n", invocation.release_line()))
         }
-        (_, None | Some("help" | "-h" | "-help" | "--help")) => print(COMMANDS),
-        (_, Some(first)) => without_command(first, &arguments),
+        (_, None | Some("help" | "-h" | "-help" | "--help")) => print(COMMANDS_HELP),
+        (_, Some(first)) => handle_unknown_command(first, &arguments),
     }
 }
 
 /// Handles `coracle --version`, flags without `serve`, and commands that `coracle` does not have.
-fn without_command(first: &str, arguments: &[String]) -> ExitCode {
+fn handle_unknown_command(first: &str, arguments: &[String]) -> ExitCode {
     let is_flag = first.starts_with('-');
     let serve_rejects = || matches!(config::parse(arguments, &[]), Err(ConfigError::Usage(_)));
     match suggestion::intended_command(arguments) {
@@ -118,7 +119,7 @@ fn without_command(first: &str, arguments: &[String]) -> ExitCode {
             print_error(&format!("Error: unknown command; did you mean `{intended}`?"));
         }
         _ if is_flag => return serve(Invocation::Coracle, arguments),
-        _ => print_error(&format!("unknown command {first:?}\n\n{COMMANDS}")),
+        _ => print_error(&format!("unknown command {first:?}\n\n{COMMANDS_HELP}")),
     }
     ExitCode::from(2)
 }
@@ -142,20 +143,20 @@ fn run_demo(arguments: &[String]) -> ExitCode {
 }
 
 fn serve(invocation: Invocation, arguments: &[String]) -> ExitCode {
-    // Some kernels use huge pages without being asked. They double an idle member's memory, and
-    // requests are not faster with them. A kernel that does not know this request has none.
+    // Some kernels use transparent huge pages by default. They double an idle member's memory
+    // without speeding up requests. A kernel that rejects this call has no huge pages.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     with_config(invocation, arguments, start)
 }
 
-/// Reads the settings of a member, and gives them to `command` if they are valid.
+/// Parses a member's configuration, and runs `command` with it if it is valid.
 fn with_config(
     invocation: Invocation,
     arguments: &[String],
     command: fn(Config) -> ExitCode,
 ) -> ExitCode {
-    // Variables that are not UTF-8 cannot be ours.
+    // Skip variables that are not UTF-8, which cannot be Coracle's settings.
     let environment: Vec<_> = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
@@ -166,7 +167,7 @@ fn with_config(
             return print(&flags);
         }
         Ok(Parsed::Version) => return print(&(version() + &invocation.release_line())),
-        Err(error) => return refuse(&error),
+        Err(error) => return report_config_error(&error),
     };
     command(config)
 }
@@ -174,7 +175,7 @@ fn with_config(
 fn check(config: Config) -> ExitCode {
     logging::start_default();
     match check_settings(&config) {
-        Ok(folders) => print(&folders),
+        Ok(directories) => print(&directories),
         Err(error) => {
             print_error(&format!("Error: {error:#}"));
             ExitCode::FAILURE
@@ -191,17 +192,17 @@ fn start(config: Config) -> ExitCode {
     match run(config) {
         Ok(code) => code,
         Err(error) => {
-            refusal::report(&error, &data_dir);
+            start_failure::report(&error, &data_dir);
             ExitCode::FAILURE
         }
     }
 }
 
-/// Runs a command of etcdctl, or of etcdutl if etcdctl once had it. `arguments` are `given` as
-/// text.
-fn ctl(invocation: Invocation, arguments: &[String], given: Vec<OsString>) -> ExitCode {
+/// Runs an etcdctl command, or an etcdutl command that used to be part of etcdctl. `arguments` is
+/// `raw_arguments` converted to strings.
+fn ctl(invocation: Invocation, arguments: &[String], raw_arguments: Vec<OsString>) -> ExitCode {
     match utl::from_etcdctl_arguments(arguments) {
-        None => coracle_tools::ctl::run(invocation, given, config::check_etcds_flags),
+        None => coracle_tools::ctl::run(invocation, raw_arguments, config::check_etcd_flags),
         Some(words) => {
             print_error(&format!("Deprecated: use `{}` for this command.\n", invocation.utl()));
             utl::run(invocation, &words)
@@ -241,63 +242,64 @@ fn grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
     }
 }
 
-const REMOVED_AND_FORCED: &str = "--force-new-cluster cannot continue with a removed member. To \
+const REMOVED_MEMBER_FORCED_ERROR: &str = "--force-new-cluster cannot continue with a removed member. To \
                                   create a new cluster from its data, run `coracle utl snapshot \
                                   restore FILE --skip-hash-check --data-dir=NEW-DIRECTORY` with \
                                   the member/snap/db-* file that does not end in .complete";
 
-/// Runs the server until a signal comes or the node stops.
+/// Runs the server until a signal arrives or the node stops.
 fn run(config: Config) -> Result<ExitCode> {
-    descriptors::raise()?;
+    descriptors::raise_limit()?;
     ignore_unused_signals();
     supervised::connect()?;
     let may_be_last_copy = config.node.force_new_cluster;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (server, ended) = runtime.block_on(async {
+    let (server, exit_cause) = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).context("cannot watch signals")?;
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot watch signals")?;
         let mut starting = Server::start(config).boxed_local();
         loop {
-            // A joining or damaged member may wait for its cluster; a signal ends the wait.
+            // A member that is joining or repairing corruption may wait for its cluster; a signal
+            // interrupts the wait.
             let server = tokio::select! {
                             started = starting => started?,
                             signal = first(&mut terminate, &mut interrupt) => {
-                                return Ok((None, End::Signal(signal)));
+                                return Ok((None, ExitCause::Signal(signal)));
                             }
             };
             sd_notify::notify_ready();
-            let ended = tokio::select! {
-                            reason = server.stopped() => End::Node(reason),
-                            signal = first(&mut terminate, &mut interrupt) => End::Signal(signal),
+            let exit_cause = tokio::select! {
+                            reason = server.stopped() => ExitCause::Node(reason),
+                            signal = first(&mut terminate, &mut interrupt) => ExitCause::Signal(signal),
             };
-            match ended {
-                End::Node(StopReason::Damaged(_)) => starting = server.restart().boxed_local(),
-                ended => return anyhow::Ok((Some(server), ended)),
+            match exit_cause {
+                ExitCause::Node(StopReason::Damaged(_)) => starting = server.restart().boxed_local(),
+                exit_cause => return anyhow::Ok((Some(server), exit_cause)),
             }
         }
     })?;
-    if let End::Node(StopReason::Fatal(reason)) = ended {
-        // The storage cannot be trusted any more, so exit without answering further requests.
+    if let ExitCause::Node(StopReason::Fatal(reason)) = exit_cause {
+        // The storage cannot be trusted any more, so exit without serving further requests.
         tracing::error!(target: FATAL, reason, "the member must stop");
         logging::flush();
         std::process::exit(1);
     }
-    if let End::Signal(signal) = &ended {
-        // The names that Go prints.
+    if let ExitCause::Signal(signal) = &exit_cause {
+        // Use the signal names that Go prints.
         let name = if *signal == SignalKind::interrupt() { "interrupt" } else { "terminated" };
         tracing::info!(signal = name, "received signal; shutting down");
     }
     if let Some(server) = server {
         runtime.block_on(server.stop());
     }
-    match ended {
-        End::Signal(signal) => Ok(die_of(signal)),
-        End::Node(reason) => {
+    match exit_cause {
+        ExitCause::Signal(signal) => Ok(exit_with_signal(signal)),
+        ExitCause::Node(reason) => {
             if matches!(reason, StopReason::Removed) {
                 let error = "the member has been permanently removed from the cluster";
                 tracing::warn!(error, "server error");
                 if may_be_last_copy {
-                    tracing::error!(target: FATAL, "{REMOVED_AND_FORCED}");
+                    tracing::error!(target: FATAL, "{REMOVED_MEMBER_FORCED_ERROR}");
                     return Ok(ExitCode::FAILURE);
                 }
                 tracing::warn!("data-dir used by this member must be removed");
@@ -316,7 +318,7 @@ fn ignore_unused_signals() {
     }
 }
 
-enum End {
+enum ExitCause {
     Signal(SignalKind),
     Node(StopReason),
 }
@@ -328,15 +330,16 @@ async fn first(terminate: &mut Signal, interrupt: &mut Signal) -> SignalKind {
     }
 }
 
-/// Ends the process by the signal that it received, so that its parent sees the reason (status 143
-/// or 130). The first process of a container cannot end by a signal, so it exits with success.
-fn die_of(signal: SignalKind) -> ExitCode {
+/// Terminates the process with the signal that it received, so that its parent sees the reason
+/// (status 143 or 130). PID 1 of a container cannot be terminated that way, so it exits with
+/// success.
+fn exit_with_signal(signal: SignalKind) -> ExitCode {
     if std::process::id() == 1 {
         return ExitCode::SUCCESS;
     }
     let number = signal.as_raw_value();
     logging::flush();
-    coracle_tools::ctl::die_of(number);
+    coracle_tools::ctl::die_by_signal(number);
     ExitCode::from(128_u8.saturating_add(u8::try_from(number).unwrap_or(0)))
 }
 
@@ -356,19 +359,19 @@ fn version() -> String {
 }
 
 fn print(text: &str) -> ExitCode {
-    // A reader such as `head` may have closed its end.
+    // Ignore errors: a reader such as `head` may have closed the pipe.
     _ = std::io::stdout().write_all(text.as_bytes());
     ExitCode::SUCCESS
 }
 
 fn print_error(text: &str) {
-    // If standard error fails, nothing else is left to report it to.
+    // Ignore errors: if standard error fails, there is nowhere left to report them.
     logging::flush();
     _ = writeln!(std::io::stderr(), "{text}");
 }
 
 /// Reports an invalid configuration where etcd would: on standard error or in the log.
-fn refuse(error: &ConfigError) -> ExitCode {
+fn report_config_error(error: &ConfigError) -> ExitCode {
     match error {
         ConfigError::Usage(text) => print_error(&format!("{text}\n{}", config::usage())),
         ConfigError::Verify(text) => {

@@ -9,7 +9,7 @@
 //! - They use only SSE2, because they run before `main` and musl has no IFUNC.
 //! - They access no byte outside their arguments.
 
-// Both follow the System V ABI: the arguments are in rdi, rsi and rdx.
+// Both functions follow the System V ABI: the arguments are in rdi, rsi and rdx.
 std::arch::global_asm!(
     r#"
     .pushsection .text.coracle_memory_functions, "ax", @progbits
@@ -230,7 +230,7 @@ coracle_memcmp:
 
     .popsection
     "#,
-    // From this length on, `rep movsb` makes up for its start-up time.
+    // The minimum length at which `rep movsb` amortizes its start-up cost.
     LONG_COPY = const 1024,
     // With another C library, only the tests call these functions.
     IS_MUSL = const cfg!(target_env = "musl") as u8,
@@ -248,7 +248,7 @@ mod tests {
 
     const PAGE: usize = 4096;
 
-    /// Lengths on both sides of each branch.
+    /// Test lengths on both sides of each size threshold in the assembly.
     fn lengths() -> impl Iterator<Item = usize> {
         (0..=260).chain([1023, 1024, 1025, 1088, 4096, 4161])
     }
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_changes_only_its_destination_at_any_alignment_and_overlap() {
+    fn memmove_changes_only_its_destination_at_any_alignment_and_overlap() {
         // The period is a prime, so that no misplaced block has the right bytes.
         let original: Vec<u8> = (0..3 * PAGE).map(|at| (at % 251) as u8).collect();
         let mut buffer = original.clone();
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_differing_byte_decides_as_an_unsigned_number() {
+    fn memcmp_compares_the_first_mismatched_byte_as_unsigned() {
         for length in lengths() {
             let (mut left, mut right) = (vec![7; length + 1], vec![7; length + 4]);
             let (left, right) = (&mut left[1..], &mut right[4..]);
@@ -301,7 +301,8 @@ mod tests {
                 (left[at], right[at]) = (0x7f, 0x80);
                 let signs = [compare(left, right), compare(right, left)];
                 assert_eq!(signs, [-1, 1], "byte {at} of {length}");
-                // The bytes after the next difference say the opposite.
+                // Order this byte the other way round, so that in the next iteration only the first
+                // mismatch gives the right sign.
                 (left[at], right[at]) = (0xff, 0);
             }
         }

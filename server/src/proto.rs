@@ -1,5 +1,5 @@
-//! The messages of gRPC's own services, generated from `server/proto` (`cargo xtask codegen`). Only
-//! this host uses them.
+//! The messages of gRPC's health and reflection services, generated from `server/proto` (`cargo
+//! xtask codegen`). Only the native server uses them.
 
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
 pub(crate) mod health {

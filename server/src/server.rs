@@ -7,25 +7,25 @@
 //! wal, backend, …       the node's workers: syncs and flushes, which block nothing else
 //! ```
 //!
-//! A start locks the data directory, binds every socket (so that a taken port is found before
+//! Startup locks the data directory, binds every socket (so that a port conflict is found before
 //! anything is written), starts the node, serves peers and metrics, and serves clients once the
-//! cluster knows the member. A stop does this in reverse order, but first transfers leadership
+//! cluster knows the member. Shutdown does this in reverse order, but first transfers leadership
 //! while clients are still served.
 
-mod announcements;
 mod check;
 mod forced;
 mod former_peers;
+mod health_probes;
 mod join;
-mod own_host;
-mod own_peer_urls;
+mod loopback_hostname;
 mod peer_ports;
-pub mod refusal;
+mod peer_url_check;
 mod repair;
 mod root_user;
-mod standby;
+pub mod start_failure;
+mod startup_log;
 mod takeover;
-mod waiting;
+mod wait_status;
 
 use std::convert::Infallible;
 use std::future::{pending, ready};
@@ -45,7 +45,7 @@ use coracle_native::disk::NativeDisk;
 use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
 use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
 use coracle_net::urls::Url;
-use coracle_tools::utl::{AdoptError, DataDir, finish_restore};
+use coracle_tools::utl::{DataDir, TakeoverError, finish_restore};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::{Handle, Runtime};
@@ -54,43 +54,46 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use self::announcements::Served;
 pub use self::check::check_settings;
-use crate::activity::Sampling;
+use self::startup_log::ListenUrls;
+use crate::activity::SamplerHandle;
 use crate::audit::Audit;
 use crate::backup;
-use crate::callers::{Callers, LimitsFile, Upkeep};
+use crate::callers::{Callers, LimitsFile, MaintenanceThread};
 use crate::config::Config;
-use crate::console::{self, Console, Reporter};
+use crate::console::{self, Console, MemberReporter};
 pub use crate::discovery::DiscoveryError;
 use crate::discovery::discover;
-use crate::front::body::{Answer, RequestBody};
+use crate::front::body::{HttpReply, RequestBody};
 use crate::front::call::{Call, Status};
-use crate::front::traces::Traces;
-use crate::front::{Front, Handler, Plain, Settings};
-use crate::http::Pages;
+use crate::front::traces::CallTracer;
+use crate::front::{Front, Handler, HttpEndpoints, ListenerSettings};
+use crate::http::HttpService;
 use crate::platform::memory::release_caches;
-use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
-use crate::rpc::{self, Outlook, Router};
-use crate::scheduling::TurnRuntime;
-use crate::scheduling::turns;
+use crate::platform::{
+    HandshakeThread, NativePlatform, PeerListener, TcpTransport, TransportIdentity,
+};
+use crate::rpc::{self, CachedNodeStatus, Router};
+use crate::scheduling::BatchingRuntime;
+use crate::scheduling::wake_batching;
 use crate::secrets::Secrets;
-use crate::security::Security;
+use crate::security::TlsSetup;
 use crate::supervised;
 
 /// Time limit for transferring leadership and for the last flush.
-const SHUTDOWN_LIMIT: Duration = Duration::from_secs(7);
-/// How long a planned stop waits for calls that were on their way, and for running calls to end.
-const LAST_CALLS: Duration = Duration::from_millis(50);
-const DRAIN_LIMIT: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(7);
+/// How long a graceful shutdown waits for in-flight calls to arrive, and then for running calls to
+/// finish.
+const IN_FLIGHT_GRACE: Duration = Duration::from_millis(50);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a server did not start. Each message is for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    #[error("{}", unusable(path, cause))]
+    #[error("{}", data_dir_error_text(path, cause))]
     DataDir { path: PathBuf, cause: io::Error },
     #[error("{0}")]
-    Adoption(AdoptError),
+    Adoption(TakeoverError),
     #[error("cannot listen on {url}: bind: {}", go_system_error_text(cause))]
     Listen { url: String, cause: io::Error },
     #[error("{0}")]
@@ -99,7 +102,7 @@ pub enum ServeError {
     Tls(SetupError),
     #[error("cannot lock the memory (--memory-mlock): {0}; raise the limit (ulimit -l)")]
     Memory(io::Error),
-    /// etcd's text.
+    /// The message matches etcd's.
     #[error("error setting up initial cluster: {0}")]
     InitialCluster(String),
     #[error("cannot join the cluster: {0}")]
@@ -144,8 +147,8 @@ pub enum ServeError {
     Node(#[from] StartError),
 }
 
-/// Adds the folder to the error, unless the cause names it.
-fn unusable(data_dir: &Path, cause: &io::Error) -> String {
+/// Formats a data directory error, adding the path unless `cause` already contains it.
+fn data_dir_error_text(data_dir: &Path, cause: &io::Error) -> String {
     let (path, cause) = (data_dir.display().to_string(), cause.to_string());
     if cause.contains(&path) {
         cause
@@ -155,40 +158,40 @@ fn unusable(data_dir: &Path, cause: &io::Error) -> String {
 }
 
 /// A bound socket, and the settings for its connections.
-type Bound = (Listener, Settings);
+type BoundListener = (Listener, ListenerSettings);
 type PeerSocket = (Listener, Option<Arc<Acceptor>>);
 
-/// What a member keeps when it starts again within its process. The disk stays locked meanwhile.
+/// The state that a member keeps across an in-process restart. The disk stays locked meanwhile.
 #[derive(Clone)]
-struct Restart {
+struct RestartState {
     config: Config,
     disk: Arc<NativeDisk>,
     journal: Arc<Journal>,
     limits: Option<Arc<LimitsFile>>,
     audit: Arc<Audit>,
-    force: forced::Flag,
+    force: forced::ForceDecision,
 }
 
 /// A member that serves its clients and peers.
 pub struct Server {
     member: Arc<Node>,
-    /// The first serves metrics and the console, the second clients.
+    /// The first front serves metrics and the console; the second serves clients.
     fronts: [Front; 2],
     short_calls: TaskTracker,
     node: NodeThread,
-    sampling: Option<Sampling>,
-    _upkeep: Upkeep,
+    sampling: Option<SamplerHandle>,
+    _maintenance: MaintenanceThread,
     serving: watch::Sender<bool>,
-    traces: Option<Arc<Traces>>,
-    backup: Option<coracle_backup::writer::Threads>,
-    restart: Restart,
+    traces: Option<Arc<CallTracer>>,
+    backup: Option<coracle_backup::writer::WriterThreads>,
+    restart: RestartState,
 }
 
 impl Server {
     /// Starts a server as `config` describes; returns when clients are served.
     pub async fn start(mut config: Config) -> Result<Server, ServeError> {
-        announcements::starting(&config);
-        // Bad flags are reported before the data directory is made.
+        startup_log::log_config(&config);
+        // Report invalid flags before creating the data directory.
         Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
         let limits = config.limits_file.as_deref().map(|path| LimitsFile::open(path, &config));
         let limits = limits.transpose().map_err(ServeError::Limits)?.map(Arc::new);
@@ -197,15 +200,15 @@ impl Server {
         let force = Box::pin(forced::limit_to_once(&mut config, &disk.member_directory())).await?;
         let was_etcd = takeover::run(&config, &disk).await?;
         let is_new = match config.join.clone() {
-            Some(join) => Box::pin(join::find_place(&mut config, &join, &disk)).await?,
+            Some(join) => Box::pin(join::find_cluster(&mut config, &join, &disk)).await?,
             None => find_cluster_if_new(&mut config, &disk).await?,
         };
-        let evidence = join::EvidenceFile::of(&disk);
-        let restart = Restart { config, disk, journal: Arc::default(), limits, audit, force };
+        let evidence = join::EvidenceFile::new(&disk);
+        let restart = RestartState { config, disk, journal: Arc::default(), limits, audit, force };
         let server = match Server::start_or_repair(restart, is_new).await {
             Ok(server) => server,
             Err(error) => {
-                evidence.note_refusal(&error);
+                evidence.record_start_failure(&error);
                 return Err(error);
             }
         };
@@ -219,27 +222,28 @@ impl Server {
         Ok(server)
     }
 
-    /// After [`StopReason::Damaged`]: stops, repairs the member's files, and starts again.
+    /// Stops the member, repairs its files and starts it again. Call this after the node has
+    /// stopped because of corruption.
     pub async fn restart(self) -> Result<Server, ServeError> {
         let mut restart = self.restart.clone();
-        // The cluster may have new members by now.
+        // Do not force or join a cluster again: it may have new members by now.
         restart.config.node.force_new_cluster = false;
         restart.config.node.joined_cluster = None;
-        if !self.stop_in_time().await {
+        if !self.stop_with_timeout().await {
             return Err(ServeError::StillWriting);
         }
-        check_in_place(&restart.config, &restart.disk)?;
+        check_directories_unmoved(&restart.config, &restart.disk)?;
         Server::start_or_repair(restart, false).await
     }
 
-    async fn start_or_repair(restart: Restart, is_new: bool) -> Result<Server, ServeError> {
+    async fn start_or_repair(restart: RestartState, is_new: bool) -> Result<Server, ServeError> {
         let server = loop {
             match Server::start_once(restart.clone(), is_new).await {
                 Err(ServeError::Node(error)) if repair::run(&error, &restart).await? => {}
                 started => break started?,
             }
         };
-        supervised::serving();
+        supervised::notify_serving();
         if let Some(join) = &restart.config.join {
             tokio::select! {
                 () = Box::pin(join::promote(&server, join)) => {}
@@ -249,50 +253,52 @@ impl Server {
         Ok(server)
     }
 
-    async fn start_once(restart: Restart, is_new: bool) -> Result<Server, ServeError> {
+    async fn start_once(restart: RestartState, is_new: bool) -> Result<Server, ServeError> {
         let config = restart.config.clone();
         let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
-        let security = Security::new(&config).map_err(ServeError::Tls)?;
-        let console = console::Settings::of(&config).map_err(ServeError::Console)?;
+        let security = TlsSetup::new(&config).map_err(ServeError::Tls)?;
+        let console =
+            console::ConsoleSettings::from_config(&config).map_err(ServeError::Console)?;
         let destination = backup::destination(&config).map_err(ServeError::Backup)?;
         let (clients, monitoring) = listen_for_clients(&config, &security)?;
         let listeners = listen_for_peers(&config, &security)?;
-        let reporter = Arc::new(Reporter::new(
+        let reporter = Arc::new(MemberReporter::new(
             &config,
             &restart.disk,
             security.expiries,
             restart.limits.clone(),
             restart.audit.clone(),
         ));
-        let dial = security.to_peers;
-        let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
+        let dial = security.peer_connector;
+        let peers = PeerSetup { listeners, dial, reject_peers: is_new, reporter: reporter.clone() };
 
-        let served = Served::of(&config);
-        let traces = config.tracing.as_ref().map(Traces::start).transpose();
+        let served = ListenUrls::from_config(&config);
+        let traces = config.tracing.as_ref().map(CallTracer::start).transpose();
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
-        let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
+        let (node, member, cached_status) =
+            NodeThread::start(restart.clone(), secrets, peers).await?;
         let recorder = reporter.slow.recorder.clone();
         let files = || restart.disk.member_directory();
         let sampling =
-            Sampling::start(recorder.clone(), &member, &config, files(), &node.handle).await?;
-        let peers = move || recorder.as_ref().map(|it| it.peers()).unwrap_or_default();
-        let _upkeep = Upkeep::start(reporter.callers.clone(), &member, peers)?;
-        served.announce_peers();
+            SamplerHandle::start(recorder.clone(), &member, &config, files(), &node.handle).await?;
+        let peers = move || recorder.as_ref().map(|it| it.peer_summary()).unwrap_or_default();
+        let _maintenance = MaintenanceThread::start(reporter.callers.clone(), &member, peers)?;
+        served.log_serving_peers();
         let backup =
             backup::start(&config, files(), destination, &member, &node.handle, &reporter.backup);
         let backup = backup.map_err(ServeError::Backup)?;
         let (serving, is_serving) = watch::channel(true);
         let router = Arc::new(Router::new(
             member.clone(),
-            outlook,
+            cached_status,
             is_serving,
             reporter.slow.clone(),
             reporter.audit.clone(),
             config.grpc_reflection,
             traces.clone(),
         ));
-        reporter.slow.recorder.iter().for_each(|recorder| recorder.follow(&router));
-        let mut pages = Pages::new(
+        reporter.slow.recorder.iter().for_each(|recorder| recorder.set_call_counters(&router));
+        let mut pages = HttpService::new(
             member.clone(),
             router.clone(),
             &reporter,
@@ -306,13 +312,13 @@ impl Server {
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         wait_until_ready(&restart, &services, &node.handle).await?;
-        node.handle.spawn(own_peer_urls::keep_checking(&config, member.clone()));
+        node.handle.spawn(peer_url_check::check_periodically(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, config.front_threads, &services)?;
-        join::keep_checking(&config, &member, &services.reporter)?;
+        join::spawn_checks(&config, &member, &services.reporter)?;
         tracing::info!("ready to serve client requests");
-        served.announce_clients();
+        served.log_serving_clients();
         let fronts = [monitoring, clients];
         Ok(Server {
             member,
@@ -320,7 +326,7 @@ impl Server {
             short_calls: services.router.short_calls.clone(),
             node,
             sampling,
-            _upkeep,
+            _maintenance,
             serving,
             traces,
             backup,
@@ -328,31 +334,31 @@ impl Server {
         })
     }
 
-    /// Waits until the node stops by itself; returns the reason.
+    /// Waits until the node stops on its own; returns the reason.
     pub async fn stopped(&self) -> StopReason {
         self.member.stopped().await
     }
 
-    /// Transfers leadership, lets current calls finish, and stops everything.
+    /// Transfers leadership, lets in-flight calls finish, and stops everything.
     pub async fn stop(self) {
         let (member, files) = (self.member.clone(), self.restart.disk.member_directory());
         let rearmed = async move { forced::rearm_if_leaderless(&member, files).await };
-        _ = timeout(SHUTDOWN_LIMIT, self.node.handle.spawn(rearmed.boxed())).await;
-        self.stop_in_time().await;
+        _ = timeout(SHUTDOWN_TIMEOUT, self.node.handle.spawn(rearmed.boxed())).await;
+        self.stop_with_timeout().await;
     }
 
-    /// Returns whether the node has released its files.
-    async fn stop_in_time(self) -> bool {
+    /// Stops everything, with timeouts. Returns whether the node has released its files.
+    async fn stop_with_timeout(self) -> bool {
         let local_member_id = format!("{:x}", self.member.member_id());
         tracing::info!(local_member_id, "closing etcd server");
         // Clients that watch this server's health learn of the stop before calls fail.
         self.serving.send_replace(false);
         let member = self.member.clone();
-        let drained = drain(self.fronts[1].leaving(), self.short_calls).boxed();
+        let drained = drain(self.fronts[1].draining(), self.short_calls).boxed();
         let shutdown = async move { member.shutdown_after(drained).await };
         let shutdown = self.node.handle.spawn(shutdown.boxed());
         let has_stopped =
-            matches!(timeout(SHUTDOWN_LIMIT + DRAIN_LIMIT, shutdown).await, Ok(Ok(())));
+            matches!(timeout(SHUTDOWN_TIMEOUT + DRAIN_TIMEOUT, shutdown).await, Ok(Ok(())));
         if !has_stopped {
             tracing::warn!("the node did not stop in time");
         }
@@ -360,7 +366,7 @@ impl Server {
             sampling.stop().await;
         }
         for front in self.fronts {
-            front.stop();
+            front.shutdown();
         }
         self.node.stop();
         if let Some(threads) = self.backup {
@@ -376,34 +382,40 @@ impl Server {
     }
 }
 
-/// Sends the clients away, and waits for their short calls. Streams end only afterwards, so that a
-/// client reopens them at another member, or at this one after its next start.
+/// Tells clients to disconnect, and waits for their short calls. Streams are closed only
+/// afterwards, so that a client reopens them on another member, or on this one after its restart.
 async fn drain(leaving: CancellationToken, short_calls: TaskTracker) {
     leaving.cancel();
-    tokio::time::sleep(LAST_CALLS).await;
+    tokio::time::sleep(IN_FLIGHT_GRACE).await;
     short_calls.close();
-    _ = timeout(DRAIN_LIMIT, short_calls.wait()).await;
+    _ = timeout(DRAIN_TIMEOUT, short_calls.wait()).await;
 }
 
 /// Returns when the member may serve clients, or has stopped.
-async fn wait_until_ready(restart: &Restart, services: &Services, node: &Handle) -> io::Result<()> {
-    let (Restart { config, disk, .. }, Services { member, reporter, .. }) = (restart, services);
-    if restart.force == forced::Flag::Ignored {
+async fn wait_until_ready(
+    restart: &RestartState,
+    services: &Services,
+    node: &Handle,
+) -> io::Result<()> {
+    let (RestartState { config, disk, .. }, Services { member, reporter, .. }) =
+        (restart, services);
+    if restart.force == forced::ForceDecision::Ignored {
         let election_timeout = config.node.election_timeout;
         node.spawn(
             forced::report_lack_of_quorum(member.clone(), reporter.clone(), election_timeout)
                 .boxed(),
         );
     }
-    let published = forced::published(&config.node, member.clone(), disk.member_directory());
+    let published =
+        forced::wait_until_published(&config.node, member.clone(), disk.member_directory());
     let published = node.spawn(published.boxed());
     let ready = async {
         if timeout(config.wait_cluster_ready, published).await.is_err() {
-            // etcd's text, which process supervisors wait for.
+            // The message matches etcd's, because process supervisors wait for it.
             tracing::warn!("startEtcd: timed out waiting for the ready notification");
         }
         if let Some(password) = config.root_password.clone() {
-            node.spawn(root_user::ensure(member.clone(), password).boxed()).await?;
+            node.spawn(root_user::ensure_auth_enabled(member.clone(), password).boxed()).await?;
         }
         Ok(())
     };
@@ -413,7 +425,7 @@ async fn wait_until_ready(restart: &Restart, services: &Services, node: &Handle)
     }
 }
 
-fn listen_for_peers(config: &Config, security: &Security) -> Result<Vec<PeerSocket>, ServeError> {
+fn listen_for_peers(config: &Config, security: &TlsSetup) -> Result<Vec<PeerSocket>, ServeError> {
     let options = SocketOptions { reuse_port: config.socket_reuse_port };
     let bind = |url| Ok((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
     in_binding_order(&config.listen_peer_urls).map(bind).collect()
@@ -422,33 +434,36 @@ fn listen_for_peers(config: &Config, security: &Security) -> Result<Vec<PeerSock
 /// Binds the sockets for the API, and those for metrics and the console.
 fn listen_for_clients(
     config: &Config,
-    security: &Security,
-) -> Result<(Vec<Bound>, Vec<Bound>), ServeError> {
+    security: &TlsSetup,
+) -> Result<(Vec<BoundListener>, Vec<BoundListener>), ServeError> {
     let listen = |urls: &[Url], grpc, http| listen_as(config, security, urls, grpc, http);
-    let http =
-        if config.listen_client_http_urls.is_empty() { Plain::Client } else { Plain::Nothing };
+    let http = if config.listen_client_http_urls.is_empty() {
+        HttpEndpoints::Client
+    } else {
+        HttpEndpoints::Nothing
+    };
     let mut clients = listen(&config.listen_client_urls, true, http)?;
-    clients.extend(listen(&config.listen_client_http_urls, false, Plain::Client)?);
-    let mut monitoring = listen(&config.listen_metrics_urls, false, Plain::Metrics)?;
-    monitoring.extend(listen(&config.listen_console_urls, false, Plain::Console)?);
+    clients.extend(listen(&config.listen_client_http_urls, false, HttpEndpoints::Client)?);
+    let mut monitoring = listen(&config.listen_metrics_urls, false, HttpEndpoints::Metrics)?;
+    monitoring.extend(listen(&config.listen_console_urls, false, HttpEndpoints::Console)?);
     Ok((clients, monitoring))
 }
 
 /// Fails if the member could not listen for clients.
 fn check_client_ports(config: &Config) -> Result<(), ServeError> {
-    listen_for_clients(config, &Security::new(config).map_err(ServeError::Tls)?).map(drop)
+    listen_for_clients(config, &TlsSetup::new(config).map_err(ServeError::Tls)?).map(drop)
 }
 
 fn listen_as(
     config: &Config,
-    security: &Security,
+    security: &TlsSetup,
     urls: &[Url],
     grpc: bool,
-    http: Plain,
-) -> Result<Vec<Bound>, ServeError> {
-    let settings = Settings {
+    http: HttpEndpoints,
+) -> Result<Vec<BoundListener>, ServeError> {
+    let settings = ListenerSettings {
         tls: security.clients.clone(),
-        plain: false,
+        allows_plaintext: false,
         grpc,
         http,
         max_message_bytes: config.node.max_request_bytes + GRPC_OVERHEAD_BYTES,
@@ -458,7 +473,7 @@ fn listen_as(
     listen_all(urls, &settings, SocketOptions { reuse_port: config.socket_reuse_port })
 }
 
-/// `0.0.0.0` comes last, because it takes its port on all IPv6 addresses if it can.
+/// Orders `0.0.0.0` last, because binding it also takes its port on all IPv6 addresses if possible.
 fn in_binding_order(urls: &[Url]) -> impl Iterator<Item = &Url> {
     let (wildcards, others): (Vec<_>, Vec<_>) =
         urls.iter().partition(|url| url.host() == "0.0.0.0");
@@ -467,27 +482,30 @@ fn in_binding_order(urls: &[Url]) -> impl Iterator<Item = &Url> {
 
 fn listen_all(
     urls: &[Url],
-    settings: &Settings,
+    settings: &ListenerSettings,
     options: SocketOptions,
-) -> Result<Vec<Bound>, ServeError> {
+) -> Result<Vec<BoundListener>, ServeError> {
     // One address may be listed twice, with TLS and without.
-    let mut places: Vec<(&Url, bool)> = Vec::new();
+    let mut endpoints: Vec<(&Url, bool)> = Vec::new();
     for url in in_binding_order(urls) {
-        match places.iter_mut().find(|(place, _)| place.address == url.address) {
-            Some((place, plain)) => {
-                *plain |= !url.secure;
+        match endpoints.iter_mut().find(|(endpoint, _)| endpoint.address == url.address) {
+            Some((endpoint, allows_plaintext)) => {
+                *allows_plaintext |= !url.secure;
                 if url.secure {
-                    *place = url;
+                    *endpoint = url;
                 }
             }
-            None => places.push((url, !url.secure)),
+            None => endpoints.push((url, !url.secure)),
         }
     }
-    places
+    endpoints
         .into_iter()
-        .map(|(url, plain)| {
+        .map(|(url, allows_plaintext)| {
             let tls = acceptor(url, settings.tls.as_ref())?;
-            Ok((listen(url, options)?, Settings { tls, plain, ..settings.clone() }))
+            Ok((
+                listen(url, options)?,
+                ListenerSettings { tls, allows_plaintext, ..settings.clone() },
+            ))
         })
         .collect()
 }
@@ -510,15 +528,15 @@ fn listen(url: &Url, options: SocketOptions) -> Result<Listener, ServeError> {
 }
 
 /// The sockets and TLS settings for peers.
-struct Peers {
+struct PeerSetup {
     listeners: Vec<PeerSocket>,
     dial: Connector,
     /// Whether to close peers' connections until this member has started.
-    turn_away: bool,
-    reporter: Arc<Reporter>,
+    reject_peers: bool,
+    reporter: Arc<MemberReporter>,
 }
 
-/// Opens and locks the member's folders.
+/// Opens and locks the member's data and WAL directories.
 fn open_disk(config: &Config) -> Result<Arc<NativeDisk>, ServeError> {
     if config.memory_mlock {
         lock_memory().map_err(ServeError::Memory)?;
@@ -532,34 +550,39 @@ fn open_disk(config: &Config) -> Result<Arc<NativeDisk>, ServeError> {
     disk.map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
 }
 
-/// For the steps of a start that use paths, and may follow a long wait.
-fn check_in_place(config: &Config, disk: &NativeDisk) -> Result<(), ServeError> {
-    let checked = disk.check_in_place();
+/// Fails if the locked directories were moved or replaced. Precedes startup steps that access them
+/// by path, possibly after a long wait.
+fn check_directories_unmoved(config: &Config, disk: &NativeDisk) -> Result<(), ServeError> {
+    let checked = disk.check_not_moved();
     checked.map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
 }
 
-/// Returns whether the member is new. It has then found the other members of its cluster.
+/// Returns whether the member is new. If so, it first discovers the other members of its cluster.
 async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<bool, ServeError> {
     let is_new = !disk
         .is_used()
         .map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })?;
     if is_new {
-        if let Some(fault) = config.initial_cluster_fault.take() {
+        if let Some(fault) = config.initial_cluster_error.take() {
             return Err(ServeError::InitialCluster(fault));
         }
-        join::name_etcds_data(config);
+        join::warn_of_etcd_data(config);
         discover(&config.discovery, &mut config.node).await?;
-        Box::pin(join::outlast_former_cluster(config, disk)).await?;
+        Box::pin(join::wait_for_former_peers(config, disk)).await?;
     }
     Ok(is_new)
 }
 
-/// Makes etcd refuse the member's folders. The node must have accepted them first: an empty log
-/// folder may be a disk that is not mounted.
-fn claim(disk: &NativeDisk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), ServeError> {
+/// Marks the member's directories so that etcd will not start on them. The node must have accepted
+/// them first: an empty WAL directory may be a disk that is not mounted.
+fn protect_from_etcd(
+    disk: &NativeDisk,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> Result<(), ServeError> {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
-    match disk.check_in_place().and_then(|()| DataDir::new(data_dir, wal_dir).claim()) {
-        // The member must start, so that an operator can make room.
+    match disk.check_not_moved().and_then(|()| DataDir::new(data_dir, wal_dir).lock_out_etcd()) {
+        // The member must start even on a full disk, so that an operator can free space.
         Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
             tracing::warn!(%error, "cannot protect the data directory from a start of etcd");
             Ok(())
@@ -577,23 +600,23 @@ fn lock_memory() -> io::Result<()> {
     }
 }
 
-/// The thread with the node's runtime, on which the node and its peer connections run. It ends
-/// after this is dropped, so a start that fails or is abandoned leaves no thread behind.
+/// The thread with the node's runtime, on which the node and its peer connections run. The thread
+/// exits when this value is dropped, so a start that fails or is abandoned leaves no thread behind.
 struct NodeThread {
     handle: Handle,
     running: DropGuard,
     thread: JoinHandle<()>,
 }
 
-type Started = (Arc<Node>, watch::Receiver<Outlook>);
+type StartedNode = (Arc<Node>, watch::Receiver<CachedNodeStatus>);
 
 impl NodeThread {
     async fn start(
-        restart: Restart,
+        restart: RestartState,
         secrets: Secrets,
-        peers: Peers,
-    ) -> Result<(NodeThread, Arc<Node>, watch::Receiver<Outlook>), ServeError> {
-        let runtime = turns::runtime()?;
+        peers: PeerSetup,
+    ) -> Result<(NodeThread, Arc<Node>, watch::Receiver<CachedNodeStatus>), ServeError> {
+        let runtime = wake_batching::runtime()?;
         let handle = runtime.handle().clone();
         let stopping = CancellationToken::new();
         let (result, started) = oneshot::channel();
@@ -603,13 +626,16 @@ impl NodeThread {
         let ended = || ServeError::Thread(io::Error::other("the node's thread exited"));
         let node = NodeThread { handle, running, thread };
         match started.await.unwrap_or_else(|_| Err(ended())) {
-            Ok((member, outlook)) => {
-                let cached = outlook.clone();
-                supervised::node_started(&member, &node.handle, move || cached.borrow().has_leader);
-                Ok((node, member, outlook))
+            Ok((member, cached_status)) => {
+                let cached = cached_status.clone();
+                supervised::notify_node_started(&member, &node.handle, move || {
+                    cached.borrow().has_leader
+                });
+                Ok((node, member, cached_status))
             }
             Err(error) => {
-                // The caller may start again at once, with the same folder and ports.
+                // Join the thread: the caller may restart at once, with the same directory and
+                // ports.
                 node.stop();
                 Err(error)
             }
@@ -625,17 +651,17 @@ impl NodeThread {
 
 fn run_node(
     runtime: &Runtime,
-    Restart { config, disk, journal, audit, .. }: Restart,
+    RestartState { config, disk, journal, audit, .. }: RestartState,
     secrets: Secrets,
-    peers: Peers,
+    peers: PeerSetup,
     stopping: CancellationToken,
-    result: oneshot::Sender<Result<Started, ServeError>>,
+    result: oneshot::Sender<Result<StartedNode, ServeError>>,
 ) {
-    turns::block_on(runtime, async {
+    wake_batching::block_on(runtime, async {
         let election_timeout = config.node.election_timeout;
         let (mut node, reporter) = (None, peers.reporter.clone());
         let started = async {
-            let handshakes = Handshakes::start()?;
+            let handshakes = HandshakeThread::start()?;
             let runtime = Handle::current();
             let transport = TcpTransport::new(
                 runtime,
@@ -645,35 +671,38 @@ fn run_node(
                 election_timeout,
             );
             transport.set_peer_urls(&config.node.advertise_peer_urls);
-            let mut native = Native::new(disk.clone(), Arc::new(transport), secrets, journal);
-            native.auditor = audit.own_auditor();
+            let mut native =
+                NativePlatform::new(disk.clone(), Arc::new(transport), secrets, journal);
+            native.auditor = audit.internal_auditor();
             let name = config.node.name.clone();
             let listeners = peers.listeners.into_iter();
             let listeners = listeners
                 .map(|(listener, tls)| Ok((listener.into_async()?, tls)))
                 .collect::<io::Result<Vec<_>>>()?;
             let wait = config.former_peers_wait;
-            if let Some(own) = config.node.lone_identity().filter(|_| peers.turn_away) {
-                former_peers::expect_none(&listeners, own, wait).await?;
+            if let Some(own) = config.node.single_member_identity().filter(|_| peers.reject_peers) {
+                former_peers::ensure_none_connects(&listeners, own, wait).await?;
             }
             let member = tokio::select! {
-                member = Node::start::<TurnRuntime>(config.node, Arc::new(native)) => member?,
-                never = turn_away(&listeners), if peers.turn_away => match never {},
+                member = Node::start::<BatchingRuntime>(config.node, Arc::new(native)) => member?,
+                never = reject_peers(&listeners), if peers.reject_peers => match never {},
             };
             node = Some(member.clone());
             tokio::spawn(audit.start(&member, &name).boxed());
-            claim(&disk, &config.data_dir, config.wal_dir.as_deref())?;
-            announcements::member(&member.info(), peers.turn_away);
+            protect_from_etcd(&disk, &config.data_dir, config.wal_dir.as_deref())?;
+            startup_log::log_member(&member.info(), peers.reject_peers);
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();
             tokio::spawn(async move { watched.stop_if_superseded().await }.boxed());
             member.corruption_checker().check_before_serving().await?;
-            let (seen, outlook) = watch::channel(Outlook::default());
+            let (status_sender, cached_status) = watch::channel(CachedNodeStatus::default());
             tokio::spawn(release_caches(Arc::downgrade(&member)).boxed());
-            tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen).boxed());
-            Ok((member, outlook))
+            tokio::spawn(
+                rpc::poll_node_status(member.clone(), election_timeout, status_sender).boxed(),
+            );
+            Ok((member, cached_status))
         };
-        // Either fails only if the start was abandoned.
+        // Both steps fail only if the start was abandoned.
         if let Some(started) = stopping.run_until_cancelled(started).await
             && result.send(started).is_ok()
         {
@@ -681,25 +710,25 @@ fn run_node(
         }
         // The node still runs only if a later step of the start has failed or was abandoned.
         if let Some(member) = node.filter(|member| member.stopped().now_or_never().is_none()) {
-            // A member without quorum may never finish its start, and its operator was told to
+            // A member without a quorum may never finish starting, and its operator was told to
             // restart it.
-            if reporter.ignored_force.lock().is_some() {
+            if reporter.ignored_force_advice.lock().is_some() {
                 forced::rearm_if_leaderless(&member, disk.member_directory()).await;
             }
-            _ = timeout(SHUTDOWN_LIMIT, member.shutdown()).await;
+            _ = timeout(SHUTDOWN_TIMEOUT, member.shutdown()).await;
         }
     });
 }
 
 type PeerListeners = Vec<(AsyncListener, Option<Arc<Acceptor>>)>;
 
-/// Closes peers' connections. Before new members start, they ask each other whether they have
-/// started before; each would wait in vain for others that are still asking, too.
-async fn turn_away(listeners: &PeerListeners) -> Infallible {
+/// Accepts and immediately closes peer connections. Before new members start, they query each other
+/// about earlier bootstraps; without this, each would wait for the others until its timeout.
+async fn reject_peers(listeners: &PeerListeners) -> Infallible {
     let each = listeners.iter().map(|(listener, _)| async move {
         loop {
             if listener.accept().await.is_err() {
-                // For example, no file descriptor is left. The peers wait then.
+                // For example, file descriptors are exhausted. The peers then wait.
                 return pending::<()>().await;
             }
         }
@@ -711,17 +740,16 @@ async fn turn_away(listeners: &PeerListeners) -> Infallible {
 /// Serves peers, and dials them with this member's identity from now on.
 fn serve_peers(
     member: &Arc<Node>,
-    reporter: &Arc<Reporter>,
+    reporter: &Arc<MemberReporter>,
     listeners: PeerListeners,
-    handshakes: &Handshakes,
+    handshakes: &HandshakeThread,
     stopping: &CancellationToken,
 ) {
     let info = member.info();
-    let identity = Identity { cluster_id: info.cluster_id, member_id: info.member_id };
-    // Peers are no longer served once the node has stopped, while clients still get an error from
-    // it.
-    let deaf = stopping.child_token();
-    let stopped = (member.clone(), deaf.clone());
+    let identity = TransportIdentity { cluster_id: info.cluster_id, member_id: info.member_id };
+    // Stop serving peers once the node has stopped. Clients stay connected and receive errors.
+    let stop_peers = stopping.child_token();
+    let stopped = (member.clone(), stop_peers.clone());
     tokio::spawn(
         async move {
             stopped.0.stopped().await;
@@ -730,27 +758,28 @@ fn serve_peers(
         .boxed(),
     );
     // The member owns the transport, so the transport must not own the member.
-    let (weak, stopped, shared) = (Arc::downgrade(member), deaf.clone(), reporter.clone());
-    let reverse = Native::of(member).reverse().clone();
-    reverse.answer_with(move |from, request| {
+    let (weak, stopped, shared) = (Arc::downgrade(member), stop_peers.clone(), reporter.clone());
+    let reverse = NativePlatform::of(member).reverse().clone();
+    reverse.set_handler(move |from, request| {
         let member = weak.upgrade().filter(|_| !stopped.is_cancelled())?;
-        Some(match shared.answer(&member, from, &request) {
+        Some(match shared.handle_peer_request(&member, from, &request) {
             Some(report) => Box::pin(ready(report)),
             None => Box::pin(async move { member.handle_peer(from, request).await }),
         })
     });
-    Native::report_ended_peers(member);
-    Native::of(member).set_identity(identity);
+    NativePlatform::report_peer_exits(member);
+    NativePlatform::of(member).set_identity(identity);
     for (listener, tls) in listeners {
-        let (member, told, ruled) = (member.clone(), member.clone(), member.clone());
-        let traffic = Native::of(&member).traffic().clone();
+        let (member, for_version, for_protocol) = (member.clone(), member.clone(), member.clone());
+        let traffic = NativePlatform::of(&member).traffic().clone();
         let known = member.clone();
-        let knows = move |id| known.others().contains(&id);
-        let protocol = move || ruled.reporter().protocol();
-        let version = move || crate::http::version_of(&told);
+        let is_member = move |id| known.peer_ids().contains(&id);
+        let protocol = move || for_protocol.reporter().protocol();
+        let version = move || crate::http::version_body(&for_version);
         let reporter = reporter.clone();
         let handle = move |from, request| {
-            let (report, member) = (reporter.answer(&member, from, &request), member.clone());
+            let (report, member) =
+                (reporter.handle_peer_request(&member, from, &request), member.clone());
             async move {
                 match report {
                     Some(report) => report,
@@ -758,11 +787,11 @@ fn serve_peers(
                 }
             }
         };
-        let (handshakes, stopping) = (handshakes.clone(), deaf.clone());
+        let (handshakes, stopping) = (handshakes.clone(), stop_peers.clone());
         let peers = PeerListener {
             identity,
             handle,
-            knows,
+            is_member,
             protocol,
             version,
             tls,
@@ -776,12 +805,12 @@ fn serve_peers(
     }
 }
 
-/// What the front needs to answer calls.
+/// The services that the front dispatches client calls to.
 struct Services {
     router: Arc<Router>,
-    pages: Pages,
+    pages: HttpService,
     member: Arc<Node>,
-    reporter: Arc<Reporter>,
+    reporter: Arc<MemberReporter>,
 }
 
 impl Handler for Services {
@@ -790,24 +819,27 @@ impl Handler for Services {
         path: &str,
         call: Call,
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
-        // These are not in the router, whose methods are etcd's in the metrics and in reflection.
+        // Coracle's own RPCs bypass the router, whose methods are reported as etcd's in the metrics
+        // and in reflection.
         let (reporter, member) = (|| self.reporter.clone(), || self.member.clone());
         let audit = &self.reporter.audit;
         let query = |call: Call, path| {
             let properties = rpc_properties!(effect: Read, audit: Read, cost: Monitoring);
-            call.classified(audit, path, properties)
+            call.with_properties(audit, path, properties)
         };
         match path {
-            CLUSTER_RPC => Ok(reporter().answer_call(member(), query(call, CLUSTER_RPC)).boxed()),
+            CLUSTER_RPC => {
+                Ok(reporter().handle_cluster_rpc(member(), query(call, CLUSTER_RPC)).boxed())
+            }
             CALLERS_RPC => {
-                Ok(reporter().answer_callers(member(), query(call, CALLERS_RPC)).boxed())
+                Ok(reporter().handle_callers_rpc(member(), query(call, CALLERS_RPC)).boxed())
             }
             DISCONNECT_RPC => {
                 let properties = rpc_properties!(effect: Unlogged, audit: Action, cost: Monitoring);
-                let call = call.classified(audit, DISCONNECT_RPC, properties);
-                Ok(reporter().answer_disconnect(member(), call).boxed())
+                let call = call.with_properties(audit, DISCONNECT_RPC, properties);
+                Ok(reporter().handle_disconnect_rpc(member(), call).boxed())
             }
-            LOCKS_RPC => Ok(reporter().answer_locks(member(), query(call, LOCKS_RPC)).boxed()),
+            LOCKS_RPC => Ok(reporter().handle_locks_rpc(member(), query(call, LOCKS_RPC)).boxed()),
             _ => self.router.route(path, call),
         }
     }
@@ -818,10 +850,10 @@ impl Handler for Services {
 
     async fn http(
         self: &Arc<Self>,
-        settings: Settings,
+        settings: ListenerSettings,
         request: http::Request<RequestBody>,
-    ) -> Answer {
-        self.pages.answer(settings, request).await
+    ) -> HttpReply {
+        self.pages.respond(settings, request).await
     }
 }
 
@@ -831,20 +863,20 @@ mod tests {
 
     use super::*;
 
-    /// Both of two starting members would wait for the other's answer.
+    /// Otherwise two starting members would each wait for the other's response.
     #[tokio::test]
     async fn cl_03_a_new_member_does_not_wait_for_another_new_member() {
         let bound = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = bound.local_addr().unwrap();
         bound.set_nonblocking(true).unwrap();
         let listeners = vec![(Listener::Tcp(bound).into_async().unwrap(), None)];
-        let asks = async {
-            let mut asks = tokio::net::TcpStream::connect(address).await.unwrap();
-            asks.read(&mut [0]).await.unwrap()
+        let request = async {
+            let mut request = tokio::net::TcpStream::connect(address).await.unwrap();
+            request.read(&mut [0]).await.unwrap()
         };
         tokio::select! {
-            read = asks => assert_eq!(read, 0, "it is told something"),
-            never = turn_away(&listeners) => match never {},
+            read = request => assert_eq!(read, 0, "it is told something"),
+            never = reject_peers(&listeners) => match never {},
         }
     }
 
@@ -853,10 +885,10 @@ mod tests {
         let url = |text| Url::parse(text).unwrap();
         assert!(acceptor(&url("http://127.0.0.1:1"), None).unwrap().is_none());
         for secure in ["https://127.0.0.1:1", "unixs://x"] {
-            let refused = acceptor(&url(secure), None).err().map(|error| error.to_string());
+            let rejected = acceptor(&url(secure), None).err().map(|error| error.to_string());
             let text =
                 format!("cannot use the TLS configuration: there is no certificate for {secure}");
-            assert_eq!(refused, Some(text));
+            assert_eq!(rejected, Some(text));
         }
     }
 }

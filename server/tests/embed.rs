@@ -17,7 +17,7 @@ fn post(endpoint: &str, path: &str, json: &str) -> Result<String> {
     Ok(response)
 }
 
-/// Repeats `attempt` until it succeeds, as a client does during an election.
+/// Retries `attempt` until it succeeds, as a client does during an election.
 fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
@@ -37,7 +37,7 @@ fn has_key(endpoint: &str) -> Result<bool> {
     Ok(eventually(|| post(endpoint, "/v3/kv/range", r#"{"key": "YQ=="}"#))?.contains("b25l"))
 }
 
-/// The first text in the field `name` of a response.
+/// The first string in the JSON field `name` of a response.
 fn field<'a>(response: &'a str, name: &str) -> &'a str {
     response.split_once(name).and_then(|(_, rest)| rest.split('"').nth(2)).unwrap_or_default()
 }
@@ -58,10 +58,10 @@ fn wait_for_resources(before: [usize; 2]) -> Result<()> {
 /// Starts a member with 0, 1, 2, … free descriptors, so that each step of a start fails once.
 fn start_with_too_few_descriptors(before: [usize; 2]) -> Result<()> {
     let limit = libc::rlimit { rlim_cur: 200, rlim_max: 1024 };
-    // SAFETY: the structure lives during the call, which only reads it.
+    // SAFETY: the struct outlives the call, which only reads it.
     assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) }, 0);
     let flags = ["--front-threads=2"];
-    // These need more than the soft limit.
+    // Seven members need more descriptors than the soft limit allows.
     drop(Cluster::start(7, &flags)?);
     for free in 0.. {
         wait_for_resources(before)?;
@@ -75,11 +75,11 @@ fn start_with_too_few_descriptors(before: [usize; 2]) -> Result<()> {
     Ok(())
 }
 
-/// One test, because it counts the threads of the whole process and lowers its limit of open files.
-/// It runs inside a runtime, as the tests of most users do.
+/// This is a single test, because it counts the threads of the whole process and lowers its open
+/// file limit. It runs inside a runtime, as most users' tests do.
 #[tokio::test]
 async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
-    // tokio opens two sockets for signals once in a process.
+    // Warm up first: tokio opens two sockets for signals, once per process.
     drop(Member::start(&[])?);
     let before = resources();
 
@@ -91,9 +91,9 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     cluster.members[0].restart()?;
     assert!(has_key(&endpoints[0])?);
     // Only the leader has certainly applied its own removal when the response arrives.
-    let mut turns = (0..3).cycle();
+    let mut indexes = (0..3).cycle();
     let removed = eventually(|| {
-        let index = turns.next().unwrap();
+        let index = indexes.next().unwrap();
         let status = post(&endpoints[index], "/v3/maintenance/status", "{}")?;
         let id = field(&status, "member_id");
         ensure!(id == field(&status, "leader"), "it does not lead");
@@ -109,15 +109,15 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     assert!(matches!(restart.join().unwrap(), (Err(Error::Removed), false)));
     drop(cluster);
 
-    let folder = tempfile::tempdir()?;
-    let flags = ["--data-dir", folder.path().to_str().unwrap()];
+    let dir = tempfile::tempdir()?;
+    let flags = ["--data-dir", dir.path().to_str().unwrap()];
     let member = Member::start(&flags)?;
     put(member.endpoint())?;
     assert!(matches!(Member::start(&flags), Err(Error::Serve(_))));
     drop(member);
     let member = Member::start(&flags)?;
     assert!(has_key(member.endpoint())?);
-    // A new member reaches it at the address that the first start has stored.
+    // A new member could reach this one at the peer URL that the first start stored.
     let list = post(member.endpoint(), "/v3/cluster/member/list", "{}")?;
     TcpStream::connect(field(&list, "peerURLs").trim_start_matches("http://"))?;
     drop(member);

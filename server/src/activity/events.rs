@@ -1,9 +1,9 @@
-//! Finds the events for the time axis by comparing a member's state with its earlier one.
+//! Detects timeline events by comparing a member's current state with its previous state.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use coracle_api::console::{Occurrence, OccurrenceKind, Sentence};
+use coracle_api::console::{EventMessage, TimelineEvent, TimelineEventKind};
 use coracle_core::api::etcdserverpb::{AlarmMember, MemberListRequest};
 use coracle_core::auth::Caller;
 use coracle_core::node::{Node, NodeInfo};
@@ -13,16 +13,16 @@ use super::history::DAY_MS;
 use super::{Recorder, now_ms};
 use crate::platform::reaches;
 
-pub(super) struct Events<'a> {
+pub(super) struct EventDetector<'a> {
     pub(super) recorder: &'a Recorder,
     pub(super) member: &'a Node,
-    /// A new member is in the member table without its name.
+    /// The member's name, which the member table does not have yet for a new member.
     pub(super) name: &'a str,
 }
 
-impl Events<'_> {
-    fn note(&self, kind: OccurrenceKind, text: String) {
-        self.recorder.history.lock().note(occurrence(kind, text));
+impl EventDetector<'_> {
+    fn record(&self, kind: TimelineEventKind, text: String) {
+        self.recorder.history.lock().add_event(event_now(kind, text));
     }
 
     fn name_of(&self, id: u64) -> String {
@@ -33,43 +33,47 @@ impl Events<'_> {
         found.map_or_else(|| format!("{id:x}"), |member| member.name)
     }
 
-    pub(super) fn started(&self) {
+    pub(super) fn record_start(&self) {
         let mut history = self.recorder.history.lock();
-        let last = |kind| history.of_kind(&kind).last().map(|event| event.at_ms);
-        let (how, follows_crash) = match last(OccurrenceKind::Start).max(history.last_ms()) {
-            None => ("started", false),
-            running if last(OccurrenceKind::Stop) >= running => ("restarted", false),
-            _ => ("restarted after a crash or a kill", true),
-        };
+        let last = |kind| history.events_of_kind(&kind).last().map(|event| event.at_ms);
+        let (how, follows_crash) =
+            match last(TimelineEventKind::Start).max(history.last_sample_ms()) {
+                None => ("started", false),
+                running if last(TimelineEventKind::Stop) >= running => ("restarted", false),
+                _ => ("restarted after a crash or a kill", true),
+            };
         let text = format!("{} {how}, with release {}", self.name, env!("CARGO_PKG_VERSION"));
-        history.note(Occurrence { follows_crash, ..occurrence(OccurrenceKind::Start, text) });
+        history.add_event(TimelineEvent {
+            follows_crash,
+            ..event_now(TimelineEventKind::Start, text)
+        });
     }
 
-    pub(super) fn stopped(&self) {
-        self.note(OccurrenceKind::Stop, format!("{} stopped", self.name));
+    pub(super) fn record_stop(&self) {
+        self.record(TimelineEventKind::Stop, format!("{} stopped", self.name));
     }
 
-    pub(super) fn look_at_leader(&self) {
+    pub(super) fn detect_election(&self) {
         let progress = self.member.progress();
         let Some(leader) = progress.leader else { return };
         let mut latest = self.recorder.latest.lock();
-        if latest.elected.is_some_and(|(term, _)| term == progress.term) {
+        if latest.last_election.is_some_and(|(term, _)| term == progress.term) {
             return;
         }
-        let earlier = latest.elected.replace((progress.term, Instant::now()));
+        let earlier = latest.last_election.replace((progress.term, Instant::now()));
         drop(latest);
         // The first leader that a process sees may have been elected long before.
         if earlier.is_some() {
             let text =
                 format!("{} became the leader of term {}", self.name_of(leader), progress.term);
-            self.note(OccurrenceKind::Election, text);
+            self.record(TimelineEventKind::Election, text);
         }
     }
 
-    pub(super) fn compare(&self, before: &NodeInfo, now: &NodeInfo) {
+    pub(super) fn detect_changes(&self, before: &NodeInfo, now: &NodeInfo) {
         if now.compact_revision > before.compact_revision {
-            self.note(
-                OccurrenceKind::Compaction,
+            self.record(
+                TimelineEventKind::Compaction,
                 format!("Revisions before {} were compacted", now.compact_revision),
             );
         }
@@ -78,36 +82,42 @@ impl Events<'_> {
                 to.alarms.iter().filter(|it| !from.alarms.contains(it))
             {
                 let (alarm, name) = (alarm.alarm().as_str_name(), self.name_of(*member_id));
-                self.note(OccurrenceKind::Alarm, format!("The alarm {alarm} of {name} {verb}"));
+                self.record(
+                    TimelineEventKind::Alarm,
+                    format!("The alarm {alarm} of {name} {verb}"),
+                );
             }
         }
         for entry in self.member.platform().journal().latest().into_iter().rev() {
             let at_ms = entry.unix_millis;
-            let kind = OccurrenceKind::from(entry.action.name().to_owned());
-            let text =
-                Sentence { action: format!("{} {}", self.name, entry.text), cause: entry.cause };
-            let event = Occurrence { at_ms, kind, text, ..Occurrence::default() };
+            let kind = TimelineEventKind::from(entry.action.name().to_owned());
+            let text = EventMessage {
+                action: format!("{} {}", self.name, entry.text),
+                cause: entry.cause,
+            };
+            let event = TimelineEvent { at_ms, kind, text, ..TimelineEvent::default() };
             let mut history = self.recorder.history.lock();
             if now_ms().saturating_sub(at_ms) < DAY_MS
-                && !history.of_kind(&event.kind).contains(&event)
+                && !history.events_of_kind(&event.kind).contains(&event)
             {
-                history.note(event);
+                history.add_event(event);
             }
         }
     }
 
-    /// `known` has the peers that were connected at some time, and whether they still were.
-    pub(super) fn look_at_peers(&self, known: &mut BTreeMap<u64, bool>) {
-        let others = self.member.others();
-        known.retain(|id, _| others.contains(id));
+    /// Records lost and regained peer connections. `was_connected` maps each peer that has ever
+    /// been connected to its state at the previous check.
+    pub(super) fn detect_connection_changes(&self, was_connected: &mut BTreeMap<u64, bool>) {
+        let others = self.member.peer_ids();
+        was_connected.retain(|id, _| others.contains(id));
         for id in others {
             let is_active = reaches(self.member, id);
-            if (is_active || known.contains_key(&id))
-                && known.insert(id, is_active) == Some(!is_active)
+            if (is_active || was_connected.contains_key(&id))
+                && was_connected.insert(id, is_active) == Some(!is_active)
             {
                 let verb = if is_active { "regained" } else { "lost" };
-                self.note(
-                    OccurrenceKind::Connection,
+                self.record(
+                    TimelineEventKind::Connection,
                     format!("{} {verb} its connection to {}", self.name, self.name_of(id)),
                 );
             }
@@ -115,7 +125,12 @@ impl Events<'_> {
     }
 }
 
-/// An event that happens now.
-pub(super) fn occurrence(kind: OccurrenceKind, text: String) -> Occurrence {
-    Occurrence { at_ms: now_ms(), kind, text: Sentence::new(text), ..Occurrence::default() }
+/// Creates an event with the current time.
+pub(super) fn event_now(kind: TimelineEventKind, text: String) -> TimelineEvent {
+    TimelineEvent {
+        at_ms: now_ms(),
+        kind,
+        text: EventMessage::new(text),
+        ..TimelineEvent::default()
+    }
 }

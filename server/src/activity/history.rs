@@ -3,96 +3,98 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use coracle_api::console::{GetTimeline, Growth, Occurrence, OccurrenceKind, Sample, Timeline};
+use coracle_api::console::{
+    GetTimeline, GrowthRate, Sample, Timeline, TimelineEvent, TimelineEventKind,
+};
 use serde::{Deserialize, Serialize};
 
 const HOUR_MS: u64 = 3_600_000;
 pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
-/// The interval of the samples of the last hour, and of the earlier ones.
-const FINE_MS: u64 = 5_000;
-const COARSE_MS: u64 = 120_000;
-const FINE: usize = (HOUR_MS / FINE_MS) as usize + 1;
-const COARSE: usize = (DAY_MS / COARSE_MS) as usize;
-/// The most samples in an answer, apart from one at each end.
-const POINTS: u64 = 360;
-/// The events of each kind. Kubernetes compacts 288 times a day.
-pub(super) const EVENTS: usize = 300;
-/// The elections and deletions in a report.
+/// Sample resolution: fine for the last hour, coarse for anything older.
+const FINE_INTERVAL_MS: u64 = 5_000;
+const COARSE_INTERVAL_MS: u64 = 120_000;
+const MAX_FINE_SAMPLES: usize = (HOUR_MS / FINE_INTERVAL_MS) as usize + 1;
+const MAX_COARSE_SAMPLES: usize = (DAY_MS / COARSE_INTERVAL_MS) as usize;
+/// Maximum number of samples in a timeline, plus one at each end.
+const MAX_POINTS: u64 = 360;
+/// Maximum number of events kept per kind. Kubernetes compacts 288 times a day.
+pub(super) const MAX_EVENTS_PER_KIND: usize = 300;
+/// Maximum numbers of elections and deletions in a report.
 const NOTABLE_ELECTIONS: usize = 50;
 const NOTABLE_DELETIONS: usize = 3;
-/// With more records that wait for the disk, the whole file is written instead.
-const UNSAVED: usize = 500;
-/// Each half of a shorter period says too little about the database's growth.
-const GROWTH_HALF_MS: u64 = 10_000;
-/// The format of the records. Format 1 names no number, and its samples lack the durations, the
-/// memory, the connections and the leases. These are read as unknown, and the first save replaces
-/// the file. Releases of format 1 skip the line and the fields that they do not know.
+/// If more records than this are unsaved, the whole file is rewritten instead of appended to.
+const MAX_UNSAVED_RECORDS: usize = 500;
+/// Minimum length of each half of the period over which database growth is estimated.
+const MIN_GROWTH_SPAN_MS: u64 = 10_000;
+/// The record format version. Format 1 has no version line, and its samples lack durations, memory,
+/// connections and leases. These are read as unknown, and the first save rewrites the file.
+/// Releases that use format 1 skip the version line and unknown fields.
 const FORMAT: u32 = 2;
 
-/// A line of the file.
+/// One line of the history file.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Record {
     Format(u32),
     Sample(Sample),
-    Event(Occurrence),
+    Event(TimelineEvent),
 }
 
-/// All lists have the oldest first.
+/// A member's activity history. All lists are ordered oldest first.
 #[derive(Default)]
 pub(super) struct History {
     coarse: VecDeque<Sample>,
     fine: VecDeque<Sample>,
-    /// The sample whose interval has not ended.
-    open: Option<Sample>,
-    events: BTreeMap<OccurrenceKind, Vec<Occurrence>>,
-    /// `None` if the file has to be replaced.
+    /// The sample that is still accumulating, for the current interval.
+    open_sample: Option<Sample>,
+    events: BTreeMap<TimelineEventKind, Vec<TimelineEvent>>,
+    /// Records not yet written, or `None` if the whole file must be rewritten.
     pub(super) unsaved: Option<Vec<Record>>,
 }
 
 impl History {
-    pub(super) fn measure(&mut self, sample: &Sample) {
-        let at_ms = sample.at_ms / FINE_MS * FINE_MS;
-        if self.open.as_ref().is_some_and(|open| open.at_ms != at_ms) {
-            self.close();
+    pub(super) fn add_sample(&mut self, sample: &Sample) {
+        let at_ms = sample.at_ms / FINE_INTERVAL_MS * FINE_INTERVAL_MS;
+        if self.open_sample.as_ref().is_some_and(|open| open.at_ms != at_ms) {
+            self.finish_sample();
         }
-        self.open.get_or_insert_with(|| Sample { at_ms, ..Sample::default() }).add(sample);
+        self.open_sample.get_or_insert_with(|| Sample { at_ms, ..Sample::default() }).add(sample);
     }
 
-    pub(super) fn close(&mut self) {
-        if let Some(sample) = self.open.take() {
-            // Samples from the file end no events, because their times may be damaged.
+    pub(super) fn finish_sample(&mut self) {
+        if let Some(sample) = self.open_sample.take() {
+            // Only live samples expire events, since timestamps from the file may be corrupt.
             let oldest_ms = sample.at_ms.saturating_sub(DAY_MS);
             self.events.values_mut().for_each(|events| events.retain(|it| it.at_ms >= oldest_ms));
             self.insert(Record::Sample(sample));
         }
     }
 
-    pub(super) fn note(&mut self, event: Occurrence) {
+    pub(super) fn add_event(&mut self, event: TimelineEvent) {
         self.insert(Record::Event(event));
     }
 
-    pub(super) fn of_kind(&self, kind: &OccurrenceKind) -> &[Occurrence] {
+    pub(super) fn events_of_kind(&self, kind: &TimelineEventKind) -> &[TimelineEvent] {
         self.events.get(kind).map_or(&[], Vec::as_slice)
     }
 
     /// The time of the latest sample.
-    pub(super) fn last_ms(&self) -> Option<u64> {
+    pub(super) fn last_sample_ms(&self) -> Option<u64> {
         self.fine.back().map(|last| last.at_ms)
     }
 
     pub(super) fn insert(&mut self, record: Record) {
-        self.unsaved.take_if(|unsaved| unsaved.len() >= UNSAVED);
+        self.unsaved.take_if(|unsaved| unsaved.len() >= MAX_UNSAVED_RECORDS);
         self.unsaved.iter_mut().for_each(|unsaved| unsaved.push(record.clone()));
         match record {
             Record::Format(_) => {}
             Record::Sample(sample) => self.push(sample),
             Record::Event(event) => {
                 let events = self.events.entry(event.kind.clone()).or_default();
-                if events.len() >= EVENTS {
-                    // The oldest one, but many small deletions must not displace a large one.
+                if events.len() >= MAX_EVENTS_PER_KIND {
+                    // Evict the oldest event, or the smallest deletion so that large ones are kept.
                     events.remove(
-                        (0..events.len()).min_by_key(|at| deleted(&events[*at])).unwrap_or(0),
+                        (0..events.len()).min_by_key(|at| deleted_keys(&events[*at])).unwrap_or(0),
                     );
                 }
                 events.push(event);
@@ -102,15 +104,15 @@ impl History {
 
     fn push(&mut self, sample: Sample) {
         self.fine.push_back(sample);
-        if self.fine.len() > FINE
+        if self.fine.len() > MAX_FINE_SAMPLES
             && let Some(old) = self.fine.pop_front()
         {
-            let at_ms = old.at_ms / COARSE_MS * COARSE_MS;
+            let at_ms = old.at_ms / COARSE_INTERVAL_MS * COARSE_INTERVAL_MS;
             match self.coarse.back_mut().filter(|last| last.at_ms == at_ms) {
                 Some(last) => last.add(&old),
                 None => self.coarse.push_back(Sample { at_ms, ..old }),
             }
-            self.coarse.drain(..self.coarse.len().saturating_sub(COARSE));
+            self.coarse.drain(..self.coarse.len().saturating_sub(MAX_COARSE_SAMPLES));
         }
     }
 
@@ -121,14 +123,14 @@ impl History {
         [Record::Format(FORMAT)].into_iter().chain(samples).chain(events).collect()
     }
 
-    pub(super) fn timeline(&self, asked: &GetTimeline, now_ms: u64) -> Timeline {
-        let length = asked.seconds.saturating_mul(1_000).clamp(60_000, DAY_MS);
-        let until_ms = asked.until_ms.unwrap_or(now_ms).min(now_ms);
+    pub(super) fn timeline(&self, query: &GetTimeline, now_ms: u64) -> Timeline {
+        let length = query.seconds.saturating_mul(1_000).clamp(60_000, DAY_MS);
+        let until_ms = query.until_ms.unwrap_or(now_ms).min(now_ms);
         let from_ms = until_ms.saturating_sub(length);
-        let unit = if now_ms - from_ms > HOUR_MS { COARSE_MS } else { FINE_MS };
-        let step_ms = (length / POINTS).next_multiple_of(unit);
+        let unit = if now_ms - from_ms > HOUR_MS { COARSE_INTERVAL_MS } else { FINE_INTERVAL_MS };
+        let step_ms = (length / MAX_POINTS).next_multiple_of(unit);
         let mut steps = BTreeMap::new();
-        for sample in self.coarse.iter().chain(&self.fine).chain(&self.open) {
+        for sample in self.coarse.iter().chain(&self.fine).chain(&self.open_sample) {
             let at_ms = sample.at_ms / step_ms * step_ms;
             if at_ms <= until_ms && at_ms + step_ms > from_ms {
                 steps
@@ -146,32 +148,32 @@ impl History {
         }
     }
 
-    /// The database's growth in the last hour, from when it began. One import is no growth, so the
-    /// slower half counts.
-    pub(super) fn steady_growth(&self, now_ms: u64) -> Option<Growth> {
+    /// The database's growth rate in the last hour, since its minimum size. Uses the slower half of
+    /// that period, so that a single import does not count as steady growth.
+    pub(super) fn steady_growth(&self, now_ms: u64) -> Option<GrowthRate> {
         let hour = || self.fine.iter().filter(|it| now_ms.abs_diff(it.at_ms) <= HOUR_MS);
         let first = hour().rev().min_by_key(|sample| sample.size)?;
         let last = hour().next_back()?;
         let middle = hour().find(|it| it.at_ms >= first.at_ms.midpoint(last.at_ms))?;
         let rate = |from: &Sample, to: &Sample| {
-            let millis = to.at_ms.checked_sub(from.at_ms).filter(|it| *it >= GROWTH_HALF_MS)?;
+            let millis = to.at_ms.checked_sub(from.at_ms).filter(|it| *it >= MIN_GROWTH_SPAN_MS)?;
             Some(to.size.saturating_sub(from.size).saturating_mul(1_000) / millis)
         };
         let bytes_per_second = rate(first, middle)?.min(rate(middle, last)?);
         let seconds = (last.at_ms - first.at_ms) / 1_000;
-        (bytes_per_second > 0).then_some(Growth { seconds, bytes_per_second })
+        (bytes_per_second > 0).then_some(GrowthRate { seconds, bytes_per_second })
     }
 
-    /// The events for a report.
-    pub(super) fn notable(&self, now_ms: u64) -> Vec<Occurrence> {
+    /// The last hour's elections, largest deletions and latest crash, for a report.
+    pub(super) fn notable_events(&self, now_ms: u64) -> Vec<TimelineEvent> {
         let recent = |kind| {
-            self.of_kind(&kind).iter().rev().filter(|it| now_ms.abs_diff(it.at_ms) < HOUR_MS)
+            self.events_of_kind(&kind).iter().rev().filter(|it| now_ms.abs_diff(it.at_ms) < HOUR_MS)
         };
-        let mut deletions: Vec<_> = recent(OccurrenceKind::Deletion).collect();
-        deletions.sort_by_key(|event| Reverse(deleted(event)));
+        let mut deletions: Vec<_> = recent(TimelineEventKind::Deletion).collect();
+        deletions.sort_by_key(|event| Reverse(deleted_keys(event)));
         deletions.truncate(NOTABLE_DELETIONS);
-        let crash = recent(OccurrenceKind::Start).find(|event| event.follows_crash);
-        recent(OccurrenceKind::Election)
+        let crash = recent(TimelineEventKind::Start).find(|event| event.follows_crash);
+        recent(TimelineEventKind::Election)
             .take(NOTABLE_ELECTIONS)
             .chain(deletions)
             .chain(crash)
@@ -180,6 +182,6 @@ impl History {
     }
 }
 
-fn deleted(event: &Occurrence) -> u64 {
+fn deleted_keys(event: &TimelineEvent) -> u64 {
     event.deletion.as_ref().map_or(0, |deletion| deletion.keys)
 }

@@ -1,4 +1,4 @@
-//! Who holds the watches of this member, and who grants and renews leases through it.
+//! Tracks which clients hold watches on this member, and which grant and renew leases through it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -7,62 +7,62 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::Duration;
 
-use coracle_api::console::{Clients, Data, GetClients, HeldLease, HeldWatch, Who};
+use coracle_api::console::{CallerId, Clients, Data, GetClients, LeaseInfo, WatchInfo};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use coracle_core::auth::Caller;
 use coracle_core::node::Node;
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 
 use super::operations::shared_prefix;
-use super::{Ended, Recorder, matches, now_ms, port};
+use super::{FinishedRequest, Recorder, matches_filter, now_ms, port};
 
-/// The most watches that are recorded, and the most leases. Each stream's first watch is recorded
-/// until there are half as many again.
-const HELD: usize = 5_000;
-/// The length of each list in an answer, and of the slow watches in a report.
-const LISTED: usize = 50;
-const SLOW_LISTED: usize = 3;
+/// Maximum number of tracked watches, and of tracked leases. A stream's first watch is still
+/// tracked up to 1.5 times this limit.
+const MAX_TRACKED: usize = 5_000;
+/// Maximum length of each list in a response, and of the list of slow watches in a report.
+const MAX_LISTED: usize = 50;
+const MAX_SLOW_LISTED: usize = 3;
 /// A stream is slow when it has been behind for this long.
 const SLOW_SECONDS: u64 = 5;
 
-static STREAMS: AtomicU64 = AtomicU64::new(0);
+static NEXT_STREAM_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Default)]
-pub(super) struct Holders {
-    /// By the number of the stream and the watch's ID.
-    watches: BTreeMap<(u64, i64), Watch>,
-    /// With the caller's port and the time.
-    leases: BTreeMap<i64, (Arc<Who>, u16, u64)>,
+pub(super) struct HolderRegistry {
+    /// Keyed by stream number and watch ID.
+    watches: BTreeMap<(u64, i64), TrackedWatch>,
+    /// By lease ID: the holder, its port, and the time of the last grant or renewal.
+    leases: BTreeMap<i64, (Arc<CallerId>, u16, u64)>,
 }
 
-struct Watch {
-    who: Arc<Who>,
+struct TrackedWatch {
+    who: Arc<CallerId>,
     port: u16,
     key: Data,
     is_range: bool,
-    flow: Arc<Flow>,
+    progress: Arc<StreamProgress>,
     behind_seconds: u64,
 }
 
-/// What a stream updates without a lock.
+/// A watch stream's delivery progress, which the stream updates without a lock.
 #[derive(Default)]
-struct Flow {
+struct StreamProgress {
     sent_bytes: AtomicU64,
-    /// That of the last event that it has sent.
+    /// The revision of the last event that the stream sent.
     revision: AtomicI64,
-    /// Whether it has had to wait for its client since it last had nothing to send.
+    /// Whether the stream has blocked on its client since it was last idle.
     is_waiting: AtomicBool,
 }
 
-impl Watch {
-    fn shown(&self) -> HeldWatch {
-        HeldWatch {
-            who: Who::clone(&self.who),
+impl TrackedWatch {
+    fn to_console(&self) -> WatchInfo {
+        WatchInfo {
+            who: CallerId::clone(&self.who),
             port: self.port,
             key: self.key.clone(),
             is_range: self.is_range,
-            sent_bytes: self.flow.sent_bytes.load(Relaxed),
+            sent_bytes: self.progress.sent_bytes.load(Relaxed),
             behind_seconds: if self.is_slow() { self.behind_seconds } else { 0 },
         }
     }
@@ -72,106 +72,124 @@ impl Watch {
     }
 }
 
-impl Holders {
-    pub(super) fn hold_lease(&mut self, id: i64, who: Arc<Who>, port: u16) {
-        self.record_lease(HELD, id, who, port);
+impl HolderRegistry {
+    pub(super) fn record_grant(&mut self, id: i64, who: Arc<CallerId>, port: u16) {
+        self.record_lease(MAX_TRACKED, id, who, port);
     }
 
-    fn record_lease(&mut self, room: usize, id: i64, who: Arc<Who>, port: u16) {
-        if self.leases.len() < room || self.leases.contains_key(&id) {
+    fn record_lease(&mut self, capacity: usize, id: i64, who: Arc<CallerId>, port: u16) {
+        if self.leases.len() < capacity || self.leases.contains_key(&id) {
             self.leases.insert(id, (who, port, now_ms()));
         }
     }
 
-    /// Called each second, with the store's revision a second ago.
+    /// Updates each watch's lag and forgets expired leases. Called every second, with the store's
+    /// revision of a second ago.
     pub(super) fn tick(&mut self, member: &Node, revision: i64) {
-        for Watch { flow, behind_seconds, .. } in self.watches.values_mut() {
-            let is_behind = flow.is_waiting.load(Relaxed) && flow.revision.load(Relaxed) < revision;
+        for TrackedWatch { progress, behind_seconds, .. } in self.watches.values_mut() {
+            let is_behind =
+                progress.is_waiting.load(Relaxed) && progress.revision.load(Relaxed) < revision;
             *behind_seconds = if is_behind { *behind_seconds + 1 } else { 0 };
         }
         self.leases.retain(|id, _| member.inspector().has_lease(*id));
     }
 
     /// The holder of the lease with this ID in hexadecimal.
-    pub(super) fn of_lease(&self, id: &str) -> Option<HeldLease> {
+    pub(super) fn lease_holder(&self, id: &str) -> Option<LeaseInfo> {
         let (who, port, at_ms) = self.leases.get(&(u64::from_str_radix(id, 16).ok()? as i64))?;
-        Some(HeldLease {
+        Some(LeaseInfo {
             id: id.into(),
-            who: Who::clone(who),
+            who: CallerId::clone(who),
             port: *port,
             at_ms: *at_ms,
             key: None,
         })
     }
 
-    pub(super) fn slow_watches(&self) -> Vec<HeldWatch> {
+    pub(super) fn slow_watches(&self) -> Vec<WatchInfo> {
         self.watches
             .values()
             .filter(|it| it.is_slow())
-            .take(SLOW_LISTED)
-            .map(Watch::shown)
+            .take(MAX_SLOW_LISTED)
+            .map(TrackedWatch::to_console)
             .collect()
     }
 
-    pub(super) fn list(&self, member: &Node, asked: &GetClients, clients: &mut Clients) {
-        let overlaps = |it: &Watch| {
-            it.key.starts_with(&asked.prefix) || it.is_range && asked.prefix.starts_with(&it.key)
+    pub(super) fn list(&self, member: &Node, query: &GetClients, clients: &mut Clients) {
+        let overlaps = |it: &TrackedWatch| {
+            it.key.starts_with(&query.prefix) || it.is_range && query.prefix.starts_with(&it.key)
         };
         let mut watches: Vec<_> = self
             .watches
             .values()
-            .filter(|it| matches(&asked.who, &it.who) && overlaps(it))
+            .filter(|it| matches_filter(&query.who, &it.who) && overlaps(it))
             .collect();
-        watches.sort_by_cached_key(|it| Reverse((it.is_slow(), it.flow.sent_bytes.load(Relaxed))));
-        clients.has_more_watches = watches.len() > LISTED || self.watches.len() >= HELD;
-        clients.watches = watches.into_iter().take(LISTED).map(Watch::shown).collect();
+        watches
+            .sort_by_cached_key(|it| Reverse((it.is_slow(), it.progress.sent_bytes.load(Relaxed))));
+        clients.has_more_watches = watches.len() > MAX_LISTED || self.watches.len() >= MAX_TRACKED;
+        clients.watches =
+            watches.into_iter().take(MAX_LISTED).map(TrackedWatch::to_console).collect();
 
-        let held = self.leases.iter().filter(|(_, (who, ..))| matches(&asked.who, who));
+        let held = self.leases.iter().filter(|(_, (who, ..))| matches_filter(&query.who, who));
         let mut leases = held.filter_map(|(&number, (who, port, at_ms))| {
-            let id = Some(format!("{number:016x}")).filter(|id| id.contains(&asked.lease))?;
+            let id = Some(format!("{number:016x}")).filter(|id| id.contains(&query.lease))?;
             let key = member
                 .inspector()
-                .look_at_key_of_lease(number)
+                .peek_lease_key(number)
                 .map(|it| Data::from(shared_prefix(&it, &[])));
-            let fits = key.as_deref().unwrap_or_default().starts_with(&asked.prefix);
-            fits.then(|| HeldLease { id, who: Who::clone(who), port: *port, at_ms: *at_ms, key })
+            let fits = key.as_deref().unwrap_or_default().starts_with(&query.prefix);
+            fits.then(|| LeaseInfo {
+                id,
+                who: CallerId::clone(who),
+                port: *port,
+                at_ms: *at_ms,
+                key,
+            })
         });
-        clients.leases = leases.by_ref().take(LISTED).collect();
-        clients.has_more_leases = leases.next().is_some() || self.leases.len() >= HELD;
+        clients.leases = leases.by_ref().take(MAX_LISTED).collect();
+        clients.has_more_leases = leases.next().is_some() || self.leases.len() >= MAX_TRACKED;
     }
 }
 
-/// The client of a stream.
-pub(crate) struct Holder {
+/// The client of a stream, to which the stream's activity is attributed.
+pub(crate) struct StreamClient {
     recorder: Arc<Recorder>,
     by: Caller,
-    remote: Remote,
-    /// Found after the first success, because a new token may not have reached this member before.
-    who: Option<Arc<Who>>,
+    remote: RemoteInfo,
+    /// Resolved lazily after the first success, because a new token may not have reached this
+    /// member before then.
+    identity: Option<Arc<CallerId>>,
 }
 
-impl Holder {
-    pub(crate) fn new(recorder: Arc<Recorder>, by: Caller, remote: Remote) -> Holder {
-        Holder { recorder, by, remote, who: None }
+impl StreamClient {
+    pub(crate) fn new(recorder: Arc<Recorder>, by: Caller, remote: RemoteInfo) -> StreamClient {
+        StreamClient { recorder, by, remote, identity: None }
     }
 
-    fn who(&mut self) -> Arc<Who> {
-        self.who.get_or_insert_with(|| self.recorder.who(&self.by, &self.remote).into()).clone()
+    fn identity(&mut self) -> Arc<CallerId> {
+        self.identity
+            .get_or_insert_with(|| self.recorder.identify_caller(&self.by, &self.remote).into())
+            .clone()
     }
 
-    pub(crate) fn renewed(&mut self, lease: i64) {
-        let who = self.who();
-        // Leaked leases are not renewed, and must leave room for those of locks.
-        self.recorder.holders.lock().record_lease(HELD + HELD / 2, lease, who, port(&self.remote));
+    pub(crate) fn record_renewal(&mut self, lease: i64) {
+        let who = self.identity();
+        // Leaked leases are never renewed. The extra room keeps them from crowding out lock leases.
+        self.recorder.holders.lock().record_lease(
+            MAX_TRACKED + MAX_TRACKED / 2,
+            lease,
+            who,
+            port(&self.remote),
+        );
     }
 
-    /// Counts a `RangeStream` that has sent `size` bytes. `took` excludes the sending.
-    pub(crate) fn ranged(&self, request: &[u8], size: usize, took: Duration) {
+    /// Counts a `RangeStream` that has sent `size` bytes. `took` excludes the time spent sending.
+    pub(crate) fn record_range_stream(&self, request: &[u8], size: usize, took: Duration) {
         let Caller::Client(credentials) = &self.by else { return };
-        self.recorder.count(&Ended {
+        self.recorder.count_request(&FinishedRequest {
             path: "/etcdserverpb.KV/RangeStream",
             request,
-            answer: Some(&()),
+            response: Some(&()),
             size,
             took,
             is_slow: false,
@@ -182,44 +200,49 @@ impl Holder {
     }
 }
 
-/// Follows the messages of a watch stream.
-pub(crate) struct WatchHolder {
-    holder: Holder,
+/// Tracks the watches of one stream by observing its requests and responses.
+pub(crate) struct WatchTracker {
+    client: StreamClient,
     number: u64,
-    flow: Arc<Flow>,
-    /// The watches that wait for their first response. The stream stops reading requests while too
-    /// many do.
-    asked: VecDeque<(Data, bool)>,
+    progress: Arc<StreamProgress>,
+    /// Create requests that await their response, as key and whether it is a range. The stream
+    /// stops reading requests while too many are pending.
+    pending_creates: VecDeque<(Data, bool)>,
 }
 
-impl WatchHolder {
-    pub(crate) fn new(holder: Holder) -> WatchHolder {
-        let number = STREAMS.fetch_add(1, Relaxed);
-        WatchHolder { holder, number, flow: Arc::default(), asked: VecDeque::new() }
+impl WatchTracker {
+    pub(crate) fn new(client: StreamClient) -> WatchTracker {
+        let number = NEXT_STREAM_NUMBER.fetch_add(1, Relaxed);
+        WatchTracker { client, number, progress: Arc::default(), pending_creates: VecDeque::new() }
     }
 
-    pub(crate) fn received(&mut self, request: &WatchRequest) {
+    pub(crate) fn on_request(&mut self, request: &WatchRequest) {
         if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
             let key = shared_prefix(&create.key, &create.range_end);
-            self.asked.push_back((key.into(), !create.range_end.is_empty()));
+            self.pending_creates.push_back((key.into(), !create.range_end.is_empty()));
         }
     }
 
-    pub(crate) fn sent(&mut self, response: &WatchResponse, sent_bytes: u64) {
-        self.flow.sent_bytes.store(sent_bytes, Relaxed);
+    pub(crate) fn on_response(&mut self, response: &WatchResponse, sent_bytes: u64) {
+        self.progress.sent_bytes.store(sent_bytes, Relaxed);
         if let Some(kv) = response.events.last().and_then(|event| event.kv.as_ref()) {
-            self.flow.revision.store(kv.mod_revision, Relaxed);
+            self.progress.revision.store(kv.mod_revision, Relaxed);
         }
-        let (id, own) = ((self.number, response.watch_id), self.ids());
-        match (self.asked.pop_front_if(|_| response.created), response.canceled) {
-            (None, true) => _ = self.holder.recorder.holders.lock().watches.remove(&id),
+        let (id, own) = ((self.number, response.watch_id), self.id_range());
+        match (self.pending_creates.pop_front_if(|_| response.created), response.canceled) {
+            (None, true) => _ = self.client.recorder.holders.lock().watches.remove(&id),
             (Some((key, is_range)), false) => {
-                let (who, port, flow) =
-                    (self.holder.who(), port(&self.holder.remote), self.flow.clone());
-                let watches = &mut self.holder.recorder.holders.lock().watches;
+                let (who, port, progress) =
+                    (self.client.identity(), port(&self.client.remote), self.progress.clone());
+                let watches = &mut self.client.recorder.holders.lock().watches;
                 let is_first = watches.range(own).next().is_none();
-                if watches.len() < if is_first { HELD + HELD / 2 } else { HELD } {
-                    watches.insert(id, Watch { who, port, key, is_range, flow, behind_seconds: 0 });
+                if watches.len()
+                    < if is_first { MAX_TRACKED + MAX_TRACKED / 2 } else { MAX_TRACKED }
+                {
+                    watches.insert(
+                        id,
+                        TrackedWatch { who, port, key, is_range, progress, behind_seconds: 0 },
+                    );
                 }
             }
             _ => {}
@@ -227,22 +250,22 @@ impl WatchHolder {
     }
 
     pub(crate) fn set_waiting(&self, is_waiting: bool) {
-        self.flow.is_waiting.store(is_waiting, Relaxed);
+        self.progress.is_waiting.store(is_waiting, Relaxed);
     }
 
-    fn ids(&self) -> std::ops::RangeInclusive<(u64, i64)> {
+    fn id_range(&self) -> std::ops::RangeInclusive<(u64, i64)> {
         (self.number, i64::MIN)..=(self.number, i64::MAX)
     }
 }
 
-impl Drop for WatchHolder {
+impl Drop for WatchTracker {
     fn drop(&mut self) {
-        self.holder
+        self.client
             .recorder
             .holders
             .lock()
             .watches
-            .extract_if(self.ids(), |_, _| true)
+            .extract_if(self.id_range(), |_, _| true)
             .for_each(drop);
     }
 }

@@ -1,16 +1,16 @@
 //! Records what a member and its clients do, for the console and `coracle ctl diagnose`.
 //!
 //! ```text
-//! front threads ─► requests (a table per thread) ─┐            ┌─► periods of tallies: who
+//! front threads ─► requests (a table per thread) ─┐            ┌─► tallies per period and caller
 //!               └► holders of watches and leases  ├─ sampler ──┤
-//! the node's figures, its journal, its peers ─────┘ each second└─► history ─► file
+//! the node's metrics, journal and peers ──────────┘ each second└─► history ─► file
 //! ```
 
 mod events;
 mod file;
 mod history;
 mod holders;
-mod minute;
+mod last_minute;
 mod operations;
 mod periods;
 mod phases;
@@ -25,100 +25,102 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_api::console::{
-    Clients, Disconnect, GetCallers, GetClients, GetTimeline, HeldLease, Recent, RoundTrip, Sample,
-    Share, Timeline, Who,
+    CallerId, Clients, Disconnect, Fraction, GetCallers, GetClients, GetTimeline, LeaseInfo,
+    RecentActivity, RoundTrip, Sample, Timeline,
 };
 use coracle_core::auth::Caller;
 use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 use coracle_native::syncs::LongSyncs;
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 use serde::{Deserialize, Serialize};
 
 use self::history::History;
-use self::holders::Holders;
-pub(crate) use self::holders::{Holder, WatchHolder};
-pub(crate) use self::minute::CallCounters;
-use self::minute::Counters;
-use self::periods::Periods;
-pub(crate) use self::requests::Ended;
-use self::requests::Requests;
-pub(crate) use self::sampler::Sampling;
-use crate::callers::{Peers, Traffic, short_name};
+use self::holders::HolderRegistry;
+pub(crate) use self::holders::{StreamClient, WatchTracker};
+pub(crate) use self::last_minute::CallCounters;
+use self::last_minute::CounterWindow;
+use self::periods::PeriodTallies;
+pub(crate) use self::requests::FinishedRequest;
+use self::requests::RequestCounters;
+pub(crate) use self::sampler::SamplerHandle;
+use crate::callers::{ClientTraffic, PeerSummary, short_name};
 
-/// How much of a key the console shows for a request, in bytes.
+/// Maximum length of a request's key as shown in the console, in bytes.
 pub(crate) const SHOWN_KEY_BYTES: usize = 128;
-/// The round trips from which a report has the least and the median.
-const RECENT_TRIPS: usize = 5;
-/// etcd's alert takes a longer round trip for slow.
-const LONG_TRIP_MS: f64 = 150.0;
+/// Number of recent round trips over which a report computes the minimum and the median.
+const RECENT_ROUND_TRIPS: usize = 5;
+/// Round-trip time above which etcd's alert considers a peer slow.
+const SLOW_ROUND_TRIP_MS: f64 = 150.0;
 
-/// What a member asks another one's host besides its report.
+/// A query that a member sends to a peer's host, other than the request for its report.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Question {
-    /// The answer is a [`Progress`].
+pub(crate) enum HostQuery {
+    /// The response is a [`PeerProgress`].
     Progress,
-    /// The answers are [`Recorded`].
+    /// The response to this query and the following ones is a [`RecordedResponse`].
     Timeline(GetTimeline),
     Clients(GetClients),
     Callers(GetCallers),
     Disconnect(Disconnect),
-    /// With the IDs in hexadecimal.
+    /// Looks up the holders of the leases with these hexadecimal IDs.
     LeaseHolders(Vec<String>),
 }
 
-/// The report that an older release sends instead has `committed` too.
+/// A peer's commit index and client traffic. An older release responds with its report instead,
+/// which also has `committed`.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Progress {
+pub(crate) struct PeerProgress {
     pub(crate) committed: u64,
     #[serde(default)]
-    pub(crate) traffic: Traffic,
+    pub(crate) traffic: ClientTraffic,
 }
 
-/// The report that an older release sends instead lacks this field.
+/// The response to a query for recorded activity. An older release responds with its report
+/// instead, which lacks this field.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Recorded<T> {
+pub(crate) struct RecordedResponse<T> {
     pub(crate) recorded: Option<T>,
 }
 
 #[derive(Default)]
 pub(crate) struct Recorder {
     member: OnceLock<Weak<Node>>,
-    calls: OnceLock<Weak<dyn CallCounters>>,
+    call_counters: OnceLock<Weak<dyn CallCounters>>,
     syncs: Arc<LongSyncs>,
-    requests: Requests,
-    holders: Mutex<Holders>,
-    periods: Mutex<Periods>,
+    requests: RequestCounters,
+    holders: Mutex<HolderRegistry>,
+    periods: Mutex<PeriodTallies>,
     history: Mutex<History>,
-    latest: Mutex<Latest>,
+    latest: Mutex<RecentMeasurements>,
 }
 
-/// What the sampler has seen in the last seconds.
+/// The sampler's most recent measurements.
 #[derive(Default)]
-struct Latest {
-    /// The oldest first.
+struct RecentMeasurements {
+    /// Recent samples, oldest first.
     samples: VecDeque<Sample>,
-    /// The milliseconds of the last round trips to each peer, the newest first.
-    trips: BTreeMap<u64, VecDeque<f64>>,
-    traffic: BTreeMap<u64, Traffic>,
+    /// Recent round-trip times to each peer in milliseconds, newest first.
+    round_trips_ms: BTreeMap<u64, VecDeque<f64>>,
+    traffic: BTreeMap<u64, ClientTraffic>,
     /// The last term with a leader, and when it was first seen.
-    elected: Option<(u64, Instant)>,
+    last_election: Option<(u64, Instant)>,
     cores: u64,
-    counters: Counters,
+    counters: CounterWindow,
 }
 
-impl Latest {
+impl RecentMeasurements {
     fn round_trips(&self) -> Vec<RoundTrip> {
         let summary = |(&peer, trips): (&u64, &VecDeque<f64>)| {
-            let count = trips.iter().filter(|took| **took > LONG_TRIP_MS).count() as u64;
-            let long = Share { count, of: trips.len() as u64 };
-            let mut trips: Vec<_> = trips.iter().copied().take(RECENT_TRIPS).collect();
+            let count = trips.iter().filter(|took| **took > SLOW_ROUND_TRIP_MS).count() as u64;
+            let long = Fraction { count, of: trips.len() as u64 };
+            let mut trips: Vec<_> = trips.iter().copied().take(RECENT_ROUND_TRIPS).collect();
             trips.sort_by(f64::total_cmp);
             let (count, least_ms) = (trips.len() as u64, *trips.first()?);
             Some(RoundTrip { peer, count, least_ms, median_ms: trips[trips.len() / 2], long })
         };
-        self.trips.iter().filter_map(summary).collect()
+        self.round_trips_ms.iter().filter_map(summary).collect()
     }
 }
 
@@ -127,72 +129,75 @@ impl Recorder {
         Recorder { syncs, ..Recorder::default() }
     }
 
-    /// Reads the counts of failed calls from `calls` from now on.
-    pub(crate) fn follow(&self, calls: &Arc<impl CallCounters + 'static>) {
+    /// Registers `call_counters` as the source of the counts of failed calls.
+    pub(crate) fn set_call_counters(&self, calls: &Arc<impl CallCounters + 'static>) {
         let calls = Arc::downgrade(calls);
-        self.calls.get_or_init(|| calls);
+        self.call_counters.get_or_init(|| calls);
     }
 
     fn member(&self) -> Option<Arc<Node>> {
         self.member.get()?.upgrade()
     }
 
-    pub(crate) fn who(&self, by: &Caller, remote: &Remote) -> Who {
+    pub(crate) fn identify_caller(&self, by: &Caller, remote: &RemoteInfo) -> CallerId {
         let user = self.member().and_then(|member| member.authenticator().user_of(by));
         let address = remote.address.map(|it| it.ip().to_canonical().to_string());
-        Who {
+        CallerId {
             user: short_name(&user.unwrap_or_default()),
             certificate: short_name(remote.common_name.as_deref().unwrap_or_default()),
             address: address.unwrap_or_else(|| "unix socket".to_owned()),
         }
     }
 
-    pub(crate) fn recent(&self) -> Recent {
+    pub(crate) fn recent_activity(&self) -> RecentActivity {
         let mut recent = self.periods.lock().loads();
         recent.slow_watches = self.holders.lock().slow_watches();
-        recent.events = self.history.lock().notable(now_ms());
+        recent.events = self.history.lock().notable_events(now_ms());
         recent.steady_growth = self.history.lock().steady_growth(now_ms());
         let latest = self.latest.lock();
-        recent.minute = latest.counters.minute();
+        recent.minute = latest.counters.last_minute();
         latest.samples.iter().for_each(|sample| recent.sample.add(sample));
         let growth = recent.sample.size - latest.samples.front().map_or(0, |first| first.size);
-        Recent { growth, cores: latest.cores, round_trips: latest.round_trips(), ..recent }
+        RecentActivity { growth, cores: latest.cores, round_trips: latest.round_trips(), ..recent }
     }
 
-    pub(crate) fn lease_holders(&self, ids: &[String]) -> Vec<HeldLease> {
+    pub(crate) fn lease_holders(&self, ids: &[String]) -> Vec<LeaseInfo> {
         let holders = self.holders.lock();
-        ids.iter().filter_map(|id| holders.of_lease(id)).collect()
+        ids.iter().filter_map(|id| holders.lease_holder(id)).collect()
     }
 
-    pub(crate) fn peers(&self) -> Peers {
+    pub(crate) fn peer_summary(&self) -> PeerSummary {
         let latest = self.latest.lock();
         let trips = latest.round_trips();
-        Peers {
-            distance: trips.iter().map(|trip| Duration::from_secs_f64(trip.least_ms / 1e3)).max(),
+        PeerSummary {
+            max_round_trip: trips
+                .iter()
+                .map(|trip| Duration::from_secs_f64(trip.least_ms / 1e3))
+                .max(),
             traffic: latest.traffic.values().cloned().collect(),
         }
     }
 
-    pub(crate) fn timeline(&self, asked: &GetTimeline) -> Timeline {
-        self.history.lock().timeline(asked, now_ms())
+    pub(crate) fn timeline(&self, query: &GetTimeline) -> Timeline {
+        self.history.lock().timeline(query, now_ms())
     }
 
-    pub(crate) fn clients(&self, member: &Node, asked: &GetClients) -> Clients {
-        let mut clients = self.periods.lock().clients(asked, now_ms());
-        self.holders.lock().list(member, asked, &mut clients);
+    pub(crate) fn clients(&self, member: &Node, query: &GetClients) -> Clients {
+        let mut clients = self.periods.lock().clients(query, now_ms());
+        self.holders.lock().list(member, query, &mut clients);
         clients
     }
 }
 
-/// Whether `who` has those names of `wanted` that are not empty.
-fn matches(wanted: &Who, who: &Who) -> bool {
-    let fits = |wanted: &str, name: &str| wanted.is_empty() || wanted == name;
-    fits(&wanted.user, &who.user)
-        && fits(&wanted.certificate, &who.certificate)
-        && fits(&wanted.address, &who.address)
+/// Whether `identify_caller` matches every non-empty name in `filter`.
+fn matches_filter(filter: &CallerId, who: &CallerId) -> bool {
+    let fits = |filter: &str, name: &str| filter.is_empty() || filter == name;
+    fits(&filter.user, &who.user)
+        && fits(&filter.certificate, &who.certificate)
+        && fits(&filter.address, &who.address)
 }
 
-fn port(remote: &Remote) -> u16 {
+fn port(remote: &RemoteInfo) -> u16 {
     remote.address.map_or(0, |address| address.port())
 }
 

@@ -1,22 +1,24 @@
-//! The tallies of the last minute, hour and day, and the answers that are computed from them.
+//! Keeps the tallies of the last minute, hour and day, and serves queries from them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use coracle_api::console::{Clients, Counts, GetClients, Grouping, Load, Recent, Who};
+use coracle_api::console::{
+    CallerId, CallerLoad, Clients, GetClients, Grouping, RecentActivity, RequestCounts,
+};
 
-use super::matches;
+use super::matches_filter;
 use super::tally::{Tally, add_to, take_smallest};
 
-/// The milliseconds and the number of the intervals of each period.
+/// For each period: the length of an interval in milliseconds, and the number of intervals.
 const PERIODS: [(u64, usize); 3] = [(10_000, 7), (300_000, 13), (3_600_000, 25)];
-/// The length of the tables of a past interval, and of the lists in an answer.
-const PAST_ROWS: usize = 96;
-const LISTED: usize = 100;
-/// The number of the shortest intervals from which loads are computed, and of the callers that each
-/// measure selects.
+/// Maximum rows per table of a finished interval, and per list in a response.
+const MAX_FINISHED_ROWS: usize = 96;
+const MAX_LISTED: usize = 100;
+/// Loads are computed over this many of the shortest intervals. The next constant is the number of
+/// top callers reported per measure.
 const LOAD_INTERVALS: usize = 4;
-const LOADS: usize = 3;
+const TOP_CALLERS: usize = 3;
 
 struct Interval {
     from_ms: u64,
@@ -25,19 +27,22 @@ struct Interval {
 }
 
 #[derive(Default)]
-pub(super) struct Periods {
-    /// The oldest first.
+pub(super) struct PeriodTallies {
+    /// The intervals of each period, oldest first.
     periods: [VecDeque<Interval>; 3],
-    /// Kept until the next addition, because every report needs them.
-    loads: Option<Recent>,
+    /// Cached until the next tally is added, because every report needs the loads.
+    loads: Option<RecentActivity>,
 }
 
-impl Periods {
+impl PeriodTallies {
     pub(super) fn add(&mut self, from_ms: u64, until_ms: u64, tally: &Tally) {
         self.loads = None;
         for (intervals, (length, count)) in self.periods.iter_mut().zip(PERIODS) {
             if intervals.back().is_none_or(|last| last.from_ms / length != from_ms / length) {
-                intervals.back_mut().into_iter().for_each(|last| last.tally.limit(PAST_ROWS));
+                intervals
+                    .back_mut()
+                    .into_iter()
+                    .for_each(|last| last.tally.shrink_to(MAX_FINISHED_ROWS));
                 intervals.drain(..intervals.len().saturating_sub(count - 1));
                 intervals.push_back(Interval { from_ms, until_ms, tally: Tally::default() });
             }
@@ -48,9 +53,9 @@ impl Periods {
         }
     }
 
-    pub(super) fn clients(&self, asked: &GetClients, now_ms: u64) -> Clients {
-        let until_ms = asked.until_ms.unwrap_or(now_ms).min(now_ms);
-        let from_ms = until_ms.saturating_sub(asked.seconds.max(1).saturating_mul(1_000));
+    pub(super) fn clients(&self, query: &GetClients, now_ms: u64) -> Clients {
+        let until_ms = query.until_ms.unwrap_or(now_ms).min(now_ms);
+        let from_ms = until_ms.saturating_sub(query.seconds.max(1).saturating_mul(1_000));
         let reaches = |(length, count): &(u64, usize)| now_ms - from_ms < length * *count as u64;
         let period = &self.periods[PERIODS.iter().position(reaches).unwrap_or(2)];
         let chosen: Vec<_> =
@@ -63,32 +68,32 @@ impl Periods {
                 .chain(tally.callers.iter().map(|(who, it)| (None, Some(who), it)))
                 .chain(tally.prefixes.iter().map(|(prefix, it)| (Some(prefix), None, it)));
             for (prefix, who, counts) in rows {
-                if !prefix.map_or(asked.prefix.is_empty(), |it| it.starts_with(&asked.prefix))
-                    || !matches(&asked.who, who.map_or(&Who::default(), |who| who))
+                if !prefix.map_or(query.prefix.is_empty(), |it| it.starts_with(&query.prefix))
+                    || !matches_filter(&query.who, who.map_or(&CallerId::default(), |who| who))
                 {
                     continue;
                 }
                 if let Some(who) = who {
-                    add_to(&mut callers, grouped(who, asked.group), counts);
+                    add_to(&mut callers, group_key(who, query.group), counts);
                 }
                 if let Some(prefix) =
                     prefix.filter(|_| counts.reads + counts.writes + counts.failed > 0)
                 {
-                    add_to(&mut prefixes, child(&asked.prefix, prefix), counts);
+                    add_to(&mut prefixes, child_prefix(&query.prefix, prefix), counts);
                 }
             }
-            is_estimate |= tally.has_lost_detail;
+            is_estimate |= tally.is_coarsened;
         }
-        is_estimate |= callers.len().max(prefixes.len()) > LISTED;
-        for (_, counts) in take_smallest(&mut callers, LISTED) {
+        is_estimate |= callers.len().max(prefixes.len()) > MAX_LISTED;
+        for (_, counts) in take_smallest(&mut callers, MAX_LISTED) {
             add_to(&mut callers, [""; 3], &counts);
         }
-        for (_, counts) in take_smallest(&mut prefixes, LISTED) {
-            add_to(&mut prefixes, &asked.prefix, &counts);
+        for (_, counts) in take_smallest(&mut prefixes, MAX_LISTED) {
+            add_to(&mut prefixes, &query.prefix, &counts);
         }
-        let caller = |(names, counts): ([&str; 3], Counts)| {
+        let caller = |(names, counts): ([&str; 3], RequestCounts)| {
             let [user, certificate, address] = names.map(str::to_owned);
-            (Who { user, certificate, address }, counts)
+            (CallerId { user, certificate, address }, counts)
         };
         Clients {
             from_ms: chosen.first().map_or(until_ms, |first| first.from_ms),
@@ -100,17 +105,18 @@ impl Periods {
         }
     }
 
-    /// The fields of [`Recent`] about the busiest callers.
-    pub(super) fn loads(&mut self) -> Recent {
+    /// The fields of [`RecentActivity`] about the busiest callers.
+    pub(super) fn loads(&mut self) -> RecentActivity {
         self.loads.get_or_insert_with(|| loads(&self.periods[0])).clone()
     }
 }
 
-type Rows<'a> = Vec<(&'a [u8], &'a Counts)>;
-type Measure = fn(&Counts) -> u64;
+type Rows<'a> = Vec<(&'a [u8], &'a RequestCounts)>;
+type Measure = fn(&RequestCounts) -> u64;
 
-fn loads(intervals: &VecDeque<Interval>) -> Recent {
-    let (mut recent, mut callers) = (Recent::default(), BTreeMap::<&Who, Rows<'_>>::new());
+fn loads(intervals: &VecDeque<Interval>) -> RecentActivity {
+    let (mut recent, mut callers) =
+        (RecentActivity::default(), BTreeMap::<&CallerId, Rows<'_>>::new());
     for Interval { from_ms, until_ms, tally } in
         intervals.range(intervals.len().saturating_sub(LOAD_INTERVALS)..)
     {
@@ -127,7 +133,7 @@ fn loads(intervals: &VecDeque<Interval>) -> Recent {
     let busiest = |measure: Measure| {
         let mut all: Vec<_> = callers.iter().filter(|(_, rows)| sum(rows, measure) > 0).collect();
         all.sort_by_cached_key(|(_, rows)| Reverse(sum(rows, measure)));
-        all.into_iter().take(LOADS).map(move |(who, rows)| load(who, rows.clone(), measure))
+        all.into_iter().take(TOP_CALLERS).map(move |(who, rows)| load(who, rows.clone(), measure))
     };
     recent.listers.extend(busiest(|it| it.list_bytes));
     for load in busiest(|it| it.written_bytes).chain(busiest(|it| it.writes)) {
@@ -142,31 +148,32 @@ fn sum(rows: &Rows<'_>, measure: Measure) -> u64 {
     rows.iter().map(|(_, counts)| measure(counts)).sum()
 }
 
-/// Finds the longest prefix that has four fifths of a caller's `measure`.
-fn load(who: &Who, mut rows: Rows<'_>, measure: Measure) -> Load {
+/// Finds the longest prefix that accounts for at least 80% of a caller's `measure`.
+fn load(who: &CallerId, mut rows: Rows<'_>, measure: Measure) -> CallerLoad {
     rows.retain(|(_, counts)| measure(counts) > 0);
     let (whole, mut prefix) = (sum(&rows, measure), &[][..]);
     loop {
         let mut children = BTreeMap::new();
-        rows.iter().for_each(|(own, counts)| add_to(&mut children, child(prefix, own), counts));
+        rows.iter()
+            .for_each(|(own, counts)| add_to(&mut children, child_prefix(prefix, own), counts));
         match children.into_iter().find(|(_, counts)| measure(counts) * 5 >= whole * 4) {
             Some((longer, _)) if longer != prefix => prefix = longer,
             _ => break,
         }
         rows.retain(|(own, _)| own.starts_with(prefix));
     }
-    let mut counts = Counts::default();
+    let mut counts = RequestCounts::default();
     rows.iter().for_each(|(_, more)| counts.add(more));
-    Load { who: who.clone(), prefix: prefix.into(), counts }
+    CallerLoad { who: who.clone(), prefix: prefix.into(), counts }
 }
 
-/// `prefix` up to its first slash after `parent`.
-fn child<'a>(parent: &[u8], prefix: &'a [u8]) -> &'a [u8] {
+/// Truncates `prefix` after its first slash beyond `parent`.
+fn child_prefix<'a>(parent: &[u8], prefix: &'a [u8]) -> &'a [u8] {
     let slash = (parent.len().max(1)..prefix.len()).find(|at| prefix[*at] == b'/');
     slash.map_or(prefix, |at| &prefix[..=at])
 }
 
-fn grouped(who: &Who, group: Grouping) -> [&str; 3] {
+fn group_key(who: &CallerId, group: Grouping) -> [&str; 3] {
     match group {
         Grouping::User => [&who.user, "", ""],
         Grouping::Certificate => ["", &who.certificate, ""],

@@ -1,7 +1,7 @@
 //! Estimates where the time of a slow request went.
 //!
-//! Only its arrival and the work on its own thread are timed. The rest is compared with what
-//! happened meanwhile, which costs quick requests nothing.
+//! Only receiving the request and the work on its own thread are timed. The rest is inferred from
+//! what else happened meanwhile, so fast requests pay nothing.
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
@@ -9,59 +9,63 @@ use std::time::{Duration, Instant};
 use coracle_core::node::Node;
 use coracle_ctl::findings::STARVED_PERCENT;
 
-use super::operations::{self, Kind};
-use super::{Ended, Recorder};
+use super::operations::{self, KvMethod};
+use super::{FinishedRequest, Recorder};
 
 impl Recorder {
-    pub(crate) fn phases(
+    pub(crate) fn estimate_phases(
         &self,
-        ended: &Ended<'_>,
-        began: Instant,
+        finished: &FinishedRequest<'_>,
+        started: Instant,
         receiving: Duration,
         working: Duration,
     ) -> Vec<(String, u64)> {
         let Some(member) = self.member() else { return Vec::new() };
-        let mut writes =
-            ["/LeaseGrant", "/LeaseRevoke", "/Compact"].iter().any(|it| ended.path.ends_with(it));
-        let mut needs_leader = writes || ended.path.ends_with("/Authenticate");
-        if let Some(kind) = Kind::of(ended.path) {
-            operations::visit(kind, ended.request, ended.answer, 0, &mut |operation| {
+        let mut writes = ["/LeaseGrant", "/LeaseRevoke", "/Compact"]
+            .iter()
+            .any(|it| finished.path.ends_with(it));
+        let mut needs_leader = writes || finished.path.ends_with("/Authenticate");
+        if let Some(kind) = KvMethod::from_path(finished.path) {
+            operations::visit(kind, finished.request, finished.response, 0, &mut |operation| {
                 writes |= operation.counts.writes > 0;
                 needs_leader |= !operation.is_serializable;
             });
         }
-        let work =
-            if writes || Kind::of(ended.path).is_none() { "processing" } else { "reading keys" };
+        let work = if writes || KvMethod::from_path(finished.path).is_none() {
+            "processing"
+        } else {
+            "reading keys"
+        };
         let mut parts = vec![("receiving it", receiving), (work, working)];
-        let arrived = began + receiving;
+        let arrived = started + receiving;
         if needs_leader {
-            let (election, network) = self.way_to_leader(&member, arrived);
+            let (election, network) = self.leader_delays(&member, arrived);
             parts.extend([
                 ("an election", election),
-                ("a free core", self.starved(ended.took)),
+                ("a free core", self.cpu_wait(finished.took)),
                 ("the network", network),
             ]);
         }
         if writes {
-            let stalled = if ended.answer.is_none() {
+            let stalled = if finished.response.is_none() {
                 member.inspector().log_stalled_for()
             } else {
                 Duration::ZERO
             };
             parts.push(("this member's disk", self.syncs.wait_since(arrived) + stalled));
         }
-        let rest = match needs_leader && !member.others().is_empty() {
+        let rest = match needs_leader && !member.peer_ids().is_empty() {
             true => "other members and requests",
-            false if Kind::of(ended.path).is_some() => "other requests",
+            false if KvMethod::from_path(finished.path).is_some() => "other requests",
             false => "other threads",
         };
         parts.push((rest, Duration::MAX));
-        divide(ended.took, &parts)
+        apportion(finished.took, &parts)
     }
 
-    /// The part of `took` in which the node's thread has waited for a core, if it mostly does. The
-    /// round trips then say little about the network.
-    fn starved(&self, took: Duration) -> Duration {
+    /// The part of `took` that the node's thread spent waiting for a CPU, or zero unless the thread
+    /// is starved. Under starvation, round-trip times say little about the network.
+    fn cpu_wait(&self, took: Duration) -> Duration {
         let samples = &self.latest.lock().samples;
         let millis: u64 = samples.iter().map(|it| it.millis).sum();
         let percent = samples.iter().map(|it| it.node_wait_us).sum::<u64>() / 10 / millis.max(1);
@@ -72,12 +76,13 @@ impl Recorder {
         }
     }
 
-    /// How long after `since` the leader was elected, and the round trip to it or to its majority.
-    fn way_to_leader(&self, member: &Node, since: Instant) -> (Duration, Duration) {
+    /// Returns how long after `since` the leader was elected, and the round-trip time to the leader
+    /// or, on the leader, to a quorum.
+    fn leader_delays(&self, member: &Node, since: Instant) -> (Duration, Duration) {
         let (progress, has_leader, voters) =
             (member.progress(), member.has_leader(), member.reporter().raft_voters());
         let latest = self.latest.lock();
-        let election = match latest.elected {
+        let election = match latest.last_election {
             Some((term, at)) if has_leader && term == progress.term => {
                 at.saturating_duration_since(since)
             }
@@ -95,16 +100,16 @@ impl Recorder {
     }
 }
 
-/// Gives each part its time as long as some of `took` is left, and omits parts below a twentieth.
-pub(super) fn divide(took: Duration, parts: &[(&str, Duration)]) -> Vec<(String, u64)> {
-    let (mut left, mut phases) = (took, Vec::new());
-    for (name, wanted) in parts {
-        let share = left.min(*wanted);
+/// Distributes `took` over `parts` in order, each up to its estimate, and omits parts below 5%.
+pub(super) fn apportion(took: Duration, parts: &[(&str, Duration)]) -> Vec<(String, u64)> {
+    let (mut left, mut estimate_phases) = (took, Vec::new());
+    for (name, estimate) in parts {
+        let share = left.min(*estimate);
         left -= share;
         if share >= took / 20 {
-            phases.push(((*name).to_owned(), share.as_millis() as u64));
+            estimate_phases.push(((*name).to_owned(), share.as_millis() as u64));
         }
     }
-    phases.sort_by_key(|(_, millis)| Reverse(*millis));
-    phases
+    estimate_phases.sort_by_key(|(_, millis)| Reverse(*millis));
+    estimate_phases
 }

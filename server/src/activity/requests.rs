@@ -1,6 +1,6 @@
 //! Counts each finished request, on the thread of its connection.
 //!
-//! A caller that repeats a prefix costs one hash and one lock that other threads rarely want.
+//! Counting a known caller and prefix costs one hash and one rarely contended lock.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -10,47 +10,49 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use coracle_api::console::{Counts, Deletion, Occurrence, OccurrenceKind, Sample, Timing, Who};
+use coracle_api::console::{
+    CallerId, Deletion, RequestCounts, Sample, TimelineEvent, TimelineEventKind, Timing,
+};
 use coracle_core::api::etcdserverpb::{DeleteRangeResponse, LeaseGrantResponse, TxnResponse};
 use coracle_core::auth::Caller;
 use coracle_core::sync::Mutex;
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 
-use super::events::occurrence;
-use super::operations::{self, Kind, Operation, folder};
-use super::tally::{Pair, Tally};
+use super::events::event_now;
+use super::operations::{self, KvMethod, KvOperation, parent_prefix};
+use super::tally::{PrefixAndCaller, Tally};
 use super::{Recorder, port};
 
-/// Threads beyond this number share their tables.
+/// Number of shards. If there are more threads, some share a shard.
 const SHARDS: usize = 16;
-/// The length of each table.
-const ROWS: usize = 256;
+/// Maximum number of rows in each table of a shard.
+const MAX_ROWS: usize = 256;
 
-static THREADS: AtomicUsize = AtomicUsize::new(0);
+static NEXT_SHARD: AtomicUsize = AtomicUsize::new(0);
 thread_local! {
-    static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
+    static SHARD: usize = NEXT_SHARD.fetch_add(1, Ordering::Relaxed) % SHARDS;
 }
 
-/// A request that has ended.
-pub(crate) struct Ended<'a> {
+/// A finished request and its outcome.
+pub(crate) struct FinishedRequest<'a> {
     pub(crate) path: &'static str,
-    /// It was decoded before, which limits the depth of its transactions.
+    /// The encoded request. It has already been decoded once, which bounds its transaction nesting.
     pub(crate) request: &'a [u8],
-    /// `None` if it has failed.
-    pub(crate) answer: Option<&'a dyn Any>,
+    /// The response, or `None` if the request failed.
+    pub(crate) response: Option<&'a dyn Any>,
     pub(crate) size: usize,
     pub(crate) took: Duration,
     pub(crate) is_slow: bool,
-    pub(crate) remote: &'a Remote,
+    pub(crate) remote: &'a RemoteInfo,
     pub(crate) token: Option<&'a str>,
     pub(crate) by: &'a dyn Fn() -> Caller,
 }
 
 #[derive(Default)]
-pub(super) struct Requests {
+pub(super) struct RequestCounters {
     hasher: RandomState,
     shards: [Mutex<Shard>; SHARDS],
-    /// Takes the rows of full shards.
+    /// Receives the rows flushed from full shards.
     collected: Mutex<Tally>,
 }
 
@@ -58,13 +60,13 @@ pub(super) struct Requests {
 #[repr(align(128))]
 struct Shard {
     sample: Sample,
-    /// By the hash of the credentials and the prefix.
-    rows: BTreeMap<u64, (Pair, Counts)>,
-    /// By the hash of the credentials, because checking a signed token again is costly.
-    users: BTreeMap<u64, Arc<Who>>,
+    /// Counts, keyed by the hash of the credentials and the prefix.
+    rows: BTreeMap<u64, (PrefixAndCaller, RequestCounts)>,
+    /// Caches callers by the hash of their credentials, because verifying a signed token is costly.
+    users: BTreeMap<u64, Arc<CallerId>>,
 }
 
-impl Requests {
+impl RequestCounters {
     /// Returns what was counted since the last call.
     pub(super) fn take(&self) -> (Sample, Tally) {
         let mut sample = Sample::default();
@@ -80,24 +82,29 @@ impl Requests {
 }
 
 impl Recorder {
-    pub(crate) fn count(&self, ended: &Ended<'_>) {
+    pub(crate) fn count_request(&self, finished: &FinishedRequest<'_>) {
         let shard = &mut *self.requests.shards[SHARD.with(|shard| *shard)].lock();
-        let (kind, mut all) = (Kind::of(ended.path), Counts::default());
-        // The keys that a transaction deletes are one event.
+        let (kind, mut all) = (KvMethod::from_path(finished.path), RequestCounts::default());
+        // All deletions of a transaction are recorded as one event.
         let mut deleted: Option<&[u8]> = None;
-        let mut add = |key, counts: Counts| {
-            let counts = match ended.answer {
+        let mut add = |key, counts: RequestCounts| {
+            let counts = match finished.response {
                 Some(_) => counts,
-                // A refused transaction can have any number of operations, and counts once.
+                // A rejected transaction counts once, however many operations it has.
                 None if all.failed > 0 => return,
-                None => Counts { failed: 1, ..Counts::default() },
+                None => RequestCounts { failed: 1, ..RequestCounts::default() },
             };
             all.add(&counts);
-            self.add(shard, ended, folder(key), Counts { port: port(ended.remote), ..counts });
+            self.add(
+                shard,
+                finished,
+                parent_prefix(key),
+                RequestCounts { port: port(finished.remote), ..counts },
+            );
         };
         let mut writes = false;
         if let Some(kind) = kind {
-            let mut found = |Operation { key, counts, .. }| {
+            let mut on_operation = |KvOperation { key, counts, .. }| {
                 writes |= counts.writes > 0;
                 if counts.deleted_keys > 0 {
                     let both = key.iter().zip(deleted.unwrap_or(key));
@@ -105,37 +112,47 @@ impl Recorder {
                 }
                 add(key, counts);
             };
-            operations::visit(kind, ended.request, ended.answer, ended.size as u64, &mut found);
+            operations::visit(
+                kind,
+                finished.request,
+                finished.response,
+                finished.size as u64,
+                &mut on_operation,
+            );
         } else {
-            add(&[], Counts { others: 1, ..Counts::default() });
+            add(&[], RequestCounts { others: 1, ..RequestCounts::default() });
             if let Some(LeaseGrantResponse { id, .. }) =
-                ended.answer.and_then(|it| it.downcast_ref())
+                finished.response.and_then(|it| it.downcast_ref())
             {
-                let who = self.caller(shard, ended);
-                self.holders.lock().hold_lease(*id, who, port(ended.remote));
+                let who = self.caller(shard, finished);
+                self.holders.lock().record_grant(*id, who, port(finished.remote));
             }
         }
         if let Some(prefix) = deleted.filter(|_| all.deleted_keys > 1) {
-            self.note_deletion(&self.caller(shard, ended), prefix, all.deleted_keys, ended);
+            self.record_deletion(&self.caller(shard, finished), prefix, all.deleted_keys, finished);
         }
-        let (sample, micros) = (&mut shard.sample, ended.took.as_micros() as u64);
+        let (sample, micros) = (&mut shard.sample, finished.took.as_micros() as u64);
         sample.failed += all.failed;
         let timing = match kind {
             None => return sample.others += 1,
-            Some(Kind::Put) => &mut sample.puts,
-            Some(Kind::Delete) => &mut sample.deletes,
-            Some(Kind::Txn) if writes => &mut sample.txns,
-            Some(Kind::Txn | Kind::Range) => &mut sample.reads,
+            Some(KvMethod::Put) => &mut sample.puts,
+            Some(KvMethod::Delete) => &mut sample.deletes,
+            Some(KvMethod::Txn) if writes => &mut sample.txns,
+            Some(KvMethod::Txn | KvMethod::Range) => &mut sample.reads,
         };
         *timing = timing.plus(Timing { count: 1, micros });
         sample.longest_us = sample.longest_us.max(micros);
-        sample.durations.note(micros);
-        sample.slow += u64::from(ended.is_slow);
+        sample.durations.record(micros);
+        sample.slow += u64::from(finished.is_slow);
         sample.read_bytes += all.read_bytes;
         sample.written_bytes += all.written_bytes;
     }
 
-    fn hash(&self, Ended { remote, token, .. }: &Ended<'_>, prefix: &[u8]) -> u64 {
+    fn hash(
+        &self,
+        FinishedRequest { remote, token, .. }: &FinishedRequest<'_>,
+        prefix: &[u8],
+    ) -> u64 {
         let mut hasher = self.requests.hasher.build_hasher();
         remote.address.map(|address| address.ip()).hash(&mut hasher);
         remote.common_name.as_deref().unwrap_or_default().hash(&mut hasher);
@@ -144,28 +161,34 @@ impl Recorder {
         hasher.finish()
     }
 
-    fn add(&self, shard: &mut Shard, ended: &Ended<'_>, prefix: &[u8], counts: Counts) {
-        let hash = self.hash(ended, prefix);
+    fn add(
+        &self,
+        shard: &mut Shard,
+        finished: &FinishedRequest<'_>,
+        prefix: &[u8],
+        counts: RequestCounts,
+    ) {
+        let hash = self.hash(finished, prefix);
         if let Some((_, known)) = shard.rows.get_mut(&hash) {
             return known.add(&counts);
         }
-        if shard.rows.len() >= ROWS {
+        if shard.rows.len() >= MAX_ROWS {
             self.requests.collected.lock().extend(take(&mut shard.rows).into_values());
         }
-        let who = self.caller(shard, ended);
+        let who = self.caller(shard, finished);
         shard.rows.insert(hash, ((prefix.into(), who), counts));
     }
 
-    fn caller(&self, shard: &mut Shard, ended: &Ended<'_>) -> Arc<Who> {
-        let hash = self.hash(ended, &[]);
+    fn caller(&self, shard: &mut Shard, finished: &FinishedRequest<'_>) -> Arc<CallerId> {
+        let hash = self.hash(finished, &[]);
         if let Some(known) = shard.users.get(&hash) {
             return known.clone();
         }
-        let who = Arc::new(self.who(&(ended.by)(), ended.remote));
-        // The user of other credentials changes when authentication is enabled.
-        let is_anonymous = ended.token.is_none() && ended.remote.common_name.is_none();
-        if is_anonymous || ended.token.is_some() && !who.user.is_empty() {
-            if shard.users.len() >= ROWS {
+        let who = Arc::new(self.identify_caller(&(finished.by)(), finished.remote));
+        // Cache only credentials whose user cannot change when authentication is enabled.
+        let is_anonymous = finished.token.is_none() && finished.remote.common_name.is_none();
+        if is_anonymous || finished.token.is_some() && !who.user.is_empty() {
+            if shard.users.len() >= MAX_ROWS {
                 shard.users.clear();
             }
             shard.users.insert(hash, who.clone());
@@ -173,15 +196,22 @@ impl Recorder {
         who
     }
 
-    fn note_deletion(&self, who: &Who, prefix: &[u8], keys: u64, ended: &Ended<'_>) {
-        let header = ended.answer.and_then(|answer| match answer.downcast_ref::<TxnResponse>() {
-            Some(txn) => txn.header,
-            None => answer.downcast_ref::<DeleteRangeResponse>()?.header,
-        });
+    fn record_deletion(
+        &self,
+        who: &CallerId,
+        prefix: &[u8],
+        keys: u64,
+        finished: &FinishedRequest<'_>,
+    ) {
+        let header =
+            finished.response.and_then(|response| match response.downcast_ref::<TxnResponse>() {
+                Some(txn) => txn.header,
+                None => response.downcast_ref::<DeleteRangeResponse>()?.header,
+            });
         let revision = header.map_or(0, |header| header.revision);
-        self.history.lock().note(Occurrence {
+        self.history.lock().add_event(TimelineEvent {
             deletion: Some(Deletion { who: who.clone(), prefix: prefix.into(), keys, revision }),
-            ..occurrence(OccurrenceKind::Deletion, format!("A request deleted {keys} keys"))
+            ..event_now(TimelineEventKind::Deletion, format!("A request deleted {keys} keys"))
         });
     }
 }

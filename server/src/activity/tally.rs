@@ -1,57 +1,61 @@
-//! Counts by caller and prefix, in bounded memory.
+//! Counts requests by caller and key prefix, in bounded memory.
 //!
-//! When a table is full, its smallest rows lose detail. The prefixes of a caller that has many join
-//! their parents. Other pairs of a prefix and a caller become two separate rows; then a prefix
-//! joins its parent, and a caller joins the one without any name. So the sums stay exact, and no
-//! named row has more than its true count.
+//! When a table is full, its smallest rows are coarsened. If a caller has many prefixes, they are
+//! merged into their parents. Other (prefix, caller) pairs are split into a caller row and a prefix
+//! row. If those tables fill up too, a prefix is merged into its parent, and a caller into the
+//! unnamed caller. So totals stay exact, and no named row exceeds its true count.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_api::console::{Counts, Who};
+use coracle_api::console::{CallerId, RequestCounts};
 
-use super::operations::folder;
+use super::operations::parent_prefix;
 
-/// The length of each table while it is added to.
-pub(super) const ROWS: usize = 512;
-/// From this many small rows on, a caller has many prefixes.
-const MANY: usize = 4;
+/// Maximum number of rows per table while the tally is being added to.
+pub(super) const MAX_ROWS: usize = 512;
+/// A caller with at least this many small rows has its prefixes merged into their parents.
+const MANY_PREFIXES: usize = 4;
 
 pub(super) type Prefix = Arc<[u8]>;
-pub(super) type Pair = (Prefix, Arc<Who>);
+pub(super) type PrefixAndCaller = (Prefix, Arc<CallerId>);
 
-/// A request is either in `pairs`, or in both of the other tables.
+/// Request counts by caller and prefix. Each request is counted either in `pairs` or in both
+/// `callers` and `prefixes`.
 #[derive(Default)]
 pub(super) struct Tally {
-    pub(super) pairs: BTreeMap<Pair, Counts>,
-    pub(super) callers: BTreeMap<Arc<Who>, Counts>,
-    pub(super) prefixes: BTreeMap<Prefix, Counts>,
-    pub(super) has_lost_detail: bool,
+    pub(super) pairs: BTreeMap<PrefixAndCaller, RequestCounts>,
+    pub(super) callers: BTreeMap<Arc<CallerId>, RequestCounts>,
+    pub(super) prefixes: BTreeMap<Prefix, RequestCounts>,
+    pub(super) is_coarsened: bool,
 }
 
 impl Tally {
-    pub(super) fn extend(&mut self, rows: impl IntoIterator<Item = (Pair, Counts)>) {
+    pub(super) fn extend(
+        &mut self,
+        rows: impl IntoIterator<Item = (PrefixAndCaller, RequestCounts)>,
+    ) {
         rows.into_iter().for_each(|(pair, counts)| add_to(&mut self.pairs, pair, &counts));
-        self.limit(ROWS);
+        self.shrink_to(MAX_ROWS);
     }
 
     pub(super) fn merge(&mut self, other: &Tally) {
-        self.has_lost_detail |= other.has_lost_detail;
+        self.is_coarsened |= other.is_coarsened;
         other.callers.iter().for_each(|(who, it)| add_to(&mut self.callers, who.clone(), it));
         other.prefixes.iter().for_each(|(key, it)| add_to(&mut self.prefixes, key.clone(), it));
         self.extend(other.pairs.iter().map(|(pair, counts)| (pair.clone(), *counts)));
     }
 
-    /// Shortens each table that has more than `rows`.
-    pub(super) fn limit(&mut self, rows: usize) {
+    /// Coarsens each table that has more than `rows` rows.
+    pub(super) fn shrink_to(&mut self, rows: usize) {
         while self.pairs.len() > rows {
-            self.has_lost_detail = true;
+            self.is_coarsened = true;
             let mut small = take_smallest(&mut self.pairs, rows);
             small.sort_unstable_by(|((_, one), _), ((_, other), _)| one.cmp(other));
             for own in small.chunk_by(|((_, one), _), ((_, other), _)| one == other) {
                 for ((prefix, who), counts) in own {
-                    if own.len() >= MANY && !parent(prefix).is_empty() {
+                    if own.len() >= MANY_PREFIXES && !parent(prefix).is_empty() {
                         add_to(&mut self.pairs, (parent(prefix).into(), who.clone()), counts);
                     } else {
                         add_to(&mut self.callers, who.clone(), counts);
@@ -61,7 +65,7 @@ impl Tally {
             }
         }
         for (_, counts) in take_smallest(&mut self.callers, rows) {
-            add_to(&mut self.callers, Arc::default(), &Counts { port: 0, ..counts });
+            add_to(&mut self.callers, Arc::default(), &RequestCounts { port: 0, ..counts });
         }
         while self.prefixes.len() > rows {
             for (prefix, counts) in take_smallest(&mut self.prefixes, rows) {
@@ -72,14 +76,15 @@ impl Tally {
 }
 
 fn parent(prefix: &[u8]) -> &[u8] {
-    folder(&prefix[..prefix.len().saturating_sub(1)])
+    parent_prefix(&prefix[..prefix.len().saturating_sub(1)])
 }
 
-/// If `table` has more than `rows`, leaves half of that, so that this is rarely needed.
+/// If `table` has more than `rows` rows, removes and returns the smallest ones. Only `rows / 2`
+/// stay, which amortises the cost.
 pub(super) fn take_smallest<K: Ord>(
-    table: &mut BTreeMap<K, Counts>,
+    table: &mut BTreeMap<K, RequestCounts>,
     rows: usize,
-) -> Vec<(K, Counts)> {
+) -> Vec<(K, RequestCounts)> {
     if table.len() <= rows {
         return Vec::new();
     }
@@ -89,12 +94,16 @@ pub(super) fn take_smallest<K: Ord>(
     all
 }
 
-/// A kilobyte weighs as much as a request.
-fn weight(it: &Counts) -> u64 {
+/// A row's rank for eviction. A kilobyte counts as much as one request.
+fn weight(it: &RequestCounts) -> u64 {
     let requests = it.reads + it.writes + it.others + it.failed + it.deleted_keys;
     requests + (it.read_bytes + it.written_bytes) / 1_000
 }
 
-pub(super) fn add_to<K: Ord>(table: &mut BTreeMap<K, Counts>, key: K, counts: &Counts) {
+pub(super) fn add_to<K: Ord>(
+    table: &mut BTreeMap<K, RequestCounts>,
+    key: K,
+    counts: &RequestCounts,
+) {
     table.entry(key).or_default().add(counts);
 }

@@ -1,40 +1,41 @@
-//! Tests of the bounds of the counts and the history, and of its file.
+//! Tests of the history file, and of the size bounds on tallies and the history.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_api::console::{
-    Counts, Deletion, GetClients, GetTimeline, Occurrence, OccurrenceKind, Sample, Timing, Who,
+    CallerId, Deletion, GetClients, GetTimeline, RequestCounts, Sample, TimelineEvent,
+    TimelineEventKind, Timing,
 };
 use coracle_core::sync::Mutex;
 
 use super::file::HistoryFile;
-use super::history::{DAY_MS, EVENTS, History};
+use super::history::{DAY_MS, History, MAX_EVENTS_PER_KIND};
 use super::operations::shared_prefix;
-use super::periods::Periods;
-use super::phases::divide;
-use super::tally::{Pair, ROWS, Tally};
+use super::periods::PeriodTallies;
+use super::phases::apportion;
+use super::tally::{MAX_ROWS, PrefixAndCaller, Tally};
 use crate::callers::short_name;
 
-fn write(address: &str, prefix: &str) -> (Pair, Counts) {
-    let who = Arc::new(Who { address: address.into(), ..Who::default() });
-    ((prefix.as_bytes().into(), who), Counts { writes: 1, ..Counts::default() })
+fn write_row(address: &str, prefix: &str) -> (PrefixAndCaller, RequestCounts) {
+    let who = Arc::new(CallerId { address: address.into(), ..CallerId::default() });
+    ((prefix.as_bytes().into(), who), RequestCounts { writes: 1, ..RequestCounts::default() })
 }
 
-fn deletion(at_ms: u64, keys: u64) -> Occurrence {
+fn deletion(at_ms: u64, keys: u64) -> TimelineEvent {
     let deletion = Some(Deletion { keys, ..Deletion::default() });
-    Occurrence { at_ms, kind: OccurrenceKind::Deletion, deletion, ..Occurrence::default() }
+    TimelineEvent { at_ms, kind: TimelineEventKind::Deletion, deletion, ..TimelineEvent::default() }
 }
 
-const DAY: GetTimeline = GetTimeline { seconds: u64::MAX, until_ms: None };
+const FULL_DAY: GetTimeline = GetTimeline { seconds: u64::MAX, until_ms: None };
 
 #[test]
-fn thousands_of_callers_leave_the_sums_and_the_busiest_one_exact() {
-    let (mut tally, mut periods) = (Tally::default(), Periods::default());
+fn totals_and_top_caller_stay_exact_with_thousands_of_callers() {
+    let (mut tally, mut periods) = (Tally::default(), PeriodTallies::default());
     for number in 0..10_000 {
-        tally.extend([write(&format!("fd00::{number}"), &format!("/nodes/{number}/a/"))]);
-        tally.extend((number % 10 == 0).then(|| write("busy", "/a/b/c/")));
-        assert!(tally.pairs.len().max(tally.callers.len()).max(tally.prefixes.len()) <= ROWS);
+        tally.extend([write_row(&format!("fd00::{number}"), &format!("/nodes/{number}/a/"))]);
+        tally.extend((number % 10 == 0).then(|| write_row("busy", "/a/b/c/")));
+        assert!(tally.pairs.len().max(tally.callers.len()).max(tally.prefixes.len()) <= MAX_ROWS);
     }
     periods.add(0, 1_000, &tally);
     periods.add(10_000, 11_000, &Tally::default());
@@ -51,29 +52,31 @@ fn thousands_of_callers_leave_the_sums_and_the_busiest_one_exact() {
 }
 
 #[test]
-fn callers_with_thousands_of_prefixes_stay_known_at_their_parent() {
-    let (mut tally, mut periods) = (Tally::default(), Periods::default());
-    tally.extend((0..6_000).map(|it| write(["a", "b"][it % 2], &format!("/app/users/{it}/mail/"))));
+fn a_callers_many_prefixes_are_merged_into_their_parent() {
+    let (mut tally, mut periods) = (Tally::default(), PeriodTallies::default());
+    tally.extend(
+        (0..6_000).map(|it| write_row(["a", "b"][it % 2], &format!("/app/users/{it}/mail/"))),
+    );
     periods.add(0, 1_000, &tally);
-    let asked =
+    let query =
         GetClients { seconds: 60, prefix: b"/app/users/"[..].into(), ..GetClients::default() };
-    let found = periods.clients(&asked, 1_000);
+    let found = periods.clients(&query, 1_000);
     let callers: Vec<_> = found.callers.iter().map(|it| (&*it.0.address, it.1.writes)).collect();
     assert_eq!((callers, found.is_estimate), (vec![("a", 3_000), ("b", 3_000)], true));
 }
 
 #[test]
 fn a_past_period_has_only_its_own_callers() {
-    let mut periods = Periods::default();
+    let mut periods = PeriodTallies::default();
     for minute in 0..3_000 {
         let mut tally = Tally::default();
-        tally.extend([write(&format!("hour {}", minute / 60), "")]);
+        tally.extend([write_row(&format!("hour {}", minute / 60), "")]);
         periods.add(minute * 60_000, (minute + 1) * 60_000, &tally);
     }
     let before = |hour: u64| {
-        let asked =
+        let query =
             GetClients { seconds: 60, until_ms: Some(hour * 3_600_000), ..GetClients::default() };
-        let callers = periods.clients(&asked, 50 * 3_600_000).callers;
+        let callers = periods.clients(&query, 50 * 3_600_000).callers;
         callers.into_iter().map(|(who, it)| (who.address, it.writes)).collect::<Vec<_>>()
     };
     assert_eq!(before(50), [("hour 49".into(), 1)]);
@@ -83,34 +86,34 @@ fn a_past_period_has_only_its_own_callers() {
 
 #[test]
 fn the_history_and_its_file_keep_a_day() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history");
     let (history, mut file) =
         (Mutex::new(History::default()), HistoryFile::new(directory_of(&path), 1, 2));
-    history.lock().note(deletion(0, 5));
+    history.lock().add_event(deletion(0, 5));
     for at_ms in (0..2 * DAY_MS).step_by(5_000) {
-        history.lock().measure(&Sample {
+        history.lock().add_sample(&Sample {
             at_ms,
             puts: Timing { count: 1, micros: 7 },
             ..Sample::default()
         });
     }
     file.save(&history, false);
-    history.lock().close();
-    history.lock().note(deletion(DAY_MS + 1, 6));
+    history.lock().finish_sample();
+    history.lock().add_event(deletion(DAY_MS + 1, 6));
     file.save(&history, false);
-    let day = history.lock().timeline(&DAY, 2 * DAY_MS);
+    let day = history.lock().timeline(&FULL_DAY, 2 * DAY_MS);
     assert_eq!((day.samples.len(), &day.events[..]), (360, &[deletion(DAY_MS + 1, 6)][..]));
     assert!(day.samples.iter().all(|sample| sample.puts == Timing { count: 48, micros: 48 * 7 }));
 
     let written = std::fs::read(&path).unwrap();
     assert!(written.len() < 1_000_000);
-    let damaged = b"\xff\0\n{\"sample\":{\"at_ms\":9000000000}}\n{\"sample\":{\"at";
-    std::fs::write(&path, [&written[..], &damaged[..]].concat()).unwrap();
+    let corrupt = b"\xff\0\n{\"sample\":{\"at_ms\":9000000000}}\n{\"sample\":{\"at";
+    std::fs::write(&path, [&written[..], &corrupt[..]].concat()).unwrap();
     let loaded = |member| {
         let history = Mutex::default();
         HistoryFile::new(directory_of(&path), 1, member).load(&history);
-        history.lock().timeline(&DAY, 2 * DAY_MS)
+        history.lock().timeline(&FULL_DAY, 2 * DAY_MS)
     };
     assert_eq!(loaded(2), day);
     assert_eq!(loaded(3).samples, []);
@@ -119,10 +122,10 @@ fn the_history_and_its_file_keep_a_day() {
 #[test]
 fn small_deletions_do_not_displace_a_large_one() {
     let mut history = History::default();
-    history.note(deletion(0, 900));
-    (1..1_000).for_each(|at_ms| history.note(deletion(at_ms, 2)));
-    assert_eq!(history.of_kind(&OccurrenceKind::Deletion).len(), EVENTS);
-    assert_eq!(history.notable(1_000)[..2], [deletion(0, 900), deletion(999, 2)]);
+    history.add_event(deletion(0, 900));
+    (1..1_000).for_each(|at_ms| history.add_event(deletion(at_ms, 2)));
+    assert_eq!(history.events_of_kind(&TimelineEventKind::Deletion).len(), MAX_EVENTS_PER_KIND);
+    assert_eq!(history.notable_events(1_000)[..2], [deletion(0, 900), deletion(999, 2)]);
 }
 
 #[test]
@@ -141,14 +144,17 @@ fn a_range_belongs_to_the_prefix_of_all_its_keys() {
 }
 
 #[test]
-fn phases_never_exceed_the_request() {
+fn phases_never_exceed_the_request_duration() {
     let parts = [("a", 1), ("b", 99), ("c", 900), ("d", 50)]
         .map(|(name, it)| (name, Duration::from_millis(it)));
-    assert_eq!(divide(Duration::from_millis(400), &parts), [("c".into(), 300), ("b".into(), 99)]);
+    assert_eq!(
+        apportion(Duration::from_millis(400), &parts),
+        [("c".into(), 300), ("b".into(), 99)]
+    );
 }
 
 #[test]
-fn long_names_stay_different() {
+fn shortened_names_stay_distinct() {
     let [one, other] = ["a", "b"].map(|end| short_name(&("€".repeat(500) + end)));
     assert!(one != other && one.len() < 150);
 }
@@ -156,21 +162,21 @@ fn long_names_stay_different() {
 #[test]
 fn records_keep_the_format_of_other_releases() {
     assert_eq!(serde_json::to_string(&Timing { count: 2, micros: 9 }).unwrap(), "[2,9]");
-    let unknown = OccurrenceKind::Other("eclipse".into());
-    for (name, kind) in [("start", OccurrenceKind::Start), ("eclipse", unknown)] {
+    let unknown = TimelineEventKind::Other("eclipse".into());
+    for (name, kind) in [("start", TimelineEventKind::Start), ("eclipse", unknown)] {
         let stored = format!(r#"{{"at_ms":1,"kind":"{name}","text":"","deletion":null}}"#);
-        let event: Occurrence = serde_json::from_str(&stored).unwrap();
+        let event: TimelineEvent = serde_json::from_str(&stored).unwrap();
         assert_eq!(event.kind, kind);
         assert_eq!(serde_json::to_string(&event).unwrap(), stored);
     }
-    let asked: GetClients = serde_json::from_str(r#"{"group":"planet"}"#).unwrap();
-    assert_eq!(serde_json::to_value(asked).unwrap()["group"], "");
+    let query: GetClients = serde_json::from_str(r#"{"group":"planet"}"#).unwrap();
+    assert_eq!(serde_json::to_value(query).unwrap()["group"], "");
 }
 
 #[test]
 fn a_history_of_format_1_is_read_and_saved_as_format_2() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history");
     std::fs::copy("../tests/data/released/history-format-1.txt", &path).unwrap();
     let open = || {
         let history = Mutex::<History>::default();
@@ -179,7 +185,7 @@ fn a_history_of_format_1_is_read_and_saved_as_format_2() {
         file.load(&history);
         file.save(&history, true);
         let history = history.lock();
-        history.timeline(&DAY, history.last_ms().unwrap() + 5_000)
+        history.timeline(&FULL_DAY, history.last_sample_ms().unwrap() + 5_000)
     };
     let day = open();
     assert_eq!(day.samples.iter().map(|it| it.puts.count).sum::<u64>(), 3);
@@ -190,28 +196,29 @@ fn a_history_of_format_1_is_read_and_saved_as_format_2() {
 }
 
 #[test]
-fn a_released_history_yields_its_crashes_and_causes() {
+fn crashes_and_causes_are_read_from_an_older_releases_history() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("history");
     std::fs::copy("../tests/data/released/history-repair.txt", &path).unwrap();
     let history = Mutex::<History>::default();
     HistoryFile::new(directory_of(&path), 0xcdf818194e3a8c32, 0x8e9e05c52164694d).load(&history);
     let history = history.lock();
-    let starts = history.of_kind(&OccurrenceKind::Start);
+    let starts = history.events_of_kind(&TimelineEventKind::Start);
     assert_eq!(Vec::from_iter(starts.iter().map(|it| it.follows_crash)), [false, true]);
-    assert_eq!(history.notable(starts[1].at_ms), starts[1..]);
-    let mut repair = history.of_kind(&OccurrenceKind::Other("repair_log".into()))[0].text.clone();
+    assert_eq!(history.notable_events(starts[1].at_ms), starts[1..]);
+    let mut repair =
+        history.events_of_kind(&TimelineEventKind::Other("repair_log".into()))[0].text.clone();
     assert!(repair.to_string().contains(" because wal-0000000000000001 "), "{repair}");
     repair.redact();
     assert_eq!(repair.to_string(), "default began a new log");
 }
 
 #[test]
-fn one_import_is_no_growth() {
+fn a_single_import_is_not_steady_growth() {
     let rate = |size: fn(u64) -> u64| {
         let mut history = History::default();
         for at_ms in (0..600_000).step_by(5_000) {
-            history.measure(&Sample { at_ms, size: size(at_ms), ..Sample::default() });
+            history.add_sample(&Sample { at_ms, size: size(at_ms), ..Sample::default() });
         }
         history.steady_growth(600_000).map(|growth| growth.bytes_per_second)
     };

@@ -1,8 +1,9 @@
 //! Aggregates failed calls, so that a flood can neither fill the log nor rotate its evidence away.
 //!
-//! The first failure of a kind in each [`WINDOW`] is logged at once, and its repetitions as one
-//! count. New kinds draw on a budget for their address, and on one for all. Past these, failures
-//! are counted without their method and keys, and at last without their client.
+//! The first failure with a given deduplication key in each [`WINDOW`] is logged immediately, and
+//! its repetitions as one count. Each new key draws on a per-address budget and a global one. Once
+//! a budget is exhausted, failures are counted without their method and keys, and finally without
+//! their client.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,30 +11,32 @@ use std::time::{Duration, Instant};
 
 use coracle_api::console::FailingClient;
 use coracle_core::error::{Error, denial};
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 
 use super::Operations;
-use super::line::TEXT_BYTES;
+use super::line::MAX_STRING_BYTES;
 
 pub(super) const WINDOW: Duration = Duration::from_secs(10);
-/// The kinds that get their own lines: at once, and then in each window.
-const OF_ADDRESS: Budget = Budget { burst: 100, refill: 2 };
-const OF_ALL: Budget = Budget { burst: 1_000, refill: 10 };
-/// A line with more operations than this counts as several.
-const LINE_BYTES: usize = 1_000;
-/// The clients that are counted separately in a window, past the budgets.
-const COARSE_KINDS: usize = 16;
+/// Budgets for distinct failures that get their own line: an initial burst, and a refill per
+/// window.
+const PER_ADDRESS_BUDGET: LineBudget = LineBudget { burst: 100, refill: 2 };
+const GLOBAL_BUDGET: LineBudget = LineBudget { burst: 1_000, refill: 10 };
+/// A line costs one extra budget unit for every this many bytes of operations.
+const BYTES_PER_UNIT: usize = 1_000;
+/// Maximum number of clients counted separately per window once a budget is exhausted.
+const MAX_COARSE_KEYS: usize = 16;
 
-/// A client keeps failing after so many denials, each within [`STREAK_PAUSE`] of the last.
+/// A client is reported as failing after this many denials, each within [`STREAK_TIMEOUT`] of the
+/// previous one.
 const STREAK_DENIALS: u64 = 10;
-/// An expired token fails all running calls at once, so a token must fail in so many seconds more
-/// than its address has logged in.
+/// Token errors must also occur in this many distinct seconds, minus one per login from the same
+/// address, because an expired token fails all in-flight calls at once.
 const STREAK_SECONDS: u64 = 5;
-const STREAK_PAUSE: Duration = Duration::from_secs(300);
+const STREAK_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_STREAKS: usize = 256;
 const REPORTED_STREAKS: usize = 5;
 
-struct Budget {
+struct LineBudget {
     burst: usize,
     refill: usize,
 }
@@ -42,18 +45,18 @@ struct Budget {
 pub(super) struct Failure {
     pub(super) method: String,
     pub(super) user: Option<String>,
-    pub(super) remote: Remote,
+    pub(super) remote: RemoteInfo,
     pub(super) error: String,
     pub(super) operations: Operations,
 }
 
-pub(super) struct Repeated {
+pub(super) struct RepeatedFailure {
     pub(super) failure: Failure,
     pub(super) count: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Client {
+struct ClientKey {
     address: Option<IpAddr>,
     user: Option<String>,
     certificate: Option<String>,
@@ -61,15 +64,15 @@ struct Client {
 }
 
 #[derive(PartialEq, Eq, Hash)]
-struct Kind {
-    client: Client,
+struct DedupKey {
+    client: ClientKey,
     method: String,
     operations: Operations,
 }
 
-struct Streak {
+struct DenialStreak {
     count: u64,
-    /// The seconds with a denial, less the logins from its address.
+    /// Number of seconds with a denial, minus the number of logins from the client's address.
     seconds: u64,
     first_at: Instant,
     counted_at: Instant,
@@ -77,17 +80,17 @@ struct Streak {
 }
 
 #[derive(Default)]
-pub(super) struct Failures {
-    /// With the repetitions that have no line yet.
-    kinds: HashMap<Kind, Repeated>,
-    coarse_kinds: usize,
-    /// The used part of the budgets.
+pub(super) struct FailureAggregator {
+    /// Failures logged in this window, each with its count of repetitions not yet logged.
+    repeats: HashMap<DedupKey, RepeatedFailure>,
+    coarse_keys: usize,
+    /// How much of the per-address and global budgets has been spent.
     spent_by_address: HashMap<Option<IpAddr>, usize>,
     spent: usize,
-    streaks: HashMap<Client, Streak>,
+    streaks: HashMap<ClientKey, DenialStreak>,
 }
 
-fn address_of(remote: &Remote) -> Option<IpAddr> {
+fn address_of(remote: &RemoteInfo) -> Option<IpAddr> {
     remote.address.map(|address| address.ip().to_canonical())
 }
 
@@ -95,92 +98,98 @@ impl Failure {
     pub(super) fn new(
         method: &str,
         user: Option<String>,
-        remote: &Remote,
+        remote: &RemoteInfo,
         error: &str,
         operations: Operations,
     ) -> Failure {
-        // The next byte stays, so that the line marks the text as truncated.
-        let bounded = |text: &str| text[..text.ceil_char_boundary(TEXT_BYTES + 1)].to_owned();
+        // Keep one extra byte, so that the line marks the string as truncated.
+        let bounded = |text: &str| text[..text.ceil_char_boundary(MAX_STRING_BYTES + 1)].to_owned();
         let (method, user, error) = (bounded(method), user.as_deref().map(bounded), bounded(error));
         Failure { method, user, remote: remote.clone(), error, operations }
     }
 
-    fn kind(&self) -> Kind {
-        let client = Client {
+    fn dedup_key(&self) -> DedupKey {
+        let client = ClientKey {
             address: address_of(&self.remote),
             user: self.user.clone(),
             certificate: self.remote.common_name.as_deref().map(str::to_owned),
             error: self.error.clone(),
         };
-        Kind { client, method: self.method.clone(), operations: self.operations.clone() }
+        DedupKey { client, method: self.method.clone(), operations: self.operations.clone() }
     }
 
-    /// A count stands for calls from several ports.
+    /// Clears the port, because an aggregated count covers calls from several ports.
     fn without_port(mut self) -> Failure {
         self.remote.address = address_of(&self.remote).map(|ip| SocketAddr::new(ip, 0));
         self
     }
 
-    /// `etcdctl endpoint health` reads this key, and takes a denial for success.
+    /// Whether this is a denied read by `etcdctl endpoint health`, which treats a denial as
+    /// success.
     fn is_health_check(&self) -> bool {
         self.error == Error::PermissionDenied.message()
             && self.operations.json == r#"{"op":"get","key":"health"}"#
     }
 }
 
-impl Failures {
-    /// Returns the failure if it gets its line now.
+impl FailureAggregator {
+    /// Counts a failure, and returns it if it should be logged immediately.
     pub(super) fn add(&mut self, failure: Failure, now: Instant) -> Option<Failure> {
-        let kind = failure.kind();
+        let dedup_key = failure.dedup_key();
         if denial(&failure.error).is_some() && !failure.is_health_check() {
-            self.extend_streak(&kind.client, now);
+            self.extend_streak(&dedup_key.client, now);
         }
-        if let Some(repeated) = self.kinds.get_mut(&kind) {
+        if let Some(repeated) = self.repeats.get_mut(&dedup_key) {
             repeated.count += 1;
             return None;
         }
-        let cost = 1 + failure.operations.json.len() / LINE_BYTES;
-        let by_address = self.spent_by_address.get(&kind.client.address).copied().unwrap_or(0);
-        if self.spent + cost <= OF_ALL.burst && by_address + cost <= OF_ADDRESS.burst {
+        let cost = 1 + failure.operations.json.len() / BYTES_PER_UNIT;
+        let by_address = self.spent_by_address.get(&dedup_key.client.address).copied().unwrap_or(0);
+        if self.spent + cost <= GLOBAL_BUDGET.burst && by_address + cost <= PER_ADDRESS_BUDGET.burst
+        {
             self.spent += cost;
-            self.spent_by_address.insert(kind.client.address, by_address + cost);
-            self.kinds.insert(kind, Repeated { failure: failure.clone().without_port(), count: 0 });
+            self.spent_by_address.insert(dedup_key.client.address, by_address + cost);
+            self.repeats.insert(
+                dedup_key,
+                RepeatedFailure { failure: failure.clone().without_port(), count: 0 },
+            );
             return Some(failure);
         }
         let mut coarse =
             Failure { method: String::new(), operations: Operations::default(), ..failure };
-        if !self.kinds.contains_key(&coarse.kind()) {
-            self.coarse_kinds += 1;
-            if self.coarse_kinds > COARSE_KINDS {
-                (coarse.user, coarse.remote) = (None, Remote::default());
-                // Other errors may quote the request, and so have no bound on their number.
+        if !self.repeats.contains_key(&coarse.dedup_key()) {
+            self.coarse_keys += 1;
+            if self.coarse_keys > MAX_COARSE_KEYS {
+                (coarse.user, coarse.remote) = (None, RemoteInfo::default());
+                // Errors other than denials may quote the request, so their variety is unbounded.
                 coarse.error =
                     denial(&coarse.error).map_or("various".into(), |it| it.message().into());
             }
         }
-        let (kind, failure) = (coarse.kind(), coarse.without_port());
-        self.kinds.entry(kind).or_insert(Repeated { failure, count: 0 }).count += 1;
+        let (dedup_key, failure) = (coarse.dedup_key(), coarse.without_port());
+        self.repeats.entry(dedup_key).or_insert(RepeatedFailure { failure, count: 0 }).count += 1;
         None
     }
 
-    /// Returns the counts that have no line yet.
-    pub(super) fn end_window(&mut self, now: Instant) -> Vec<Repeated> {
-        self.spent = self.spent.saturating_sub(OF_ALL.refill);
+    /// Refills the budgets, and returns the repetitions that have not been logged yet.
+    pub(super) fn end_window(&mut self, now: Instant) -> Vec<RepeatedFailure> {
+        self.spent = self.spent.saturating_sub(GLOBAL_BUDGET.refill);
         self.spent_by_address.retain(|_, spent| {
-            *spent = spent.saturating_sub(OF_ADDRESS.refill);
+            *spent = spent.saturating_sub(PER_ADDRESS_BUDGET.refill);
             *spent > 0
         });
-        self.coarse_kinds = 0;
-        self.streaks.retain(|_, streak| now - streak.last_at < STREAK_PAUSE);
-        std::mem::take(&mut self.kinds).into_values().filter(|it| it.count > 0).collect()
+        self.coarse_keys = 0;
+        self.streaks.retain(|_, streak| now - streak.last_at < STREAK_TIMEOUT);
+        std::mem::take(&mut self.repeats).into_values().filter(|it| it.count > 0).collect()
     }
 
-    fn extend_streak(&mut self, client: &Client, now: Instant) {
+    fn extend_streak(&mut self, client: &ClientKey, now: Instant) {
         if self.streaks.len() >= MAX_STREAKS && !self.streaks.contains_key(client) {
             let shortest = self.streaks.iter().min_by_key(|(_, it)| (it.count, it.last_at));
             shortest.map(|(client, _)| client.clone()).and_then(|it| self.streaks.remove(&it));
         }
-        let new = Streak { count: 0, seconds: 1, first_at: now, counted_at: now, last_at: now };
+        let new =
+            DenialStreak { count: 0, seconds: 1, first_at: now, counted_at: now, last_at: now };
         let streak = self.streaks.entry(client.clone()).or_insert(new);
         (streak.count, streak.last_at) = (streak.count + 1, now);
         if now - streak.counted_at >= Duration::from_secs(1) {
@@ -188,8 +197,9 @@ impl Failures {
         }
     }
 
-    /// A successful login shows that the password is right, and is the usual end of a token.
-    pub(super) fn note_login(&mut self, remote: &Remote, user: Option<&str>) {
+    /// Records a successful login, which proves the password right and normally follows a token's
+    /// expiry.
+    pub(super) fn record_login(&mut self, remote: &RemoteInfo, user: Option<&str>) {
         let address = address_of(remote);
         self.streaks.retain(|client, streak| {
             if client.address != address {
@@ -200,18 +210,19 @@ impl Failures {
         });
     }
 
-    /// The worst first.
+    /// The clients that are denied persistently, with the most denials first.
     pub(super) fn failing_clients(&self, now: Instant) -> Vec<FailingClient> {
-        let keeps_failing = |(client, streak): &(&Client, &Streak)| match denial(&client.error) {
-            Some(Error::InvalidAuthToken | Error::AuthOldRevision | Error::UserEmpty) => {
-                streak.count >= STREAK_DENIALS && streak.seconds >= STREAK_SECONDS
-            }
-            _ => streak.count >= STREAK_DENIALS,
-        };
+        let keeps_failing =
+            |(client, streak): &(&ClientKey, &DenialStreak)| match denial(&client.error) {
+                Some(Error::InvalidAuthToken | Error::AuthOldRevision | Error::UserEmpty) => {
+                    streak.count >= STREAK_DENIALS && streak.seconds >= STREAK_SECONDS
+                }
+                _ => streak.count >= STREAK_DENIALS,
+            };
         let mut all = Vec::from_iter(self.streaks.iter().filter(keeps_failing));
         all.sort_by_key(|(_, streak)| std::cmp::Reverse(streak.count));
         let ago = |at: Instant| (now - at).as_millis() as u64;
-        let describe = |(client, streak): (&Client, &Streak)| FailingClient {
+        let describe = |(client, streak): (&ClientKey, &DenialStreak)| FailingClient {
             address: client.address.map(|address| address.to_string()),
             user: client.user.clone().or_else(|| client.certificate.clone()),
             error: client.error.clone(),

@@ -1,8 +1,8 @@
-//! The audit log, and the ordinary log's lines about denied calls.
+//! The audit log, and the warnings about denied calls in the server's log.
 //!
-//! A write is reported by the node when it proposes it ([`CallAuditor`]). Everything that never
-//! reaches the log is reported where its call ends ([`Audit::call_ended`]), according to the
-//! method's [`AuditRule`]. Anyone can cause failures, so these are [aggregated](failures).
+//! The node reports a write when it proposes it ([`CallAuditor`]). A call that never reaches the
+//! Raft log is reported when it finishes ([`Audit::call_ended`]), according to the method's
+//! [`AuditRule`]. Any client can cause failures, so these are [aggregated](failures).
 
 mod failures;
 mod line;
@@ -19,52 +19,53 @@ use bytes::Bytes;
 use coracle_api::console::{AuditLog, FailingClient};
 use coracle_core::api::coraclepb::Command;
 use coracle_core::api::coraclepb::command::Request;
-use coracle_core::audit::{Auditor, Verdict};
+use coracle_core::audit::{AuditVerdict, Auditor};
 use coracle_core::auth::{Caller, Identity};
 use coracle_core::error::{Error, denial};
 use coracle_core::node::Node;
 use coracle_core::rpcs::AuditRule;
 use coracle_core::sync::Mutex;
-use coracle_gateway::metrics::Page;
-use coracle_native::logging::lossy::{LossyLog, STOP_EVENT, Target};
-use coracle_net::socket::Remote;
+use coracle_gateway::metrics::MetricsPage;
+use coracle_native::logging::lossy::{LogTarget, LossyLog, STOP_EVENT};
+use coracle_net::socket::RemoteInfo;
 use prost::Message;
 
-use self::failures::{Failure, Failures, WINDOW};
-use self::line::{Line, Outcome};
+use self::failures::{Failure, FailureAggregator, WINDOW};
+use self::line::{AuditLine, Outcome};
 pub(crate) use self::operations::Operations;
 
-/// How long a stop waits for a log disk that hangs.
-const FLUSH_LIMIT: Duration = Duration::from_secs(2);
+/// How long shutdown waits for the audit log to flush, in case its disk hangs.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The error of a call whose client has gone before its end.
+/// The error recorded for a call whose client went away before it finished.
 pub(crate) const CANCELED: &str = "context canceled";
 
 pub(crate) struct Audit {
     /// `None` without `--audit-log`.
     log: Option<LossyLog>,
-    /// Whether the file that was there at the start does not end with a stop.
+    /// Whether the existing audit log lacked a final stop event at startup, which indicates a
+    /// crash.
     follows_crash: AtomicBool,
-    /// The fields with the cluster's ID and the member's name.
+    /// Preformatted JSON fields with the cluster ID and the member name.
     member_fields: OnceLock<String>,
-    failures: Mutex<Failures>,
-    /// The node owns this through its platform.
+    failures: Mutex<FailureAggregator>,
+    /// Weak, because the node owns the `Audit` through its platform.
     member: Mutex<Weak<Node>>,
 }
 
-/// A call that has ended, or a stream's step that is worth a line.
-pub(crate) struct EndedCall<'a> {
+/// A finished call, or a stream event that should be logged.
+pub(crate) struct FinishedCall<'a> {
     pub(crate) method: &'a str,
     pub(crate) rule: AuditRule,
-    pub(crate) remote: &'a Remote,
-    /// These two are called only if there is something to report.
+    pub(crate) remote: &'a RemoteInfo,
+    /// `user` and `operations` are evaluated only if there is something to report.
     pub(crate) user: &'a dyn Fn() -> Option<String>,
     pub(crate) operations: &'a dyn Fn() -> Operations,
     pub(crate) error: Option<&'a str>,
 }
 
 impl Audit {
-    pub(crate) fn open(target: Option<&Target>) -> io::Result<Arc<Audit>> {
+    pub(crate) fn open(target: Option<&LogTarget>) -> io::Result<Arc<Audit>> {
         let (log, tail) = target.map(LossyLog::open).transpose()?.unzip();
         let is_clean = |tail: &str| tail.lines().last().is_none_or(|it| it.contains(STOP_EVENT));
         Ok(Arc::new(Audit {
@@ -76,7 +77,7 @@ impl Audit {
         }))
     }
 
-    /// Logs the start. The result summarises repeated failures for as long as it is polled.
+    /// Logs the start event. The returned future periodically logs summaries of repeated failures.
     pub(crate) fn start(
         self: &Arc<Self>,
         member: &Arc<Node>,
@@ -95,16 +96,17 @@ impl Audit {
         async move {
             loop {
                 tokio::time::sleep(WINDOW).await;
-                audit.summarise();
+                audit.log_repeated_failures();
             }
         }
     }
 
-    /// Call this when no call is running any more. It blocks for at most [`FLUSH_LIMIT`].
+    /// Logs the stop event and flushes, blocking for at most [`FLUSH_TIMEOUT`]. Call it after all
+    /// calls have finished.
     pub(crate) fn stop(&self) {
-        self.summarise();
+        self.log_repeated_failures();
         self.write(|line| _ = line.text("event", "stop"));
-        if self.log.as_ref().is_some_and(|log| !log.flush(FLUSH_LIMIT)) {
+        if self.log.as_ref().is_some_and(|log| !log.flush(FLUSH_TIMEOUT)) {
             tracing::error!("cannot write the audit log; its last lines are lost");
         }
     }
@@ -113,17 +115,17 @@ impl Audit {
         self.log.is_some()
     }
 
-    /// For the commands that the cluster proposes for itself.
-    pub(crate) fn own_auditor(self: &Arc<Self>) -> Option<Arc<dyn Auditor>> {
-        self.log.as_ref().map(|_| Arc::new(OwnAuditor(self.clone())) as _)
+    /// The auditor for commands that the cluster proposes itself, such as lease expiry.
+    pub(crate) fn internal_auditor(self: &Arc<Self>) -> Option<Arc<dyn Auditor>> {
+        self.log.as_ref().map(|_| Arc::new(InternalAuditor(self.clone())) as _)
     }
 
-    /// For a call of `method`, if it may write.
+    /// The auditor for one call of `method`, if the audit log is enabled and the method may write.
     pub(crate) fn call_auditor(
         self: &Arc<Self>,
         method: impl FnOnce() -> &'static str,
         rule: AuditRule,
-        remote: &Remote,
+        remote: &RemoteInfo,
     ) -> Option<Arc<CallAuditor>> {
         (self.log.is_some() && rule == AuditRule::Write).then(|| {
             let (audit, remote) = (self.clone(), remote.clone());
@@ -132,31 +134,32 @@ impl Audit {
                 method: method(),
                 remote,
                 has_failed: AtomicBool::new(false),
-                waiter: OnceLock::new(),
+                waiting_user: OnceLock::new(),
             })
         })
     }
 
-    /// An invalid token has no user that could be trusted.
+    /// The authenticated user of `by`. `None` for an invalid token, whose user cannot be trusted.
     pub(crate) fn user_of(&self, by: &Caller) -> Option<String> {
         let member = self.member.lock().upgrade()?;
         member.authenticator().user_of(by)
     }
 
-    /// The name in a login, if there is such a user. Any other may be a mistyped password.
+    /// Returns a login's user name only if that user exists. An unknown name may be a mistyped
+    /// password.
     pub(crate) fn known_user(&self, name: String) -> Option<String> {
         let member = self.member.lock().upgrade()?;
         member.authenticator().has_user(&name).then_some(name)
     }
 
-    pub(crate) fn call_ended(&self, call: &EndedCall<'_>) {
+    pub(crate) fn call_ended(&self, call: &FinishedCall<'_>) {
         let Some(error) = call.error else {
             if matches!(call.rule, AuditRule::Read | AuditRule::Write) {
                 return;
             }
             let user = (call.user)();
             if call.rule == AuditRule::Login {
-                self.failures.lock().note_login(call.remote, user.as_deref());
+                self.failures.lock().record_login(call.remote, user.as_deref());
             }
             return self.write(|line| {
                 line.caller(call.method, user.as_deref(), call.remote).outcome(Outcome::Ok, None);
@@ -165,19 +168,25 @@ impl Audit {
         let is_denial = denial(error).is_some();
         if is_denial || (call.rule != AuditRule::Read && self.log.is_some()) {
             let operations = (call.operations)();
-            // A transaction that only reads is no write.
+            // A read-only transaction is not audited as a write.
             if is_denial || !operations.only_reads() {
-                self.fail(Failure::new(call.method, (call.user)(), call.remote, error, operations));
+                self.record_failure(Failure::new(
+                    call.method,
+                    (call.user)(),
+                    call.remote,
+                    error,
+                    operations,
+                ));
             }
         }
     }
 
-    fn fail(&self, failure: Failure) {
+    fn record_failure(&self, failure: Failure) {
         let first = self.failures.lock().add(failure, Instant::now());
         first.iter().for_each(|failure| self.report(failure, 1));
     }
 
-    fn summarise(&self) {
+    fn log_repeated_failures(&self) {
         let repeated = self.failures.lock().end_window(Instant::now());
         repeated.iter().for_each(|it| self.report(&it.failure, it.count));
     }
@@ -196,19 +205,19 @@ impl Audit {
         });
         let message = match denial {
             None => return,
-            // etcd's texts.
+            // These messages match etcd's.
             Some(Error::AuthFailed) => "invalid authentication was requested",
             Some(Error::InvalidAuthToken) => "invalid auth token",
             Some(_) => "denied a request",
         };
-        let address = remote.address.map(line::shown_address);
+        let address = remote.address.map(line::format_address);
         let certificate = remote.common_name.as_deref();
         tracing::warn!(remote = address, user, certificate, method, error, count, "{message}");
     }
 
-    fn write(&self, fill: impl FnOnce(&mut Line)) {
+    fn write(&self, fill: impl FnOnce(&mut AuditLine)) {
         if let Some(log) = &self.log {
-            let mut line = Line::new(self.member_fields.get().map_or("", String::as_str));
+            let mut line = AuditLine::new(self.member_fields.get().map_or("", String::as_str));
             fill(&mut line);
             log.push(&line.finish());
         }
@@ -218,16 +227,18 @@ impl Audit {
         &self,
         method: &str,
         user: Option<&str>,
-        remote: &Remote,
+        remote: &RemoteInfo,
         operations: &Operations,
-        verdict: Verdict<'_>,
+        verdict: AuditVerdict<'_>,
     ) {
         self.write(|line| {
             line.caller(method, user, remote);
             match verdict {
-                Verdict::Applied(_) => line.outcome(Outcome::Ok, None),
-                Verdict::Rejected(error) => line.outcome(Outcome::Rejected, Some(error.message())),
-                Verdict::Unknown(error) => {
+                AuditVerdict::Applied(_) => line.outcome(Outcome::Ok, None),
+                AuditVerdict::Rejected(error) => {
+                    line.outcome(Outcome::Rejected, Some(error.message()))
+                }
+                AuditVerdict::Unknown(error) => {
                     line.outcome(Outcome::Unknown, error.map(Error::message))
                 }
             };
@@ -248,7 +259,7 @@ impl Audit {
         self.failures.lock().failing_clients(Instant::now())
     }
 
-    pub(crate) fn metrics(&self, page: &mut Page) {
+    pub(crate) fn metrics(&self, page: &mut MetricsPage) {
         let dropped = self.status().map_or(0, |status| status.dropped_lines);
         let help = "Audit log lines that could not be written.";
         page.counter("coracle_audit_dropped_lines_total", dropped, help);
@@ -267,10 +278,10 @@ fn decode(command: &Bytes) -> Option<Request> {
 pub(crate) struct CallAuditor {
     audit: Arc<Audit>,
     method: &'static str,
-    remote: Remote,
+    remote: RemoteInfo,
     has_failed: AtomicBool,
     /// The user of a lock or a campaign, whose key the cluster deletes if the call is cancelled.
-    waiter: OnceLock<String>,
+    waiting_user: OnceLock<String>,
 }
 
 impl CallAuditor {
@@ -281,42 +292,54 @@ impl CallAuditor {
 }
 
 impl Auditor for CallAuditor {
-    fn record(&self, who: &Identity, command: &Bytes, verdict: Verdict<'_>) {
+    fn record(&self, who: &Identity, command: &Bytes, verdict: AuditVerdict<'_>) {
         let Some(request) = decode(command) else { return };
-        let operations = Operations::of_command(&request, verdict);
-        self.has_failed.store(!matches!(verdict, Verdict::Applied(_)), Ordering::Relaxed);
-        let user = user_name(who).or(self.waiter.get().map(String::as_str));
+        let operations = Operations::from_command(&request, verdict);
+        self.has_failed.store(!matches!(verdict, AuditVerdict::Applied(_)), Ordering::Relaxed);
+        let user = user_name(who).or(self.waiting_user.get().map(String::as_str));
         if let ("Lock" | "Campaign", Some(user)) = (self.method, user) {
-            self.waiter.get_or_init(|| user.to_owned());
+            self.waiting_user.get_or_init(|| user.to_owned());
         }
         let (method, remote) = (self.method, &self.remote);
         match verdict {
-            // A client may retry these without end.
-            Verdict::Rejected(error) => {
+            // Aggregated, because a client may retry a rejected command forever.
+            AuditVerdict::Rejected(error) => {
                 let user = user.map(str::to_owned);
-                self.audit.fail(Failure::new(method, user, remote, error.message(), operations));
+                self.audit.record_failure(Failure::new(
+                    method,
+                    user,
+                    remote,
+                    error.message(),
+                    operations,
+                ));
             }
-            // Listing the alarms goes through the log.
+            // Skip reads that go through the Raft log, such as listing alarms.
             _ if operations.only_reads() => {}
             _ => self.audit.write_command(method, user, remote, &operations, verdict),
         }
     }
 }
 
-struct OwnAuditor(Arc<Audit>);
+struct InternalAuditor(Arc<Audit>);
 
-impl Auditor for OwnAuditor {
-    fn record(&self, who: &Identity, command: &Bytes, verdict: Verdict<'_>) {
-        // The cluster retries automatically.
-        if matches!(verdict, Verdict::Rejected(_)) {
+impl Auditor for InternalAuditor {
+    fn record(&self, who: &Identity, command: &Bytes, verdict: AuditVerdict<'_>) {
+        // Skip rejections, because the cluster retries automatically.
+        if matches!(verdict, AuditVerdict::Rejected(_)) {
             return;
         }
         let Some(request) = decode(command) else { return };
-        let operations = Operations::of_command(&request, verdict);
+        let operations = Operations::from_command(&request, verdict);
         let method =
             if matches!(request, Request::LeaseRevoke(_)) { "LeaseExpiry" } else { "Internal" };
         if !operations.is_empty() {
-            self.0.write_command(method, user_name(who), &Remote::default(), &operations, verdict);
+            self.0.write_command(
+                method,
+                user_name(who),
+                &RemoteInfo::default(),
+                &operations,
+                verdict,
+            );
         }
     }
 }

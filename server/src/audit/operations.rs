@@ -1,4 +1,4 @@
-//! What a request does, without its values, comparisons and passwords.
+//! Describes a request's operations for the audit log, omitting values, comparisons and passwords.
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::auth_command::Request as Auth;
@@ -8,29 +8,32 @@ use coracle_core::api::etcdserverpb::response_op::Response;
 use coracle_core::api::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use coracle_core::api::{v3electionpb, v3lockpb};
 use coracle_core::apply::{Reply, is_read_only};
-use coracle_core::audit::Verdict;
+use coracle_core::audit::AuditVerdict;
 use prost::Message;
 
-use super::line::Line;
+use super::line::AuditLine;
 
-/// Further operations are only counted. A transaction of 128 keys with 200 bytes each fits.
-const LIST_BYTES: usize = 40_000;
+/// Size of the list beyond which operations are only counted. A transaction of 128 keys with 200
+/// bytes each fits.
+const MAX_LIST_BYTES: usize = 40_000;
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Operations {
-    /// JSON objects with commas between them.
+    /// The operations as comma-separated JSON objects.
     pub(super) json: String,
     pub(super) omitted: u64,
-    /// A response has the current revision also if the request has changed no key.
+    /// The revision that the request created, if it changed a key. The response header has the
+    /// current revision either way.
     pub(super) created_revision: Option<i64>,
     only_reads: bool,
     has_changed_keys: bool,
 }
 
 impl Operations {
-    /// Of an applied transaction only the executed branches, and otherwise all.
-    pub(super) fn of_command(request: &Request, verdict: Verdict<'_>) -> Operations {
-        let reply = if let Verdict::Applied(reply) = verdict { Some(reply) } else { None };
+    /// Lists a command's operations: only the executed branches for an applied transaction, and
+    /// otherwise all of them.
+    pub(super) fn from_command(request: &Request, verdict: AuditVerdict<'_>) -> Operations {
+        let reply = if let AuditVerdict::Applied(reply) = verdict { Some(reply) } else { None };
         let mut all = Operations::default();
         let mut header = None;
         match (request, reply) {
@@ -43,7 +46,7 @@ impl Operations {
                 header = response.header;
             }
             (Request::Txn(txn), Some(Reply::Txn(response))) => {
-                all.executed(txn, response);
+                all.add_executed_branch(txn, response);
                 header = response.header;
             }
             (Request::LeaseRevoke(lease), Some(Reply::LeaseRevoke(revocation))) => {
@@ -52,14 +55,15 @@ impl Operations {
                 all.has_changed_keys = deleted > 0;
                 header = revocation.response.header;
             }
-            _ => all.requested(request),
+            _ => all.add_requested(request),
         }
         all.created_revision = header.filter(|_| all.has_changed_keys).map(|it| it.revision);
         all
     }
 
-    /// For a call that has failed before it proposed anything. `request` is encoded.
-    pub(crate) fn of_call(method: &str, request: Bytes) -> Operations {
+    /// Lists the operations of a call that failed before it proposed anything. `request` is
+    /// encoded.
+    pub(crate) fn from_call(method: &str, request: Bytes) -> Operations {
         fn decoded<M: Message + Default>(request: Bytes) -> M {
             M::decode(request).unwrap_or_default()
         }
@@ -74,7 +78,7 @@ impl Operations {
             "Alarm" => Request::Alarm(decoded(request)),
             "Range" => {
                 let range: pb::RangeRequest = decoded(request);
-                return Operations::of_read("get", &range.key, &range.range_end);
+                return Operations::from_read("get", &range.key, &range.range_end);
             }
             _ => {
                 match method {
@@ -88,11 +92,11 @@ impl Operations {
                 return all;
             }
         };
-        all.requested(&command);
+        all.add_requested(&command);
         all
     }
 
-    pub(crate) fn of_read(op: &str, key: &[u8], range_end: &[u8]) -> Operations {
+    pub(crate) fn from_read(op: &str, key: &[u8], range_end: &[u8]) -> Operations {
         let mut all = Operations { only_reads: true, ..Operations::default() };
         all.add(op, |it| range(it, key, range_end));
         all
@@ -106,15 +110,15 @@ impl Operations {
         self.only_reads
     }
 
-    fn add(&mut self, op: &str, fill: impl FnOnce(&mut Line) -> &mut Line) {
-        if self.json.len() >= LIST_BYTES {
+    fn add(&mut self, op: &str, fill: impl FnOnce(&mut AuditLine) -> &mut AuditLine) {
+        if self.json.len() >= MAX_LIST_BYTES {
             self.omitted += 1;
             return;
         }
-        let mut fields = Line::nested();
+        let mut fields = AuditLine::nested();
         fill(fields.text("op", op));
         let comma = if self.json.is_empty() { "" } else { "," };
-        let fields = fields.fields();
+        let fields = fields.into_fields();
         self.json.reserve(fields.len() + ",{}".len());
         self.json.extend([comma, "{", &fields, "}"]);
     }
@@ -132,8 +136,8 @@ impl Operations {
 
     fn delete(&mut self, delete: &pb::DeleteRangeRequest, deleted: Option<i64>) {
         self.has_changed_keys |= deleted.is_some_and(|count| count > 0);
-        // The room is for the operations that have changed something.
-        if deleted == Some(0) && self.json.len() >= LIST_BYTES / 20 {
+        // Reserve most of the list for operations that changed something.
+        if deleted == Some(0) && self.json.len() >= MAX_LIST_BYTES / 20 {
             self.omitted += 1;
             return;
         }
@@ -143,7 +147,7 @@ impl Operations {
         });
     }
 
-    fn executed(&mut self, txn: &pb::TxnRequest, response: &pb::TxnResponse) {
+    fn add_executed_branch(&mut self, txn: &pb::TxnRequest, response: &pb::TxnResponse) {
         let branch = if response.succeeded { &txn.success } else { &txn.failure };
         for (operation, result) in branch.iter().zip(&response.responses) {
             match (&operation.request, &result.response) {
@@ -155,19 +159,19 @@ impl Operations {
                     self.delete(it, Some(done.deleted));
                 }
                 (Some(Operation::RequestTxn(it)), Some(Response::ResponseTxn(done))) => {
-                    self.executed(it, done);
+                    self.add_executed_branch(it, done);
                 }
                 _ => {}
             }
         }
     }
 
-    fn both_branches(&mut self, txn: &pb::TxnRequest) {
+    fn add_both_branches(&mut self, txn: &pb::TxnRequest) {
         for operation in txn.success.iter().chain(&txn.failure).flat_map(|it| &it.request) {
             match operation {
                 Operation::RequestPut(put) => self.put(put),
                 Operation::RequestDeleteRange(delete) => self.delete(delete, None),
-                Operation::RequestTxn(nested) => self.both_branches(nested),
+                Operation::RequestTxn(nested) => self.add_both_branches(nested),
                 Operation::RequestRange(get) => {
                     self.add("get", |it| range(it, &get.key, &get.range_end))
                 }
@@ -175,14 +179,14 @@ impl Operations {
         }
     }
 
-    fn requested(&mut self, request: &Request) {
+    fn add_requested(&mut self, request: &Request) {
         let urls = |urls: &[String]| urls.join(",");
         match request {
             Request::Put(put) => self.put(put),
             Request::DeleteRange(delete) => self.delete(delete, None),
             Request::Txn(txn) => {
                 self.only_reads = is_read_only(txn);
-                self.both_branches(txn);
+                self.add_both_branches(txn);
             }
             Request::Compaction(it) => self.add("compact", |op| op.number("up_to", it.revision)),
             Request::LeaseGrant(it) => {
@@ -209,7 +213,7 @@ impl Operations {
             Request::MemberRemove(it) => self.add("member_remove", |op| op.id("id", it.id)),
             Request::MemberPromote(it) => self.add("member_promote", |op| op.id("id", it.id)),
             Request::Auth(command) => command.request.iter().for_each(|it| self.auth(it)),
-            // The cluster's bookkeeping. A downgrade is logged as a call.
+            // Internal bookkeeping is not listed. A downgrade is logged as a call.
             Request::LeaseCheckpoint(_)
             | Request::MemberPublish(_)
             | Request::ProtocolSet(_)
@@ -222,7 +226,7 @@ impl Operations {
         match request {
             Auth::Enable(_) => self.add("auth_enable", |op| op),
             Auth::Disable(_) => self.add("auth_disable", |op| op),
-            // It contains a token. A login is logged as a call.
+            // Skipped, because the command contains a token. A login is logged as a call.
             Auth::Authenticate(_) => {}
             Auth::UserAdd(it) => self.add("user_add", |op| op.text("name", &it.name)),
             Auth::UserDelete(it) => self.add("user_delete", |op| op.text("name", &it.name)),
@@ -247,7 +251,7 @@ impl Operations {
     }
 }
 
-fn range<'a>(fields: &'a mut Line, key: &[u8], range_end: &[u8]) -> &'a mut Line {
+fn range<'a>(fields: &'a mut AuditLine, key: &[u8], range_end: &[u8]) -> &'a mut AuditLine {
     fields.key("key", key);
     if range_end.is_empty() { fields } else { fields.key("range_end", range_end) }
 }

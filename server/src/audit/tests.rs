@@ -1,4 +1,4 @@
-//! Lines and their aggregation, without a member.
+//! Tests of audit lines and failure aggregation, without a running member.
 
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response;
@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use super::*;
 
 fn line_of(operations: &Operations) -> String {
-    let mut line = Line::new("");
+    let mut line = AuditLine::new("");
     line.operations(operations);
     line.finish()
 }
 
-fn parsed(operations: &Operations) -> Value {
+fn parsed_operations(operations: &Operations) -> Value {
     serde_json::from_str::<Value>(&line_of(operations)).unwrap()["operations"].take()
 }
 
@@ -39,15 +39,15 @@ fn only_an_executed_change_has_a_revision() {
             succeeded: false,
             responses: vec![ResponseOp { response: Some(done) }],
         });
-        let operations = Operations::of_command(&txn, Verdict::Applied(&reply));
+        let operations = Operations::from_command(&txn, AuditVerdict::Applied(&reply));
         assert_eq!(operations.created_revision, revision);
         let expected = json!([{"op": "delete", "key": "a", "range_end": "b", "deleted": deleted}]);
-        assert_eq!(parsed(&operations), expected);
+        assert_eq!(parsed_operations(&operations), expected);
     }
-    let unknown = Operations::of_command(&txn, Verdict::Unknown(None));
+    let unknown = Operations::from_command(&txn, AuditVerdict::Unknown(None));
     assert_eq!(unknown.created_revision, None);
     assert_eq!(
-        parsed(&unknown),
+        parsed_operations(&unknown),
         json!([{"op": "put", "key": "k"}, {"op": "delete", "key": "a", "range_end": "b"}])
     );
 }
@@ -56,7 +56,7 @@ fn only_an_executed_change_has_a_revision() {
 fn keys_cannot_forge_lines_control_a_terminal_or_fill_the_log() {
     let of = |success| {
         let txn = Request::Txn(TxnRequest { success, ..<_>::default() });
-        Operations::of_command(&txn, Verdict::Unknown(None))
+        Operations::from_command(&txn, AuditVerdict::Unknown(None))
     };
     let hostile = "\"}]}\n{\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2028}\\";
     let operations =
@@ -64,7 +64,7 @@ fn keys_cannot_forge_lines_control_a_terminal_or_fill_the_log() {
     let line = line_of(&operations);
     assert!(line.trim_end().chars().all(|it| matches!(it, ' '..='~' | 'é' | '\u{fffd}')), "{line}");
     assert_eq!(
-        parsed(&operations),
+        parsed_operations(&operations),
         json!([
             {"op": "put", "key": hostile},
             {"op": "put", "key": "\u{fffd}\0", "key_base64": "/wA="},
@@ -73,11 +73,11 @@ fn keys_cannot_forge_lines_control_a_terminal_or_fill_the_log() {
     );
     let many = of(vec![put(&[1; 100_000]); 1_000]);
     assert!(line_of(&many).len() < 50_000);
-    assert_eq!(parsed(&many).as_array().unwrap().len() as u64 + many.omitted, 1_000);
+    assert_eq!(parsed_operations(&many).as_array().unwrap().len() as u64 + many.omitted, 1_000);
 }
 
 #[test]
-fn empty_deletions_leave_room_for_a_real_one() {
+fn no_op_deletions_do_not_crowd_out_an_effective_one() {
     let (mut success, mut responses) = (Vec::new(), Vec::new());
     for deleted in [0; 127].into_iter().chain([1]) {
         let delete = DeleteRangeRequest { key: vec![b'k'; 500].into(), ..<_>::default() };
@@ -87,20 +87,21 @@ fn empty_deletions_leave_room_for_a_real_one() {
     }
     let txn = Request::Txn(TxnRequest { success, ..<_>::default() });
     let reply = Reply::Txn(TxnResponse { header: None, succeeded: true, responses });
-    let listed = parsed(&Operations::of_command(&txn, Verdict::Applied(&reply)));
+    let listed = parsed_operations(&Operations::from_command(&txn, AuditVerdict::Applied(&reply)));
     assert_eq!(listed.as_array().unwrap().last().unwrap()["deleted"], 1);
 }
 
 fn denied(address: u32, key: u32, error: &Error) -> Failure {
-    let remote = Remote { address: Some((address.to_be_bytes(), 999).into()), ..Remote::default() };
-    let operations = Operations::of_read("get", key.to_string().as_bytes(), b"");
+    let remote =
+        RemoteInfo { address: Some((address.to_be_bytes(), 999).into()), ..RemoteInfo::default() };
+    let operations = Operations::from_read("get", key.to_string().as_bytes(), b"");
     Failure::new("Range", None, &remote, error.message(), operations)
 }
 
 #[test]
 fn a_flood_is_counted_completely_in_few_lines_and_hides_no_other_client() {
     for addresses in [1, 50_000] {
-        let (mut failures, now) = (Failures::default(), Instant::now());
+        let (mut failures, now) = (FailureAggregator::default(), Instant::now());
         let (mut lines, mut calls) = (0, 0);
         for window in 0..50 {
             for number in window * 1_000..(window + 1) * 1_000 {
@@ -119,13 +120,13 @@ fn a_flood_is_counted_completely_in_few_lines_and_hides_no_other_client() {
 }
 
 #[test]
-fn a_token_that_expires_is_no_finding_but_one_that_keeps_failing_is() {
-    let (mut failures, mut now) = (Failures::default(), Instant::now());
+fn a_persistently_failing_token_is_reported_but_an_expired_one_is_not() {
+    let (mut failures, mut now) = (FailureAggregator::default(), Instant::now());
     let failure = denied(1, 0, &Error::InvalidAuthToken);
     for _ in 0..20 {
         now += Duration::from_secs(60);
         (0..100).for_each(|_| _ = failures.add(failure.clone(), now));
-        failures.note_login(&failure.remote, Some("app"));
+        failures.record_login(&failure.remote, Some("app"));
     }
     assert_eq!(failures.failing_clients(now), []);
     for _ in 0..5 {
@@ -138,10 +139,10 @@ fn a_token_that_expires_is_no_finding_but_one_that_keeps_failing_is() {
 }
 
 #[test]
-fn a_line_has_the_present_time() {
-    let now = || coracle_backup::time::show_micros(std::time::SystemTime::now());
+fn a_line_has_the_current_time() {
+    let now = || coracle_backup::time::format_micros(std::time::SystemTime::now());
     for _ in 0..2 {
-        let (before, line, after) = (now(), Line::new("").finish(), now());
+        let (before, line, after) = (now(), AuditLine::new("").finish(), now());
         let line: Value = serde_json::from_str(&line).unwrap();
         let time = line["ts"].as_str().unwrap();
         assert!((&*before..=&*after).contains(&time), "{before} {time} {after}");

@@ -1,4 +1,4 @@
-//! The subcommands of `coracle` that serve nothing.
+//! The subcommands of `coracle` that do not run a server.
 
 pub mod links;
 pub mod outline;

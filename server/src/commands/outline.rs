@@ -1,5 +1,5 @@
-//! `coracle outline`: prints all programs, commands and flags as JSON. `xtask/generate` makes
-//! manual pages and completions from it, and a test makes `docs/commands.md`.
+//! `coracle outline`: prints all programs, commands and flags as JSON. `xtask/generate` generates
+//! manual pages and completions from it, and a test generates `docs/commands.md`.
 
 use coracle_ctl::args::Flag;
 use coracle_ctl::{FlagOutline, Outline, completion_script, describe_flag};
@@ -20,8 +20,9 @@ pub fn programs() -> String {
     Value::from_iter(programs).to_string()
 }
 
-/// The script that completes `coracle`, if `arguments` are `ctl completion SHELL` or the same for
-/// `utl`. It covers the whole program, because a shell keeps only one script for each name.
+/// The shell completion script for `coracle`, if `arguments` are `ctl completion SHELL` or `utl
+/// completion SHELL`. It covers the whole program, because a shell keeps only one script for each
+/// name.
 pub fn completion(arguments: &[String]) -> Option<String> {
     let [tool, name, shell] = arguments else { return None };
     if !matches!((tool.as_str(), name.as_str()), ("ctl" | "utl", "completion")) {
@@ -31,9 +32,9 @@ pub fn completion(arguments: &[String]) -> Option<String> {
     completion_script(&program, shell)
 }
 
-/// `coracle` itself, and etcd's names for it.
+/// The command trees of `coracle`, `etcd`, `etcdctl` and `etcdutl`.
 fn outlines() -> [Outline; 4] {
-    let version = switch("version", "Print the version and exit.");
+    let version = bool_flag("version", "Print the version and exit.");
     let server = Outline {
         flags: [vec![version.clone()], config::outline().flags].concat(),
         ..config::outline()
@@ -64,9 +65,9 @@ fn outlines() -> [Outline; 4] {
         flags: vec![
             FlagOutline {
                 takes_value: true,
-                ..switch("data-dir", "Keep data and logs in this directory.")
+                ..bool_flag("data-dir", "Keep data and logs in this directory.")
             },
-            switch("fresh", "Delete the previous demo's data first."),
+            bool_flag("fresh", "Delete the previous demo's data first."),
         ],
         ..command("demo", "Starts a local three-member cluster with a web UI for injecting faults")
     };
@@ -103,7 +104,7 @@ fn start(short: &'static str, flags: &[Flag]) -> Outline {
     Outline { flags: flags.iter().map(describe_flag).collect(), ..command("start", short) }
 }
 
-fn switch(name: &'static str, help: &'static str) -> FlagOutline {
+fn bool_flag(name: &'static str, help: &'static str) -> FlagOutline {
     FlagOutline { name, help, ..FlagOutline::default() }
 }
 

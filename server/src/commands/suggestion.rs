@@ -1,4 +1,4 @@
-//! Finds the tool that a command line such as `coracle put a 1` has left out.
+//! Suggests the missing `ctl` or `utl` in a command line such as `coracle put a 1`.
 
 use coracle_ctl::Outline;
 
@@ -11,7 +11,7 @@ pub fn intended_command(arguments: &[String]) -> Option<String> {
     (!names.is_empty()).then(|| format!("coracle {tool} {}", names.join(" ")))
 }
 
-/// The commands of `tool` that `arguments` name in full.
+/// The path of `tool`'s subcommands that `arguments` spell out exactly.
 fn command_names(tool: &Outline, arguments: &[String]) -> Vec<&'static str> {
     let (mut group, mut names) = (tool, Vec::new());
     let mut follows_flag = false;

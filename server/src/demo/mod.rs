@@ -1,11 +1,11 @@
-//! `coracle demo`: three members as processes, and a console in which clicks break them.
+//! `coracle demo`: three member processes, and a web console for injecting faults into them.
 //!
 //! ```text
-//! browser ──► front (the page, the token) ──► the console of each member
+//! browser ──► front (the web UI, the token) ──► the console of each member
 //!               └─ faults of the console and of `coracle fault` ──► local_cluster
 //! ```
 
-mod folder;
+mod directory;
 mod front;
 
 use std::io::Write;
@@ -19,22 +19,22 @@ use futures_util::future::{join_all, select_all};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use self::folder::Folder;
+use self::directory::DemoDir;
 use self::front::Demo;
-use crate::console::page::{self, Page};
-use crate::local_cluster::members::{Member, Plan, Stage, url};
-use crate::local_cluster::{Layout, LocalCluster};
-use crate::system::children::{Children, State, own_executable};
-use crate::system::ports::Ports;
+use crate::console::assets::{self, WebAssets};
+use crate::local_cluster::members::{Member, MemberSpec, MemberStage, url};
+use crate::local_cluster::{ClusterSpec, LocalCluster};
+use crate::system::children::{ChildState, Children, own_executable};
+use crate::system::ports::ReservedPorts;
 
 const MEMBERS: usize = 3;
-/// The client ports in etcd's own examples, and the port of the page.
+/// The client ports in etcd's own examples, and the port of the web UI.
 const CLIENT_PORTS: [u16; MEMBERS] = [2379, 22379, 32379];
-const PAGE_PORT: u16 = 8080;
-/// The limit for starting the members and electing a leader, which usually takes a second.
-const START_LIMIT: Duration = Duration::from_secs(60);
+const WEB_UI_PORT: u16 = 8080;
+/// Timeout for starting the members and electing a leader, which usually takes a second.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the processes are checked.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub const USAGE: &str = "\
 Starts a local three-member cluster and a web UI with its console, lessons and a laboratory.
@@ -56,7 +56,7 @@ pub struct Options {
     member_flags: Vec<String>,
 }
 
-/// The options in `arguments`; `None` if they ask for help.
+/// Parses `arguments`; `None` if they request help.
 pub fn parse(arguments: &[String]) -> Result<Option<Options>> {
     let (mut options, mut arguments) = (Options::default(), arguments.iter().map(String::as_str));
     while let Some(argument) = arguments.next() {
@@ -64,8 +64,8 @@ pub fn parse(arguments: &[String]) -> Result<Option<Options>> {
             ("-h" | "--help", None) => return Ok(None),
             ("--fresh", None) => options.fresh = true,
             ("--data-dir", value) => {
-                let folder = value.or_else(|| arguments.next()).filter(|it| !it.is_empty());
-                options.data_dir = Some(folder.context("--data-dir needs a directory")?.into());
+                let dir = value.or_else(|| arguments.next()).filter(|it| !it.is_empty());
+                options.data_dir = Some(dir.context("--data-dir needs a directory")?.into());
             }
             ("--", None) => options.member_flags.extend(arguments.by_ref().map(str::to_owned)),
             _ => bail!("unknown argument {argument:?}; put member flags after `--`"),
@@ -74,7 +74,7 @@ pub fn parse(arguments: &[String]) -> Result<Option<Options>> {
     Ok(Some(options))
 }
 
-/// Runs the demo until a signal ends it.
+/// Runs the demo until a signal arrives.
 pub fn run(options: &Options) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
@@ -82,27 +82,28 @@ pub fn run(options: &Options) -> Result<()> {
         let mut signalled =
             async || _ = select_all(signals.iter_mut().map(|it| Box::pin(it.recv()))).await;
 
-        let (page, mut ports) = (Page::load()?, Ports::default());
+        let (page, mut ports) = (WebAssets::load()?, ReservedPorts::default());
         let has_page = page.exists();
-        let folder = Folder::open(options.data_dir.as_deref(), options.fresh)?;
-        let (layout, console_ports) = lay_out(&folder, &mut ports, &options.member_flags)?;
+        let dir = DemoDir::open(options.data_dir.as_deref(), options.fresh)?;
+        let (layout, console_ports) = plan_cluster(&dir, &mut ports, &options.member_flags)?;
         let cluster = LocalCluster::new(layout, &Children::watch()?)?;
         let demo = Arc::new(Demo::new(page, cluster.clone(), console_ports));
-        let (front, address) = demo.serve(ports.listen(PAGE_PORT)?)?;
-        let attended = async {
+        let (front, address) = demo.serve(ports.listen(WEB_UI_PORT)?)?;
+        let supervise = async {
             cluster.start_members()?;
             wait_for_leader(&cluster).await?;
-            introduce(&cluster, &folder, address, has_page);
+            print_welcome(&cluster, &dir, address, has_page);
             loop {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
                 cluster.members.iter().for_each(report_exit);
             }
         };
         let outcome = tokio::select! {
-            outcome = attended => outcome,
+            outcome = supervise => outcome,
             () = signalled() => Ok(()),
         };
-        // A second signal does not wait for the members, and neither does data that is deleted.
+        // Stop the members gracefully only if their data is kept. A second signal cuts the wait
+        // short.
         if options.data_dir.is_some() {
             cluster.network.heal();
             tokio::select! {
@@ -111,14 +112,18 @@ pub fn run(options: &Options) -> Result<()> {
             }
         }
         cluster.kill().await;
-        front.stop();
+        front.shutdown();
         outcome
     })
 }
 
-/// Also returns the port of each member's console.
-fn lay_out(folder: &Folder, ports: &mut Ports, flags: &[String]) -> Result<(Layout, Vec<u16>)> {
-    let (identity, peer_relays) = folder.identity(ports)?;
+/// Assigns ports, paths and flags to the members. Also returns the port of each member's console.
+fn plan_cluster(
+    dir: &DemoDir,
+    ports: &mut ReservedPorts,
+    flags: &[String],
+) -> Result<(ClusterSpec, Vec<u16>)> {
+    let (identity, peer_relays) = dir.identity(ports)?;
     let (mut members, mut console_ports) = (Vec::new(), Vec::new());
     let is_usual = ports.reserve_all(&CLIENT_PORTS);
     for (index, usual) in CLIENT_PORTS.into_iter().enumerate() {
@@ -128,20 +133,20 @@ fn lay_out(folder: &Folder, ports: &mut Ports, flags: &[String]) -> Result<(Layo
             "--console-write".to_owned(),
             "--auto-compaction-mode=space".to_owned(),
             "--auto-compaction-retention=5m".to_owned(),
-            format!("--backup-to={}", folder.backup().display()),
+            format!("--backup-to={}", dir.backup().display()),
             "--backup-snapshot-interval=20m".to_owned(),
             "--backup-retention=1h".to_owned(),
         ];
         console_ports.push(console_port);
-        members.push(Plan {
-            data: folder.data(index),
-            log: folder.log(index),
+        members.push(MemberSpec {
+            data: dir.data(index),
+            log: dir.log(index),
             client_port: if is_usual { usual } else { ports.reserve()? },
             peer_port: ports.reserve()?,
             flags: [&own, flags].concat(),
         });
     }
-    let layout = Layout {
+    let layout = ClusterSpec {
         members,
         peer_relays,
         cluster_token: identity.token,
@@ -155,9 +160,9 @@ async fn wait_for_leader(cluster: &LocalCluster) -> Result<()> {
     let began = Instant::now();
     // A member that was removed from an earlier demo exits immediately, and the others continue.
     let is_ready = async |member: &Member| match member.stage() {
-        Stage::Down => true,
-        Stage::Serving => member.status().await.is_some_and(|status| status.leader.is_some()),
-        Stage::Starting | Stage::Started => false,
+        MemberStage::Down => true,
+        MemberStage::Serving => member.status().await.is_some_and(|status| status.leader.is_some()),
+        MemberStage::Starting | MemberStage::Started => false,
     };
     loop {
         let are_ready = !join_all(cluster.members.iter().map(is_ready)).await.contains(&false);
@@ -165,19 +170,19 @@ async fn wait_for_leader(cluster: &LocalCluster) -> Result<()> {
         if are_ready {
             return Ok(());
         }
-        if began.elapsed() > START_LIMIT {
-            say("The members have no leader yet. The console and their logs show why.");
+        if began.elapsed() > START_TIMEOUT {
+            print_line("The members have no leader yet. The console and their logs show why.");
             return Ok(());
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Reports a member that has exited without a fault.
+/// Reports a member whose exit was not caused by an injected fault.
 fn report_exit(member: &Member) {
     let Some(status) = member.take_exit() else { return };
     let program = own_executable().unwrap_or_default();
-    say(&format!(
+    print_line(&format!(
         "\n{} has exited ({status}); its log is {}.\n\
          Restart it in the console, or with:\n  {} {}",
         member.name,
@@ -187,8 +192,8 @@ fn report_exit(member: &Member) {
     ));
 }
 
-/// Prints the addresses and what to try. The line with the console is the last one.
-fn introduce(cluster: &LocalCluster, folder: &Folder, address: SocketAddr, has_page: bool) {
+/// Prints the addresses and some commands to try. The console's URL is on the last line.
+fn print_welcome(cluster: &LocalCluster, dir: &DemoDir, address: SocketAddr, has_page: bool) {
     let ports = Vec::from_iter(cluster.members.iter().map(|member| member.client_port));
     let all = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}"))).join(",");
     let (program, token) = (std::env::args().next().unwrap_or_default(), &cluster.token);
@@ -201,10 +206,13 @@ fn introduce(cluster: &LocalCluster, folder: &Folder, address: SocketAddr, has_p
         None => format!("{name}: has exited\n"),
     };
     let members = String::from_iter(cluster.members.iter().map(|member| {
-        describe(member, member.child().filter(|it| it.state() == State::Running).map(|it| it.id()))
+        describe(
+            member,
+            member.child().filter(|it| it.state() == ChildState::Running).map(|it| it.id()),
+        )
     }));
-    say(&format!(
-        "{members}\n{folder}\n\n\
+    print_line(&format!(
+        "{members}\n{dir}\n\n\
          Try this in another terminal; etcdctl and other etcd clients work too:\n  \
            {ctl} put greeting hello\n  \
            {ctl} watch --prefix gr\n  \
@@ -214,12 +222,12 @@ fn introduce(cluster: &LocalCluster, folder: &Folder, address: SocketAddr, has_p
          endpoints: {all}"
     ));
     match has_page {
-        true => say(&format!("console: http://{address}/?console#token={token}")),
-        false => say(page::MISSING),
+        true => print_line(&format!("console: http://{address}/?console#token={token}")),
+        false => print_line(assets::MISSING_UI_MESSAGE),
     }
 }
 
-fn say(text: &str) {
-    // The reader may have closed its end; the members must still be stopped later.
+fn print_line(text: &str) {
+    // Ignore a closed pipe: the members must still be stopped later.
     _ = writeln!(std::io::stdout(), "{text}");
 }

@@ -1,12 +1,13 @@
-//! The v3 discovery protocol: the members of a new cluster meet under a token at another cluster.
+//! The v3 discovery protocol: the members of a new cluster register under a shared token in another
+//! cluster.
 //!
 //! ```text
 //! /_etcd/registry/<token>/_config/size        the number of members, which an operator sets
 //! /_etcd/registry/<token>/members/<id>        "name=URL,name=URL" of each, in order of creation
 //! ```
 //!
-//! A member registers itself and waits until there are as many members as the size says. Later
-//! members find the cluster full.
+//! A member registers itself and waits until `size` members have registered. Later members find the
+//! cluster full.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use coracle_core::cluster::bootstrap_members;
 use coracle_core::error::Code;
 use coracle_core::node::NodeConfig;
 use coracle_ctl::client::{Client, RpcError};
-use coracle_ctl::environment::{Connection, Credentials, Tls};
+use coracle_ctl::environment::{ConnectionConfig, Credentials, Tls};
 use coracle_net::urls::parse_initial_cluster;
 use coracle_tools::client::{GrpcClient, rpc_error};
 use tokio::time::error::Elapsed;
@@ -27,12 +28,12 @@ use tokio::time::timeout;
 
 use crate::config::settings::DiscoveryConfig;
 
-const REGISTRY: &str = "/_etcd/registry";
+const REGISTRY_PREFIX: &str = "/_etcd/registry";
 /// How often to check which members have registered.
-const POLL: Duration = Duration::from_millis(250);
-/// How many requests may fail in a row before the start fails. etcd tries for ever (`nRetries`);
-/// here the operator sees a failed start.
-const RETRIES: u32 = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How many consecutive requests may fail before the start fails. etcd retries forever
+/// (`nRetries`); here the operator sees a failed start.
+const MAX_ATTEMPTS: u32 = 10;
 
 /// Registers this member and returns the initial cluster.
 pub(super) async fn join(
@@ -44,7 +45,7 @@ pub(super) async fn join(
     let own_key = format!("{}/members/{}", registry.root, own_id(config, node)?);
     let own_value: Vec<_> =
         node.advertise_peer_urls.iter().map(|url| format!("{}={url}", node.name)).collect();
-    registry.check_room(size, &own_key).await?;
+    registry.check_not_full(size, &own_key).await?;
     registry.register(&own_key, &own_value.join(",")).await?;
     tracing::info!(size, "registered at the discovery service; waiting for the other members");
     loop {
@@ -53,11 +54,11 @@ pub(super) async fn join(
             return initial_cluster(&members[..size], &own_key);
         }
         tracing::info!(found = members.len(), needed = size, "waiting for more members");
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The ID that this member would have in a cluster of its own, in hexadecimal.
+/// The ID that this member would have in a single-member cluster, in hexadecimal.
 fn own_id(config: &DiscoveryConfig, node: &NodeConfig) -> Result<String, String> {
     let alone: Vec<_> =
         node.advertise_peer_urls.iter().map(|url| (node.name.clone(), url.clone())).collect();
@@ -83,8 +84,9 @@ fn initial_cluster(members: &[KeyValue], own_key: &str) -> Result<Vec<(String, S
 
 struct Registry {
     root: String,
-    connection: Connection,
-    /// `None` before the first answer, and after a failure.
+    connection: ConnectionConfig,
+    /// The connection to the discovery service. `None` before the first response, and after a
+    /// failure.
     client: Option<GrpcClient>,
     timeout: Duration,
 }
@@ -100,7 +102,7 @@ impl Registry {
             };
             Credentials::User(user.to_owned(), password.to_owned())
         });
-        let connection = Connection {
+        let connection = ConnectionConfig {
             endpoints: config.endpoints.clone(),
             dial_timeout: config.dial_timeout,
             keepalive_time: config.keepalive_time,
@@ -118,7 +120,7 @@ impl Registry {
             credentials,
         };
         Registry {
-            root: format!("{REGISTRY}/{}", config.token),
+            root: format!("{REGISTRY_PREFIX}/{}", config.token),
             connection,
             client: None,
             timeout: config.request_timeout,
@@ -133,7 +135,7 @@ impl Registry {
         size.ok_or_else(|| "discovery: size value for the cluster is bad".to_owned())
     }
 
-    /// The registered members, in order.
+    /// The registered members, in order of registration.
     async fn members(&mut self) -> Result<Vec<KeyValue>, String> {
         let mut end = format!("{}/members/", self.root).into_bytes();
         let key = end.clone().into();
@@ -150,7 +152,7 @@ impl Registry {
         self.range(request).await
     }
 
-    async fn check_room(&mut self, size: usize, own_key: &str) -> Result<(), String> {
+    async fn check_not_full(&mut self, size: usize, own_key: &str) -> Result<(), String> {
         let members = self.members().await?;
         let known = members.iter().take(size).any(|member| member.key == own_key.as_bytes());
         if members.len() >= size && !known {
@@ -185,17 +187,17 @@ impl Registry {
         self.retry(async |client| Ok(client.range(request.clone()).await?.kvs)).await
     }
 
-    /// Repeats a request until it is answered, with growing pauses. An error from the service is
-    /// final.
+    /// Retries a request with exponential backoff. An error that the service itself returns is not
+    /// retried.
     async fn retry<T>(
         &mut self,
-        ask: impl AsyncFn(&GrpcClient) -> Result<T, RpcError>,
+        send: impl AsyncFn(&GrpcClient) -> Result<T, RpcError>,
     ) -> Result<T, String> {
-        let mut pause = POLL;
+        let mut pause = POLL_INTERVAL;
         for attempt in 1.. {
-            match self.attempt(&ask).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) if attempt >= RETRIES || is_final(&error) => {
+            match self.attempt(&send).await {
+                Ok(response) => return Ok(response),
+                Err(error) if attempt >= MAX_ATTEMPTS || is_permanent(&error) => {
                     return Err(format!("discovery: {error}"));
                 }
                 Err(error) => {
@@ -210,27 +212,28 @@ impl Registry {
 
     async fn attempt<T>(
         &mut self,
-        ask: impl AsyncFn(&GrpcClient) -> Result<T, RpcError>,
+        send: impl AsyncFn(&GrpcClient) -> Result<T, RpcError>,
     ) -> Result<T, RpcError> {
-        let late =
+        let timed_out =
             |_: Elapsed| rpc_error(Code::DeadlineExceeded, "context deadline exceeded".to_owned());
         let client = match self.client.take() {
             Some(client) => client,
             None => {
                 let connect = GrpcClient::connect(self.connection.clone());
                 let limit = self.connection.dial_timeout + self.timeout;
-                timeout(limit, connect).await.map_err(late)??
+                timeout(limit, connect).await.map_err(timed_out)??
             }
         };
-        let answer = timeout(self.timeout, ask(&client)).await.map_err(late)??;
+        let response = timeout(self.timeout, send(&client)).await.map_err(timed_out)??;
         self.client = Some(client);
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// Whether an error is final. An expired token is not: the next attempt logs in again.
-fn is_final(error: &RpcError) -> bool {
-    let passing =
+/// Whether an error is permanent, and so not retried. An expired token is not: the next attempt
+/// logs in again.
+fn is_permanent(error: &RpcError) -> bool {
+    let transient =
         [Code::Canceled, Code::DeadlineExceeded, Code::Unavailable, Code::Unauthenticated];
-    !passing.into_iter().any(|code| code as u32 == error.code)
+    !transient.into_iter().any(|code| code as u32 == error.code)
 }

@@ -51,7 +51,8 @@ pub(super) async fn initial_cluster(
     Ok(cluster)
 }
 
-/// The members in the records of one service; `number` is the next free one for a name.
+/// The members in the SRV records of one service. Other members are named with numbers, starting at
+/// `number`.
 async fn members(
     config: &DiscoveryConfig,
     node: &NodeConfig,

@@ -11,46 +11,46 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri};
 
 use super::error;
 
-/// The names that are allowed.
+/// A list of allowed host names or origins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Allowed {
+enum AllowList {
     All,
     Only(HashSet<String>),
 }
 
-impl Allowed {
+impl AllowList {
     /// As in etcd, an empty list allows all names, and so does `*`.
-    fn new(names: &[String]) -> Allowed {
+    fn new(names: &[String]) -> AllowList {
         if names.is_empty() || names.iter().any(|name| name == "*") {
-            return Allowed::All;
+            return AllowList::All;
         }
-        Allowed::Only(names.iter().cloned().collect())
+        AllowList::Only(names.iter().cloned().collect())
     }
 
     fn contains(&self, name: &str) -> bool {
         match self {
-            Allowed::All => true,
-            Allowed::Only(names) => names.contains(name),
+            AllowList::All => true,
+            AllowList::Only(names) => names.contains(name),
         }
     }
 }
 
-/// The flags `--host-whitelist` and `--cors`.
+/// The access rules from `--host-whitelist` and `--cors`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Access {
-    hosts: Allowed,
-    origins: Allowed,
+pub(super) struct AccessPolicy {
+    hosts: AllowList,
+    origins: AllowList,
 }
 
-impl Access {
-    pub(super) fn new(host_whitelist: &[String], cors: &[String]) -> Access {
-        Access { hosts: Allowed::new(host_whitelist), origins: Allowed::new(cors) }
+impl AccessPolicy {
+    pub(super) fn new(host_whitelist: &[String], cors: &[String]) -> AccessPolicy {
+        AccessPolicy { hosts: AllowList::new(host_whitelist), origins: AllowList::new(cors) }
     }
 
     /// Rejects a request over an unencrypted connection whose host is not whitelisted. A page of
     /// another site could otherwise use a DNS name of its own that resolves to this server, and
-    /// read the answer (DNS rebinding).
-    pub(super) fn refusal(&self, uri: &Uri, headers: &HeaderMap) -> Option<Response<Bytes>> {
+    /// read the response (DNS rebinding).
+    pub(super) fn rejection(&self, uri: &Uri, headers: &HeaderMap) -> Option<Response<Bytes>> {
         let host = host(uri, headers);
         if self.hosts.contains(&host) {
             return None;
@@ -67,14 +67,14 @@ impl Access {
         Some(error(StatusCode::MISDIRECTED_REQUEST, &text))
     }
 
-    /// Tells the browser which other sites' pages may read the answer.
-    pub(super) fn allow_origin<B>(&self, origin: Option<HeaderValue>, answer: &mut Response<B>) {
+    /// Adds the CORS headers that tell a browser which origins may read the response.
+    pub(super) fn allow_origin<B>(&self, origin: Option<HeaderValue>, response: &mut Response<B>) {
         let origin = match (&self.origins, origin) {
-            (Allowed::All, _) => HeaderValue::from_static("*"),
+            (AllowList::All, _) => HeaderValue::from_static("*"),
             (some, Some(origin)) if origin.to_str().is_ok_and(|name| some.contains(name)) => origin,
             _ => return,
         };
-        let headers = answer.headers_mut();
+        let headers = response.headers_mut();
         let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
         let accepted = HeaderValue::from_static("accept, content-type, authorization");
         headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
@@ -90,7 +90,7 @@ pub(super) fn origin(headers: &HeaderMap) -> Option<HeaderValue> {
 /// The host name that the client used, without the port.
 fn host(uri: &Uri, headers: &HeaderMap) -> String {
     let header = headers.get(HOST).and_then(|host| host.to_str().ok());
-    // HTTP/2 has it in `:authority`.
+    // HTTP/2 carries the host in `:authority`.
     let authority = uri.authority().map(|authority| authority.as_str()).or(header);
     let Some(authority) = authority else { return String::new() };
     match authority.parse::<http::uri::Authority>() {
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn gw_09_hosts() {
         let uri = Uri::from_static("/health");
-        let access = Access::new(&["localhost".to_owned(), "::1".to_owned()], &[]);
+        let access = AccessPolicy::new(&["localhost".to_owned(), "::1".to_owned()], &[]);
         for (host, known) in [
             ("localhost", true),
             ("localhost:2379", true),
@@ -118,25 +118,31 @@ mod tests {
             ("evil.example", false),
             ("evil.example:2379", false),
         ] {
-            let refusal = access.refusal(&uri, &headers(host));
-            assert_eq!(refusal.is_none(), known, "{host}");
-            if let Some(refusal) = refusal {
-                assert_eq!(refusal.status().as_u16(), 421);
-                let text = String::from_utf8(refusal.body().to_vec()).unwrap();
+            let rejection = access.rejection(&uri, &headers(host));
+            assert_eq!(rejection.is_none(), known, "{host}");
+            if let Some(rejection) = rejection {
+                assert_eq!(rejection.status().as_u16(), 421);
+                let text = String::from_utf8(rejection.body().to_vec()).unwrap();
                 assert!(text.contains("etcd --host-whitelist \"evil.example\"\n"), "{text}");
             }
         }
-        assert!(access.refusal(&Uri::from_static("http://x.y/z"), &headers("localhost")).is_some());
-        assert!(Access::new(&["*".to_owned()], &[]).refusal(&uri, &headers("anything")).is_none());
+        assert!(
+            access.rejection(&Uri::from_static("http://x.y/z"), &headers("localhost")).is_some()
+        );
+        assert!(
+            AccessPolicy::new(&["*".to_owned()], &[])
+                .rejection(&uri, &headers("anything"))
+                .is_none()
+        );
     }
 
     #[test]
     fn gw_09_origins() {
         let allowed = |cors: &str, origin: Option<&str>| {
-            let mut answer = Response::new(());
+            let mut response = Response::new(());
             let origin = origin.map(|origin| origin.parse().unwrap());
-            Access::new(&[], &[cors.to_owned()]).allow_origin(origin, &mut answer);
-            let header = answer.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN).cloned();
+            AccessPolicy::new(&[], &[cors.to_owned()]).allow_origin(origin, &mut response);
+            let header = response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN).cloned();
             header.map(|origin| origin.to_str().unwrap().to_owned())
         };
         assert_eq!(allowed("*", None).as_deref(), Some("*"));

@@ -1,22 +1,22 @@
-//! The JSON gateway: carries out requests of [`coracle_gateway`] as gRPC calls within the process.
+//! The JSON gateway: executes the requests of [`coracle_gateway`] as in-process gRPC calls.
 //!
 //! ```text
 //! body ──Reader──► JSON ──Method::request──► message ─┐
 //!                                                     LocalCall ── Router ── rpc
-//! answer ◄── JSON, or a line of it ◄──Method::reply── message ◄┘
+//! client ◄── JSON, or a line of it ◄──Method::reply── message ◄┘
 //! ```
 //!
-//! Such a call is routed, counted and answered by the same functions as one over HTTP/2, with the
-//! identity from its headers.
+//! Such a call is routed, counted and handled by the same functions as one over HTTP/2, with the
+//! identity taken from its headers.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_core::error::Code;
 use coracle_gateway::{
-    ErrorForm, Method, Reader, error_line, error_reply, http_status, parse_timeout,
+    ErrorFormat, JsonSplitter, Method, error_line, error_reply, http_status, parse_timeout,
 };
-use coracle_net::socket::Remote;
+use coracle_net::socket::RemoteInfo;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
@@ -26,34 +26,36 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::{JSON, content};
-use crate::callers::Link;
-use crate::front::body::{BrokenOff, RequestBody, ResponseBody, pieces, try_pieces, whole};
+use crate::callers::ClientConnection;
+use crate::front::body::{
+    BodyInterrupted, RequestBody, ResponseBody, full, streaming, try_streaming,
+};
 use crate::front::call::{Status, framed};
 use crate::front::deadline::exceeded;
-use crate::front::local::{LocalCall, LocalRequests, Piece};
+use crate::front::local::{LocalCall, LocalRequests, ReplyChunk};
 use crate::rpc::Router;
 
-/// Marks a call as the gateway's (W-06).
+/// The metadata entry that marks a call as coming from the gateway (W-06).
 const GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept");
-/// How long the client waits, in gRPC's format.
-const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
-/// Headers with this prefix become metadata without it.
-const METADATA: &str = "grpc-metadata-";
+/// The header with the client's timeout, in gRPC's format.
+const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
+/// Headers with this prefix are forwarded as metadata, with the prefix removed.
+const METADATA_PREFIX: &str = "grpc-metadata-";
 /// Upper bound for the size of a message's JSON relative to the message: base64 adds a third, field
 /// names the rest.
-const JSON_PER_MESSAGE: usize = 2;
-/// The calls that must not wait behind those that a limit delays.
-const UNCOUNTED: [&str; 5] =
+const JSON_EXPANSION_FACTOR: usize = 2;
+/// Methods exempt from the concurrency limit, because they must not wait behind rate-limited calls.
+const EXEMPT_METHODS: [&str; 5] =
     ["/Authenticate", "/LeaseKeepAlive", "/LeaseRevoke", "/Unlock", "/Resign"];
 
-/// The gateway of a server.
+/// Translates a server's JSON requests to gRPC calls.
 pub(super) struct Gateway {
     router: Arc<Router>,
     max_message_bytes: usize,
-    /// Limits the calls of one address at the same time. In etcd all JSON calls are streams of one
+    /// Maximum number of concurrent calls per address. In etcd, all JSON calls are streams of one
     /// connection, which has this limit.
-    streams: usize,
-    form: ErrorForm,
+    max_streams: usize,
+    error_form: ErrorFormat,
 }
 
 impl Gateway {
@@ -61,20 +63,20 @@ impl Gateway {
         router: Arc<Router>,
         max_message_bytes: usize,
         max_concurrent_streams: u32,
-        form: ErrorForm,
+        error_form: ErrorFormat,
     ) -> Gateway {
-        let streams = (max_concurrent_streams as usize).min(Semaphore::MAX_PERMITS);
-        Gateway { router, max_message_bytes, streams, form }
+        let max_streams = (max_concurrent_streams as usize).min(Semaphore::MAX_PERMITS);
+        Gateway { router, max_message_bytes, max_streams, error_form }
     }
 
-    /// The longest request, in bytes of JSON.
+    /// Maximum size of a request, in bytes of JSON.
     pub(super) fn max_json_bytes(&self) -> usize {
-        JSON_PER_MESSAGE * self.max_message_bytes
+        JSON_EXPANSION_FACTOR * self.max_message_bytes
     }
 
-    /// Answers a request for a path of the gateway.
-    #[allow(clippy::result_large_err)] // As `Handler::grpc`.
-    pub(super) async fn answer(
+    /// Responds to a request for one of the gateway's paths.
+    #[allow(clippy::result_large_err)] // Same signature as `Handler::grpc`.
+    pub(super) async fn respond(
         &self,
         head: &request::Parts,
         body: RequestBody,
@@ -91,29 +93,33 @@ impl Gateway {
             Err(status) => return self.error(&status),
         };
         let requests = if method.client_streams() {
-            streamed(method, body, self.max_json_bytes())
+            request_stream(method, body, self.max_json_bytes())
         } else {
-            match only(method, body, self.max_json_bytes()).await {
+            match read_single_request(method, body, self.max_json_bytes()).await {
                 Ok(request) => stream::iter([Ok(framed(&request))]).boxed(),
                 Err(status) => return self.error(&status),
             }
         };
-        let link = head.extensions.get::<Option<Arc<Link>>>().cloned().flatten();
-        let is_counted = !UNCOUNTED.iter().any(|name| method.rpc().ends_with(name));
-        let turn = async {
-            let streams = link.as_ref().filter(|_| is_counted)?.gateway_streams(self.streams);
+        let client_connection =
+            head.extensions.get::<Option<Arc<ClientConnection>>>().cloned().flatten();
+        let is_counted = !EXEMPT_METHODS.iter().any(|name| method.rpc().ends_with(name));
+        let permit = async {
+            let streams = client_connection
+                .as_ref()
+                .filter(|_| is_counted)?
+                .gateway_streams(self.max_streams);
             streams.acquire_owned().await.ok()
         };
-        let turn = match in_time(deadline, turn).await {
-            Ok(turn) => turn,
+        let permit = match with_deadline(deadline, permit).await {
+            Ok(permit) => permit,
             Err(status) => return self.error(&status),
         };
-        let remote = head.extensions.get::<Remote>().cloned().unwrap_or_default();
+        let remote = head.extensions.get::<RemoteInfo>().cloned().unwrap_or_default();
         let call =
-            LocalCall::begin(metadata(&head.headers), requests, self.max_message_bytes, |call| {
-                self.router.route(method.rpc(), call.of(remote, link))
+            LocalCall::start(metadata(&head.headers), requests, self.max_message_bytes, |call| {
+                self.router.route(method.rpc(), call.with_client(remote, client_connection))
             });
-        let call = answers(call.with_turn(turn), deadline);
+        let call = replies_until(call.with_permit(permit), deadline);
         if method.server_streams() {
             self.stream(method, call).await
         } else {
@@ -121,7 +127,7 @@ impl Gateway {
         }
     }
 
-    async fn unary(&self, method: &Method, mut call: Answers) -> Response<ResponseBody> {
+    async fn unary(&self, method: &Method, mut call: ReplyStream) -> Response<ResponseBody> {
         let first = match call.next().await {
             Some(Ok(first)) => first,
             Some(Err(status)) => return self.error(&status),
@@ -131,50 +137,55 @@ impl Gateway {
         };
         if first.is_last {
             return match method.reply(&first.bytes) {
-                Ok(json) => content(JSON, json).map(whole),
+                Ok(json) => content(JSON, json).map(full),
                 Err(error) => self.error(&Status::new(Code::Internal, error.to_string())),
             };
         }
         let mut writer = method.reply_writer();
-        let json = stream::iter([Ok(first)]).chain(call).map(move |piece| {
-            let piece = piece.map_err(|status| BrokenOff(status.message))?;
-            let json = writer.write(piece.bytes, piece.is_last);
-            json.map(Bytes::from).map_err(|error| BrokenOff(error.to_string()))
+        let json = stream::iter([Ok(first)]).chain(call).map(move |chunk| {
+            let chunk = chunk.map_err(|status| BodyInterrupted(status.message))?;
+            let json = writer.write(chunk.bytes, chunk.is_last);
+            json.map(Bytes::from).map_err(|error| BodyInterrupted(error.to_string()))
         });
-        content(JSON, "").map(|_| try_pieces(json))
+        content(JSON, "").map(|_| try_streaming(json))
     }
 
-    /// The response starts with the first reply. An error before that is the whole response: one
-    /// line, in the form for streams.
-    async fn stream(&self, method: &'static Method, mut call: Answers) -> Response<ResponseBody> {
+    /// Serves a server-streaming call. The response starts with the first reply. An earlier error
+    /// becomes the whole response: one line, in the error format for streams.
+    async fn stream(
+        &self,
+        method: &'static Method,
+        mut call: ReplyStream,
+    ) -> Response<ResponseBody> {
         let first = match call.next().await {
             Some(Ok(first)) => first,
             Some(Err(status)) => {
-                let line = Bytes::from(error_line(status.code as u32, &status.message, self.form));
-                let mut response = content(JSON, "").map(|_| pieces(stream::iter([line])));
+                let line =
+                    Bytes::from(error_line(status.code as u32, &status.message, self.error_form));
+                let mut response = content(JSON, "").map(|_| streaming(stream::iter([line])));
                 *response.status_mut() = status_of(&status);
                 return response;
             }
-            None => return content(JSON, "").map(|_| pieces(stream::empty())),
+            None => return content(JSON, "").map(|_| streaming(stream::empty())),
         };
-        let (form, mut writer) = (self.form, method.reply_writer());
-        let lines = stream::iter([Ok(first)]).chain(call).map(move |piece| {
-            let text = piece.and_then(|piece| {
-                let text = writer.write_line(piece.bytes, piece.is_last);
+        let (form, mut writer) = (self.error_form, method.reply_writer());
+        let lines = stream::iter([Ok(first)]).chain(call).map(move |chunk| {
+            let text = chunk.and_then(|chunk| {
+                let text = writer.write_line(chunk.bytes, chunk.is_last);
                 text.map_err(|error| Status::new(Code::Internal, error.to_string()))
             });
             match text {
                 Ok(text) => Ok(Bytes::from(text)),
-                Err(status) if writer.has_begun() => Err(BrokenOff(status.message)),
+                Err(status) if writer.is_mid_reply() => Err(BodyInterrupted(status.message)),
                 Err(status) => Ok(error_line(status.code as u32, &status.message, form).into()),
             }
         });
-        content(JSON, "").map(|_| try_pieces(lines))
+        content(JSON, "").map(|_| try_streaming(lines))
     }
 
     fn error(&self, status: &Status) -> Response<ResponseBody> {
-        let body = error_reply(status.code as u32, &status.message, self.form);
-        let mut response = content(JSON, body).map(whole);
+        let body = error_reply(status.code as u32, &status.message, self.error_form);
+        let mut response = content(JSON, body).map(full);
         *response.status_mut() = status_of(status);
         if status.code == Code::Unauthenticated
             && let Ok(message) = HeaderValue::from_str(&status.message)
@@ -186,13 +197,13 @@ impl Gateway {
 }
 
 /// The replies of a call, then its error if it failed or timed out.
-type Answers = BoxStream<'static, Result<Piece, Status>>;
+type ReplyStream = BoxStream<'static, Result<ReplyChunk, Status>>;
 
-/// The replies of `call` until `deadline`, when the call is dropped.
-fn answers(call: LocalCall, deadline: Option<Instant>) -> Answers {
+/// Streams the replies of `call` until `deadline`, at which point the call is dropped.
+fn replies_until(call: LocalCall, deadline: Option<Instant>) -> ReplyStream {
     let next = move |call: Option<LocalCall>| async move {
         let mut call = call?;
-        match in_time(deadline, call.next()).await {
+        match with_deadline(deadline, call.next()).await {
             Ok(reply) => Some((reply?, Some(call))),
             Err(status) => Some((Err(status), None)),
         }
@@ -201,7 +212,7 @@ fn answers(call: LocalCall, deadline: Option<Instant>) -> Answers {
 }
 
 /// The result of `work`, or an error if it is not ready by `deadline`.
-async fn in_time<F: Future>(deadline: Option<Instant>, work: F) -> Result<F::Output, Status> {
+async fn with_deadline<F: Future>(deadline: Option<Instant>, work: F) -> Result<F::Output, Status> {
     let Some(deadline) = deadline else { return Ok(work.await) };
     // `timeout_at` polls the work first, so work that is always ready would never time out.
     let is_late = deadline <= Instant::now();
@@ -211,7 +222,7 @@ async fn in_time<F: Future>(deadline: Option<Instant>, work: F) -> Result<F::Out
 
 /// The client's deadline; `None` if it sends none.
 fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
-    let Some(value) = headers.get(TIMEOUT).filter(|value| !value.is_empty()) else {
+    let Some(value) = headers.get(TIMEOUT_HEADER).filter(|value| !value.is_empty()) else {
         return Ok(None);
     };
     let timeout = value.to_str().ok().and_then(parse_timeout).ok_or_else(|| {
@@ -234,7 +245,7 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::new();
     metadata.insert(GATEWAY_ACCEPT, HeaderValue::from_static("*/*"));
     for (name, value) in headers {
-        let name = match name.as_str().strip_prefix(METADATA) {
+        let name = match name.as_str().strip_prefix(METADATA_PREFIX) {
             Some(name) => HeaderName::try_from(name).ok(),
             None if name == AUTHORIZATION => Some(AUTHORIZATION),
             None => None,
@@ -246,17 +257,22 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-/// The first request of a body, encoded. The rest of the body is ignored.
-async fn only(method: &Method, body: RequestBody, limit: usize) -> Result<Vec<u8>, Status> {
-    let mut values = Values::new(body, limit);
+/// Reads the first JSON request from a body and encodes it as protobuf. The rest of the body is
+/// ignored.
+async fn read_single_request(
+    method: &Method,
+    body: RequestBody,
+    limit: usize,
+) -> Result<Vec<u8>, Status> {
+    let mut values = JsonValueReader::new(body, limit);
     let json = values.next().await?.unwrap_or_default();
     method.request(&json).map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))
 }
 
-/// The requests of a body as they come in, encoded and framed.
-fn streamed(method: &'static Method, body: RequestBody, limit: usize) -> LocalRequests {
-    let values = Values::new(body, limit);
-    let next = move |values: Option<Values>| async move {
+/// Streams the JSON requests of a body as they arrive, encoded as protobuf and framed.
+fn request_stream(method: &'static Method, body: RequestBody, limit: usize) -> LocalRequests {
+    let values = JsonValueReader::new(body, limit);
+    let next = move |values: Option<JsonValueReader>| async move {
         let mut values = values?;
         let request = values.next().await.transpose()?.and_then(|json| {
             let request = method.request(&json);
@@ -271,17 +287,17 @@ fn streamed(method: &'static Method, body: RequestBody, limit: usize) -> LocalRe
     stream::unfold(Some(values), next).boxed()
 }
 
-/// The JSON values of a body.
-struct Values {
+/// Reads successive JSON values from a body.
+struct JsonValueReader {
     body: RequestBody,
-    reader: Reader,
+    reader: JsonSplitter,
     limit: usize,
     ended: bool,
 }
 
-impl Values {
-    fn new(body: RequestBody, limit: usize) -> Values {
-        Values { body, reader: Reader::default(), limit, ended: false }
+impl JsonValueReader {
+    fn new(body: RequestBody, limit: usize) -> JsonValueReader {
+        JsonValueReader { body, reader: JsonSplitter::default(), limit, ended: false }
     }
 
     /// The next value, or `None` at the end of the body.
@@ -291,7 +307,7 @@ impl Values {
                 return Ok(Some(value));
             }
             if self.ended {
-                return Ok(self.reader.rest());
+                return Ok(self.reader.take_remainder());
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => self.push(&frame.into_data().unwrap_or_default())?,
@@ -301,8 +317,8 @@ impl Values {
         }
     }
 
-    fn push(&mut self, piece: &[u8]) -> Result<(), Status> {
-        let pushed = self.reader.push(piece, self.limit);
+    fn push(&mut self, chunk: &[u8]) -> Result<(), Status> {
+        let pushed = self.reader.push(chunk, self.limit);
         pushed.map_err(|text| Status::new(Code::ResourceExhausted, text))
     }
 }
@@ -315,7 +331,7 @@ mod tests {
 
     #[test]
     fn gw_04_clients_can_set_a_timeout() {
-        let given = |text| HeaderMap::from_iter([(TIMEOUT, HeaderValue::from_static(text))]);
+        let given = |text| HeaderMap::from_iter([(TIMEOUT_HEADER, HeaderValue::from_static(text))]);
         assert!(deadline(&HeaderMap::new()).is_ok_and(|deadline| deadline.is_none()));
         assert!(deadline(&given("0S")).is_ok_and(|deadline| deadline.is_none()));
         assert!(deadline(&given("18446744073709551615H")).is_ok_and(|time| time.is_none()));
@@ -328,27 +344,29 @@ mod tests {
     }
 
     #[tokio::test]
-    #[allow(clippy::result_large_err)] // As `Handler::grpc`.
-    async fn gw_04_a_call_ends_with_its_time() {
+    #[allow(clippy::result_large_err)] // Same signature as `Handler::grpc`.
+    async fn gw_04_a_call_is_cancelled_at_its_deadline() {
         let call = || {
-            LocalCall::begin(HeaderMap::new(), stream::empty().boxed(), 1, |_| {
+            LocalCall::start(HeaderMap::new(), stream::empty().boxed(), 1, |_| {
                 Ok(Box::pin(std::future::pending()))
             })
         };
         let deadline = Instant::now() + Duration::from_millis(10);
-        let replies: Vec<_> = answers(call(), Some(deadline)).collect().await;
+        let replies: Vec<_> = replies_until(call(), Some(deadline)).collect().await;
         let [Err(status)] = &replies[..] else { panic!("not one error") };
         assert_eq!(
             (status.code, status.message.as_ref(), status_of(status)),
             (Code::DeadlineExceeded, "context deadline exceeded", StatusCode::GATEWAY_TIMEOUT)
         );
-        assert!(in_time(Some(deadline), std::future::ready(())).await.is_err());
-        let mut patient = answers(call(), None);
-        assert!(tokio::time::timeout(Duration::from_millis(20), patient.next()).await.is_err());
+        assert!(with_deadline(Some(deadline), std::future::ready(())).await.is_err());
+        let mut without_deadline = replies_until(call(), None);
+        assert!(
+            tokio::time::timeout(Duration::from_millis(20), without_deadline.next()).await.is_err()
+        );
     }
 
     #[test]
-    fn gw_08_the_callers_token_is_passed_on() {
+    fn gw_08_the_callers_token_is_forwarded() {
         let headers = HeaderMap::from_iter([
             (AUTHORIZATION, HeaderValue::from_static("Bearer abc")),
             (HeaderName::from_static("grpc-metadata-hasleader"), HeaderValue::from_static("true")),

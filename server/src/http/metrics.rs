@@ -1,14 +1,14 @@
-//! `/metrics`: the metrics of all hosts ([`coracle_gateway::metrics`]), and those that only the
-//! native server has: its process, its feature gates, the durations of sending on watch streams.
+//! `/metrics`: the metrics common to all hosts ([`coracle_gateway::metrics`]), plus those specific
+//! to the native server: its process, its feature gates, and send latencies on watch streams.
 
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use coracle_api::console::DryRuns;
+use coracle_api::console::RecoveryDryRuns;
 use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 use coracle_gateway::health::HealthCounters;
-use coracle_gateway::metrics::{self, Page, Time};
+use coracle_gateway::metrics::{self, ClockMode, MetricsPage};
 use http::Response;
 
 use crate::activity::CallCounters;
@@ -16,34 +16,34 @@ use crate::audit::Audit;
 use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
-use crate::platform::Native;
-use crate::rpc::{Router, WatchSends};
-use crate::security::expiry::Expiries;
-use crate::system::process::Process;
+use crate::platform::NativePlatform;
+use crate::rpc::{Router, WatchSendMetrics};
+use crate::security::expiry::CertificateExpiries;
+use crate::system::process::ProcessStats;
 
-/// The data for the page besides the node itself.
-pub(super) struct Sources<'a> {
+/// The sources of the metrics.
+pub(super) struct MetricsSources<'a> {
     pub(super) member: &'a Node,
     pub(super) router: &'a Router,
     pub(super) callers: &'a Callers,
     pub(super) health: &'a HealthCounters,
     pub(super) gates: &'a FeatureGates,
-    pub(super) expiries: &'a Expiries,
+    pub(super) expiries: &'a CertificateExpiries,
     pub(super) backup: &'a BackupStatus,
-    pub(super) dry_runs: &'a Mutex<DryRuns>,
+    pub(super) dry_runs: &'a Mutex<RecoveryDryRuns>,
     pub(super) audit: &'a Audit,
-    /// `--metrics=extensive`
+    /// Whether `--metrics=extensive` is set.
     pub(super) extensive: bool,
-    /// How many times this page was requested.
+    /// Number of times `/metrics` has been scraped.
     pub(super) scrapes: &'a AtomicU64,
 }
 
-pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
-    let Sources {
+pub(super) fn metrics(sources: &MetricsSources<'_>) -> Response<Bytes> {
+    let MetricsSources {
         member,
         router,
         callers,
-        health,
+        health: write_health,
         gates,
         expiries,
         backup,
@@ -51,11 +51,11 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
         scrapes,
         ..
     } = *sources;
-    let mut page = Page::new(Time::Runs);
-    let traffic = Native::of(member).traffic();
-    let shared = metrics::Sources {
+    let mut page = MetricsPage::new(ClockMode::Running);
+    let traffic = NativePlatform::of(member).traffic();
+    let shared = metrics::MetricSources {
         node: member,
-        health,
+        write_health,
         rpcs: router.rpcs(),
         client_versions: router.client_versions(),
         peer_counts: &|id| traffic.counts(id),
@@ -63,18 +63,18 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
         scrapes,
     };
     metrics::write(&mut page, &shared);
-    features(&mut page, gates);
+    write_features(&mut page, gates);
     expiries.metrics(&mut page);
     backup.metrics(&mut page);
     dry_runs(&mut page, &sources.dry_runs.lock());
     sources.audit.metrics(&mut page);
     callers.metrics(&mut page);
-    watch_sends(&mut page, router.watch_sends());
-    process(&mut page, &Process::read());
-    metrics::answer(page)
+    write_watch_sends(&mut page, router.watch_sends());
+    process(&mut page, &ProcessStats::read());
+    metrics::into_response(page)
 }
 
-fn features(page: &mut Page, gates: &FeatureGates) {
+fn write_features(page: &mut MetricsPage, gates: &FeatureGates) {
     let name = "etcd_server_feature_enabled";
     page.family(name, "gauge", "Whether a feature gate is enabled.");
     for (gate, enabled) in gates.list() {
@@ -83,7 +83,7 @@ fn features(page: &mut Page, gates: &FeatureGates) {
     }
 }
 
-fn dry_runs(page: &mut Page, failures: &DryRuns) {
+fn dry_runs(page: &mut MetricsPage, failures: &RecoveryDryRuns) {
     let name = "coracle_dry_run_failing";
     page.family(name, "gauge", "Whether --join or --start-from-backup would fail after data loss.");
     for (check, failure) in [("join", &failures.join), ("backup", &failures.backup)] {
@@ -91,7 +91,7 @@ fn dry_runs(page: &mut Page, failures: &DryRuns) {
     }
 }
 
-fn watch_sends(page: &mut Page, sends: &WatchSends) {
+fn write_watch_sends(page: &mut MetricsPage, sends: &WatchSendMetrics) {
     for (name, distribution, help) in [
         (
             "watch_stream_duration_seconds",
@@ -119,7 +119,7 @@ fn watch_sends(page: &mut Page, sends: &WatchSends) {
     }
 }
 
-fn process(page: &mut Page, process: &Process) {
+fn process(page: &mut MetricsPage, process: &ProcessStats) {
     let cpu = process.cpu.as_secs_f64();
     page.counter("process_cpu_seconds_total", cpu, "User and system CPU time spent in seconds.");
     for (name, value, help) in [
@@ -145,6 +145,6 @@ fn process(page: &mut Page, process: &Process) {
 }
 
 /// Writes the metrics about this process.
-pub(crate) fn write_process(page: &mut Page) {
-    process(page, &Process::read());
+pub(crate) fn write_process(page: &mut MetricsPage) {
+    process(page, &ProcessStats::read());
 }

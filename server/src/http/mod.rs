@@ -17,45 +17,45 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use coracle_api::console::DryRuns;
+use coracle_api::console::RecoveryDryRuns;
 use coracle_core::node::{ETCD_VERSION, Node};
 use coracle_core::sync::Mutex;
 use coracle_gateway::health::{self, HealthCounters};
-pub(crate) use coracle_gateway::pages::version_of;
+pub(crate) use coracle_gateway::pages::version_body;
 use coracle_gateway::pages::{JSON, Query, TEXT, content, error, not_found, only_get};
-use coracle_gateway::{ErrorForm, openapi};
-use coracle_net::socket::Remote;
+use coracle_gateway::{ErrorFormat, openapi};
+use coracle_net::socket::RemoteInfo;
 use futures_util::FutureExt;
 use http::header::LOCATION;
 use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 
-use self::access::Access;
+use self::access::AccessPolicy;
 use self::gateway::Gateway;
 use crate::audit::Audit;
 use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::HttpConfig;
 use crate::config::gates::FeatureGates;
-use crate::console::{Console, Reporter};
-use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
-use crate::front::{Plain, Settings};
+use crate::console::{Console, MemberReporter};
+use crate::front::body::{HttpReply, RequestBody, ResponseBody, full};
+use crate::front::{HttpEndpoints, ListenerSettings};
 use crate::rpc::Router;
-use crate::security::expiry::Expiries;
+use crate::security::expiry::CertificateExpiries;
 
-/// Answers plain HTTP requests.
-pub(crate) struct Pages {
+/// Serves the plain HTTP endpoints.
+pub(crate) struct HttpService {
     member: Arc<Node>,
     router: Arc<Router>,
     callers: Arc<Callers>,
-    access: Access,
-    /// `None` without `--enable-grpc-gateway`.
+    access: AccessPolicy,
+    /// The JSON gateway, or `None` without `--enable-grpc-gateway`.
     gateway: Option<Arc<Gateway>>,
-    /// `None` without `--listen-console-urls`.
+    /// The console, or `None` without `--listen-console-urls`.
     pub(crate) console: Option<Console>,
     health: HealthCounters,
-    expiries: Expiries,
+    expiries: CertificateExpiries,
     backup: BackupStatus,
-    dry_runs: Arc<Mutex<DryRuns>>,
+    dry_runs: Arc<Mutex<RecoveryDryRuns>>,
     audit: Arc<Audit>,
     gates: FeatureGates,
     extensive_metrics: bool,
@@ -63,21 +63,21 @@ pub(crate) struct Pages {
     scrapes: AtomicU64,
 }
 
-impl Pages {
+impl HttpService {
     pub(crate) fn new(
         member: Arc<Node>,
         router: Arc<Router>,
-        reporter: &Reporter,
+        reporter: &MemberReporter,
         config: &HttpConfig,
         gates: FeatureGates,
         max_message_bytes: usize,
         max_concurrent_streams: u32,
-    ) -> Pages {
+    ) -> HttpService {
         let form =
-            if config.gateway_error_key { ErrorForm::WithErrorKey } else { ErrorForm::Current };
+            if config.gateway_error_key { ErrorFormat::WithErrorKey } else { ErrorFormat::Current };
         let gateway = Gateway::new(router.clone(), max_message_bytes, max_concurrent_streams, form);
-        Pages {
-            access: Access::new(&config.host_whitelist, &config.cors),
+        HttpService {
+            access: AccessPolicy::new(&config.host_whitelist, &config.cors),
             gateway: config.enable_grpc_gateway.then(|| Arc::new(gateway)),
             console: None,
             health: HealthCounters::default(),
@@ -97,47 +97,47 @@ impl Pages {
 
     /// Runs the health checks once, so that the metrics have results before the first request.
     pub(crate) async fn check_health(&self) {
-        self.health.fill(&self.member).await;
+        self.health.initialize(&self.member).await;
     }
 
-    /// Answers a request from a listener with `settings`.
-    pub(crate) async fn answer(
+    /// Responds to a request from a listener with `settings`.
+    pub(crate) async fn respond(
         &self,
-        settings: Settings,
+        settings: ListenerSettings,
         mut request: Request<RequestBody>,
-    ) -> Answer {
+    ) -> HttpReply {
         match settings.http {
-            Plain::Nothing => {
+            HttpEndpoints::Nothing => {
                 let text = "invalid gRPC request content-type";
-                return whole_page(error(StatusCode::UNSUPPORTED_MEDIA_TYPE, text)).into();
+                return full_response(error(StatusCode::UNSUPPORTED_MEDIA_TYPE, text)).into();
             }
-            Plain::Metrics => {
+            HttpEndpoints::Metrics => {
                 let (head, _) = request.into_parts();
-                return whole_page(self.metrics_page(&head).await).into();
+                return full_response(self.metrics_endpoint(&head).await).into();
             }
-            Plain::Console => match &self.console {
-                // Boxed, so that its size does not add to that of every HTTP request.
-                Some(console) => return console.answer(request).boxed().await,
-                None => return whole_page(not_found()).into(),
+            HttpEndpoints::Console => match &self.console {
+                // Boxed, so that the console's future does not enlarge that of every HTTP request.
+                Some(console) => return console.respond(request).boxed().await,
+                None => return full_response(not_found()).into(),
             },
-            Plain::Client => {}
+            HttpEndpoints::Client => {}
         }
-        modernise(&mut request);
-        if let Some(refusal) = self.refusal(&request) {
-            return whole_page(refusal).into();
+        rewrite_legacy_path(&mut request);
+        if let Some(rejection) = self.rejection(&request) {
+            return full_response(rejection).into();
         }
         let origin = access::origin(request.headers());
-        let mut answer = if request.method() == Method::OPTIONS {
-            Response::new(whole(Bytes::new())).into()
+        let mut reply = if request.method() == Method::OPTIONS {
+            Response::new(full(Bytes::new())).into()
         } else {
-            self.client_page(request).await
+            self.client_endpoint(request).await
         };
-        self.access.allow_origin(origin, &mut answer.response);
-        answer
+        self.access.allow_origin(origin, &mut reply.response);
+        reply
     }
 
-    fn metrics_sources(&self) -> metrics::Sources<'_> {
-        metrics::Sources {
+    fn metrics_sources(&self) -> metrics::MetricsSources<'_> {
+        metrics::MetricsSources {
             member: &self.member,
             router: &self.router,
             callers: &self.callers,
@@ -153,13 +153,13 @@ impl Pages {
     }
 
     /// The response that rejects the request; `None` if it is allowed.
-    fn refusal(&self, request: &Request<RequestBody>) -> Option<Response<Bytes>> {
-        let remote = request.extensions().get::<Remote>().cloned().unwrap_or_default();
+    fn rejection(&self, request: &Request<RequestBody>) -> Option<Response<Bytes>> {
+        let remote = request.extensions().get::<RemoteInfo>().cloned().unwrap_or_default();
         if !remote.secure {
-            return self.access.refusal(request.uri(), request.headers());
+            return self.access.rejection(request.uri(), request.headers());
         }
-        // The JSON gateway cannot identify a user by certificate, so such a client must not be
-        // treated as anonymous.
+        // The JSON gateway cannot identify a user by certificate. Reject such a client rather than
+        // treat it as anonymous.
         let by_certificate =
             remote.common_name.is_some() && self.member.authenticator().auth_enabled();
         let is_json = self.gateway.is_some() && request.uri().path().starts_with("/v3/");
@@ -168,19 +168,19 @@ impl Pages {
         (by_certificate && is_json).then(|| error(StatusCode::BAD_REQUEST, text))
     }
 
-    async fn client_page(&self, request: Request<RequestBody>) -> Answer {
+    async fn client_endpoint(&self, request: Request<RequestBody>) -> HttpReply {
         let (head, body) = request.into_parts();
         let path = head.uri.path();
         if path.starts_with("/v3/")
             && let Some(gateway) = &self.gateway
         {
-            if websocket::is_asked_for(&head.headers) {
+            if websocket::is_upgrade_request(&head.headers) {
                 return websocket::accept(gateway, head);
             }
-            return gateway.answer(&head, body).await.into();
+            return gateway.respond(&head, body).await.into();
         }
         let page = match path {
-            "/version" => only_get(&head.method, || content(JSON, version_of(&self.member))),
+            "/version" => only_get(&head.method, || content(JSON, version_body(&self.member))),
             "/openapi.json" if self.gateway.is_some() => {
                 only_get(&head.method, || content(JSON, openapi::document(ETCD_VERSION)))
             }
@@ -189,35 +189,35 @@ impl Pages {
             _ if self.pprof && path.starts_with("/debug/pprof/") => {
                 profile::page(path, &Query(head.uri.query().unwrap_or_default())).await
             }
-            _ => self.metrics_page(&head).await,
+            _ => self.metrics_endpoint(&head).await,
         };
-        whole_page(page).into()
+        full_response(page).into()
     }
 
-    /// The pages that are also served on `--listen-metrics-urls`.
-    async fn metrics_page(&self, head: &request::Parts) -> Response<Bytes> {
+    /// The endpoints that are also served on `--listen-metrics-urls`.
+    async fn metrics_endpoint(&self, head: &request::Parts) -> Response<Bytes> {
         let query = Query(head.uri.query().unwrap_or_default());
         let path = head.uri.path();
         if path == "/metrics" {
             return metrics::metrics(&self.metrics_sources());
         }
-        if !health::knows(path) {
+        if !health::is_health_path(path) {
             return not_found();
         }
-        health::page(&self.member, &self.health, &head.method, path, &query).await
+        health::serve(&self.member, &self.health, &head.method, path, &query).await
     }
 }
 
 /// Maps the gateway's old paths (`/v3beta/`) to the current ones.
-fn modernise(request: &mut Request<RequestBody>) {
+fn rewrite_legacy_path(request: &mut Request<RequestBody>) {
     let Some(rest) = request.uri().path().strip_prefix("/v3beta/") else { return };
     if let Ok(uri) = format!("/v3/{rest}").parse() {
         *request.uri_mut() = uri;
     }
 }
 
-fn whole_page(page: Response<Bytes>) -> Response<ResponseBody> {
-    page.map(whole)
+fn full_response(page: Response<Bytes>) -> Response<ResponseBody> {
+    page.map(full)
 }
 
 fn redirect(path: &'static str) -> Response<Bytes> {

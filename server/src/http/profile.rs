@@ -1,9 +1,8 @@
-//! `/debug/pprof/` (`--enable-pprof`): processor time, in the format of `go tool pprof` (H-04).
+//! `/debug/pprof/` (`--enable-pprof`): CPU time, in the format of `go tool pprof` (H-04).
 //!
-//! Go's profiles of goroutines and the heap do not exist here. The operating system reports the
-//! time of each thread, in the program and in the kernel. There are few threads, each with one
-//! task, so this shows much of what etcd's profile would. Nothing is stopped or signalled for it.
-//! For time per function, use `perf`.
+//! Go's goroutine and heap profiles do not exist here. The operating system reports each thread's
+//! user and system time. There are few threads, each with one purpose, so this shows much of what
+//! etcd's profile would. No thread is stopped or signalled. For time per function, use `perf`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,7 +28,7 @@ const DEFAULT_SECONDS: u64 = 30;
 /// The longest profile, in seconds.
 const MAX_SECONDS: u64 = 600;
 
-/// Answers `path`, which begins with `/debug/pprof/`.
+/// Serves `path`, which starts with `/debug/pprof/`.
 pub(super) async fn page(path: &str, query: &Query<'_>) -> Response<Bytes> {
     match path.strip_prefix("/debug/pprof/") {
         Some("") => content(super::TEXT, INDEX),
@@ -47,20 +46,21 @@ fn command_line() -> Vec<u8> {
 async fn profile(query: &Query<'_>) -> Response<Bytes> {
     let given = query.all("seconds").next().and_then(|text| text.parse().ok());
     let seconds = given.filter(|seconds| *seconds > 0).unwrap_or(DEFAULT_SECONDS).min(MAX_SECONDS);
-    let (begun, before) = (SystemTime::now(), threads());
+    let (begun, before) = (SystemTime::now(), thread_times());
     tokio::time::sleep(Duration::from_secs(seconds)).await;
-    let profile = Profile::of(&before, &threads(), begun, Duration::from_secs(seconds));
+    let profile =
+        Profile::from_readings(&before, &thread_times(), begun, Duration::from_secs(seconds));
     let mut response = content(BINARY, profile.encode_to_vec());
     let attached = HeaderValue::from_static("attachment; filename=\"profile\"");
     response.headers_mut().insert(CONTENT_DISPOSITION, attached);
     response
 }
 
-/// Nanoseconds in the program and in the kernel.
-type Times = [i64; 2];
+/// User and system CPU time, in nanoseconds.
+type CpuTimes = [i64; 2];
 
 /// The names and times of all threads of this process, by thread ID.
-fn threads() -> BTreeMap<String, (String, Times)> {
+fn thread_times() -> BTreeMap<String, (String, CpuTimes)> {
     let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let read = |task: fs::DirEntry| {
         // A thread that has just ended has no file.
@@ -70,7 +70,7 @@ fn threads() -> BTreeMap<String, (String, Times)> {
     tasks.filter_map(read).collect()
 }
 
-fn parse_stat(stat: &str) -> Option<(String, Times)> {
+fn parse_stat(stat: &str) -> Option<(String, CpuTimes)> {
     // The name is in parentheses, and may contain anything.
     let (before, rest) = stat.rsplit_once(") ")?;
     let (_, name) = before.split_once('(')?;
@@ -103,7 +103,7 @@ struct Profile {
     period: i64,
 }
 
-/// What a number means, as indexes into the table of strings.
+/// The type and unit of a sample's value, as indexes into the string table.
 #[derive(Clone, PartialEq, Message)]
 struct ValueType {
     #[prost(int64, tag = "1")]
@@ -114,7 +114,7 @@ struct ValueType {
 
 #[derive(Clone, PartialEq, Message)]
 struct Sample {
-    /// The innermost function first.
+    /// The stack, with the innermost function first.
     #[prost(uint64, repeated, tag = "1")]
     location_id: Vec<u64>,
     #[prost(int64, repeated, tag = "2")]
@@ -144,11 +144,11 @@ struct Function {
 }
 
 impl Profile {
-    /// The profile of the time between two readings: below the process one "function" per thread
-    /// name, and below that one for the program and one for the kernel.
-    fn of(
-        before: &BTreeMap<String, (String, Times)>,
-        after: &BTreeMap<String, (String, Times)>,
+    /// Builds the profile of the CPU time between two readings. Its stacks have three levels: the
+    /// process, one pseudo-function per thread name, and user or system time.
+    fn from_readings(
+        before: &BTreeMap<String, (String, CpuTimes)>,
+        after: &BTreeMap<String, (String, CpuTimes)>,
         begun: SystemTime,
         duration: Duration,
     ) -> Profile {
@@ -161,7 +161,7 @@ impl Profile {
             period: NANOS_PER_TICK,
             ..Profile::default()
         };
-        let cpu = ValueType { kind: profile.string("cpu"), unit: profile.string("nanoseconds") };
+        let cpu = ValueType { kind: profile.intern("cpu"), unit: profile.intern("nanoseconds") };
         profile.sample_type.push(cpu.clone());
         profile.period_type = Some(cpu);
         let process = profile.location("coracle");
@@ -180,19 +180,19 @@ impl Profile {
         profile
     }
 
-    /// The index of `text` in the table of strings.
-    fn string(&mut self, text: &str) -> i64 {
+    /// Interns `text`, and returns its index in the string table.
+    fn intern(&mut self, text: &str) -> i64 {
         let found = self.string_table.iter().position(|known| known == text);
-        let place = found.unwrap_or_else(|| {
+        let index = found.unwrap_or_else(|| {
             self.string_table.push(text.to_owned());
             self.string_table.len() - 1
         });
-        i64::try_from(place).unwrap_or_default()
+        i64::try_from(index).unwrap_or_default()
     }
 
-    /// The location of the function `name`.
+    /// The ID of the location for the function `name`, which is added if it is new.
     fn location(&mut self, name: &str) -> u64 {
-        let name = self.string(name);
+        let name = self.intern(name);
         if let Some(known) = self.function.iter().find(|function| function.name == name) {
             return known.id;
         }
@@ -219,12 +219,12 @@ mod tests {
             ("7".to_owned(), thread("node", [150, 7])),
             ("8".to_owned(), thread("front", [0, 30])),
         ]);
-        let profile = Profile::of(&before, &after, UNIX_EPOCH, Duration::from_secs(2));
+        let profile = Profile::from_readings(&before, &after, UNIX_EPOCH, Duration::from_secs(2));
         let name = |id: u64| {
             let function = profile.function.iter().find(|function| function.id == id).unwrap();
             profile.string_table[usize::try_from(function.name).unwrap()].as_str()
         };
-        let told: Vec<_> = profile
+        let samples: Vec<_> = profile
             .sample
             .iter()
             .map(|sample| {
@@ -236,7 +236,7 @@ mod tests {
             (vec!["user", "node", "coracle"], vec![50]),
             (vec!["system", "front", "coracle"], vec![30]),
         ];
-        assert_eq!(told, expected);
+        assert_eq!(samples, expected);
         assert_eq!((profile.time_nanos, profile.duration_nanos), (0, 2_000_000_000));
     }
 }

@@ -7,11 +7,12 @@ use http::Response;
 use serde_json::json;
 
 use super::{content, error};
-use crate::system::process::Process;
+use crate::system::process::ProcessStats;
 
-/// The names are etcd's. `memstats` has only figures that do not come from Go's garbage collector.
+/// Serves `/debug/vars` with etcd's variable names. `memstats` has only the values that do not come
+/// from Go's garbage collector.
 pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
-    let process = Process::read();
+    let process = ProcessStats::read();
     let state = match info {
         info if info.is_leader => "StateLeader",
         info if info.leader == 0 => "StateCandidate",
@@ -39,7 +40,8 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
     )
 }
 
-/// Hides the values of flags that can contain a password, because this page needs no user.
+/// Redacts the values of flags that can contain a password, because this endpoint needs no
+/// authentication.
 fn without_passwords(arguments: impl Iterator<Item = String>) -> Vec<String> {
     const HIDDEN: &str = "***";
     let is_flag = |text: &str| {

@@ -1,8 +1,8 @@
 //! WebSocket on the gateway's paths (GW-07): one text message for each JSON request and for each
-//! line of the answer.
+//! line of the response.
 //!
 //! Browsers use it to send while they receive, which `fetch` cannot do. The session ends when the
-//! call ends; if the client leaves first, the call is dropped.
+//! call ends; if the client disconnects first, the call is dropped.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,17 +27,17 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::gateway::Gateway;
-use super::{error, whole_page};
+use super::{error, full_response};
 use crate::console::site::is_cross_origin;
-use crate::front::body::{self, Answer, ResponseBody, whole};
+use crate::front::body::{self, HttpReply, ResponseBody, full};
 
 /// The subprotocol that carries a token, because browsers do not let pages set other headers.
 const BEARER: &str = "Bearer";
 /// A longer line is sent in several frames, so that it is never in memory as a whole.
 const FRAME_BYTES: usize = 256 << 10;
 
-/// Whether a request asks for WebSocket.
-pub(super) fn is_asked_for(headers: &HeaderMap) -> bool {
+/// Whether a request asks for a WebSocket upgrade.
+pub(super) fn is_upgrade_request(headers: &HeaderMap) -> bool {
     has_token(headers, CONNECTION, "upgrade") && has_token(headers, UPGRADE, "websocket")
 }
 
@@ -47,13 +47,13 @@ fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
 }
 
 /// Accepts the upgrade to WebSocket.
-pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> Answer {
+pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> HttpReply {
     let key = head.headers.get(SEC_WEBSOCKET_KEY);
     let version = head.headers.get(SEC_WEBSOCKET_VERSION).map(HeaderValue::as_bytes);
     let (Some(key), Some(b"13"), "GET") = (key, version, head.method.as_str()) else {
-        return whole_page(error(StatusCode::BAD_REQUEST, "Bad Request")).into();
+        return full_response(error(StatusCode::BAD_REQUEST, "Bad Request")).into();
     };
-    let mut response = Response::new(whole(Bytes::new()));
+    let mut response = Response::new(full(Bytes::new()));
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
@@ -68,7 +68,7 @@ pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> Answer
         }
     }
     // Cookies are shared between a host's ports, so this one may be another application's. An
-    // explicit token therefore comes first.
+    // explicit token therefore takes precedence.
     if !head.headers.contains_key(AUTHORIZATION)
         && let Some(token) = cookie_token(&head)
     {
@@ -77,7 +77,7 @@ pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> Answer
     head.method = Method::POST;
     let gateway = gateway.clone();
     let session = move |upgraded: Upgraded| Box::pin(serve(gateway, head, upgraded)) as _;
-    Answer { response, session: Some(Box::new(session)) }
+    HttpReply { response, upgrade_handler: Some(Box::new(session)) }
 }
 
 /// The token in `Bearer, TOKEN`.
@@ -108,19 +108,19 @@ async fn serve(gateway: Arc<Gateway>, head: request::Parts, upgraded: Upgraded) 
         WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
     let (mut sink, texts) = socket.split();
     let (sender, requests) = mpsc::channel(1);
-    let answer = async {
-        let response = gateway.answer(&head, body::of_texts(requests)).await;
+    let respond = async {
+        let response = gateway.respond(&head, body::from_websocket(requests)).await;
         send_lines(&mut sink, response.into_body()).await;
     };
-    let gone = matches!(select(pin!(receive(texts, sender)), pin!(answer)).await, Either::Left(_));
+    let gone = matches!(select(pin!(receive(texts, sender)), pin!(respond)).await, Either::Left(_));
     if !gone {
         // Fails if the client is gone.
         _ = sink.close().await;
     }
 }
 
-/// Passes requests on until the client leaves. After the call has ended it still reads, to answer
-/// pings, and drops the requests.
+/// Forwards requests until the client disconnects. After the call has ended it keeps reading to
+/// respond to pings, and drops further requests.
 async fn receive(
     mut texts: impl Stream<Item = Result<Message, Error>> + Unpin,
     mut requests: mpsc::Sender<Bytes>,
@@ -137,7 +137,7 @@ async fn receive(
     }
 }
 
-/// Sends each line of the answer as a text message.
+/// Sends each line of the response as a text message.
 async fn send_lines(sink: &mut (impl futures_util::Sink<Message> + Unpin), mut body: ResponseBody) {
     let mut line = Vec::new();
     let mut kind = Data::Text;
@@ -150,7 +150,7 @@ async fn send_lines(sink: &mut (impl futures_util::Sink<Message> + Unpin), mut b
             Some(Err(_)) => return,
             None => true,
         };
-        // A long line comes in several pieces. The answer of a unary call has no line break.
+        // A long line arrives in several chunks. A unary call's response has no trailing newline.
         let has_begun = !line.is_empty() || kind == Data::Continue;
         let is_last = line.pop_if(|last| *last == b'\n').is_some() || (has_ended && has_begun);
         if is_last || line.len() >= FRAME_BYTES {
@@ -173,18 +173,18 @@ mod tests {
     #[tokio::test]
     async fn a_long_line_is_one_message_in_frames_of_a_limited_size() {
         let long = || Bytes::from(vec![b'a'; FRAME_BYTES]);
-        let pieces = [long(), long(), "b\n".into(), "c\n".into(), long()];
+        let chunks = [long(), long(), "b\n".into(), "c\n".into(), long()];
         let (mut sink, sent) = mpsc::unbounded();
-        send_lines(&mut sink, body::pieces(futures_util::stream::iter(pieces))).await;
+        send_lines(&mut sink, body::streaming(futures_util::stream::iter(chunks))).await;
         drop(sink);
         let frames = sent.map(|message| {
             let Message::Frame(frame) = message else { panic!("no frame") };
             let is_first = frame.header().opcode == OpCode::Data(Data::Text);
             (is_first, frame.payload().len(), frame.header().is_final)
         });
-        let (begins, goes_on) = ((true, FRAME_BYTES, false), (false, FRAME_BYTES, false));
+        let (begins, continues) = ((true, FRAME_BYTES, false), (false, FRAME_BYTES, false));
         let expected =
-            [begins, goes_on, (false, 1, true), (true, 1, true), begins, (false, 0, true)];
+            [begins, continues, (false, 1, true), (true, 1, true), begins, (false, 0, true)];
         assert_eq!(frames.collect::<Vec<_>>().await, expected);
     }
 }

@@ -1,6 +1,7 @@
-//! The faults over HTTP: `POST /faults/VERB`, with the cluster's token and arguments in JSON.
+//! The HTTP API for fault injection: `POST /faults/VERB`, with the cluster's token and JSON
+//! arguments.
 //!
-//! A page of another origin cannot send the token without a preflight, which fails here.
+//! A cross-origin page cannot send the token without a CORS preflight, which fails here.
 
 use std::io;
 use std::sync::Arc;
@@ -20,31 +21,31 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::LocalCluster;
-use super::faults::{Fault, Outcome, Rejected, Wait};
+use super::faults::{Fault, FaultOutcome, FaultRejected, WaitMode};
 use crate::config::settings::KeepaliveConfig;
 use crate::console::site::json;
-use crate::front::body::{Answer, RequestBody, whole};
-use crate::front::{Plain, Settings};
+use crate::front::body::{HttpReply, RequestBody, full};
+use crate::front::{HttpEndpoints, ListenerSettings};
 
 pub(crate) const PATH: &str = "/faults/";
 const MAX_BODY_BYTES: usize = 64 << 10;
-const BODY_LIMIT: Duration = Duration::from_secs(10);
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_STREAMS: u32 = 100;
-/// The largest response that [`exchange`] reads.
+/// The largest response that [`round_trip`] reads.
 const MAX_RESPONSE_BYTES: u64 = 1 << 30;
 
-pub(crate) struct Verb {
+pub(crate) struct FaultVerb {
     pub(crate) name: &'static str,
-    /// Its arguments on the command line.
+    /// The syntax of the verb's command-line arguments.
     pub(crate) usage: &'static str,
     pub(crate) help: &'static str,
 }
 
-const fn verb(name: &'static str, usage: &'static str, help: &'static str) -> Verb {
-    Verb { name, usage, help }
+const fn verb(name: &'static str, usage: &'static str, help: &'static str) -> FaultVerb {
+    FaultVerb { name, usage, help }
 }
 
-pub(crate) const VERBS: [Verb; 15] = [
+pub(crate) const VERBS: [FaultVerb; 15] = [
     verb("crash", "MEMBER", "Kill a member with SIGKILL"),
     verb("restart", "[MEMBER]", "Restart a member, or all that are down"),
     verb("freeze", "MEMBER", "Stop a member with SIGSTOP"),
@@ -62,17 +63,17 @@ pub(crate) const VERBS: [Verb; 15] = [
     verb("status", "", "Show the members and the leader"),
 ];
 
-/// Fails with a list of the verbs.
-pub(crate) fn find_verb(name: &str) -> Result<&'static Verb, String> {
+/// Looks up a verb by name. The error lists the valid verbs.
+pub(crate) fn find_verb(name: &str) -> Result<&'static FaultVerb, String> {
     VERBS.iter().find(|verb| verb.name == name).ok_or_else(|| {
         let names = Vec::from_iter(VERBS.iter().map(|verb| verb.name));
         format!("{name:?} is not a fault; use one of {}", names.join(", "))
     })
 }
 
-/// The body of a response with another status than 200.
+/// The body of an error response (any status but 200).
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Failed {
+pub(crate) struct ErrorBody {
     pub(crate) error: String,
 }
 
@@ -85,14 +86,14 @@ fn http_error(status: StatusCode, text: impl Into<String>) -> HttpError {
     HttpError { status, text: text.into() }
 }
 
-/// The settings of a supervisor's listener.
-pub(crate) fn listener_settings() -> Settings {
+/// The settings of the supervisor's HTTP listener.
+pub(crate) fn listener_settings() -> ListenerSettings {
     let zero = Duration::ZERO;
-    Settings {
+    ListenerSettings {
         tls: None,
-        plain: true,
+        allows_plaintext: true,
         grpc: false,
-        http: Plain::Console,
+        http: HttpEndpoints::Console,
         max_message_bytes: 0,
         max_concurrent_streams: MAX_STREAMS,
         keepalive: KeepaliveConfig { min_time: zero, interval: zero, timeout: zero },
@@ -100,20 +101,29 @@ pub(crate) fn listener_settings() -> Settings {
 }
 
 impl LocalCluster {
-    pub(crate) async fn answer(self: &Arc<Self>, request: Request<RequestBody>) -> Answer {
+    pub(crate) async fn handle_request(
+        self: &Arc<Self>,
+        request: Request<RequestBody>,
+    ) -> HttpReply {
         let (status, body) = match self.serve(request).await {
             Ok(outcome) => (StatusCode::OK, json(&outcome)),
-            Err(HttpError { status, text }) => (status, json(&Failed { error: text })),
+            Err(HttpError { status, text }) => (status, json(&ErrorBody { error: text })),
         };
-        let mut response = content(JSON, body).map(whole);
+        let mut response = content(JSON, body).map(full);
         *response.status_mut() = status;
         response.into()
     }
 
-    async fn serve(self: &Arc<Self>, request: Request<RequestBody>) -> Result<Outcome, HttpError> {
+    async fn serve(
+        self: &Arc<Self>,
+        request: Request<RequestBody>,
+    ) -> Result<FaultOutcome, HttpError> {
         let (head, body) = request.into_parts();
         let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        if !token.and_then(|it| it.strip_prefix("Bearer ")).is_some_and(|it| self.is_token(it)) {
+        if !token
+            .and_then(|it| it.strip_prefix("Bearer "))
+            .is_some_and(|it| self.is_valid_token(it))
+        {
             let text = "the token is missing or belongs to another cluster; send the one that \
                         this cluster has printed or passed in CORACLE_FAULT_TOKEN";
             return Err(http_error(StatusCode::UNAUTHORIZED, text));
@@ -125,35 +135,36 @@ impl LocalCluster {
             return Err(http_error(StatusCode::METHOD_NOT_ALLOWED, "a fault needs a POST"));
         }
         let invalid = |text| http_error(StatusCode::BAD_REQUEST, text);
-        let body = timeout(BODY_LIMIT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
+        let body = timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
         let body = body.ok().and_then(Result::ok).map(|body| body.to_bytes());
         let body =
             body.ok_or_else(|| invalid("the body is incomplete or over 64 KiB".to_owned()))?;
         let (fault, wait) = parse(verb.name, &body)
             .map_err(|error| invalid(format!("invalid arguments for {}: {error}", verb.name)))?;
-        // It also continues if the client leaves, which would leave a restart half done.
+        // Spawn the fault as a task, so that a client that disconnects cannot leave a restart half
+        // done.
         let cluster = self.clone();
         let injected = self.runtime.spawn(async move { cluster.inject(fault, wait).await }.boxed());
         let injected = injected.await.unwrap_or_else(|_| Err(anyhow!("the cluster is stopping")));
-        injected.map_err(|error| match error.is::<Rejected>() {
+        injected.map_err(|error| match error.is::<FaultRejected>() {
             true => invalid(error.to_string()),
             false => http_error(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}")),
         })
     }
 }
 
-fn parse(verb: &str, body: &[u8]) -> serde_json::Result<(Fault, Wait)> {
+fn parse(verb: &str, body: &[u8]) -> serde_json::Result<(Fault, WaitMode)> {
     let mut arguments: Map<String, Value> = match body.trim_ascii() {
         [] => Map::new(),
         body => serde_json::from_slice(body)?,
     };
     let waits = arguments.remove("wait").map(serde_json::from_value).transpose()?.unwrap_or(true);
-    let wait = if waits { Wait::UntilSettled } else { Wait::UntilInjected };
+    let wait = if waits { WaitMode::UntilSettled } else { WaitMode::UntilInjected };
     Ok((serde_json::from_value(json!({ verb: arguments }))?, wait))
 }
 
-/// Sends a request of HTTP/1.0, whose response is never chunked; returns the status and the body.
-pub(crate) async fn exchange(mut stream: TcpStream, request: &[u8]) -> io::Result<(u16, Bytes)> {
+/// Sends an HTTP/1.0 request, whose response is never chunked; returns the status and the body.
+pub(crate) async fn round_trip(mut stream: TcpStream, request: &[u8]) -> io::Result<(u16, Bytes)> {
     stream.write_all(request).await?;
     let mut response = Vec::new();
     stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;

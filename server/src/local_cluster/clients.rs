@@ -1,7 +1,7 @@
 //! Relays between the clients and the members. Each copy of a program has one for each member.
 //!
-//! They copy bytes without understanding them, so a frozen member answers no ping. A relay listens
-//! only while its member serves, so a crashed member refuses connections.
+//! They copy bytes without parsing them, so a frozen member does not respond to pings. A relay
+//! listens only while its member serves, so connections to a crashed member are refused.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -17,29 +17,29 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::POLL;
-use super::members::{Member, Stage, url};
-use super::pipe::{Passage, READ_BYTES, forward};
-use super::traffic::Traffic;
+use super::POLL_INTERVAL;
+use super::members::{Member, MemberStage, url};
+use super::pipe::{Delivery, READ_BYTES, forward};
+use super::traffic::TrafficInterceptor;
 
 /// How long a closed connection's source port still identifies its copy. The member reports calls
 /// on another socket, so a report can arrive after the connection has closed.
-const LATE_REPORTS: Duration = Duration::from_secs(1);
+const LATE_REPORT_GRACE: Duration = Duration::from_secs(1);
 
 /// The faults between one copy and one member.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Path {
-    pub(crate) is_cut_off: bool,
-    /// Like a cut, for the moment that a compaction takes.
+pub(crate) struct ClientLink {
+    pub(crate) is_isolated: bool,
+    /// Holds traffic like `is_isolated`, but only while the `compact` fault runs.
     pub(crate) is_suspended: bool,
     pub(crate) delay: Duration,
 }
 
-impl Path {
-    fn passage(&self) -> Passage {
-        match self.is_cut_off || self.is_suspended {
-            true => Passage::Held { limit: None },
-            false => Passage::Open { delay: self.delay },
+impl ClientLink {
+    fn delivery(&self) -> Delivery {
+        match self.is_isolated || self.is_suspended {
+            true => Delivery::Held { limit: None },
+            false => Delivery::Open { delay: self.delay },
         }
     }
 }
@@ -49,23 +49,28 @@ pub(crate) struct Relay {
     pub(crate) member: usize,
     pub(crate) port: u16,
     target: u16,
-    path: watch::Sender<Path>,
-    /// Each open connection has a receiver, and closes when the value becomes true.
+    link: watch::Sender<ClientLink>,
+    /// Signals the open connections to close: each holds a receiver, and closes when the value
+    /// becomes true.
     closing: Mutex<watch::Sender<bool>>,
     is_listening: AtomicBool,
-    traffic: Arc<Traffic>,
+    traffic: Arc<TrafficInterceptor>,
 }
 
-/// The relays of all copies.
-pub(crate) struct Clients {
+/// The client relays of all copies of the program.
+pub(crate) struct ClientRelays {
     relays: Vec<Arc<Relay>>,
     pub(crate) copies: usize,
-    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) traffic: Arc<TrafficInterceptor>,
 }
 
-impl Clients {
-    /// `ports` has a reserved port for each copy and member.
-    pub(super) fn start(ports: &[Vec<u16>], members: &[Member], traffic: Arc<Traffic>) -> Clients {
+impl ClientRelays {
+    /// Starts the relays. `ports` has a reserved port for each copy and member.
+    pub(super) fn start(
+        ports: &[Vec<u16>],
+        members: &[Member],
+        traffic: Arc<TrafficInterceptor>,
+    ) -> ClientRelays {
         let mut relays = Vec::new();
         for (copy, ports) in ports.iter().enumerate() {
             for (member, &port) in members.iter().zip(ports) {
@@ -74,19 +79,19 @@ impl Clients {
                     member: member.index,
                     port,
                     target: member.client_port,
-                    path: watch::Sender::default(),
+                    link: watch::Sender::default(),
                     closing: Mutex::default(),
                     is_listening: AtomicBool::new(false),
                     traffic: traffic.clone(),
                 });
-                tokio::spawn(relay.clone().listen(member.stages()).boxed());
+                tokio::spawn(relay.clone().listen(member.watch_stage()).boxed());
                 relays.push(relay);
             }
         }
-        Clients { relays, copies: ports.len(), traffic }
+        ClientRelays { relays, copies: ports.len(), traffic }
     }
 
-    /// The relays of one copy or all, to one member or all.
+    /// The relays between `copy` and `member`, where `None` means all.
     pub(crate) fn relays(
         &self,
         copy: Option<usize>,
@@ -97,14 +102,14 @@ impl Clients {
         })
     }
 
-    /// The URLs of a copy, in the order of the members.
+    /// The relay URLs of a copy of the program, in member order.
     pub(crate) fn endpoints(&self, copy: usize) -> Vec<String> {
         self.relays(Some(copy), None).map(|relay| url(relay.port)).collect()
     }
 
-    /// Whether exactly the relays of the serving members listen.
-    pub(super) fn reflect(&self, members: &[Member]) -> bool {
-        let serves = |relay: &Relay| members[relay.member].stage() == Stage::Serving;
+    /// Whether each relay is listening if and only if its member is serving.
+    pub(super) fn match_member_stages(&self, members: &[Member]) -> bool {
+        let serves = |relay: &Relay| members[relay.member].stage() == MemberStage::Serving;
         self.relays.iter().all(|relay| relay.is_listening.load(Ordering::Relaxed) == serves(relay))
     }
 }
@@ -119,27 +124,27 @@ pub(crate) async fn disconnect(relays: impl Iterator<Item = &Relay>) -> usize {
 }
 
 impl Relay {
-    pub(crate) fn path(&self) -> Path {
-        *self.path.borrow()
+    pub(crate) fn link(&self) -> ClientLink {
+        *self.link.borrow()
     }
 
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Path)) {
-        self.path.send_modify(change);
+    pub(crate) fn update_link(&self, change: impl FnOnce(&mut ClientLink)) {
+        self.link.send_modify(change);
     }
 
-    async fn listen(self: Arc<Self>, mut stage: watch::Receiver<Stage>) {
-        while stage.wait_for(|stage| *stage == Stage::Serving).await.is_ok() {
-            // The port is reserved. If another program has taken it anyway, the cluster does not
-            // settle, and says so.
+    async fn listen(self: Arc<Self>, mut stage: watch::Receiver<MemberStage>) {
+        while stage.wait_for(|stage| *stage == MemberStage::Serving).await.is_ok() {
+            // The port is reserved. If another program has taken it anyway, `settle` fails and
+            // reports that.
             let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port)).await else {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             };
             self.is_listening.store(true, Ordering::Relaxed);
             loop {
                 let accepted = tokio::select! {
                     biased;
-                    _ = stage.wait_for(|stage| *stage != Stage::Serving) => break,
+                    _ = stage.wait_for(|stage| *stage != MemberStage::Serving) => break,
                     accepted = listener.accept() => accepted,
                 };
                 match accepted {
@@ -147,14 +152,15 @@ impl Relay {
                         let closing = self.closing.lock().subscribe();
                         tokio::spawn(self.clone().relay(client, closing).boxed());
                     }
-                    Err(_) => sleep(POLL).await,
+                    Err(_) => sleep(POLL_INTERVAL).await,
                 }
             }
             self.is_listening.store(false, Ordering::Relaxed);
         }
     }
 
-    /// An error closes the connection, which the client notices.
+    /// Relays one client connection to the member. An error closes the connection, which the client
+    /// notices.
     async fn relay(
         self: Arc<Self>,
         mut client: TcpStream,
@@ -167,18 +173,19 @@ impl Relay {
         let mut member = TcpStream::connect((Ipv4Addr::LOCALHOST, self.target)).await?;
         client.set_nodelay(true).and(member.set_nodelay(true))?;
         let connection =
-            self.traffic.connected(self.copy, self.member, member.local_addr()?.port());
+            self.traffic.register_connection(self.copy, self.member, member.local_addr()?.port());
         let relayed = async {
             member.write_all(&first).await?;
-            let (there, back) = (client.split(), member.split());
-            let requests = forward(there.0, back.1, self.path.subscribe(), |path| {
-                connection.note_bytes();
-                path.passage()
-            });
-            // A client may close its side, and still read.
+            let (client_halves, member_halves) = (client.split(), member.split());
+            let requests =
+                forward(client_halves.0, member_halves.1, self.link.subscribe(), |link| {
+                    connection.record_sent();
+                    link.delivery()
+                });
+            // A client may half-close the connection and still read responses.
             tokio::select! {
                 never = requests.then(|_| std::future::pending()) => never,
-                ended = forward(back.0, there.1, self.path.subscribe(), Path::passage) => ended,
+                ended = forward(member_halves.0, client_halves.1, self.link.subscribe(), ClientLink::delivery) => ended,
             }
         };
         tokio::select! {
@@ -187,21 +194,23 @@ impl Relay {
             _ = relayed => {}
         }
         drop((client, closing));
-        // A frozen member reads the connection's requests only when it continues.
+        // Wait for the member to close its end: a frozen member reads the requests only after it
+        // resumes.
         _ = member.shutdown().await;
         _ = tokio::io::copy(&mut member, &mut tokio::io::sink()).await;
-        sleep(LATE_REPORTS).await;
+        sleep(LATE_REPORT_GRACE).await;
         Ok(())
     }
 
-    /// Waits until the path is open, and returns what the client has sent meanwhile. Fails if the
-    /// client gives up: in a real partition it would not have connected, and so have sent nothing.
+    /// Waits until the client is no longer isolated, and returns what it has sent meanwhile. Fails
+    /// if the client gives up: in a real partition it would never have connected, and so would have
+    /// sent nothing.
     async fn until_reachable(&self, client: &mut TcpStream) -> io::Result<Vec<u8>> {
-        let (mut path, mut first) = (self.path.subscribe(), Vec::new());
+        let (mut link, mut first) = (self.link.subscribe(), Vec::new());
         loop {
             tokio::select! {
                 biased;
-                _ = path.wait_for(|it| matches!(it.passage(), Passage::Open { .. })) => break,
+                _ = link.wait_for(|it| matches!(it.delivery(), Delivery::Open { .. })) => break,
                 read = client.read_buf(&mut first), if first.len() < READ_BYTES => {
                     if read? == 0 {
                         return Err(io::ErrorKind::UnexpectedEof.into());

@@ -25,18 +25,18 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::traffic::Traffic;
-use crate::supervised::channel::{Answer, Channel};
-use crate::supervised::{self, Command, MemberStatus, Mode, Notice};
-use crate::system::children::{Child, Children, State, die_with_parent, own_command};
+use super::traffic::TrafficInterceptor;
+use crate::supervised::channel::{Channel, ReplyBody};
+use crate::supervised::{self, Command, MemberStatus, Notice, SupervisionMode};
+use crate::system::children::{Child, ChildState, Children, die_with_parent, own_command};
 
-/// The limit for transferring leadership, writing all data and closing.
-const STOP_LIMIT: Duration = Duration::from_secs(15);
-/// Longer than the member's own limit for a write, whose error says more.
-const CALL_LIMIT: Duration = Duration::from_secs(15);
-const STATUS_LIMIT: Duration = Duration::from_secs(2);
-/// How much of a log's end is searched for the reason why a member has stopped, in bytes.
-const LOG_END: u64 = 16 << 10;
+/// Timeout for a graceful stop: transferring leadership, flushing all data and closing.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for an RPC. It exceeds the member's own write timeout, whose error is more informative.
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many bytes at the end of a member's log are searched for the reason why it has stopped.
+const LOG_TAIL_BYTES: u64 = 16 << 10;
 
 pub(crate) fn name(index: usize) -> String {
     format!("member-{}", index + 1)
@@ -47,20 +47,21 @@ pub(crate) fn url(port: u16) -> String {
 }
 
 /// How a member is started. Other members reach `peer_port` through a relay.
-pub(crate) struct Plan {
+pub(crate) struct MemberSpec {
     pub(crate) data: PathBuf,
     pub(crate) log: PathBuf,
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
-    /// Those besides the flags for its name, directory, URLs and initial cluster.
+    /// Extra flags, in addition to those for the member's name, directory, URLs and initial
+    /// cluster.
     pub(crate) flags: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stage {
+pub(crate) enum MemberStage {
     Down,
     Starting,
-    /// Its node runs, but clients are not served yet.
+    /// The member's node is running, but does not serve clients yet.
     Started,
     Serving,
 }
@@ -71,40 +72,40 @@ pub(crate) struct Member {
     pub(crate) client_port: u16,
     pub(crate) arguments: Vec<String>,
     pub(crate) log: PathBuf,
-    stage: watch::Sender<Stage>,
-    process: Mutex<Process>,
+    stage: watch::Sender<MemberStage>,
+    process: Mutex<ProcessState>,
     children: Children,
-    traffic: Option<Arc<Traffic>>,
+    traffic: Option<Arc<TrafficInterceptor>>,
     runtime: Handle,
 }
 
 #[derive(Default)]
-struct Process {
-    latest: Option<Instance>,
+struct ProcessState {
+    latest: Option<ProcessHandle>,
     /// Whether the supervisor has caused or reported the latest exit.
     is_exit_known: bool,
-    /// Set by [`Member::retire`], so that a late request starts nothing.
+    /// Set by [`Member::retire`], so that a late request cannot restart the member.
     is_retired: bool,
 }
 
 #[derive(Clone)]
-struct Instance {
+struct ProcessHandle {
     child: Child,
     channel: Arc<Channel>,
 }
 
 impl Member {
-    /// `relays` are the ports of all members' peer URLs. With `traffic`, the member submits its
-    /// clients' messages to it.
+    /// `relays` are the ports of all members' peer URLs. If `traffic` is set, it intercepts the
+    /// messages of the member's clients.
     pub(super) fn new(
         index: usize,
-        plan: Plan,
+        plan: MemberSpec,
         relays: &[u16],
         token: &str,
         children: Children,
-        traffic: Option<Arc<Traffic>>,
+        traffic: Option<Arc<TrafficInterceptor>>,
     ) -> Result<Member> {
-        let Plan { data, log, client_port, peer_port, flags } = plan;
+        let MemberSpec { data, log, client_port, peer_port, flags } = plan;
         File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let peers =
             relays.iter().enumerate().map(|(i, port)| format!("{}={}", name(i), url(*port)));
@@ -126,7 +127,7 @@ impl Member {
             client_port,
             arguments,
             log,
-            stage: watch::Sender::new(Stage::Down),
+            stage: watch::Sender::new(MemberStage::Down),
             process: Mutex::default(),
             children,
             traffic,
@@ -134,14 +135,14 @@ impl Member {
         })
     }
 
-    /// Starts the process, unless it runs.
+    /// Starts the process, unless it is already running.
     pub(crate) fn start(&self) -> Result<()> {
         self.spawn().with_context(|| format!("cannot start {}", self.name))
     }
 
     fn spawn(&self) -> io::Result<()> {
         let mut process = self.process.lock();
-        if process.is_retired || self.stage() != Stage::Down {
+        if process.is_retired || self.stage() != MemberStage::Down {
             return Ok(());
         }
         let log = File::options().create(true).append(true).open(&self.log)?;
@@ -150,47 +151,52 @@ impl Member {
         command.args(&self.arguments).process_group(0);
         command.stdin(OwnedFd::from(inherited)).stdout(log.try_clone()?).stderr(log);
         // Variables for another etcd on this machine would conflict with the flags. Only the demo
-        // serves the page.
+        // itself serves the web UI.
         let names = env::vars_os().map(|(name, _)| name);
         for name in names.filter(|name| name.as_encoded_bytes().starts_with(b"ETCD_")) {
             command.env_remove(name);
         }
-        command.env_remove(crate::console::page::FOLDER);
-        let mode = if self.traffic.is_some() { Mode::Intercept } else { Mode::Commands };
-        command.env(supervised::VARIABLE, mode.name());
-        // A frozen member could not notice that its socket has closed.
+        command.env_remove(crate::console::assets::DIR_ENV_VAR);
+        let mode = if self.traffic.is_some() {
+            SupervisionMode::Intercept
+        } else {
+            SupervisionMode::Commands
+        };
+        command.env(supervised::MODE_VARIABLE, mode.name());
+        // The kernel must kill the member if the supervisor dies: a frozen member cannot notice
+        // that its socket has closed.
         die_with_parent(&mut command);
         let (child, (channel, outbox)) = (self.children.spawn(&mut command)?, Channel::new());
-        let instance = Instance { child, channel };
+        let instance = ProcessHandle { child, channel };
         (process.latest, process.is_exit_known) = (Some(instance.clone()), false);
-        self.stage.send_replace(Stage::Starting);
+        self.stage.send_replace(MemberStage::Starting);
         let (index, stage, traffic) = (self.index, self.stage.clone(), self.traffic.clone());
         let follow = async move {
             let handle = |notice, payload, reply| match notice {
                 Notice::Started => {
-                    stage.send_replace(Stage::Started);
+                    stage.send_replace(MemberStage::Started);
                     if let Some(recorder) = traffic.as_ref().and_then(|it| it.recorder.as_ref()) {
-                        let from = recorder.ask(|history| history.revision()) + 1;
-                        instance.channel.tell(&Command::Follow { from }, Bytes::new());
+                        let from = recorder.with_history(|history| history.revision()) + 1;
+                        instance.channel.notify(&Command::Follow { from }, Bytes::new());
                     }
                 }
-                Notice::Serving => _ = stage.send_replace(Stage::Serving),
+                Notice::Serving => _ = stage.send_replace(MemberStage::Serving),
                 notice => _ = traffic.as_ref().map(|it| it.handle(index, notice, payload, reply)),
             };
             instance.channel.run(socket, outbox, handle).await;
-            instance.child.exit().await;
+            instance.child.wait_for_exit().await;
             traffic.inspect(|traffic| traffic.member_exited(index));
-            stage.send_replace(Stage::Down);
+            stage.send_replace(MemberStage::Down);
         };
         self.runtime.spawn(follow.boxed());
         Ok(())
     }
 
-    pub(crate) fn stage(&self) -> Stage {
+    pub(crate) fn stage(&self) -> MemberStage {
         *self.stage.borrow()
     }
 
-    pub(super) fn stages(&self) -> watch::Receiver<Stage> {
+    pub(super) fn watch_stage(&self) -> watch::Receiver<MemberStage> {
         self.stage.subscribe()
     }
 
@@ -200,88 +206,100 @@ impl Member {
     }
 
     pub(crate) fn is_frozen(&self) -> bool {
-        self.child().is_some_and(|child| child.state() == State::Stopped)
+        self.child().is_some_and(|child| child.state() == ChildState::Stopped)
     }
 
-    /// Whether its process exists and is not frozen.
+    /// Whether the member's process exists and is not frozen.
     pub(crate) fn is_up(&self) -> bool {
-        self.stage() != Stage::Down && !self.is_frozen()
+        self.stage() != MemberStage::Down && !self.is_frozen()
     }
 
-    /// Stops the process with `SIGSTOP`, or continues it.
+    /// Freezes the process with `SIGSTOP`, or resumes it with `SIGCONT`.
     pub(crate) async fn set_frozen(&self, is_frozen: bool) {
         let Some(child) = self.child() else { return };
         child.signal(if is_frozen { Signal::STOP } else { Signal::CONT });
-        child.reaches(if is_frozen { State::Stopped } else { State::Running }).await;
+        child
+            .wait_for_state(if is_frozen { ChildState::Stopped } else { ChildState::Running })
+            .await;
     }
 
     pub(crate) async fn crash(&self) {
-        self.end(Signal::KILL).await;
+        self.terminate(Signal::KILL).await;
     }
 
-    /// Asks the member to stop, and kills it if that takes too long.
+    /// Stops the member gracefully, and kills it after a timeout.
     pub(crate) async fn stop(&self) {
         self.set_frozen(false).await;
-        if timeout(STOP_LIMIT, self.end(Signal::TERM)).await.is_err() {
+        if timeout(STOP_TIMEOUT, self.terminate(Signal::TERM)).await.is_err() {
             self.crash().await;
         }
     }
 
-    /// Kills the member for good.
+    /// Kills the member, and prevents it from being restarted.
     pub(crate) async fn retire(&self) {
         self.process.lock().is_retired = true;
         self.crash().await;
     }
 
-    async fn end(&self, signal: Signal) {
+    async fn terminate(&self, signal: Signal) {
         self.process.lock().is_exit_known = true;
         self.child().inspect(|child| child.signal(signal));
-        // The member itself holds the sender.
-        _ = self.stages().wait_for(|stage| *stage == Stage::Down).await;
+        // This cannot fail, because `self` holds the sender.
+        _ = self.watch_stage().wait_for(|stage| *stage == MemberStage::Down).await;
     }
 
-    /// Returns an exit that the supervisor has not caused, once.
+    /// The status of an exit that the supervisor did not cause. Each exit is returned only once.
     pub(crate) fn take_exit(&self) -> Option<ExitStatus> {
         let mut process = self.process.lock();
-        let State::Exited(status) = process.latest.as_ref()?.child.state() else { return None };
+        let ChildState::Exited(status) = process.latest.as_ref()?.child.state() else {
+            return None;
+        };
         (!mem::replace(&mut process.is_exit_known, true)).then_some(status)
     }
 
-    /// Fails if the member has failed since the last call. A removed one exits successfully.
+    /// Fails if the member has exited with an error since the last call. A removed member exits
+    /// successfully.
     pub(crate) fn check_alive(&self) -> Result<()> {
         match self.take_exit().filter(|status| !status.success()) {
-            Some(status) => Err(anyhow!("{} has exited ({status}): {}", self.name, self.reason())),
+            Some(status) => {
+                Err(anyhow!("{} has exited ({status}): {}", self.name, self.exit_reason()))
+            }
             None => Ok(()),
         }
     }
 
-    /// Why the member has exited: the last message of its log that is not only for information.
-    pub(crate) fn reason(&self) -> String {
+    /// Why the member has exited: the last message in its log whose level is not `info`.
+    pub(crate) fn exit_reason(&self) -> String {
         last_message(&self.log)
     }
 
-    async fn ask(&self, command: Command, payload: Bytes, limit: Duration) -> Result<Bytes, Error> {
+    async fn request(
+        &self,
+        command: Command,
+        payload: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, Error> {
         let unavailable = |text| Error::Other(Code::Unavailable, format!("{} {text}", self.name));
         let instance = self.process.lock().latest.clone();
         let instance = instance.filter(|_| self.is_up());
         let channel = instance.ok_or_else(|| unavailable("is not running"))?.channel;
-        match timeout(limit, channel.ask(&command, payload)).await {
+        match timeout(limit, channel.request(&command, payload)).await {
             Ok(reply) => match reply? {
-                Answer::Payload(payload) => Ok(payload),
-                Answer::Empty | Answer::Deferred => Err(unavailable("has stopped")),
+                ReplyBody::Payload(payload) => Ok(payload),
+                ReplyBody::Empty | ReplyBody::Deferred => Err(unavailable("has stopped")),
             },
             Err(_) => Err(unavailable("did not respond in time")),
         }
     }
 
-    /// `None` unless its node runs and responds.
+    /// The member's status; `None` unless its node is running and responds.
     pub(crate) async fn status(&self) -> Option<MemberStatus> {
-        let json = self.ask(Command::Status, Bytes::new(), STATUS_LIMIT).await.ok()?;
+        let json = self.request(Command::Status, Bytes::new(), STATUS_TIMEOUT).await.ok()?;
         serde_json::from_slice(&json).ok()
     }
 
     pub(super) async fn campaign(&self) -> Result<(), Error> {
-        self.ask(Command::Campaign, Bytes::new(), STATUS_LIMIT).await.map(drop)
+        self.request(Command::Campaign, Bytes::new(), STATUS_TIMEOUT).await.map(drop)
     }
 
     /// Executes the unary RPC `method`, such as `Put`, with all permissions.
@@ -295,15 +313,15 @@ impl Member {
     }
 
     pub(crate) async fn call_encoded(&self, method: &str, request: Bytes) -> Result<Bytes, Error> {
-        self.ask(Command::Call { method: method.to_owned() }, request, CALL_LIMIT).await
+        self.request(Command::Call { method: method.to_owned() }, request, CALL_TIMEOUT).await
     }
 }
 
 fn last_message(log: &Path) -> String {
     let mut end = Vec::new();
-    // Without the log, the reason is unknown.
+    // Ignore errors: if the log cannot be read, the reason is unknown.
     _ = File::open(log).and_then(|mut file| {
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_END)))?;
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES)))?;
         file.read_to_end(&mut end)
     });
     let text = String::from_utf8_lossy(&end);
@@ -313,7 +331,7 @@ fn last_message(log: &Path) -> String {
         let parts: Vec<_> = parts.into_iter().flatten().collect();
         (line["level"] != "info").then(|| parts.join(": "))
     };
-    // An invalid flag is the first line of a text that is not JSON.
+    // An invalid flag is reported as plain text, on the first line of the log.
     let first = || text.lines().next().unwrap_or("its log is empty").to_owned();
     text.lines().rev().find_map(message).unwrap_or_else(first)
 }

@@ -7,7 +7,7 @@
 //! POST /faults/VERB (api) ──► faults ──► signals, relays, and each message of a call (traffic)
 //! ```
 //!
-//! The demo's clients connect to the members directly, so it has only the members' faults.
+//! The demo's clients connect to the members directly, so the demo supports only member faults.
 
 pub(crate) mod api;
 pub(crate) mod clients;
@@ -29,23 +29,23 @@ use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Notify};
 
-use self::clients::Clients;
-use self::members::{Member, Plan};
+use self::clients::ClientRelays;
+use self::members::{Member, MemberSpec};
 use self::network::Network;
 use self::recorder::Recorder;
-use self::traffic::Traffic;
+use self::traffic::TrafficInterceptor;
 use crate::system::children::Children;
 
-/// The pause after a failure to accept or to listen.
-const POLL: Duration = Duration::from_millis(50);
+/// The delay before retrying after a failure to accept or to listen.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(crate) struct Layout {
-    pub(crate) members: Vec<Plan>,
+pub(crate) struct ClusterSpec {
+    pub(crate) members: Vec<MemberSpec>,
     /// A listener on each member's peer URL.
     pub(crate) peer_relays: Vec<TcpListener>,
     /// The value of `--initial-cluster-token`.
     pub(crate) cluster_token: String,
-    /// For each copy of a client, a reserved port for each member. Empty in the demo.
+    /// For each copy of the client program, a reserved port for each member. Empty in the demo.
     pub(crate) client_relays: Vec<Vec<u16>>,
     pub(crate) recorder: Option<Arc<Recorder>>,
 }
@@ -53,28 +53,30 @@ pub(crate) struct Layout {
 pub(crate) struct LocalCluster {
     pub(crate) members: Vec<Member>,
     pub(crate) network: Network,
-    pub(crate) clients: Option<Clients>,
-    /// The secret that permits faults.
+    pub(crate) clients: Option<ClientRelays>,
+    /// The bearer token that authorizes fault injection.
     pub(crate) token: String,
-    /// Faults take effect one at a time. For example, a leader change would renew a lease that is
-    /// meant to expire.
-    turn: Mutex<()>,
-    /// Ends the wait of the current fault, so that `heal` and `reset` need not wait for it.
+    /// Serializes faults, which could otherwise interfere. For example, a leader change would renew
+    /// a lease that is meant to expire.
+    fault_lock: Mutex<()>,
+    /// Interrupts a fault that is waiting, so that `heal` and `reset` need not wait for it.
     interrupt: Notify,
     /// The supervisor's single thread, on which the relays and all faults run.
     runtime: Handle,
 }
 
 impl LocalCluster {
-    /// Starts the relays. The caller then starts the members, and must call [`Self::kill`] in the
-    /// end.
-    pub(crate) fn new(layout: Layout, children: &Children) -> Result<Arc<LocalCluster>> {
-        let Layout { members: plans, peer_relays, cluster_token, client_relays, recorder } = layout;
+    /// Starts the relays. The caller then starts the members, and must call [`Self::kill`] when it
+    /// is done.
+    pub(crate) fn new(layout: ClusterSpec, children: &Children) -> Result<Arc<LocalCluster>> {
+        let ClusterSpec { members: plans, peer_relays, cluster_token, client_relays, recorder } =
+            layout;
         let relay_ports = peer_relays.iter().map(|relay| Ok(relay.local_addr()?.port()));
         let relay_ports = relay_ports.collect::<Result<Vec<_>>>()?;
         let peer_ports = Vec::from_iter(plans.iter().map(|plan| plan.peer_port));
         let client_ports = Vec::from_iter(plans.iter().map(|plan| plan.client_port));
-        let traffic = Some(Arc::new(Traffic::new(&client_ports, &client_relays, recorder)));
+        let traffic =
+            Some(Arc::new(TrafficInterceptor::new(&client_ports, &client_relays, recorder)));
         let traffic = traffic.filter(|_| !client_relays.is_empty());
         let member = |(index, plan)| {
             let (children, traffic) = (children.clone(), traffic.clone());
@@ -83,10 +85,10 @@ impl LocalCluster {
         let members = plans.into_iter().enumerate().map(member).collect::<Result<Vec<_>>>()?;
         Ok(Arc::new(LocalCluster {
             network: Network::start(peer_relays, &peer_ports)?,
-            clients: traffic.map(|traffic| Clients::start(&client_relays, &members, traffic)),
+            clients: traffic.map(|traffic| ClientRelays::start(&client_relays, &members, traffic)),
             members,
             token: format!("{:032x}", rand::random::<u128>()),
-            turn: Mutex::new(()),
+            fault_lock: Mutex::new(()),
             interrupt: Notify::new(),
             runtime: Handle::current(),
         }))
@@ -98,12 +100,12 @@ impl LocalCluster {
     }
 
     /// Whether `given` is the cluster's token.
-    pub(crate) fn is_token(&self, given: &str) -> bool {
+    pub(crate) fn is_valid_token(&self, given: &str) -> bool {
         let (given, token) = (given.as_bytes(), self.token.as_bytes());
         aws_lc_rs::constant_time::verify_slices_are_equal(given, token).is_ok()
     }
 
-    /// Kills all members for good.
+    /// Kills all members, and prevents them from being restarted.
     pub(crate) async fn kill(&self) {
         join_all(self.members.iter().map(Member::retire)).await;
     }

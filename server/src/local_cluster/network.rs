@@ -1,7 +1,7 @@
 //! Relays between the members, which can cut and delay a link.
 //!
-//! A member's peer URL is that of its relay. The first frame of a connection names both members,
-//! and so the link.
+//! A member advertises its relay as its peer URL. The first frame of a connection names both
+//! members, which identifies the link.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -12,46 +12,46 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Duration, sleep, timeout};
 
-use super::POLL;
-use super::pipe::{Passage, forward};
-use crate::platform::{UNACKNOWLEDGED, read_hello};
+use super::POLL_INTERVAL;
+use super::pipe::{Delivery, forward};
+use crate::platform::{ACK_TIMEOUT, read_hello};
 
-const HELLO_LIMIT: Duration = Duration::from_secs(10);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a link is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
-    /// Its connections close, and so do new ones. The members notice that immediately.
+pub(crate) enum CutMode {
+    /// The link's connections are closed, including new ones. The members notice that immediately.
     Closed,
     /// Nothing arrives, as in a real network partition.
     Silent,
 }
 
-/// Both directions between two members.
+/// The faults on the link between two members, in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Link {
-    pub(crate) cut: Option<Cut>,
+    pub(crate) cut: Option<CutMode>,
     pub(crate) delay: Duration,
 }
 
-/// The faults that were injected into all links of a member.
+/// A member's ID, and the faults that were injected into all of its links.
 #[derive(Clone, Copy, Default)]
 struct Endpoint {
-    /// 0 until another member has dialled it.
+    /// The member's ID, or 0 until another member has dialled it.
     id: u64,
     link: Link,
 }
 
 #[derive(Clone)]
-struct State {
+struct NetworkState {
     members: Vec<Endpoint>,
-    /// By the higher index, and then by the lower one.
+    /// A triangular matrix of links, indexed by the higher member index and then the lower.
     links: Vec<Vec<Link>>,
     /// Each increment closes the connections of the links that are cut at that time.
     resets: u64,
 }
 
-impl State {
+impl NetworkState {
     fn link(&self, one: usize, other: usize) -> Link {
         self.links[one.max(other)].get(one.min(other)).copied().unwrap_or_default()
     }
@@ -69,7 +69,7 @@ impl State {
 
 /// The links between all members, by their indexes.
 #[derive(Clone)]
-pub(crate) struct Network(watch::Sender<State>);
+pub(crate) struct Network(watch::Sender<NetworkState>);
 
 impl Network {
     /// Relays the connections of each listener to the port at the same index.
@@ -79,7 +79,7 @@ impl Network {
     ) -> io::Result<Network> {
         let members = vec![Endpoint::default(); targets.len()];
         let links = (0..targets.len()).map(|index| vec![Link::default(); index]).collect();
-        let network = Network(watch::Sender::new(State { members, links, resets: 0 }));
+        let network = Network(watch::Sender::new(NetworkState { members, links, resets: 0 }));
         for (index, listener) in listeners.into_iter().enumerate() {
             let listener = TcpListener::from_std(listener)?;
             tokio::spawn(network.clone().accept(listener, index, targets[index]).boxed());
@@ -92,7 +92,7 @@ impl Network {
         self.0.borrow().members[index].id
     }
 
-    /// A member's link to itself has no faults.
+    /// The faults on the link between two members. A member's link to itself has none.
     pub(crate) fn link(&self, one: usize, other: usize) -> Link {
         self.0.borrow().link(one, other)
     }
@@ -109,7 +109,8 @@ impl Network {
         });
     }
 
-    /// Heals a member's links, except for the faults of the members at their other ends.
+    /// Heals a member's links, except for faults that were injected into the members at their other
+    /// ends.
     pub(crate) fn heal_member(&self, index: usize) {
         self.0.send_modify(|state| {
             state.members[index].link = Link::default();
@@ -126,11 +127,11 @@ impl Network {
         });
     }
 
-    /// Closes the connections of the links that have a fault, so that the bytes which they hold
-    /// never arrive.
-    pub(crate) async fn discard_held(&self) {
+    /// Closes the connections of the faulty links, so that their buffered bytes never arrive.
+    pub(crate) async fn discard_buffered(&self) {
         self.0.send_modify(|state| state.resets += 1);
-        // The relays run on this thread, and must see the faults before these are healed.
+        // Yield to the relays, which run on this thread and must see the faults before they are
+        // healed.
         sleep(Duration::from_millis(1)).await;
     }
 
@@ -141,40 +142,41 @@ impl Network {
                 Ok((stream, _)) => {
                     drop(tokio::spawn(self.clone().relay(stream, to, target).boxed()))
                 }
-                Err(_) => sleep(POLL).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     }
 
     async fn relay(self, mut caller: TcpStream, to: usize, target: u16) -> io::Result<()> {
-        let (hello, first) = timeout(HELLO_LIMIT, read_hello(&mut caller)).await??;
+        let (hello, first) = timeout(HELLO_TIMEOUT, read_hello(&mut caller)).await??;
         if hello.to != 0 {
-            let learn = |it: &mut State| std::mem::replace(&mut it.members[to].id, hello.to);
+            let learn = |it: &mut NetworkState| std::mem::replace(&mut it.members[to].id, hello.to);
             self.0.send_if_modified(|state| learn(state) != hello.to);
         }
-        let link = |state: &State| state.link_from(hello.from, to);
-        let passage = |state: &State| match link(state) {
-            Link { cut: None, delay } => Passage::Open { delay },
-            // The member's kernel would give up after this time.
-            Link { cut: Some(_), .. } => Passage::Held { limit: Some(UNACKNOWLEDGED) },
+        let link = |state: &NetworkState| state.link_from(hello.from, to);
+        let delivery = |state: &NetworkState| match link(state) {
+            Link { cut: None, delay } => Delivery::Open { delay },
+            // The member's kernel would drop the connection after this long without an
+            // acknowledgement.
+            Link { cut: Some(_), .. } => Delivery::Held { limit: Some(ACK_TIMEOUT) },
         };
         let relayed = async {
             let mut state = self.0.subscribe();
-            _ = timeout(UNACKNOWLEDGED, state.wait_for(|state| link(state).cut.is_none())).await?;
-            let mut called = TcpStream::connect((Ipv4Addr::LOCALHOST, target)).await?;
-            caller.set_nodelay(true).and(called.set_nodelay(true))?;
-            called.write_all(&first).await?;
-            let (there, back) = (caller.split(), called.split());
+            _ = timeout(ACK_TIMEOUT, state.wait_for(|state| link(state).cut.is_none())).await?;
+            let mut callee = TcpStream::connect((Ipv4Addr::LOCALHOST, target)).await?;
+            caller.set_nodelay(true).and(callee.set_nodelay(true))?;
+            callee.write_all(&first).await?;
+            let (caller_halves, callee_halves) = (caller.split(), callee.split());
             tokio::select! {
-                ended = forward(there.0, back.1, state.clone(), passage) => ended,
-                ended = forward(back.0, there.1, state, passage) => ended,
+                ended = forward(caller_halves.0, callee_halves.1, state.clone(), delivery) => ended,
+                ended = forward(callee_halves.0, caller_halves.1, state, delivery) => ended,
             }
         };
         let mut state = self.0.subscribe();
         let mut resets = state.borrow().resets;
-        let is_closed = |state: &State| {
+        let is_closed = |state: &NetworkState| {
             let is_reset = std::mem::replace(&mut resets, state.resets) != state.resets;
-            link(state).cut == Some(Cut::Closed) || (is_reset && link(state) != Link::default())
+            link(state).cut == Some(CutMode::Closed) || (is_reset && link(state) != Link::default())
         };
         tokio::select! {
             biased;

@@ -8,13 +8,13 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Duration, Instant, sleep_until};
 
-/// One direction holds at most this many reads of this size, and then stops reading.
-const QUEUE: usize = 512;
+/// One direction buffers at most this many reads of `READ_BYTES`, and then stops reading.
+const QUEUE_CAPACITY: usize = 512;
 pub(super) const READ_BYTES: usize = 16 << 10;
 
-/// What the network does to bytes at the moment.
+/// How the simulated network currently delivers bytes.
 #[derive(Clone, Copy)]
-pub(super) enum Passage {
+pub(super) enum Delivery {
     Open {
         delay: Duration,
     },
@@ -25,41 +25,41 @@ pub(super) enum Passage {
     },
 }
 
-/// Returns after it has forwarded the end of the stream. A change of `state` also applies to the
-/// bytes that are waiting.
+/// Copies `reader` to `writer` until it has forwarded the end of the stream. A change of `state`
+/// also applies to bytes that are already queued.
 pub(super) async fn forward<S>(
     mut reader: ReadHalf<'_>,
     mut writer: WriteHalf<'_>,
     mut state: watch::Receiver<S>,
-    passage: impl Fn(&S) -> Passage,
+    delivery: impl Fn(&S) -> Delivery,
 ) -> io::Result<()> {
-    struct Read {
+    struct Chunk {
         at: Instant,
-        /// Empty at the end of the stream.
+        /// The bytes read; empty at the end of the stream.
         bytes: Bytes,
     }
-    let (queue, mut queued) = mpsc::channel(QUEUE);
+    let (queue, mut queued) = mpsc::channel(QUEUE_CAPACITY);
     let read = async move {
         let mut buffer = vec![0; READ_BYTES];
         loop {
             let count = reader.read(&mut buffer).await.unwrap_or(0);
             let bytes = Bytes::copy_from_slice(&buffer[..count]);
-            if queue.send(Read { at: Instant::now(), bytes }).await.is_err() || count == 0 {
+            if queue.send(Chunk { at: Instant::now(), bytes }).await.is_err() || count == 0 {
                 return Ok(());
             }
         }
     };
     let write = async move {
-        while let Some(Read { at, bytes }) = queued.recv().await {
+        while let Some(Chunk { at, bytes }) = queued.recv().await {
             loop {
-                let current = passage(&state.borrow_and_update());
+                let current = delivery(&state.borrow_and_update());
                 let due = match current {
-                    Passage::Open { delay } => Some(at + delay),
-                    Passage::Held { limit } => limit.map(|limit| at + limit),
+                    Delivery::Open { delay } => Some(at + delay),
+                    Delivery::Held { limit } => limit.map(|limit| at + limit),
                 };
                 match (current, due.is_some_and(|due| due <= Instant::now())) {
-                    (Passage::Open { .. }, true) => break,
-                    (Passage::Held { .. }, true) => return Err(io::ErrorKind::TimedOut.into()),
+                    (Delivery::Open { .. }, true) => break,
+                    (Delivery::Held { .. }, true) => return Err(io::ErrorKind::TimedOut.into()),
                     (_, false) => {}
                 }
                 tokio::select! {

@@ -1,4 +1,4 @@
-//! Records a run of `coracle test --faults`, and holds the requests with which it provokes races.
+//! Records a run of `coracle test --faults`, and delays selected requests to provoke races.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -7,97 +7,97 @@ use std::time::Instant;
 use bytes::Bytes;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
 use coracle_api::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use coracle_checks::history::{Aim, HeldWrite, History};
-use coracle_checks::record::{Blob, CallId, Event, Kind, Micros};
+use coracle_checks::history::{History, ProtectedWrite, WriteFilter};
+use coracle_checks::record::{Blob, CallId, Event, EventKind, Micros};
 use coracle_core::sync::Mutex;
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::supervised::channel::Reply;
 
-/// Further watches start without a race.
-const HELD_WATCHES: usize = 256;
+/// The maximum number of held watch requests. Further watches start without a provoked race.
+const MAX_HELD_WATCHES: usize = 256;
 
 /// A recorded call.
 #[derive(Clone, Copy)]
-pub(crate) struct Recorded {
+pub(crate) struct RecordedCall {
     pub(crate) call: CallId,
     pub(crate) copy: usize,
     pub(crate) member: usize,
 }
 
-/// A request to create a watch, which passes when this is dropped.
+/// A held request to create a watch. Dropping this releases it to the member.
 pub(crate) struct HeldWatch {
-    pub(crate) of: Recorded,
+    pub(crate) recorded: RecordedCall,
     pub(crate) request: WatchCreateRequest,
     _reply: Reply,
 }
 
-/// A write of a lock's holder, which passes when `reply` is dropped.
-pub(crate) struct Caught {
-    pub(crate) write: HeldWrite,
+/// An intercepted write by a lock holder. Dropping `reply` releases it to the member.
+pub(crate) struct InterceptedWrite {
+    pub(crate) write: ProtectedWrite,
     pub(crate) member: usize,
     pub(crate) method: String,
     pub(crate) request: Bytes,
     pub(crate) reply: Reply,
 }
 
-struct Trap {
-    aim: Aim,
-    catch: oneshot::Sender<Caught>,
+struct WriteInterceptor {
+    filter: WriteFilter,
+    sender: oneshot::Sender<InterceptedWrite>,
 }
 
 #[derive(Default)]
-struct State {
+struct RecorderState {
     history: History,
     calls: usize,
     /// Receives each event as a line of JSON.
     file: Option<BufWriter<File>>,
     watches: Option<mpsc::Sender<HeldWatch>>,
-    trap: Option<Trap>,
+    interceptor: Option<WriteInterceptor>,
 }
 
 pub(crate) struct Recorder {
-    began: Instant,
-    state: Mutex<State>,
+    started_at: Instant,
+    state: Mutex<RecorderState>,
 }
 
 impl Recorder {
     pub(crate) fn new(file: Option<File>) -> Recorder {
-        let state = State { file: file.map(BufWriter::new), ..State::default() };
-        Recorder { began: Instant::now(), state: Mutex::new(state) }
+        let state = RecorderState { file: file.map(BufWriter::new), ..RecorderState::default() };
+        Recorder { started_at: Instant::now(), state: Mutex::new(state) }
     }
 
     pub(crate) fn time_of(&self, instant: Instant) -> Micros {
-        instant.saturating_duration_since(self.began).as_micros() as Micros
+        instant.saturating_duration_since(self.started_at).as_micros() as Micros
     }
 
-    pub(crate) fn record(&self, kind: Kind) {
+    pub(crate) fn record(&self, kind: EventKind) {
         let mut state = self.state.lock();
         let event = Event { at: self.time_of(Instant::now()), kind };
         if let Some(file) = &mut state.file {
-            // `finish` reports a failure, which persists.
+            // Ignore the error here: it persists, and `finish` reports it.
             _ = serde_json::to_writer(&mut *file, &event).map(|()| file.write_all(b"\n"));
         }
         state.history.apply(event);
     }
 
-    /// Looks at the history as of now.
-    pub(crate) fn ask<T>(&self, question: impl FnOnce(&History) -> T) -> T {
+    /// Advances the history to the current time, and runs `read` on it.
+    pub(crate) fn with_history<T>(&self, read: impl FnOnce(&History) -> T) -> T {
         let mut state = self.state.lock();
         state.history.advance(self.time_of(Instant::now()));
-        question(&state.history)
+        read(&state.history)
     }
 
-    /// Ends the record at this revision of the store.
+    /// Ends the recording at the store's `revision`, and flushes the file.
     pub(crate) fn finish(&self, revision: i64) -> io::Result<()> {
-        self.record(Kind::Stopped { revision });
+        self.record(EventKind::Stopped { revision });
         let file = self.state.lock().file.take();
         file.map_or(Ok(()), |mut file| file.flush())
     }
 
-    /// Records `begin`, which is a [`Kind::Begin`], and returns the call's number.
-    pub(super) fn begin(&self, begin: Kind) -> CallId {
+    /// Records `begin`, which is a [`EventKind::Begin`], and returns the call's number.
+    pub(super) fn begin(&self, begin: EventKind) -> CallId {
         self.record(begin);
         let mut state = self.state.lock();
         state.calls += 1;
@@ -107,53 +107,65 @@ impl Recorder {
     /// Records a request. Returns `reply` unless the request is held.
     pub(super) fn request(
         &self,
-        of: Recorded,
+        recorded: RecordedCall,
         method: &str,
         request: &Bytes,
         reply: Reply,
     ) -> Option<Reply> {
-        self.record(Kind::Request { call: of.call, message: kept(method, request) });
+        self.record(EventKind::Request { call: recorded.call, message: redacted(method, request) });
         let mut state = self.state.lock();
         if let Some(watches) = state.watches.as_ref().filter(|_| method == "Watch")
             && let Ok(WatchRequest { request_union: Some(RequestUnion::CreateRequest(request)) }) =
                 Message::decode(request.clone())
         {
-            _ = watches.try_send(HeldWatch { of, request, _reply: reply });
+            _ = watches.try_send(HeldWatch { recorded, request, _reply: reply });
             return None;
         }
-        let State { trap, history, .. } = &mut *state;
-        let aim = trap.as_ref().filter(|it| !it.catch.is_closed()).map(|it| &it.aim);
-        let write =
-            aim.and_then(|aim| history.write_under_lock(of.call).filter(|it| aim.accepts(it)));
-        let Some((write, trap)) = write.and_then(|write| Some((write, trap.take()?))) else {
+        let RecorderState { interceptor, history, .. } = &mut *state;
+        let filter = interceptor.as_ref().filter(|it| !it.sender.is_closed()).map(|it| &it.filter);
+        let write = filter.and_then(|filter| {
+            history.write_under_lock(recorded.call).filter(|it| filter.accepts(it))
+        });
+        let Some((write, interceptor)) = write.and_then(|write| Some((write, interceptor.take()?)))
+        else {
             return Some(reply);
         };
         let (method, request) = (method.to_owned(), request.clone());
-        _ = trap.catch.send(Caught { write, member: of.member, method, request, reply });
+        _ = interceptor.sender.send(InterceptedWrite {
+            write,
+            member: recorded.member,
+            method,
+            request,
+            reply,
+        });
         None
     }
 
     pub(crate) fn response(&self, call: CallId, method: &str, response: &Bytes, is_lost: bool) {
-        self.record(Kind::Response { call, message: kept(method, response), is_lost });
+        self.record(EventKind::Response { call, message: redacted(method, response), is_lost });
     }
 
-    /// Holds each new watch and passes it to the receiver, until that is closed.
+    /// Holds each new watch request and sends it to the returned receiver, until that is closed.
     pub(crate) fn hold_watches(&self) -> mpsc::Receiver<HeldWatch> {
-        let (watches, held) = mpsc::channel(HELD_WATCHES);
+        let (watches, held) = mpsc::channel(MAX_HELD_WATCHES);
         self.state.lock().watches = Some(watches);
         held
     }
 
-    /// Holds the next write of a lock's holder, unless the receiver is dropped first.
-    pub(crate) fn catch_write(&self, aim: Aim) -> oneshot::Receiver<Caught> {
-        let (catch, caught) = oneshot::channel();
-        self.state.lock().trap = Some(Trap { aim, catch });
-        caught
+    /// Intercepts the next matching write by a lock holder, unless the receiver is dropped first.
+    pub(crate) fn intercept_write(
+        &self,
+        filter: WriteFilter,
+    ) -> oneshot::Receiver<InterceptedWrite> {
+        let (sender, receiver) = oneshot::channel();
+        self.state.lock().interceptor = Some(WriteInterceptor { filter, sender });
+        receiver
     }
 }
 
-/// The record needs no snapshots, and must not contain passwords or tokens.
-fn kept(method: &str, message: &Bytes) -> Blob {
+/// The part of `message` to record. Snapshots are not needed, and passwords and tokens must not be
+/// recorded.
+fn redacted(method: &str, message: &Bytes) -> Blob {
     let is_left_out = ["Auth", "User", "Snapshot"].iter().any(|start| method.starts_with(start));
     Blob(if is_left_out { Bytes::new() } else { message.clone() })
 }

@@ -9,28 +9,28 @@ use futures_util::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep};
 
 use super::LocalCluster;
-use super::members::{Member, Stage};
+use super::members::{Member, MemberStage};
 use crate::supervised::MemberStatus;
 
-/// An election usually takes one or two seconds.
-const SETTLE_LIMIT: Duration = Duration::from_secs(60);
-/// How long a fault that needs a leader waits for one that could be elected.
-const LEADER_LIMIT: Duration = Duration::from_secs(15);
-pub(super) const CHECK_EVERY: Duration = Duration::from_millis(4);
-/// Over slower links, an election may never succeed.
-const LONGEST_ELECTABLE_DELAY: Duration = Duration::from_millis(400);
-/// How long the first campaign may take before it is repeated.
-const CAMPAIGN_AGAIN: Duration = Duration::from_millis(100);
+/// Timeout for the cluster to settle. An election usually takes one or two seconds.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a fault that needs a leader waits for an election, if one is possible.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(4);
+/// The highest link delay at which elections are expected to succeed.
+const MAX_ELECTION_LINK_DELAY: Duration = Duration::from_millis(400);
+/// How long the first campaign may take before it is retried.
+const CAMPAIGN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What the members that respond report, by their indexes.
-pub(crate) struct View(pub(crate) Vec<Option<MemberStatus>>);
+/// The status of each member by index; `None` for those that do not respond.
+pub(crate) struct ClusterView(pub(crate) Vec<Option<MemberStatus>>);
 
-impl View {
+impl ClusterView {
     fn responding(&self) -> impl Iterator<Item = (usize, &MemberStatus)> {
         self.0.iter().enumerate().filter_map(|(index, status)| Some((index, status.as_ref()?)))
     }
 
-    /// The member that leads in the highest term, by its own report.
+    /// The member that reports itself as the leader in the highest term.
     pub(crate) fn leader(&self) -> Option<usize> {
         let leaders = self.responding().filter(|(_, status)| status.leader == Some(status.id));
         leaders.max_by_key(|(_, status)| status.term).map(|(index, _)| index)
@@ -47,8 +47,8 @@ impl View {
 }
 
 impl LocalCluster {
-    pub(crate) async fn view(&self) -> View {
-        View(join_all(self.members.iter().map(Member::status)).await)
+    pub(crate) async fn view(&self) -> ClusterView {
+        ClusterView(join_all(self.members.iter().map(Member::status)).await)
     }
 
     pub(crate) fn are_connected(&self, one: usize, other: usize) -> bool {
@@ -57,19 +57,20 @@ impl LocalCluster {
             && self.network.link(one, other).cut.is_none()
     }
 
-    /// Whether the two can be expected to react to each other within an election timeout.
-    fn are_near(&self, one: usize, other: usize) -> bool {
+    /// Whether two members are connected by a link that is fast enough for an election.
+    fn have_fast_link(&self, one: usize, other: usize) -> bool {
         self.are_connected(one, other)
-            && self.network.link(one, other).delay <= LONGEST_ELECTABLE_DELAY
+            && self.network.link(one, other).delay <= MAX_ELECTION_LINK_DELAY
     }
 
     /// The leader, unless it has lost its majority without noticing yet.
-    pub(crate) fn working_leader(&self, view: &View) -> Option<usize> {
+    pub(crate) fn leader_with_quorum(&self, view: &ClusterView) -> Option<usize> {
         view.leader().filter(|leader| view.is_majority(|other| self.are_connected(*leader, other)))
     }
 
-    fn can_elect(&self, view: &View) -> bool {
-        view.responding().any(|(index, _)| view.is_majority(|other| self.are_near(index, other)))
+    fn can_elect(&self, view: &ClusterView) -> bool {
+        view.responding()
+            .any(|(index, _)| view.is_majority(|other| self.have_fast_link(index, other)))
     }
 
     /// The leader. Waits for an election if one is possible.
@@ -77,66 +78,69 @@ impl LocalCluster {
         let began = Instant::now();
         loop {
             let view = self.view().await;
-            if let Some(leader) = self.working_leader(&view) {
+            if let Some(leader) = self.leader_with_quorum(&view) {
                 return Ok(&self.members[leader]);
             }
-            let is_starting = self.members.iter().any(|member| member.stage() == Stage::Starting);
-            if !(is_starting || self.can_elect(&view)) || began.elapsed() > LEADER_LIMIT {
+            let is_starting =
+                self.members.iter().any(|member| member.stage() == MemberStage::Starting);
+            if !(is_starting || self.can_elect(&view)) || began.elapsed() > LEADER_TIMEOUT {
                 bail!("the cluster has no leader; run `coracle fault heal` to restore its quorum");
             }
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
-    /// Waits until the members of a majority serve under one leader and have caught up, and the
-    /// others know that they have no leader. Members with slow links are not awaited.
+    /// Waits until a majority serves under one leader and has caught up, and the other members know
+    /// that they have no leader. Members with slow links are not awaited.
     pub(crate) async fn settle(&self) -> Result<()> {
         let began = Instant::now();
-        while let Some(obstacle) = self.unsettled().await {
+        while let Some(obstacle) = self.unsettled_reason().await {
             self.members.iter().try_for_each(Member::check_alive)?;
-            if began.elapsed() > SETTLE_LIMIT {
-                bail!("the cluster has not settled in {} s: {obstacle}", SETTLE_LIMIT.as_secs());
+            if began.elapsed() > SETTLE_TIMEOUT {
+                bail!("the cluster has not settled in {} s: {obstacle}", SETTLE_TIMEOUT.as_secs());
             }
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         self.members.iter().try_for_each(Member::check_alive)
     }
 
-    /// What [`Self::settle`] still waits for.
-    async fn unsettled(&self) -> Option<String> {
+    /// The condition that [`Self::settle`] is still waiting for, if any.
+    async fn unsettled_reason(&self) -> Option<String> {
         let view = self.view().await;
         for member in self.members.iter().filter(|member| member.is_up()) {
-            if member.stage() != Stage::Serving || view.0[member.index].is_none() {
+            if member.stage() != MemberStage::Serving || view.0[member.index].is_none() {
                 return Some(format!("{} does not serve yet", member.name));
             }
         }
-        if self.clients.as_ref().is_some_and(|clients| !clients.reflect(&self.members)) {
+        if self.clients.as_ref().is_some_and(|clients| !clients.match_member_stages(&self.members))
+        {
             return Some("another program uses one of its ports".to_owned());
         }
-        let leader = self.working_leader(&view);
+        let leader = self.leader_with_quorum(&view);
         if leader.is_none() && self.can_elect(&view) {
             return Some("no leader was elected".to_owned());
         }
         let is_slow = |index| {
             let mut others = 0..self.members.len();
-            others.any(|other| self.are_connected(index, other) && !self.are_near(index, other))
+            others
+                .any(|other| self.are_connected(index, other) && !self.have_fast_link(index, other))
         };
-        let is_near = |index| leader.is_some_and(|leader| self.are_near(index, leader));
-        for (index, status) in view.responding().filter(|it| is_near(it.0) || !is_slow(it.0)) {
+        let is_fast = |index| leader.is_some_and(|leader| self.have_fast_link(index, leader));
+        for (index, status) in view.responding().filter(|it| is_fast(it.0) || !is_slow(it.0)) {
             let reached = leader.filter(|leader| self.are_connected(index, *leader));
             let expected = reached.and_then(|leader| Some(view.0[leader].as_ref()?.id));
             if status.leader != expected || (expected.is_none() && status.admits_calls) {
                 return Some(format!("{} follows a former leader", self.members[index].name));
             }
         }
-        let leader = leader.filter(|_| view.is_majority(is_near))?;
+        let leader = leader.filter(|_| view.is_majority(is_fast))?;
         self.catch_up(leader).await.err().map(|error| error.message().to_owned())
     }
 
-    /// Waits until the members that are near the leader have applied all committed writes.
+    /// Waits until the members with a fast link to the leader have applied all committed writes.
     pub(super) async fn catch_up(&self, leader: usize) -> Result<(), Error> {
         let read = RangeRequest { key: "-".into(), count_only: true, ..RangeRequest::default() };
-        let connected = self.members.iter().filter(|it| self.are_near(it.index, leader));
+        let connected = self.members.iter().filter(|it| self.have_fast_link(it.index, leader));
         let reads = connected.map(|member| member.call::<RangeResponse>("Range", &read));
         try_join_all(reads).await.map(drop)
     }
@@ -146,20 +150,20 @@ impl LocalCluster {
         self.start_members()?;
         let began = Instant::now();
         let mut next_campaign = began;
-        while began.elapsed() < SETTLE_LIMIT {
+        while began.elapsed() < SETTLE_TIMEOUT {
             self.members.iter().try_for_each(Member::check_alive)?;
-            if self.members.iter().all(|member| member.stage() >= Stage::Started) {
+            if self.members.iter().all(|member| member.stage() >= MemberStage::Started) {
                 if self.view().await.leader().is_some() {
                     break;
                 }
                 if Instant::now() >= next_campaign {
-                    // The loop finds out why it has failed.
+                    // Ignore the error: the next iteration detects a member that has exited.
                     _ = self.members[0].campaign().await;
                     // Later campaigns get more time, because the machine may be busy.
-                    next_campaign = Instant::now() + CAMPAIGN_AGAIN.max(began.elapsed() / 2);
+                    next_campaign = Instant::now() + CAMPAIGN_RETRY_DELAY.max(began.elapsed() / 2);
                 }
             }
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         self.settle().await
     }

@@ -1,6 +1,8 @@
-//! Decides the fate of each message between a client and a member, and knows the open calls.
+//! Decides whether each message between a client and a member is passed, held, changed or lost, and
+//! tracks the open calls.
 //!
-//! A message passes when its [`Reply`] is dropped, so holding a message means keeping that value.
+//! A message is delivered when its [`Reply`] is dropped, so holding a message means keeping that
+//! value.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -8,23 +10,23 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coracle_api::etcdserverpb::{self as pb, LeaseGrantResponse, LeaseKeepAliveRequest};
-use coracle_checks::record::{Blob, Ending, Impairment, Kind, Micros, Target};
+use coracle_checks::record::{Blob, CallOutcome, EventKind, Impairment, Micros, Target};
 use coracle_core::error::{Code, Error};
 use coracle_core::sync::Mutex;
 use prost::Message;
 
 use super::members::url;
-use super::recorder::{Recorded, Recorder};
+use super::recorder::{RecordedCall, Recorder};
 use super::writes::has_changed;
 use crate::supervised::Notice;
-use crate::supervised::channel::{Failure, Reply};
+use crate::supervised::channel::{Reply, RpcFailure};
 
-/// The owners of further leases are not remembered until the next reset.
+/// The maximum number of leases whose owners are tracked until the next reset.
 const MAX_LEASES: usize = 100_000;
-/// At most one attempt of a copy to reach a frozen member is recorded in this time.
-const ATTEMPT_SPACING: Duration = Duration::from_millis(250);
-/// Responses that may be waiting to be lost.
-pub(super) const MAX_ARMED: usize = 1_000;
+/// The minimum interval between a copy's recorded attempts to reach a frozen member.
+const MIN_ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
+/// The maximum number of armed `lose-response` faults.
+pub(super) const MAX_ARMED_LOSSES: usize = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct CallId {
@@ -33,34 +35,34 @@ struct CallId {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Source {
+struct SourcePort {
     member: usize,
     port: u16,
 }
 
 /// The client behind a relay's connection.
 #[derive(Clone, Copy)]
-struct Origin {
+struct RelayedClient {
     copy: usize,
     /// Distinguishes connections with the same source port.
     number: u64,
-    /// A fault has closed the connection, so the requests that it still contains are lost.
+    /// Whether a fault has closed the connection, so that its unread requests are lost.
     is_severed: bool,
-    /// When it has first sent something since its member was last frozen.
-    sent: Option<Instant>,
+    /// When the client first sent data since its member was last frozen.
+    first_sent_at: Option<Instant>,
 }
 
 struct OpenCall {
-    source: Source,
-    /// `None` for a client of a member's own port.
+    source: SourcePort,
+    /// The copy of the program that made the call; `None` if the client bypassed the relays.
     copy: Option<usize>,
     method: String,
     /// The latest request.
     request: Bytes,
-    recorded: Option<Recorded>,
+    recorded: Option<RecordedCall>,
 }
 
-/// The next write that matches loses its response.
+/// An armed `lose-response` fault: the next matching write loses its response.
 #[derive(Clone)]
 pub(crate) struct ResponseLoss {
     pub(crate) copy: Option<usize>,
@@ -71,76 +73,77 @@ pub(crate) struct ResponseLoss {
 struct CopyActivity {
     calls: u64,
     latest_member: Option<usize>,
-    /// Its last recorded attempt to reach a frozen member.
-    attempt: Option<Instant>,
+    /// When the copy last made a recorded attempt to reach a frozen member.
+    last_attempt: Option<Instant>,
 }
 
 #[derive(Default)]
-struct State {
+struct TrafficState {
     connections: u64,
     frozen: Option<usize>,
-    origins: HashMap<Source, Origin>,
+    clients: HashMap<SourcePort, RelayedClient>,
     calls: BTreeMap<CallId, OpenCall>,
     copies: Vec<CopyActivity>,
     /// The copy that has last granted or renewed each lease.
     lease_owners: BTreeMap<i64, usize>,
     losses: Vec<ResponseLoss>,
-    /// The held renewals of each lease that is meant to expire.
+    /// The held keep-alive requests of each lease that is meant to expire.
     expiring: BTreeMap<i64, Vec<Reply>>,
 }
 
-pub(crate) struct Traffic {
-    /// For each copy, its URL of each member by the URL that this member advertises.
+pub(crate) struct TrafficInterceptor {
+    /// For each copy, a map from a member's advertised URL to the copy's relay URL for that member.
     urls: Vec<HashMap<String, String>>,
-    state: Mutex<State>,
-    /// Only with `--faults`.
+    state: Mutex<TrafficState>,
+    /// Records the run; set only with `--faults`.
     pub(crate) recorder: Option<Arc<Recorder>>,
 }
 
-/// A relay's connection to a member. Its calls belong to its copy until this is dropped.
+/// A relay's connection to a member. Its calls are attributed to the relay's copy until this is
+/// dropped.
 pub(super) struct Connection {
-    traffic: Arc<Traffic>,
-    source: Source,
+    traffic: Arc<TrafficInterceptor>,
+    source: SourcePort,
     number: u64,
 }
 
 impl Connection {
     pub(super) fn sever(&self) {
-        self.change(|origin| origin.is_severed = true);
+        self.change(|client| client.is_severed = true);
     }
 
-    pub(super) fn note_bytes(&self) {
+    pub(super) fn record_sent(&self) {
         let now = Instant::now();
-        self.change(|origin| _ = origin.sent.get_or_insert(now));
+        self.change(|client| _ = client.first_sent_at.get_or_insert(now));
         let mut state = self.traffic.state.lock();
-        let origin =
-            state.origins.get(&self.source).filter(|_| state.frozen == Some(self.source.member));
-        if let Some((recorder, copy)) = self.traffic.recorder.as_ref().zip(origin.map(|it| it.copy))
-            && state.copies[copy].attempt.is_none_or(|last| now - last > ATTEMPT_SPACING)
+        let client =
+            state.clients.get(&self.source).filter(|_| state.frozen == Some(self.source.member));
+        if let Some((recorder, copy)) = self.traffic.recorder.as_ref().zip(client.map(|it| it.copy))
+            && state.copies[copy].last_attempt.is_none_or(|last| now - last > MIN_ATTEMPT_INTERVAL)
         {
-            state.copies[copy].attempt = Some(now);
-            recorder.record(Kind::Sent { copy });
+            state.copies[copy].last_attempt = Some(now);
+            recorder.record(EventKind::Sent { copy });
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut Origin)) {
+    fn change(&self, change: impl FnOnce(&mut RelayedClient)) {
         let mut state = self.traffic.state.lock();
-        state.origins.get_mut(&self.source).filter(|it| it.number == self.number).map(change);
+        state.clients.get_mut(&self.source).filter(|it| it.number == self.number).map(change);
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         let mut state = self.traffic.state.lock();
-        if state.origins.get(&self.source).is_some_and(|origin| origin.number == self.number) {
-            state.origins.remove(&self.source);
+        if state.clients.get(&self.source).is_some_and(|client| client.number == self.number) {
+            state.clients.remove(&self.source);
         }
     }
 }
 
-/// Holds the renewals of some leases until it is dropped.
+/// A guard that holds back the keep-alives of some leases until it is dropped.
 pub(crate) struct HeldRenewals<'a> {
-    traffic: &'a Traffic,
+    traffic: &'a TrafficInterceptor,
     leases: Vec<i64>,
 }
 
@@ -150,49 +153,56 @@ impl Drop for HeldRenewals<'_> {
     }
 }
 
-impl Traffic {
-    /// `relay_ports` has each copy's port for each of the `member_ports`.
+impl TrafficInterceptor {
+    /// `relay_ports` has, for each copy, a relay port for each of the `member_ports`.
     pub(super) fn new(
         member_ports: &[u16],
         relay_ports: &[Vec<u16>],
         recorder: Option<Arc<Recorder>>,
-    ) -> Traffic {
+    ) -> TrafficInterceptor {
         let urls = |own: &Vec<u16>| {
             member_ports.iter().zip(own).map(|(member, own)| (url(*member), url(*own))).collect()
         };
         let copies = vec![CopyActivity::default(); relay_ports.len()];
-        let state = Mutex::new(State { copies, ..State::default() });
-        Traffic { urls: relay_ports.iter().map(urls).collect(), state, recorder }
+        let state = Mutex::new(TrafficState { copies, ..TrafficState::default() });
+        TrafficInterceptor { urls: relay_ports.iter().map(urls).collect(), state, recorder }
     }
 
-    pub(super) fn connected(self: &Arc<Self>, copy: usize, member: usize, port: u16) -> Connection {
+    pub(super) fn register_connection(
+        self: &Arc<Self>,
+        copy: usize,
+        member: usize,
+        port: u16,
+    ) -> Connection {
         let mut state = self.state.lock();
         state.connections += 1;
-        let (source, number) = (Source { member, port }, state.connections);
-        state.origins.insert(source, Origin { copy, number, is_severed: false, sent: None });
+        let (source, number) = (SourcePort { member, port }, state.connections);
+        state
+            .clients
+            .insert(source, RelayedClient { copy, number, is_severed: false, first_sent_at: None });
         Connection { traffic: self.clone(), source, number }
     }
 
-    /// Handles a member's notice about a call.
+    /// Handles a member's notification about a client call.
     pub(super) fn handle(&self, member: usize, notice: Notice, payload: Bytes, reply: Reply) {
         let mut state = self.state.lock();
         let (id, recorder) = (|number| CallId { member, number }, self.recorder.as_deref());
         match notice {
             Notice::Begin { call, port, method, timeout } => {
-                state.begin(id(call), Source { member, port }, method, timeout, recorder);
+                state.begin(id(call), SourcePort { member, port }, method, timeout, recorder);
             }
             Notice::Request { call } => state.request(id(call), payload, reply, recorder),
             Notice::Response { call } => {
                 let verdict = state.response(id(call), payload.clone(), &self.urls);
                 if let Some((recorder, call)) = recorder.zip(state.calls.get(&id(call)))
-                    && let Some(Recorded { call: number, copy, .. }) = call.recorded
+                    && let Some(RecordedCall { call: number, copy, .. }) = call.recorded
                 {
                     let is_lost = matches!(verdict, Some(Err(_)));
                     recorder.response(number, &call.method, &payload, is_lost);
                     if is_lost {
                         let (target, impairment) = (Target::Copy(copy), Impairment::ResponseLost);
-                        recorder.record(Kind::Impaired { target, impairment });
-                        recorder.record(Kind::Healed);
+                        recorder.record(EventKind::Impaired { target, impairment });
+                        recorder.record(EventKind::Healed);
                     }
                 }
                 if let Some(verdict) = verdict {
@@ -207,57 +217,59 @@ impl Traffic {
             }
             Notice::End { call, failure } => {
                 let Some(call) = state.calls.remove(&id(call)) else { return };
-                let is_severed = state.origins.get(&call.source).is_some_and(|it| it.is_severed);
+                let is_severed = state.clients.get(&call.source).is_some_and(|it| it.is_severed);
                 self.record_end(
                     &call,
                     match failure {
-                        None => Ending::Finished,
-                        Some(_) if is_severed => Ending::Severed,
-                        Some(Failure { code, .. }) if code == Code::Canceled as u32 => {
-                            Ending::Cancelled
+                        None => CallOutcome::Finished,
+                        Some(_) if is_severed => CallOutcome::Severed,
+                        Some(RpcFailure { code, .. }) if code == Code::Canceled as u32 => {
+                            CallOutcome::Cancelled
                         }
-                        Some(Failure { message, .. }) => Ending::Failed(message),
+                        Some(RpcFailure { message, .. }) => CallOutcome::Failed(message),
                     },
                 );
             }
             Notice::Changes => {
-                recorder.inspect(|it| it.record(Kind::Changes { message: Blob(payload) }));
+                recorder.inspect(|it| it.record(EventKind::Changes { message: Blob(payload) }));
             }
             Notice::Started | Notice::Serving => {}
         }
     }
 
-    fn record_end(&self, call: &OpenCall, ending: Ending) {
-        if let Some((recorder, Recorded { call, .. })) = self.recorder.as_ref().zip(call.recorded) {
-            recorder.record(Kind::End { call, ending });
+    fn record_end(&self, call: &OpenCall, ending: CallOutcome) {
+        if let Some((recorder, RecordedCall { call, .. })) =
+            self.recorder.as_ref().zip(call.recorded)
+        {
+            recorder.record(EventKind::End { call, ending });
         }
     }
 
     pub(super) fn member_exited(&self, member: usize) {
         let mut state = self.state.lock();
         for (_, call) in state.calls.extract_if(.., |id, _| id.member == member) {
-            self.record_end(&call, Ending::Severed);
+            self.record_end(&call, CallOutcome::Severed);
         }
     }
 
-    /// Names the member that is frozen, so that the record shows who tries to reach it.
+    /// Sets the member that is frozen, so that the copies' attempts to reach it are recorded.
     pub(crate) fn set_frozen(&self, member: Option<usize>) {
         let mut state = self.state.lock();
         state.frozen = member;
-        let origins = state.origins.iter_mut().filter(|(source, _)| Some(source.member) == member);
-        origins.for_each(|(_, origin)| origin.sent = None);
+        let clients = state.clients.iter_mut().filter(|(source, _)| Some(source.member) == member);
+        clients.for_each(|(_, client)| client.first_sent_at = None);
     }
 
-    /// Returns false if [`MAX_ARMED`] are waiting.
+    /// Arms a response loss. Returns false if [`MAX_ARMED_LOSSES`] are already armed.
     pub(super) fn arm(&self, loss: ResponseLoss) -> bool {
         let losses = &mut self.state.lock().losses;
-        let has_room = losses.len() < MAX_ARMED;
+        let has_room = losses.len() < MAX_ARMED_LOSSES;
         losses.extend(has_room.then_some(loss));
         has_room
     }
 
-    /// The losses that no write has matched yet.
-    pub(crate) fn armed(&self) -> Vec<ResponseLoss> {
+    /// The armed response losses that no write has matched yet.
+    pub(crate) fn armed_losses(&self) -> Vec<ResponseLoss> {
         self.state.lock().losses.clone()
     }
 
@@ -274,18 +286,18 @@ impl Traffic {
         self.state.lock().lease_owners.get(&lease).copied()
     }
 
-    pub(super) fn forget_leases(&self) {
+    pub(super) fn clear_lease_owners(&self) {
         self.state.lock().lease_owners.clear();
     }
 
     /// How many calls a copy has made.
-    pub(crate) fn calls_of(&self, copy: usize) -> u64 {
+    pub(crate) fn call_count(&self, copy: usize) -> u64 {
         self.state.lock().copies[copy].calls
     }
 
-    /// The member on which a copy depends most: that of a watch or another call that waits, or
-    /// else that of its renewals, or else that of its latest call.
-    pub(crate) fn member_of(&self, copy: usize) -> Option<usize> {
+    /// The member on which a copy depends most: the one that serves its watch or another blocking
+    /// call, or else its keep-alives, or else its latest call.
+    pub(crate) fn primary_member(&self, copy: usize) -> Option<usize> {
         let state = self.state.lock();
         let with = |methods: &[&str]| {
             let mut own = state.calls.iter().filter(|(_, call)| call.copy == Some(copy));
@@ -296,32 +308,42 @@ impl Traffic {
     }
 }
 
-impl State {
+impl TrafficState {
     fn begin(
         &mut self,
         id: CallId,
-        source: Source,
+        source: SourcePort,
         method: String,
         timeout: Option<Micros>,
         recorder: Option<&Recorder>,
     ) {
-        let (origin, member) = (self.origins.get(&source).copied(), id.member);
-        let copy = origin.map(|origin| origin.copy);
+        let (client, member) = (self.clients.get(&source).copied(), id.member);
+        let copy = client.map(|client| client.copy);
         if let Some(activity) = copy.map(|copy| &mut self.copies[copy]) {
             activity.calls += 1;
             activity.latest_member = Some(member);
         }
-        let recorded = recorder.zip(origin).map(|(recorder, Origin { copy, sent, .. })| {
-            let (method, sent) = (method.clone(), sent.map(|sent| recorder.time_of(sent)));
-            let call = recorder.begin(Kind::Begin { copy, member, method, timeout, sent });
-            Recorded { call, copy, member }
-        });
+        let recorded =
+            recorder.zip(client).map(|(recorder, RelayedClient { copy, first_sent_at, .. })| {
+                let (method, first_sent_at) = (
+                    method.clone(),
+                    first_sent_at.map(|first_sent_at| recorder.time_of(first_sent_at)),
+                );
+                let call = recorder.begin(EventKind::Begin {
+                    copy,
+                    member,
+                    method,
+                    timeout,
+                    sent: first_sent_at,
+                });
+                RecordedCall { call, copy, member }
+            });
         self.calls.insert(id, OpenCall { source, copy, method, request: Bytes::new(), recorded });
     }
 
     fn request(&mut self, id: CallId, request: Bytes, reply: Reply, recorder: Option<&Recorder>) {
         let Some(call) = self.calls.get_mut(&id) else { return };
-        if self.origins.get(&call.source).is_some_and(|origin| origin.is_severed) {
+        if self.clients.get(&call.source).is_some_and(|client| client.is_severed) {
             return reply.send(Err(Error::Other(Code::Canceled, "context canceled".to_owned())));
         }
         call.request = request.clone();
@@ -334,14 +356,15 @@ impl State {
             && let Ok(LeaseKeepAliveRequest { id: lease }) = Message::decode(request)
         {
             let copy = call.copy;
-            self.note_lease(lease, copy);
+            self.record_lease_owner(lease, copy);
             if self.expiring.contains_key(&lease) {
                 reply.defer();
             }
         }
     }
 
-    /// Returns `None` if the response passes unchanged.
+    /// The replacement for a response: an error, or a rewritten message. `None` if it passes
+    /// unchanged.
     fn response(
         &mut self,
         id: CallId,
@@ -360,14 +383,14 @@ impl State {
         }
         match call.method.as_str() {
             "LeaseGrant" => {
-                self.note_lease(LeaseGrantResponse::decode(response).ok()?.id, Some(copy));
+                self.record_lease_owner(LeaseGrantResponse::decode(response).ok()?.id, Some(copy));
                 None
             }
-            method => with_own_urls(method, response, &urls[copy]).map(Ok),
+            method => with_relay_urls(method, response, &urls[copy]).map(Ok),
         }
     }
 
-    fn note_lease(&mut self, lease: i64, copy: Option<usize>) {
+    fn record_lease_owner(&mut self, lease: i64, copy: Option<usize>) {
         if let Some(copy) = copy.filter(|_| self.lease_owners.len() < MAX_LEASES) {
             self.lease_owners.insert(lease, copy);
         }
@@ -376,7 +399,7 @@ impl State {
 
 /// Replaces the client URLs in a response that lists members. A client that discovers the members
 /// would otherwise bypass its relays.
-fn with_own_urls(method: &str, response: Bytes, own: &HashMap<String, String>) -> Option<Bytes> {
+fn with_relay_urls(method: &str, response: Bytes, own: &HashMap<String, String>) -> Option<Bytes> {
     macro_rules! rewrite {
         ($response:ident) => {{
             let mut response = pb::$response::decode(response).ok()?;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use coracle_api::v3electionpb::{CampaignResponse, ProclaimRequest, ResignRequest};
 use coracle_api::v3lockpb::{LockResponse, UnlockRequest};
 use coracle_checks::keys::KeyRange;
-use coracle_checks::operations::{Operation, decode, executed};
+use coracle_checks::operations::{Operation, decode, executed_operations};
 
 /// Whether a call has changed a key under `prefix`, or deleted a range that overlaps it.
 pub(super) fn has_changed(method: &str, request: &Bytes, response: &Bytes, prefix: &[u8]) -> bool {
@@ -17,7 +17,7 @@ pub(super) fn has_changed(method: &str, request: &Bytes, response: &Bytes, prefi
         _ => None,
     };
     key.is_some_and(|key| key.starts_with(prefix))
-        || executed(method, request, response).iter().any(|operation| match operation {
+        || executed_operations(method, request, response).iter().any(|operation| match operation {
             Operation::Read { .. } => false,
             Operation::Put(put) => put.key.starts_with(prefix),
             Operation::Delete(range) => range.overlaps(&KeyRange::prefix(prefix)),

@@ -11,18 +11,18 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use coracle_core::audit::Auditor;
 use coracle_core::journal::Journal;
 use coracle_core::node::Node;
-use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
+use coracle_core::platform::{Disk, PasswordHasher, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 
 pub(crate) use self::transport::{
-    Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic,
-    UNACKNOWLEDGED, read_hello,
+    ACK_TIMEOUT, HandshakeThread, PeerListener, RecentCallers, ReverseChannels, TcpTransport,
+    TrafficCounters, TransportIdentity, read_hello,
 };
 use self::worker::ThreadWorker;
 use crate::secrets::Secrets;
 
-/// What a native node gets from its host.
-pub(crate) struct Native {
+/// The `Platform` that the native server provides to its node.
+pub(crate) struct NativePlatform {
     disk: Arc<NativeDisk>,
     transport: Arc<TcpTransport>,
     secrets: Secrets,
@@ -31,58 +31,58 @@ pub(crate) struct Native {
     pub(crate) auditor: Option<Arc<dyn Auditor>>,
 }
 
-impl Native {
+impl NativePlatform {
     pub(crate) fn new(
         disk: Arc<NativeDisk>,
         transport: Arc<TcpTransport>,
         secrets: Secrets,
         journal: Arc<Journal>,
-    ) -> Native {
-        Native { disk, transport, secrets, journal, started: Instant::now(), auditor: None }
+    ) -> NativePlatform {
+        NativePlatform { disk, transport, secrets, journal, started: Instant::now(), auditor: None }
     }
 
     /// The platform that `member` was started with.
-    pub(crate) fn of(member: &Node) -> &Native {
+    pub(crate) fn of(member: &Node) -> &NativePlatform {
         let platform: &dyn Any = member.platform();
         platform.downcast_ref().expect("the server starts its node with `Native`")
     }
 
-    /// The traffic with other members.
-    pub(crate) fn traffic(&self) -> &Traffic {
+    /// Counters of the traffic with other members.
+    pub(crate) fn traffic(&self) -> &TrafficCounters {
         self.transport.traffic()
     }
 
-    /// The requests against the direction of a connection.
-    pub(crate) fn reverse(&self) -> &Reverse {
+    /// The state for sending requests over connections that peers have dialled.
+    pub(crate) fn reverse(&self) -> &ReverseChannels {
         self.transport.reverse()
     }
 
-    /// Tells `member` when the process of a peer has ended.
-    pub(crate) fn report_ended_peers(member: &Arc<Node>) {
+    /// Notifies `member` whenever a peer's process has exited.
+    pub(crate) fn report_peer_exits(member: &Arc<Node>) {
         // The member owns the transport, so the transport must not own the member.
         let weak = Arc::downgrade(member);
-        Native::of(member).transport.on_ended(move |peer| {
+        NativePlatform::of(member).transport.on_peer_exit(move |peer| {
             if let Some(member) = weak.upgrade() {
-                member.peer_ended(peer);
+                member.peer_exited(peer);
             }
         });
     }
 
     /// Tells the transport this member's identity, once the node knows it.
-    pub(crate) fn set_identity(&self, identity: Identity) {
+    pub(crate) fn set_identity(&self, identity: TransportIdentity) {
         self.transport.set_identity(identity);
     }
 }
 
-/// Whether `member` reaches `peer`. A relay, or the system of a paused peer, keeps a connection
-/// open that carries no answers. So the probes count too.
+/// Whether `member` can reach `peer`. A relay, or the kernel of a paused peer, keeps a connection
+/// open without responding, so probe results count too.
 pub(crate) fn reaches(member: &Node, peer: u64) -> bool {
-    let traffic = Native::of(member).traffic();
+    let traffic = NativePlatform::of(member).traffic();
     let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
     is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_silent)
 }
 
-impl Platform for Native {
+impl Platform for NativePlatform {
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
     }
@@ -105,7 +105,7 @@ impl Platform for Native {
         rand::random()
     }
 
-    fn passwords(&self) -> Option<Arc<dyn Passwords>> {
+    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
         Some(self.secrets.passwords.clone())
     }
 

@@ -8,13 +8,13 @@ use coracle_core::platform::Worker;
 
 use crate::system::process::return_free_pages;
 
-/// After this time without a job, the thread gives its free memory back.
-const IDLE: Duration = Duration::from_secs(2);
+/// After being idle for this long, the thread returns its free memory to the operating system.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Job = Box<dyn FnOnce() + Send>;
 
 /// A named thread with a queue of jobs. After the last handle is dropped, it finishes its jobs and
-/// ends. The queue needs no limit, because the node has at most one drain or flush job waiting.
+/// exits. The queue needs no limit, because the node has at most one drain or flush job waiting.
 pub(super) struct ThreadWorker {
     queue: mpsc::Sender<Job>,
 }
@@ -27,7 +27,7 @@ impl ThreadWorker {
                 return_free_pages();
                 jobs.recv()
             };
-            while let Ok(job) = jobs.recv_timeout(IDLE).or_else(wait_idle) {
+            while let Ok(job) = jobs.recv_timeout(IDLE_TIMEOUT).or_else(wait_idle) {
                 job();
             }
         };
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_run_in_order_and_all_of_them() {
+    fn all_jobs_run_in_submission_order() {
         let worker = ThreadWorker::new("test");
         let (sender, results) = mpsc::channel();
         for number in 0..100 {

@@ -6,22 +6,22 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use coracle_api::text;
 use coracle_ctl::Invocation;
-use coracle_ctl::args::Kind::{Duration, Int64, List, Text, Uint64};
-use coracle_ctl::args::{Flag, FlagError, Parsed};
-use coracle_ctl::environment::{Connection, Tls};
+use coracle_ctl::args::FlagKind::{Duration, Int64, List, Text, Uint64};
+use coracle_ctl::args::{Flag, FlagError, ParsedArgs};
+use coracle_ctl::environment::{ConnectionConfig, Tls};
 use coracle_net::socket::{Listener, SocketOptions};
 use coracle_net::srv;
-use coracle_net::tls::{self, Acceptor, Policy, Side, TlsFlags};
+use coracle_net::tls::{self, Acceptor, ListenerKind, TlsFlags, TlsPolicy};
 use coracle_net::urls::{Address, Url};
 
 use crate::config::settings::KeepaliveConfig;
-use crate::front::{Plain, Settings};
+use crate::front::{HttpEndpoints, ListenerSettings};
 
 pub(super) const NO_EFFECT: &str = "has no effect";
-/// How long a call waits for a member that can be reached.
-pub(super) const PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
-/// gRPC's default for what a server receives.
-const RECEIVED_BYTES: usize = 4 << 20;
+/// How long a call waits for any member to become reachable.
+pub(super) const UPSTREAM_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+/// gRPC's default limit on the size of a message that a server receives.
+const DEFAULT_MAX_RECEIVE_BYTES: usize = 4 << 20;
 
 pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(
@@ -113,9 +113,9 @@ pub fn usage(invocation: Invocation) -> String {
 }
 
 /// Parses the arguments after `grpc-proxy`; `None` if they ask for help.
-pub fn parse(invocation: Invocation, arguments: &[String]) -> Result<Option<Parsed>> {
+pub fn parse(invocation: Invocation, arguments: &[String]) -> Result<Option<ParsedArgs>> {
     let words: Vec<_> = arguments.iter().map(|word| word.clone().into_bytes()).collect();
-    let flags = match Parsed::parse(&[FLAGS], &words) {
+    let flags = match ParsedArgs::parse(&[FLAGS], &words) {
         Ok(flags) => flags,
         Err(FlagError::Help) => return Ok(None),
         Err(FlagError::Bad(text)) => bail!(text),
@@ -137,8 +137,8 @@ pub fn parse(invocation: Invocation, arguments: &[String]) -> Result<Option<Pars
     Ok(Some(flags))
 }
 
-/// A size in bytes, for which 0 means the default.
-fn size(flags: &Parsed, name: &str) -> usize {
+/// Reads the flag `name` as a size in bytes, where 0 means the default.
+fn size(flags: &ParsedArgs, name: &str) -> usize {
     let default = || FLAGS.iter().find(|flag| flag.name == name)?.default.parse().ok();
     usize::try_from(flags.uint64(name))
         .ok()
@@ -147,19 +147,20 @@ fn size(flags: &Parsed, name: &str) -> usize {
         .unwrap_or_default()
 }
 
-/// How to reach the members.
-pub(super) async fn connection(flags: &Parsed) -> Result<Connection> {
+/// Builds the settings for connecting to the members.
+pub(super) async fn connection(flags: &ParsedArgs) -> Result<ConnectionConfig> {
     let given = |name| Some(flags.text(name).to_owned()).filter(|text| !text.is_empty());
-    // Every client without a token would act as the user with this name.
+    // With a common name, every client without a token would act as that user.
     if let Some(name) = tls::common_name(flags.text("cert")) {
         bail!("cert has non empty Common Name ({name}): {}", flags.text("cert"));
     }
     let mut endpoints: Vec<_> =
-        text::addresses(flags.text("endpoints")).map(str::to_owned).collect();
+        text::split_addresses(flags.text("endpoints")).map(str::to_owned).collect();
     let mut server_name = None;
     if let Some(domain) = given("discovery-srv") {
-        let needs_tls = !flags.is_on("insecure-discovery");
-        let mut found = srv::clients(&domain, flags.text("discovery-srv-name")).await?;
+        let needs_tls = !flags.is_enabled("insecure-discovery");
+        let mut found =
+            srv::lookup_client_endpoints(&domain, flags.text("discovery-srv-name")).await?;
         found.retain(|member| member.secure || !needs_tls);
         if found.is_empty() {
             tracing::warn!(
@@ -170,14 +171,14 @@ pub(super) async fn connection(flags: &Parsed) -> Result<Connection> {
                 (found.iter().map(ToString::to_string).collect(), needs_tls.then_some(domain));
         }
     }
-    let skip_verify = flags.is_on("insecure-skip-tls-verify");
-    Ok(Connection {
+    let skip_verify = flags.is_enabled("insecure-skip-tls-verify");
+    Ok(ConnectionConfig {
         endpoints,
-        dial_timeout: PATIENCE,
+        dial_timeout: UPSTREAM_TIMEOUT,
         keepalive_time: flags.duration("dial-keepalive-time"),
         keepalive_timeout: Some(flags.duration("dial-keepalive-timeout"))
             .filter(|time| !time.is_zero())
-            .unwrap_or(PATIENCE),
+            .unwrap_or(UPSTREAM_TIMEOUT),
         max_request_bytes: size(flags, "max-send-bytes"),
         max_receive_bytes: size(flags, "max-recv-bytes"),
         tls: Tls {
@@ -193,7 +194,7 @@ pub(super) async fn connection(flags: &Parsed) -> Result<Connection> {
 }
 
 /// Binds the sockets for clients and for metrics.
-pub(super) fn listen(flags: &Parsed) -> Result<Vec<(Listener, Settings)>> {
+pub(super) fn listen(flags: &ParsedArgs) -> Result<Vec<(Listener, ListenerSettings)>> {
     let mut clients = Url { secure: false, address: Address::parse(flags.text("listen-addr"))? };
     let tls = acceptor(flags, clients.host())?;
     clients.secure = tls.is_some();
@@ -201,14 +202,14 @@ pub(super) fn listen(flags: &Parsed) -> Result<Vec<(Listener, Settings)>> {
         .filter(|url| !url.is_empty())
         .map(Url::parse)
         .transpose()?;
-    let bind = |(url, http): (Url, Plain)| {
+    let bind = |(url, http): (Url, HttpEndpoints)| {
         ensure!(!url.secure || tls.is_some(), "{url} needs --cert-file and --key-file");
-        let settings = Settings {
+        let settings = ListenerSettings {
             tls: tls.clone().filter(|_| url.secure),
-            plain: !url.secure,
-            grpc: http == Plain::Client,
+            allows_plaintext: !url.secure,
+            grpc: http == HttpEndpoints::Client,
             http,
-            max_message_bytes: size(flags, "max-send-bytes").max(RECEIVED_BYTES),
+            max_message_bytes: size(flags, "max-send-bytes").max(DEFAULT_MAX_RECEIVE_BYTES),
             max_concurrent_streams: size(flags, "max-concurrent-streams").min(100_000) as u32,
             keepalive: KeepaliveConfig {
                 min_time: flags.duration("grpc-keepalive-min-time"),
@@ -219,32 +220,29 @@ pub(super) fn listen(flags: &Parsed) -> Result<Vec<(Listener, Settings)>> {
         let listener = Listener::bind(&url.address, SocketOptions::default());
         Ok((listener.with_context(|| format!("cannot listen on {url}"))?, settings))
     };
-    [(clients, Plain::Client)]
+    [(clients, HttpEndpoints::Client)]
         .into_iter()
-        .chain(metrics.map(|url| (url, Plain::Metrics)))
+        .chain(metrics.map(|url| (url, HttpEndpoints::Metrics)))
         .map(bind)
         .collect()
 }
 
-fn acceptor(flags: &Parsed, host: &str) -> Result<Option<Arc<Acceptor>>> {
+fn acceptor(flags: &ParsedArgs, host: &str) -> Result<Option<Arc<Acceptor>>> {
     let suites: Vec<_> =
-        text::items(flags.text("listen-cipher-suites")).map(str::to_owned).collect();
+        text::split_list(flags.text("listen-cipher-suites")).map(str::to_owned).collect();
     let policy =
-        Policy::new(&suites, flags.text("tls-min-version"), flags.text("tls-max-version"))?;
+        TlsPolicy::new(&suites, flags.text("tls-min-version"), flags.text("tls-max-version"))?;
     let [mut cert_file, mut key_file, trusted_ca_file, crl_file] =
         ["cert-file", "key-file", "trusted-ca-file", "client-crl-file"]
             .map(|name| flags.text(name).to_owned());
     if [&cert_file, &key_file, &trusted_ca_file].iter().all(|path| path.is_empty()) {
-        if !flags.is_on("auto-tls") {
+        if !flags.is_enabled("auto-tls") {
             return Ok(None);
         }
-        let folder = Path::new(flags.text("data-dir")).join("fixtures/proxy");
-        (cert_file, key_file) = tls::self_signed(
-            &folder,
-            &[host.to_owned()],
-            flags.uint64("self-signed-cert-validity"),
-        )?;
+        let dir = Path::new(flags.text("data-dir")).join("fixtures/proxy");
+        (cert_file, key_file) =
+            tls::self_signed(&dir, &[host.to_owned()], flags.uint64("self-signed-cert-validity"))?;
     }
     let files = TlsFlags { cert_file, key_file, trusted_ca_file, crl_file, ..TlsFlags::default() };
-    Ok(Some(Arc::new(Acceptor::new(&files, Side::Clients, &policy)?)))
+    Ok(Some(Arc::new(Acceptor::new(&files, ListenerKind::Clients, &policy)?)))
 }

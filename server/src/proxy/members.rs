@@ -1,5 +1,5 @@
-//! The proxy's two lists of members: the real ones, and the proxies, which clients see instead so
-//! that they do not go around them.
+//! The proxy's two member lists: the real members, and the proxies, which clients see instead so
+//! that they do not bypass them.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use super::{Proxy, RANGE};
 use crate::front::call::Status;
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Proxy {
-    /// The registered proxies, or else this one.
+    /// Lists the registered proxies, or only this one if none is registered.
     pub(super) async fn proxies(&self) -> MemberListResponse {
         let member = |name: &str, url: &str| Member {
             name: name.to_owned(),
@@ -28,14 +28,14 @@ impl Proxy {
             Some(member(metadata["name"].as_str()?, record["Addr"].as_str()?))
         };
         let mut members = Vec::new();
-        if let Some(prefix) = self.registry() {
+        if let Some(prefix) = self.registry_prefix() {
             let request = RangeRequest {
                 key: format!("{prefix}/").into(),
                 range_end: format!("{prefix}0").into(),
                 ..RangeRequest::default()
             };
             let found: RangeResponse =
-                self.ask(RANGE, &Vec::new(), &request).await.unwrap_or_default();
+                self.call_upstream(RANGE, &Vec::new(), &request).await.unwrap_or_default();
             members.extend(found.kvs.iter().filter_map(|kv| registered(&kv.value)));
         }
         if members.is_empty() {
@@ -45,25 +45,26 @@ impl Proxy {
         MemberListResponse { header: None, members }
     }
 
-    fn registry(&self) -> Option<String> {
+    fn registry_prefix(&self) -> Option<String> {
         let prefix = self.flags.text("resolver-prefix");
         (!prefix.is_empty()).then(|| format!("{}{prefix}", self.flags.text("namespace")))
     }
 
     pub(super) async fn keep_registered(&self) {
-        while let Some(prefix) = self.registry() {
+        while let Some(prefix) = self.registry_prefix() {
             let Err(status) = self.register(&prefix).await;
             tracing::warn!(error = status.message, "failed to register the proxy; trying again");
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Writes the record of etcd's package `naming`, and renews its lease.
+    /// Registers the proxy with a record in the format of etcd's `naming` package, and keeps its
+    /// lease alive.
     async fn register(&self, prefix: &str) -> Result<Infallible, Status> {
         let (address, none) = (self.flags.text("advertise-client-url"), &Vec::new());
         let grant = LeaseGrantRequest { id: 0, ttl: self.flags.int64("resolver-ttl") };
         let LeaseGrantResponse { id, mut ttl, .. } =
-            self.ask("/etcdserverpb.Lease/LeaseGrant", none, &grant).await?;
+            self.call_upstream("/etcdserverpb.Lease/LeaseGrant", none, &grant).await?;
         let metadata = json!({ "name": coracle_net::host_name() }).to_string();
         let value = json!({ "Op": 0, "Addr": address, "Metadata": metadata }).to_string().into();
         let put = PutRequest {
@@ -72,12 +73,12 @@ impl Proxy {
             lease: id,
             ..PutRequest::default()
         };
-        self.ask::<()>("/etcdserverpb.KV/Put", none, &put).await?;
+        self.call_upstream::<()>("/etcdserverpb.KV/Put", none, &put).await?;
         tracing::info!(address, ttl, "registered session with lease");
         while ttl > 0 {
             sleep(Duration::from_secs(ttl.unsigned_abs()) / 3).await;
             ttl = self
-                .ask::<LeaseKeepAliveResponse>(
+                .call_upstream::<LeaseKeepAliveResponse>(
                     "/etcdserverpb.Lease/LeaseKeepAlive",
                     none,
                     &LeaseKeepAliveRequest { id },
@@ -88,13 +89,14 @@ impl Proxy {
         Err(Error::LeaseNotFound.into())
     }
 
-    /// Replaces the `endpoints` of the flags or of SRV records by those in the member list.
-    pub(super) async fn follow_members(&self, mut endpoints: Vec<String>) {
+    /// Periodically replaces the `endpoints` from the flags or SRV records with those in the member
+    /// list.
+    pub(super) async fn auto_sync_endpoints(&self, mut endpoints: Vec<String>) {
         tracing::info!(endpoints = endpoints.join(","), "the proxy starts with these endpoints");
         let interval = self.flags.duration("endpoints-auto-sync-interval");
         while !interval.is_zero() {
             sleep(interval).await;
-            match self.take_endpoints().await {
+            match self.sync_endpoints().await {
                 Ok(listed) => {
                     log_changes(&endpoints, &listed);
                     endpoints = listed;
@@ -107,9 +109,9 @@ impl Proxy {
         }
     }
 
-    async fn take_endpoints(&self) -> Result<Vec<String>, Status> {
+    async fn sync_endpoints(&self) -> Result<Vec<String>, Status> {
         let list: MemberListResponse = self
-            .ask(
+            .call_upstream(
                 "/etcdserverpb.Cluster/MemberList",
                 &Vec::new(),
                 &MemberListRequest { linearizable: true },
@@ -131,7 +133,8 @@ fn log_changes(before: &[String], after: &[String]) {
     }
 }
 
-/// `--endpoints` may leave out the scheme, which the member list always has.
+/// Whether `endpoint` is in `others`. `--endpoints` may omit the scheme, which the member list
+/// always has.
 fn is_among(endpoint: &str, others: &[String]) -> bool {
     let has_address = |url: &str, address: &str| url.split("://").nth(1) == Some(address);
     others.iter().any(|it| it == endpoint || has_address(it, endpoint) || has_address(endpoint, it))

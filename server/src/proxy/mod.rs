@@ -1,12 +1,12 @@
-//! `grpc-proxy start`: passes the calls of clients on to a member.
+//! `grpc-proxy start`: forwards clients' calls to a member.
 //!
 //! Messages stay encoded, unless `namespace` must change their keys. `streams` keeps watches and
 //! lease renewals open when the proxy switches to another member. There is no cache.
 
 pub(crate) mod flags;
+mod http_endpoints;
 mod members;
 mod namespace;
-mod pages;
 mod streams;
 mod watches;
 
@@ -18,11 +18,11 @@ use anyhow::Result;
 use bytes::Bytes;
 use coracle_api::error::Code;
 use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
-use coracle_ctl::args::Parsed;
+use coracle_ctl::args::ParsedArgs;
 use coracle_ctl::client::RpcError;
-use coracle_gateway::metrics::Counters;
+use coracle_gateway::metrics::RpcCounters;
 use coracle_native::logging::{self, LogConfig, LogOutput};
-use coracle_tools::client::{Messages, Metadata, Upstream};
+use coracle_tools::client::{Metadata, ResponseStream, Upstream};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message;
@@ -30,9 +30,11 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::flags::{parse, usage};
 use self::namespace::Namespace;
-use crate::front::body::{Answer, RequestBody, whole};
-use crate::front::call::{Abort, Call, Requests, Responses, Status, decode, no_message};
-use crate::front::{Front, Handler, Settings, unknown_method};
+use crate::front::body::{HttpReply, RequestBody, full};
+use crate::front::call::{
+    Call, RequestReceiver, ResponseSender, Status, StreamAbort, decode, missing_request_error,
+};
+use crate::front::{Front, Handler, ListenerSettings, unknown_method};
 use crate::rpc::{self, Method};
 use crate::system::{descriptors, sd_notify};
 
@@ -40,28 +42,29 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 const FORWARDED_METADATA: [&str; 4] = ["token", "authorization", "hasleader", "client-api-version"];
 
 struct Proxy {
-    flags: Parsed,
+    flags: ParsedArgs,
     upstream: Upstream,
     namespace: Namespace,
-    methods: BTreeMap<&'static str, (&'static Method, Arc<Counters>)>,
-    /// The highest revision of a range, for `--experimental-serializable-ordering`.
-    revision: AtomicI64,
+    methods: BTreeMap<&'static str, (&'static Method, Arc<RpcCounters>)>,
+    /// The highest revision seen in a range response, for `--experimental-serializable-ordering`.
+    max_revision: AtomicI64,
 }
 
-/// Runs the proxy until it is told to end.
-pub fn run(flags: Parsed) -> Result<()> {
-    let level = if flags.is_on("debug") { tracing::Level::DEBUG } else { tracing::Level::INFO };
+/// Runs the proxy until it receives SIGTERM or SIGINT.
+pub fn run(flags: ParsedArgs) -> Result<()> {
+    let level =
+        if flags.is_enabled("debug") { tracing::Level::DEBUG } else { tracing::Level::INFO };
     logging::start(&LogConfig { level, json: true, outputs: vec![LogOutput::Stderr] })?;
     for flag in
         flags::FLAGS.iter().filter(|flag| flag.help == flags::NO_EFFECT && flags.is_set(flag.name))
     {
         tracing::warn!("--{} has no effect", flag.name);
     }
-    descriptors::raise()?;
+    descriptors::raise_limit()?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(serve(flags))
 }
 
-async fn serve(flags: Parsed) -> Result<()> {
+async fn serve(flags: ParsedArgs) -> Result<()> {
     let connection = flags::connection(&flags).await?;
     let endpoints = connection.endpoints.clone();
     let upstream = Upstream::new(connection)?;
@@ -72,10 +75,10 @@ async fn serve(flags: Parsed) -> Result<()> {
         methods: rpc::SERVICES
             .into_iter()
             .flatten()
-            .chain(rpc::OWN)
+            .chain(rpc::CORACLE_METHODS)
             .map(|method| (method.path, (method, Arc::default())))
             .collect(),
-        revision: AtomicI64::new(0),
+        max_revision: AtomicI64::new(0),
         flags,
     });
     let (mut terminate, mut interrupt) =
@@ -91,9 +94,9 @@ async fn serve(flags: Parsed) -> Result<()> {
     sd_notify::notify_ready();
     let tasks = async {
         tokio::join!(
-            proxy.upstream.keep_choosing(),
+            proxy.upstream.run_failover(),
             proxy.keep_registered(),
-            proxy.follow_members(endpoints)
+            proxy.auto_sync_endpoints(endpoints)
         )
     };
     tokio::select! {
@@ -101,8 +104,8 @@ async fn serve(flags: Parsed) -> Result<()> {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
-    // This thread still carries the last calls to the member.
-    Ok(tokio::task::spawn_blocking(|| front.stop()).await?)
+    // Stop the front on another thread, because this one still forwards the last calls.
+    Ok(tokio::task::spawn_blocking(|| front.shutdown()).await?)
 }
 
 impl From<RpcError> for Status {
@@ -122,62 +125,68 @@ impl Handler for Proxy {
                 |service: &str| self.methods.values().any(|(method, _)| method.service == service);
             return Err((call, unknown_method(path, known)));
         };
-        if self.flags.is_on("experimental-enable-grpc-logging") {
+        if self.flags.is_enabled("experimental-enable-grpc-logging") {
             tracing::info!(method = path, "received a call");
         }
         let metadata = FORWARDED_METADATA
             .into_iter()
             .filter_map(|name| Some((name, call.metadata(name)?.to_owned())))
             .collect();
-        let (proxy, call) = (self.clone(), call.counted(counters, |_| None));
+        let (proxy, call) = (self.clone(), call.with_counters(counters, |_| None));
         Ok(Box::pin(async move {
             let (requests, mut responses) = call.stream();
-            let ended = match method.kind {
+            let result = match method.kind {
                 "bidi_stream" => {
                     proxy.forward_stream(method, &metadata, requests, &mut responses).await
                 }
                 _ => proxy.forward(method, &metadata, requests, &mut responses).await,
             };
-            responses.finish(ended);
+            responses.finish(result);
         }))
     }
 
-    async fn http(self: &Arc<Self>, _: Settings, request: http::Request<RequestBody>) -> Answer {
+    async fn http(
+        self: &Arc<Self>,
+        _: ListenerSettings,
+        request: http::Request<RequestBody>,
+    ) -> HttpReply {
         let (head, _body) = request.into_parts();
-        self.page(&head).await.map(whole).into()
+        self.serve_http(&head).await.map(full).into()
     }
 }
 
 impl Proxy {
-    /// Passes on a call with one request.
+    /// Forwards a call that has a single request.
     async fn forward(
         &self,
         method: &Method,
         metadata: &Metadata,
-        mut requests: Requests<()>,
-        responses: &mut Responses,
-    ) -> Result<(), Abort> {
-        let request = self
-            .namespace
-            .request(method.name, requests.next_encoded().await?.ok_or_else(no_message)?)?;
-        let mut messages = responses.unless_gone(self.answer(method, metadata, request)).await??;
-        while let Some(message) = responses.unless_gone(messages.try_next()).await?? {
-            responses.send_encoded(self.namespace.response(method.name, message)?).await?;
+        mut requests: RequestReceiver<()>,
+        responses: &mut ResponseSender,
+    ) -> Result<(), StreamAbort> {
+        let request = self.namespace.rewrite_request(
+            method.name,
+            requests.next_encoded().await?.ok_or_else(missing_request_error)?,
+        )?;
+        let mut messages =
+            responses.unless_client_gone(self.responses_for(method, metadata, request)).await??;
+        while let Some(message) = responses.unless_client_gone(messages.try_next()).await?? {
+            responses.send_encoded(self.namespace.rewrite_response(method.name, message)?).await?;
         }
         Ok(())
     }
 
-    async fn answer(
+    async fn responses_for(
         &self,
         method: &Method,
         metadata: &Metadata,
         request: Bytes,
-    ) -> Result<Messages, Status> {
+    ) -> Result<ResponseStream, Status> {
         let own = match method.name {
             "MemberList" if !self.flags.text("advertise-client-url").is_empty() => {
                 self.proxies().await.encode_to_vec()
             }
-            "Range" if self.flags.is_on("experimental-serializable-ordering") => {
+            "Range" if self.flags.is_enabled("experimental-serializable-ordering") => {
                 self.ordered_range(metadata, decode(request)?).await?.encode_to_vec()
             }
             _ => {
@@ -190,25 +199,25 @@ impl Proxy {
         Ok(stream::iter([Ok(own.into())]).boxed())
     }
 
-    /// Repeats the read as a linearizable one if the member is behind an earlier answer.
+    /// Retries the read as a linearizable one if the member is behind an earlier response.
     async fn ordered_range(
         &self,
         metadata: &Metadata,
         mut request: RangeRequest,
     ) -> Result<RangeResponse, Status> {
-        let seen = self.revision.load(Ordering::Relaxed);
+        let seen = self.max_revision.load(Ordering::Relaxed);
         loop {
-            let response: RangeResponse = self.ask(RANGE, metadata, &request).await?;
+            let response: RangeResponse = self.call_upstream(RANGE, metadata, &request).await?;
             let revision = response.header.map_or(0, |header| header.revision);
             if revision >= seen || !std::mem::take(&mut request.serializable) {
-                self.revision.fetch_max(revision, Ordering::Relaxed);
+                self.max_revision.fetch_max(revision, Ordering::Relaxed);
                 return Ok(response);
             }
         }
     }
 
-    /// The first response to a request that may be repeated.
-    async fn ask<A: Message + Default>(
+    /// Sends a retryable request upstream, and returns its first response.
+    async fn call_upstream<A: Message + Default>(
         &self,
         path: &'static str,
         metadata: &Metadata,
@@ -216,6 +225,6 @@ impl Proxy {
     ) -> Result<A, Status> {
         let mut messages =
             self.upstream.call(path, metadata, request.encode_to_vec().into(), true).await?;
-        decode(messages.try_next().await?.ok_or_else(no_message)?)
+        decode(messages.try_next().await?.ok_or_else(missing_request_error)?)
     }
 }

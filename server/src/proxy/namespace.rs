@@ -18,7 +18,7 @@ use crate::front::call::{Status, decode};
 /// The prefix, which is UTF-8 and may be empty.
 pub(super) struct Namespace(pub(super) Bytes);
 
-fn edit<M: Message + Default>(
+fn rewrite_message<M: Message + Default>(
     encoded: Bytes,
     change: impl FnOnce(&mut M),
 ) -> Result<Bytes, Status> {
@@ -28,54 +28,68 @@ fn edit<M: Message + Default>(
 }
 
 impl Namespace {
-    pub(super) fn request(&self, method: &str, encoded: Bytes) -> Result<Bytes, Status> {
+    pub(super) fn rewrite_request(&self, method: &str, encoded: Bytes) -> Result<Bytes, Status> {
         let leader = |leader: &mut Option<LeaderKey>| {
             leader
                 .iter_mut()
                 .flat_map(|it| [&mut it.name, &mut it.key])
-                .for_each(|key| self.add(key));
+                .for_each(|key| self.add_prefix(key));
         };
         match method {
             _ if self.0.is_empty() => Ok(encoded),
-            "Range" | "RangeStream" => edit(encoded, |it: &mut RangeRequest| {
+            "Range" | "RangeStream" => rewrite_message(encoded, |it: &mut RangeRequest| {
                 self.add_to_range(&mut it.key, &mut it.range_end)
             }),
-            "Put" => edit(encoded, |it: &mut PutRequest| {
+            "Put" => rewrite_message(encoded, |it: &mut PutRequest| {
                 self.add_to_range(&mut it.key, &mut Bytes::new())
             }),
-            "DeleteRange" => edit(encoded, |it: &mut DeleteRangeRequest| {
+            "DeleteRange" => rewrite_message(encoded, |it: &mut DeleteRangeRequest| {
                 self.add_to_range(&mut it.key, &mut it.range_end)
             }),
-            "Txn" => edit(encoded, |txn| self.add_to_txn(txn)),
-            "Watch" => edit(encoded, |it: &mut WatchRequest| {
+            "Txn" => rewrite_message(encoded, |txn| self.add_to_txn(txn)),
+            "Watch" => rewrite_message(encoded, |it: &mut WatchRequest| {
                 if let Some(RequestUnion::CreateRequest(create)) = &mut it.request_union {
-                    self.add(&mut create.key);
+                    self.add_prefix(&mut create.key);
                     self.add_to_end(&mut create.range_end);
                 }
             }),
-            "Lock" => edit(encoded, |it: &mut LockRequest| self.add(&mut it.name)),
-            "Unlock" => edit(encoded, |it: &mut UnlockRequest| self.add(&mut it.key)),
-            "Campaign" => edit(encoded, |it: &mut CampaignRequest| self.add(&mut it.name)),
-            "Leader" | "Observe" => edit(encoded, |it: &mut LeaderRequest| self.add(&mut it.name)),
-            "Proclaim" => edit(encoded, |it: &mut ProclaimRequest| leader(&mut it.leader)),
-            "Resign" => edit(encoded, |it: &mut ResignRequest| leader(&mut it.leader)),
+            "Lock" => {
+                rewrite_message(encoded, |it: &mut LockRequest| self.add_prefix(&mut it.name))
+            }
+            "Unlock" => {
+                rewrite_message(encoded, |it: &mut UnlockRequest| self.add_prefix(&mut it.key))
+            }
+            "Campaign" => {
+                rewrite_message(encoded, |it: &mut CampaignRequest| self.add_prefix(&mut it.name))
+            }
+            "Leader" | "Observe" => {
+                rewrite_message(encoded, |it: &mut LeaderRequest| self.add_prefix(&mut it.name))
+            }
+            "Proclaim" => {
+                rewrite_message(encoded, |it: &mut ProclaimRequest| leader(&mut it.leader))
+            }
+            "Resign" => rewrite_message(encoded, |it: &mut ResignRequest| leader(&mut it.leader)),
             _ => Ok(encoded),
         }
     }
 
-    pub(super) fn response(&self, method: &str, encoded: Bytes) -> Result<Bytes, Status> {
+    pub(super) fn rewrite_response(&self, method: &str, encoded: Bytes) -> Result<Bytes, Status> {
         match method {
             _ if self.0.is_empty() => Ok(encoded),
-            "Range" => edit(encoded, |it: &mut RangeResponse| self.strip_all(&mut it.kvs)),
-            "RangeStream" => edit(encoded, |it: &mut RangeStreamResponse| {
+            "Range" => {
+                rewrite_message(encoded, |it: &mut RangeResponse| self.strip_all(&mut it.kvs))
+            }
+            "RangeStream" => rewrite_message(encoded, |it: &mut RangeStreamResponse| {
                 self.strip_all(it.range_response.iter_mut().flat_map(|range| &mut range.kvs))
             }),
-            "Put" => edit(encoded, |it: &mut PutResponse| self.strip_all(&mut it.prev_kv)),
-            "DeleteRange" => {
-                edit(encoded, |it: &mut DeleteRangeResponse| self.strip_all(&mut it.prev_kvs))
+            "Put" => {
+                rewrite_message(encoded, |it: &mut PutResponse| self.strip_all(&mut it.prev_kv))
             }
-            "Txn" => edit(encoded, |txn| self.strip_txn(txn)),
-            "Watch" => edit(encoded, |it: &mut WatchResponse| {
+            "DeleteRange" => rewrite_message(encoded, |it: &mut DeleteRangeResponse| {
+                self.strip_all(&mut it.prev_kvs)
+            }),
+            "Txn" => rewrite_message(encoded, |txn| self.strip_txn(txn)),
+            "Watch" => rewrite_message(encoded, |it: &mut WatchResponse| {
                 self.strip_all(
                     it.events
                         .iter_mut()
@@ -83,31 +97,34 @@ impl Namespace {
                         .flatten(),
                 )
             }),
-            "LeaseTimeToLive" => edit(encoded, |it: &mut LeaseTimeToLiveResponse| {
-                it.keys.retain_mut(|key| self.strip(key))
+            "LeaseTimeToLive" => rewrite_message(encoded, |it: &mut LeaseTimeToLiveResponse| {
+                it.keys.retain_mut(|key| self.strip_prefix(key))
             }),
-            "Lock" => edit(encoded, |it: &mut LockResponse| _ = self.strip(&mut it.key)),
-            "Campaign" => edit(encoded, |it: &mut CampaignResponse| {
+            "Lock" => {
+                rewrite_message(encoded, |it: &mut LockResponse| _ = self.strip_prefix(&mut it.key))
+            }
+            "Campaign" => rewrite_message(encoded, |it: &mut CampaignResponse| {
                 it.leader
                     .iter_mut()
                     .flat_map(|it| [&mut it.name, &mut it.key])
-                    .for_each(|key| _ = self.strip(key));
+                    .for_each(|key| _ = self.strip_prefix(key));
             }),
             "Leader" | "Observe" => {
-                edit(encoded, |it: &mut LeaderResponse| self.strip_all(&mut it.kv))
+                rewrite_message(encoded, |it: &mut LeaderResponse| self.strip_all(&mut it.kv))
             }
             _ => Ok(encoded),
         }
     }
 
-    fn add(&self, key: &mut Bytes) {
+    fn add_prefix(&self, key: &mut Bytes) {
         *key = [&self.0[..], key].concat().into();
     }
 
-    /// An empty key without an end stays empty, so that the member refuses it.
+    /// Prefixes a key range. An empty key without a range end stays empty, so that the member
+    /// rejects it.
     fn add_to_range(&self, key: &mut Bytes, end: &mut Bytes) {
         if !key.is_empty() || !end.is_empty() {
-            self.add(key);
+            self.add_prefix(key);
         }
         self.add_to_end(end);
     }
@@ -115,9 +132,9 @@ impl Namespace {
     fn add_to_end(&self, end: &mut Bytes) {
         match (&end[..], &self.0[..]) {
             ([], _) => {}
-            // UTF-8 has no byte 255.
+            // Cannot overflow, because UTF-8 has no byte 255.
             ([0], [first @ .., last]) => *end = [first, &[last + 1]].concat().into(),
-            _ => self.add(end),
+            _ => self.add_prefix(end),
         }
     }
 
@@ -136,13 +153,13 @@ impl Namespace {
         }
     }
 
-    /// Returns whether the key is in the namespace.
-    fn strip(&self, key: &mut Bytes) -> bool {
+    /// Removes the prefix from `key`, and returns whether the key was in the namespace.
+    fn strip_prefix(&self, key: &mut Bytes) -> bool {
         key.starts_with(&self.0).then(|| key.advance(self.0.len())).is_some()
     }
 
     fn strip_all<'a>(&self, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
-        kvs.into_iter().for_each(|kv| _ = self.strip(&mut kv.key));
+        kvs.into_iter().for_each(|kv| _ = self.strip_prefix(&mut kv.key));
     }
 
     fn strip_txn(&self, txn: &mut TxnResponse) {

@@ -1,5 +1,5 @@
-//! Remembers how far each watcher of a stream has come, so that another member continues it without
-//! a gap or a repeat.
+//! Tracks the progress of each watcher of a stream, so that another member can resume it without
+//! missing or duplicating events.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,39 +11,40 @@ use coracle_api::etcdserverpb::{
 };
 use prost::Message;
 
-use super::streams::Session;
+use super::streams::ResumableStream;
 use crate::front::call::{Status, decode};
 
-/// The ID in the answer to a request for progress.
-const ALL: i64 = -1;
+/// The watch ID in the response to a progress request, meaning all watchers.
+const ALL_WATCHERS: i64 = -1;
 
 #[derive(Default)]
-pub(super) struct Watches {
+pub(super) struct WatchStreamState {
     open: BTreeMap<i64, Watcher>,
-    /// How many open watchers the new member has not confirmed yet. A member answers in order, and
-    /// these come first.
+    /// Number of open watchers that the new member has not confirmed yet. A member responds in
+    /// order, and these are sent first.
     resuming: usize,
     creating: VecDeque<Watcher>,
     awaits_progress: bool,
-    /// Whether a new member has refused a watcher, usually because the token has expired.
-    is_refused: bool,
+    /// Whether a new member has rejected a watcher, usually because the token has expired.
+    is_rejected: bool,
 }
 
 #[derive(Default)]
 struct Watcher {
-    /// With its ID and its next revision, once it is open.
+    /// The create request. Once the watcher is open, it has the watch ID and the next revision.
     request: WatchCreateRequest,
     wants_progress: bool,
     is_canceling: bool,
-    /// Whether the client has only a part of a revision.
+    /// Whether the client has received only some fragments of a revision.
     is_in_fragment: bool,
 }
 
-impl Session for Watches {
-    fn sent(&mut self, encoded: Bytes) -> Result<Bytes, Status> {
+impl ResumableStream for WatchStreamState {
+    fn on_request(&mut self, encoded: Bytes) -> Result<Bytes, Status> {
         match decode::<WatchRequest>(Bytes::copy_from_slice(&encoded))?.request_union {
             Some(RequestUnion::CreateRequest(mut request)) => {
-                // Without notifications, a watcher of quiet keys would fall behind the compactions.
+                // Without progress notifications, a watcher of idle keys would fall behind
+                // compaction.
                 let wants_progress = std::mem::replace(&mut request.progress_notify, true);
                 self.creating.push_back(Watcher {
                     request: request.clone(),
@@ -62,14 +63,14 @@ impl Session for Watches {
         Ok(encoded)
     }
 
-    fn received(&mut self, encoded: Bytes) -> Result<Option<Bytes>, Status> {
+    fn on_response(&mut self, encoded: Bytes) -> Result<Option<Bytes>, Status> {
         let response: WatchResponse = decode(encoded.clone())?;
         let (id, revision) =
             (response.watch_id, response.header.map_or(0, |header| header.revision));
         if response.created && self.resuming > 0 {
-            (self.resuming, self.is_refused) = (self.resuming - 1, response.canceled);
-            // The client then opens a new stream by itself.
-            return if self.is_refused {
+            (self.resuming, self.is_rejected) = (self.resuming - 1, response.canceled);
+            // The client then opens a new stream automatically.
+            return if self.is_rejected {
                 Err(Status::new(Code::Unavailable, response.cancel_reason))
             } else {
                 Ok(None)
@@ -85,8 +86,8 @@ impl Session for Watches {
             }
         } else if response.canceled {
             self.open.remove(&id);
-        } else if id == ALL {
-            // Older releases of etcd send this while watchers still catch up, so it moves none.
+        } else if id == ALL_WATCHERS {
+            // Advance no watcher: older etcd releases send this while watchers are catching up.
             self.awaits_progress = false;
         } else if let Some(Watcher { request, is_in_fragment, wants_progress, .. }) =
             self.open.get_mut(&id)
@@ -104,10 +105,10 @@ impl Session for Watches {
     }
 
     fn resume(&mut self) -> Option<Vec<Bytes>> {
-        if self.is_refused || self.open.values().any(|watcher| watcher.is_in_fragment) {
+        if self.is_rejected || self.open.values().any(|watcher| watcher.is_in_fragment) {
             return None;
         }
-        // The ID 0 cannot be requested, but the first watcher without an ID gets it.
+        // Watch ID 0 cannot be requested, but the first watcher without an ID gets it.
         self.resuming = self.open.len();
         let mut requests = Vec::new();
         for Watcher { request, is_canceling, .. } in self.open.values().chain(&self.creating) {

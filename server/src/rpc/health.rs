@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 
-use super::{Context, Method, method};
-use crate::front::call::{Abort, Call, Responses};
+use super::{CallContext, Method, method};
+use crate::front::call::{Call, ResponseSender, StreamAbort};
 use crate::proto::health::health_check_response::ServingStatus;
 use crate::proto::health::{
     HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
@@ -22,24 +22,24 @@ pub(super) const METHODS: [Method; 3] = [
 ];
 
 /// The only service with a status: the empty name, which means the whole server.
-const SERVER: &str = "";
+const WHOLE_SERVER: &str = "";
 
 fn response(serving: bool) -> HealthCheckResponse {
     let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
     HealthCheckResponse { status: status as i32 }
 }
 
-async fn check(context: Context, call: Call) {
+async fn check(context: CallContext, call: Call) {
     call.unary(async |request: HealthCheckRequest| match request.service.as_str() {
-        SERVER => Ok(response(*context.serving.borrow())),
+        WHOLE_SERVER => Ok(response(*context.serving.borrow())),
         _ => Err(Error::Other(Code::NotFound, "unknown service".to_owned())),
     })
     .await;
 }
 
-async fn list(context: Context, call: Call) {
+async fn list(context: CallContext, call: Call) {
     call.unary(async |_: HealthListRequest| {
-        let server = (SERVER.to_owned(), response(*context.serving.borrow()));
+        let server = (WHOLE_SERVER.to_owned(), response(*context.serving.borrow()));
         Ok(HealthListResponse { statuses: HashMap::from([server]) })
     })
     .await;
@@ -48,20 +48,20 @@ async fn list(context: Context, call: Call) {
 /// Sends the status now and after each change. For an unknown service it sends "unknown" and keeps
 /// the stream open, because the service could become known.
 async fn watch(
-    context: &Context,
+    context: &CallContext,
     _: Caller,
     request: HealthCheckRequest,
-    responses: &mut Responses,
-) -> Result<(), Abort> {
-    if request.service != SERVER {
+    responses: &mut ResponseSender,
+) -> Result<(), StreamAbort> {
+    if request.service != WHOLE_SERVER {
         let status = ServingStatus::ServiceUnknown as i32;
         responses.send_when_ready(&HealthCheckResponse { status }).await?;
-        return responses.unless_gone(std::future::pending()).await;
+        return responses.unless_client_gone(std::future::pending()).await;
     }
     let mut serving = context.serving.clone();
     loop {
         let current = response(*serving.borrow_and_update());
         responses.send_when_ready(&current).await?;
-        responses.unless_gone(serving.changed()).await?.map_err(|_| Error::Stopped)?;
+        responses.unless_client_gone(serving.changed()).await?.map_err(|_| Error::Stopped)?;
     }
 }

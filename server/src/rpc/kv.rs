@@ -1,15 +1,15 @@
-//! The unary calls of `etcdserverpb.KV` that are traced or answered in pieces.
+//! The unary calls of `etcdserverpb.KV` that are traced or whose responses are sent in chunks.
 
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::error::Error;
 use coracle_core::node::Response;
 use futures_util::TryFutureExt;
 
-use super::Context;
+use super::CallContext;
 use crate::front::call::Call;
 
-/// KV.Range. A learner may lack acknowledged writes, so it answers only serializable ranges (W-07).
-pub(super) async fn range(context: Context, call: Call) {
+/// KV.Range. A learner may lack acknowledged writes, so it serves only serializable ranges (W-07).
+pub(super) async fn range(context: CallContext, call: Call) {
     let by = context.caller(&call);
     call.traced(async |request: RangeRequest| {
         if !request.serializable && context.is_learner() {
@@ -20,17 +20,17 @@ pub(super) async fn range(context: Context, call: Call) {
     .await;
 }
 
-pub(super) async fn put(context: Context, call: Call) {
+pub(super) async fn put(context: CallContext, call: Call) {
     let by = context.caller(&call);
     call.traced(|request| context.member.put(&by, request).map_ok(Response::Whole)).await;
 }
 
-pub(super) async fn delete_range(context: Context, call: Call) {
+pub(super) async fn delete_range(context: CallContext, call: Call) {
     let by = context.caller(&call);
     call.respond_to(|request| context.member.kv().delete_range_in_pieces(&by, request)).await;
 }
 
-pub(super) async fn txn(context: Context, call: Call) {
+pub(super) async fn txn(context: CallContext, call: Call) {
     let by = context.caller(&call);
     call.traced(|request| context.member.kv().txn_in_pieces(&by, request)).await;
 }

@@ -1,9 +1,10 @@
-//! etcd's gRPC services, from the table of RPCs, and gRPC's own for health and reflection.
+//! etcd's gRPC services, generated from the RPC table, and the standard gRPC health and reflection
+//! services.
 //!
-//! The other files have the calls that are more than a request and a whole response. A
-//! [`Method`] only translates a call and forwards it to the [`Node`], which decides what the
-//! request does, the same for every host. Unknown methods are answered with `Unimplemented`, as
-//! clients expect of a server that lacks them.
+//! The submodules have the calls that are more than one request and one whole response. A
+//! [`Method`] only translates a call and forwards it to the [`Node`], which implements the request
+//! identically for every host. Unknown methods fail with `Unimplemented`, as clients expect of a
+//! server that lacks them.
 
 mod health;
 mod kv;
@@ -18,9 +19,9 @@ use std::time::Duration;
 
 use coracle_core::auth::{Caller, Credentials};
 use coracle_core::error::Error;
-use coracle_core::node::{LeaderLoss, Node};
+use coracle_core::node::{LeaderLossDetector, Node};
 use coracle_core::rpcs::{Cost, Properties};
-use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
+use coracle_gateway::metrics::{ClientVersions, RpcCounters, RpcMetrics};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch as watch_channel;
 use tokio::time::{MissedTickBehavior, interval};
@@ -33,44 +34,45 @@ use self::streams::{lease_keep_alive, observe, range_stream, snapshot};
 use self::watch::watch;
 use crate::activity::CallCounters;
 use crate::audit::Audit;
-use crate::callers::{Demand, Pass, Session};
-use crate::front::call::{Abort, Call, Status};
-use crate::front::slow::SlowLog;
-use crate::front::traces::Traces;
+use crate::callers::{CallerSession, Permit, RequestClass};
+use crate::front::call::{Call, Status, StreamAbort};
+use crate::front::slow_log::SlowLog;
+use crate::front::traces::CallTracer;
 use crate::front::{credentials, unknown_method};
 use crate::supervised::intercept::Interceptor;
-pub(crate) use watch::WatchSends;
+pub(crate) use watch::WatchSendMetrics;
 
-/// One RPC.
+/// An RPC method and its handler.
 pub(crate) struct Method {
-    /// With its package, such as `etcdserverpb.KV`.
+    /// The service name with its package, such as `etcdserverpb.KV`.
     pub(crate) service: &'static str,
     pub(crate) name: &'static str,
-    /// `/service/name`.
+    /// The gRPC path, `/service/name`.
     pub(crate) path: &'static str,
-    /// The label `grpc_type` in metrics.
+    /// The value of the `grpc_type` label in metrics.
     pub(crate) kind: &'static str,
     pub(crate) properties: Properties,
-    run: fn(Context, Call) -> BoxFuture<'static, ()>,
+    run: fn(CallContext, Call) -> BoxFuture<'static, ()>,
 }
 
-/// What a method needs to answer a call.
-pub(crate) struct Context {
+/// What a method needs to serve a call.
+pub(crate) struct CallContext {
     member: Arc<Node>,
-    outlook: watch_channel::Receiver<Outlook>,
+    node_status: watch_channel::Receiver<CachedNodeStatus>,
     /// Becomes false when the server is about to stop.
     serving: watch_channel::Receiver<bool>,
-    watch_sends: Arc<WatchSends>,
-    /// Whether the client wants an error from a member without a leader (W-06).
+    watch_sends: Arc<WatchSendMetrics>,
+    /// Whether the client wants an error if the member has no leader (W-06).
     requires_leader: bool,
     cost: Cost,
-    /// The caller of a stream.
-    session: Option<Arc<Session>>,
-    /// A planned stop waits for the calls that have this.
+    /// The caller's session, which is set for streaming calls.
+    session: Option<Arc<CallerSession>>,
+    /// A graceful shutdown waits for the calls that hold this token.
     _short_call: Option<TaskTrackerToken>,
 }
 
-/// A method of a kind in the table of RPCs. If a client resets a call, its future is dropped.
+/// Builds a `Method` from a row of the RPC table, according to its kind. If a client resets a call,
+/// its future is dropped.
 macro_rules! method {
     ($service:literal $name:literal unary $method:ident $columns:tt) => {
         $crate::rpc::method!(@ $service $name $columns "unary", |context, call| {
@@ -94,7 +96,7 @@ macro_rules! method {
                 context.session = session.await;
                 let work = async {
                     let mut request = requests.first().await?;
-                    responses.unless_gone(context.admit(&mut request)).await??;
+                    responses.unless_client_gone(context.admit(&mut request)).await??;
                     $function(&context, by, request, &mut responses).await
                 };
                 let ended = context.unless_disconnected(Box::pin(work)).await;
@@ -105,7 +107,8 @@ macro_rules! method {
     ($service:literal $name:literal bidi_stream $function:ident $columns:tt) => {
         $crate::rpc::method!(@ $service $name $columns "bidi_stream", |mut context, call| {
             Box::pin(async move {
-                // Authentication may be enabled while the stream is open.
+                // Always read the credentials: authentication may be enabled while the stream is
+                // open.
                 let by = $crate::front::credentials(&call);
                 let session = call.session();
                 let (requests, mut responses) = call.stream();
@@ -141,8 +144,8 @@ macro_rules! methods {
 pub(crate) const SERVICES: [&[Method]; 4] =
     [coracle_core::rpcs!(methods), &health::METHODS, &reflection::V1, &reflection::V1_ALPHA];
 
-/// The methods that etcd lacks. Reflection and the metrics of calls leave them out.
-pub(crate) const OWN: &[Method] = &[
+/// Coracle's own methods, which etcd lacks. Reflection and the call metrics omit them.
+pub(crate) const CORACLE_METHODS: &[Method] = &[
     method!("coraclepb.History" "Moment" unary moment
         { effect: Read, audit: Read, cost: Other }),
     method!("coraclepb.History" "EndBackup" unary end_backup
@@ -152,54 +155,54 @@ pub(crate) const OWN: &[Method] = &[
 /// All methods by path, with their counters.
 pub(crate) struct Router {
     member: Arc<Node>,
-    by_path: HashMap<&'static str, (&'static Method, Arc<Counters>)>,
-    outlook: watch_channel::Receiver<Outlook>,
+    by_path: HashMap<&'static str, (&'static Method, Arc<RpcCounters>)>,
+    node_status: watch_channel::Receiver<CachedNodeStatus>,
     serving: watch_channel::Receiver<bool>,
-    slow: Arc<SlowLog>,
+    slow_log: Arc<SlowLog>,
     audit: Arc<Audit>,
     client_versions: ClientVersions,
-    watch_sends: Arc<WatchSends>,
-    /// `None` without `--enable-distributed-tracing`.
-    traces: Option<Arc<Traces>>,
-    /// The running unary calls that do not wait for other clients.
+    watch_sends: Arc<WatchSendMetrics>,
+    /// The tracer, or `None` without `--enable-distributed-tracing`.
+    traces: Option<Arc<CallTracer>>,
+    /// Tracks the in-flight unary calls that do not wait for other clients.
     pub(crate) short_calls: TaskTracker,
     interceptor: Option<Interceptor>,
 }
 
 impl Router {
-    /// `outlook` is updated by [`keep_looking`]; `serving` becomes false when the server stops.
-    /// `reflection` adds the reflection service.
+    /// `node_status` is updated by [`poll_node_status`]; `serving` becomes false when the server
+    /// stops. `reflection` adds the reflection service.
     pub(crate) fn new(
         member: Arc<Node>,
-        outlook: watch_channel::Receiver<Outlook>,
+        node_status: watch_channel::Receiver<CachedNodeStatus>,
         serving: watch_channel::Receiver<bool>,
-        slow: Arc<SlowLog>,
+        slow_log: Arc<SlowLog>,
         audit: Arc<Audit>,
         reflection: bool,
-        traces: Option<Arc<Traces>>,
+        traces: Option<Arc<CallTracer>>,
     ) -> Router {
         let is_on =
             |methods: &&[Method]| reflection || !methods[0].service.starts_with("grpc.reflection.");
-        let methods = SERVICES.into_iter().filter(is_on).flatten().chain(OWN);
+        let methods = SERVICES.into_iter().filter(is_on).flatten().chain(CORACLE_METHODS);
         let by_path = methods.map(|method| (method.path, (method, Arc::default()))).collect();
         let (client_versions, watch_sends, short_calls) = Default::default();
         Router {
             member,
             by_path,
-            outlook,
+            node_status,
             serving,
-            slow,
+            slow_log,
             audit,
             client_versions,
             watch_sends,
             traces,
             short_calls,
-            interceptor: Interceptor::of_process(),
+            interceptor: Interceptor::for_process(),
         }
     }
 
-    /// Returns the work of a call, or the call with an error.
-    #[allow(clippy::result_large_err)] // The call is handed back once, not propagated.
+    /// Returns the future that serves a call, or the call itself with an error.
+    #[allow(clippy::result_large_err)] // The large `Err` is returned once, not propagated.
     pub(crate) fn route(
         &self,
         path: &str,
@@ -217,37 +220,37 @@ impl Router {
         }
     }
 
-    #[allow(clippy::result_large_err)] // As `route`.
+    #[allow(clippy::result_large_err)] // Same signature as `route`.
     fn serve(
         &self,
         method: &Method,
-        counters: &Arc<Counters>,
+        counters: &Arc<RpcCounters>,
         call: Call,
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
         let properties = method.properties;
-        let call = call.classified(&self.audit, method.path, properties);
-        let call = call.counted(counters.clone(), |headers| {
-            Some(self.traces.as_ref()?.call(method.service, method.name, headers))
+        let call = call.with_properties(&self.audit, method.path, properties);
+        let call = call.with_counters(counters.clone(), |headers| {
+            Some(self.traces.as_ref()?.start_call(method.service, method.name, headers))
         });
-        let outlook = *self.outlook.borrow();
-        if outlook.is_learner && self.member.reporter().is_learner() && !properties.learners {
+        let node_status = *self.node_status.borrow();
+        if node_status.is_learner && self.member.reporter().is_learner() && !properties.learners {
             return Err((call, Error::NotSupportedForLearner.into()));
         }
         match call.metadata_bytes("client-api-version").map(std::str::from_utf8).transpose() {
             Ok(version) => self.client_versions.count(version, method.kind == "unary"),
             Err(_) => return Err((call, Error::InvalidClientAPIVersion.into())),
         }
-        // Streams that are open already end only after a longer time without a leader. `outlook` is
-        // checked first; a leader that was found since its last update counts as well.
-        let has_leader = || outlook.has_leader || self.member.has_leader();
+        // Streams that are already open end only after a longer time without a leader. The cached
+        // status is checked first, but a leader found since its last update also counts.
+        let has_leader = || node_status.has_leader || self.member.has_leader();
         let requires_leader = call.metadata("hasleader") == Some("true");
         if requires_leader && !has_leader() {
             return Err((call, Error::NoLeader.into()));
         }
         let is_short = method.kind == "unary" && !properties.blocks;
-        let context = Context {
+        let context = CallContext {
             member: self.member.clone(),
-            outlook: self.outlook.clone(),
+            node_status: self.node_status.clone(),
             serving: self.serving.clone(),
             watch_sends: self.watch_sends.clone(),
             requires_leader,
@@ -255,11 +258,11 @@ impl Router {
             session: None,
             _short_call: is_short.then(|| self.short_calls.token()),
         };
-        Ok((method.run)(context, call.watched(self.slow.clone(), method.path)))
+        Ok((method.run)(context, call.timer(self.slow_log.clone(), method.path)))
     }
 
-    /// How long sending on watch streams takes.
-    pub(crate) fn watch_sends(&self) -> &WatchSends {
+    /// The send latencies of watch streams.
+    pub(crate) fn watch_sends(&self) -> &WatchSendMetrics {
         &self.watch_sends
     }
 
@@ -269,18 +272,18 @@ impl Router {
 }
 
 impl CallCounters for Router {
-    fn rpcs(&self) -> Vec<Rpc<'_>> {
+    fn rpcs(&self) -> Vec<RpcMetrics<'_>> {
         let methods = SERVICES.into_iter().flatten();
         let rpcs = methods.filter_map(|method| {
             let (_, counters) = self.by_path.get(method.path)?;
             let Method { service, name, kind, .. } = *method;
-            Some(Rpc { service, name, kind, counters })
+            Some(RpcMetrics { service, name, kind, counters })
         });
         rpcs.collect()
     }
 }
 
-impl Context {
+impl CallContext {
     /// The client's credentials, which are not read while authentication is disabled.
     fn caller(&self, call: &Call) -> Caller {
         match self.member.authenticator().auth_enabled() {
@@ -291,75 +294,78 @@ impl Context {
 
     /// Waits until the caller's limits allow the `request` of a stream.
     async fn admit(&self, request: &mut (impl prost::Message + 'static)) -> Result<(), Error> {
-        let mut pass = Pass::default();
+        let mut permit = Permit::default();
         let size = request.encoded_len();
-        let demand = Demand::of(self.cost, request, size);
-        pass.enter(self.session.clone(), demand).await?;
-        pass.answered(&|| 0);
+        let class = RequestClass::classify(self.cost, request, size);
+        permit.acquire(self.session.clone(), class).await?;
+        permit.record_success(&|| 0);
         Ok(())
     }
 
     /// Waits until the caller's limits allow a stream to send `message`.
-    async fn pace(&self, message: &impl prost::Message) {
+    async fn throttle(&self, message: &impl prost::Message) {
         if let Some(session) = &self.session {
-            session.pace(|| message.encoded_len()).await;
+            session.throttle(|| message.encoded_len()).await;
         }
     }
 
     async fn unless_disconnected(
         &self,
-        work: BoxFuture<'_, Result<(), Abort>>,
-    ) -> Result<(), Abort> {
+        work: BoxFuture<'_, Result<(), StreamAbort>>,
+    ) -> Result<(), StreamAbort> {
         match &self.session {
-            Some(session) => session.unless_ended(work).await,
+            Some(session) => session.unless_disconnected(work).await,
             None => work.await,
         }
     }
 
-    /// Runs the work of a stream, and ends it if it requires a leader and the member has lost it.
+    /// Runs a stream's work, and fails it if the client requires a leader and the member has lost
+    /// its leader.
     async fn unless_leader_lost(
         &self,
-        work: impl Future<Output = Result<(), Abort>>,
-    ) -> Result<(), Abort> {
-        let mut outlook = self.outlook.clone();
-        let lost = async { outlook.wait_for(|outlook| outlook.leader_lost).await.is_ok() };
+        work: impl Future<Output = Result<(), StreamAbort>>,
+    ) -> Result<(), StreamAbort> {
+        let mut node_status = self.node_status.clone();
+        let lost =
+            async { node_status.wait_for(|node_status| node_status.leader_lost).await.is_ok() };
         tokio::select! {
-            ended = work => ended,
+            result = work => result,
             true = lost, if self.requires_leader => Err(Error::NoLeader.into()),
         }
     }
 
     fn is_learner(&self) -> bool {
-        // The outlook may be from before the promotion.
-        self.outlook.borrow().is_learner && self.member.reporter().is_learner()
+        // Confirm with the node, because the cached status may predate a promotion.
+        self.node_status.borrow().is_learner && self.member.reporter().is_learner()
     }
 }
 
-/// The node's state when it was last checked. Checking it for every call would cost too much.
+/// The node's status at the last poll. Reading it from the node for every call would be too costly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outlook {
+pub(crate) struct CachedNodeStatus {
     pub(crate) has_leader: bool,
-    /// See [`LeaderLoss`].
+    /// Whether the member has been without a leader long enough to end streams; see
+    /// [`LeaderLossDetector`].
     leader_lost: bool,
     is_learner: bool,
 }
 
-/// Checks the node for ever, ten times per election timeout: a member that has just found its
-/// leader must not reject its first clients.
-pub(crate) async fn keep_looking(
+/// Refreshes the cached status forever, ten times per election timeout, so that a member that has
+/// just found its leader does not reject its first clients.
+pub(crate) async fn poll_node_status(
     member: Arc<Node>,
     election_timeout: Duration,
-    outlook: watch_channel::Sender<Outlook>,
+    node_status: watch_channel::Sender<CachedNodeStatus>,
 ) {
-    let pause = election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT;
-    let mut looks = interval(pause.max(Duration::from_millis(1)));
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut loss = LeaderLoss::default();
+    let period = election_timeout / LeaderLossDetector::CHECKS_PER_TIMEOUT;
+    let mut ticks = interval(period.max(Duration::from_millis(1)));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut loss = LeaderLossDetector::default();
     loop {
-        looks.tick().await;
+        ticks.tick().await;
         let has_leader = member.has_leader();
-        let (leader_lost, is_learner) = (loss.look(has_leader), member.reporter().is_learner());
-        let seen = Outlook { has_leader, leader_lost, is_learner };
-        outlook.send_if_modified(|former| std::mem::replace(former, seen) != seen);
+        let (leader_lost, is_learner) = (loss.check(has_leader), member.reporter().is_learner());
+        let current = CachedNodeStatus { has_leader, leader_lost, is_learner };
+        node_status.send_if_modified(|former| std::mem::replace(former, current) != current);
     }
 }

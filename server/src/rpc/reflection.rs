@@ -3,7 +3,7 @@
 //! `--enable-grpc-reflection`, which etcd does not have. W-09.
 //!
 //! The descriptors are those of `crates/api/proto` and `server/proto`, as the code generator wrote
-//! them. They are not secret, so callers need no rights.
+//! them. They are not secret, so callers need no permissions.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::LazyLock;
@@ -13,8 +13,8 @@ use coracle_core::auth::Caller;
 use coracle_core::error::Code;
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use super::{Context, Method, method};
-use crate::front::call::{Abort, Requests, Responses, Status};
+use super::{CallContext, Method, method};
+use crate::front::call::{RequestReceiver, ResponseSender, Status, StreamAbort};
 use crate::proto::reflection::server_reflection_request::MessageRequest;
 use crate::proto::reflection::server_reflection_response::MessageResponse;
 use crate::proto::reflection::{
@@ -44,35 +44,36 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     pool
 });
 
-/// Answers each request of the stream. Files that were sent before are not sent again as imports.
+/// Responds to each request of the stream. Files that were already sent are not sent again as
+/// imports.
 async fn reflect(
-    _: &Context,
+    _: &CallContext,
     _: Caller,
-    mut requests: Requests<ServerReflectionRequest>,
-    responses: &mut Responses,
-) -> Result<(), Abort> {
+    mut requests: RequestReceiver<ServerReflectionRequest>,
+    responses: &mut ResponseSender,
+) -> Result<(), StreamAbort> {
     let mut sent = HashSet::new();
     while let Some(request) = requests.next().await {
-        responses.send_when_ready(&answer(request?, &mut sent)?).await?;
+        responses.send_when_ready(&respond(request?, &mut sent)?).await?;
     }
     Ok(())
 }
 
-fn answer(
+fn respond(
     request: ServerReflectionRequest,
-    told: &mut HashSet<String>,
+    sent: &mut HashSet<String>,
 ) -> Result<ServerReflectionResponse, Status> {
-    let answer = match &request.message_request {
+    let response = match &request.message_request {
         Some(MessageRequest::FileByFilename(name)) => {
-            files(POOL.get_file_by_name(name), "File", name, told)
+            files(POOL.get_file_by_name(name), "File", name, sent)
         }
         Some(MessageRequest::FileContainingSymbol(symbol)) => {
-            files(file_of(symbol), "Symbol", symbol, told)
+            files(file_of(symbol), "Symbol", symbol, sent)
         }
         // The messages here are proto3, which has no extensions.
         Some(MessageRequest::FileContainingExtension(extension)) => {
             let number = extension.extension_number.to_string();
-            files(None, "Extension", &format!("{}:{number}", extension.containing_type), told)
+            files(None, "Extension", &format!("{}:{number}", extension.containing_type), sent)
         }
         Some(MessageRequest::AllExtensionNumbersOfType(name)) => {
             match POOL.get_message_by_name(name) {
@@ -95,7 +96,7 @@ fn answer(
     Ok(ServerReflectionResponse {
         valid_host: request.host.clone(),
         original_request: Some(request),
-        message_response: Some(answer),
+        message_response: Some(response),
     })
 }
 
@@ -104,13 +105,13 @@ fn files(
     file: Option<FileDescriptor>,
     what: &str,
     name: &str,
-    told: &mut HashSet<String>,
+    sent: &mut HashSet<String>,
 ) -> MessageResponse {
     let Some(file) = file else { return not_found(what, name) };
     let mut found: Vec<Bytes> = Vec::new();
     let mut queue = VecDeque::from([file]);
     while let Some(file) = queue.pop_front() {
-        let is_new = told.insert(file.name().to_owned());
+        let is_new = sent.insert(file.name().to_owned());
         if is_new || found.is_empty() {
             found.push(file.encode_to_vec().into());
             queue.extend(file.dependencies());
@@ -148,7 +149,7 @@ fn file_of(symbol: &str) -> Option<FileDescriptor> {
             let is_member = service.methods().any(|method| method.name() == member);
             is_member.then(|| service.parent_file())
         };
-        // A value is declared next to its enum, not in it.
+        // An enum value is scoped as a sibling of its enum, not inside it.
         let of_enum = || {
             let mut all = POOL.all_enums();
             let found = all.find(|of_enum| {
@@ -192,10 +193,10 @@ mod tests {
 
     #[test]
     fn w_09_every_listed_service_is_served() {
-        let told: HashSet<_> =
+        let sent: HashSet<_> =
             POOL.services().map(|service| service.full_name().to_owned()).collect();
         let served: HashSet<_> =
             super::super::SERVICES.into_iter().flatten().map(|it| it.service.to_owned()).collect();
-        assert_eq!(told, served);
+        assert_eq!(sent, served);
     }
 }

@@ -1,4 +1,4 @@
-//! The calls of locks and elections that grant a lease if their client brings none.
+//! The lock and election calls that grant a lease if the client supplies none.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use coracle_core::error::Error;
 use coracle_core::rpcs::Cost;
 use futures_util::FutureExt;
 
-use super::Context;
-use crate::callers::{Demand, Pass, Session};
+use super::CallContext;
+use crate::callers::{CallerSession, Permit, RequestClass};
 use crate::front::call::Call;
 
-pub(super) async fn lock(context: Context, call: Call) {
+pub(super) async fn lock(context: CallContext, call: Call) {
     let (by, session) = (context.caller(&call), call.session());
     call.unary(async |mut request: LockRequest| {
         ensure_lease(&context, &by, session.await, &mut request.lease).boxed().await?;
@@ -23,7 +23,7 @@ pub(super) async fn lock(context: Context, call: Call) {
     .await;
 }
 
-pub(super) async fn campaign_in(context: Context, call: Call) {
+pub(super) async fn campaign_in(context: CallContext, call: Call) {
     let (by, session) = (context.caller(&call), call.session());
     call.unary(async |mut request: CampaignRequest| {
         ensure_lease(&context, &by, session.await, &mut request.lease).boxed().await?;
@@ -32,7 +32,7 @@ pub(super) async fn campaign_in(context: Context, call: Call) {
     .await;
 }
 
-pub(super) async fn proclaim(context: Context, call: Call) {
+pub(super) async fn proclaim(context: CallContext, call: Call) {
     let (by, session) = (context.caller(&call), call.session());
     call.unary(async |mut request: ProclaimRequest| {
         if let Some(leader) = &mut request.leader {
@@ -43,23 +43,24 @@ pub(super) async fn proclaim(context: Context, call: Call) {
     .await;
 }
 
-/// If `lease` is 0, grants one. It passes the caller's limits like a grant of the client's own.
+/// Grants a lease if `lease` is 0. The grant is subject to the caller's limits, like one that the
+/// client requests itself.
 async fn ensure_lease(
-    context: &Context,
+    context: &CallContext,
     by: &Caller,
-    session: Option<Arc<Session>>,
+    session: Option<Arc<CallerSession>>,
     lease: &mut i64,
 ) -> Result<(), Error> {
     if *lease != 0 {
         return Ok(());
     }
-    let (mut grant, mut pass) = (LeaseGrantRequest::default(), Pass::default());
-    let demand = Demand::of(Cost::ByRequest, &mut grant, 0);
-    pass.enter(session, demand).await?;
+    let (mut grant, mut permit) = (LeaseGrantRequest::default(), Permit::default());
+    let class = RequestClass::classify(Cost::ByRequest, &mut grant, 0);
+    permit.acquire(session, class).await?;
     let granted = context.member.grant_session(by, grant.id).await;
     match &granted {
-        Ok(_) => pass.answered(&|| 0),
-        Err(error) => pass.failed(error),
+        Ok(_) => permit.record_success(&|| 0),
+        Err(error) => permit.record_failure(error),
     }
     *lease = granted?;
     Ok(())

@@ -10,88 +10,89 @@ use coracle_core::node::KeepAliveStep;
 use coracle_core::platform::yield_now;
 use prost::Message;
 
-use super::Context;
+use super::CallContext;
 use crate::audit::Operations;
-use crate::callers::Watchers;
-use crate::front::call::{Abort, Requests, Responses};
+use crate::callers::WatcherPermits;
+use crate::front::call::{RequestReceiver, ResponseSender, StreamAbort};
 
 pub(super) async fn range_stream(
-    context: &Context,
+    context: &CallContext,
     by: Caller,
     request: RangeRequest,
-    responses: &mut Responses,
-) -> Result<(), Abort> {
+    responses: &mut ResponseSender,
+) -> Result<(), StreamAbort> {
     let (encoded, began) = (request.encode_to_vec(), Instant::now());
-    let mut stream = responses.unless_gone(context.member.range_stream(&by, request)).await??;
+    let mut stream =
+        responses.unless_client_gone(context.member.range_stream(&by, request)).await??;
     let took = began.elapsed();
-    while let Some(piece) = stream.next() {
-        let piece = piece?;
-        responses.unless_gone(context.pace(&piece)).await?;
-        responses.send_when_ready(&piece).await?;
+    while let Some(chunk) = stream.next() {
+        let chunk = chunk?;
+        responses.unless_client_gone(context.throttle(&chunk)).await?;
+        responses.send_when_ready(&chunk).await?;
         yield_now().await;
     }
-    if let Some(holder) = &responses.holder {
-        holder.ranged(&encoded, responses.sent_bytes as usize, took);
+    if let Some(client) = &responses.client {
+        client.record_range_stream(&encoded, responses.sent_bytes as usize, took);
     }
     Ok(())
 }
 
 pub(super) async fn snapshot(
-    context: &Context,
+    context: &CallContext,
     by: Caller,
     _: SnapshotRequest,
-    responses: &mut Responses,
-) -> Result<(), Abort> {
-    let mut snapshot = responses.unless_gone(context.member.snapshot(&by)).await??;
-    // Before the first byte, because an incomplete download also discloses data.
+    responses: &mut ResponseSender,
+) -> Result<(), StreamAbort> {
+    let mut snapshot = responses.unless_client_gone(context.member.snapshot(&by)).await??;
+    // Audit before the first byte, because an incomplete download also discloses data.
     responses.audit.take().iter().for_each(|audit| audit.report(&Operations::default, None));
-    while let Some(blob) = responses.unless_gone(snapshot.next()).await? {
+    while let Some(blob) = responses.unless_client_gone(snapshot.next()).await? {
         let blob = blob?;
-        responses.unless_gone(context.pace(&blob)).await?;
+        responses.unless_client_gone(context.throttle(&blob)).await?;
         responses.send_when_ready(&blob).await?;
     }
     Ok(())
 }
 
-/// Sends every leader until the client leaves.
+/// Streams each leader of the election until the client disconnects.
 pub(super) async fn observe(
-    context: &Context,
+    context: &CallContext,
     by: Caller,
     request: LeaderRequest,
-    responses: &mut Responses,
-) -> Result<(), Abort> {
-    let mut watchers = Watchers::new(context.session.clone());
+    responses: &mut ResponseSender,
+) -> Result<(), StreamAbort> {
+    let mut watchers = WatcherPermits::new(context.session.clone());
     watchers.add()?;
     let mut observer = context.member.observe(by, request);
     let leaders = async {
         loop {
-            let leader = responses.unless_gone(observer.next()).await??;
+            let leader = responses.unless_client_gone(observer.next()).await??;
             responses.send_when_ready(&leader).await?;
         }
     };
     context.unless_leader_lost(leaders).await
 }
 
-/// Answers each request in order, until the client finishes its side (LEASE-05).
+/// Responds to each keep-alive in order, until the client closes its side of the stream (LEASE-05).
 pub(super) async fn lease_keep_alive(
-    context: &Context,
+    context: &CallContext,
     by: Caller,
-    mut requests: Requests<LeaseKeepAliveRequest>,
-    responses: &mut Responses,
-) -> Result<(), Abort> {
+    mut requests: RequestReceiver<LeaseKeepAliveRequest>,
+    responses: &mut ResponseSender,
+) -> Result<(), StreamAbort> {
     let renewals = async {
         let mut renewals = context.member.keep_alive(&by);
         loop {
             let request = async {
                 Some(requests.next().await?.map_err(|it| Error::Other(it.code, it.message)))
             };
-            let response = match responses.unless_gone(renewals.next(request)).await?? {
-                KeepAliveStep::Read => continue,
-                KeepAliveStep::Answer(response) => response,
+            let response = match responses.unless_client_gone(renewals.next(request)).await?? {
+                KeepAliveStep::RequestRead => continue,
+                KeepAliveStep::Respond(response) => response,
                 KeepAliveStep::End => return Ok(()),
             };
-            if let Some(holder) = responses.holder.as_mut().filter(|_| response.ttl > 0) {
-                holder.renewed(response.id);
+            if let Some(client) = responses.client.as_mut().filter(|_| response.ttl > 0) {
+                client.record_renewal(response.id);
             }
             if let Some(session) = &context.session {
                 session.keep_open_for(Duration::from_secs(response.ttl.max(0) as u64));

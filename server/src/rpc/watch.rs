@@ -14,84 +14,91 @@ use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use coracle_core::auth::Caller;
 use coracle_core::limits::STEP_KEYS;
-use coracle_core::meters::Distribution;
+use coracle_core::metrics::ExponentialHistogram;
 use coracle_core::node::NodeWatch;
 use coracle_core::platform::yield_now;
 use prost::Message;
 use tokio::time::{Sleep, sleep};
 
-use super::Context;
-use crate::activity::WatchHolder;
+use super::CallContext;
+use crate::activity::WatchTracker;
 use crate::audit::Operations;
-use crate::callers::Watchers;
-use crate::front::audited::AuditedStream;
-use crate::front::call::{Abort, Requests, Responses};
+use crate::callers::WatcherPermits;
+use crate::front::audited::StreamAudit;
+use crate::front::call::{RequestReceiver, ResponseSender, StreamAbort};
 
-/// Requests that are read, and different responses that are sent, before other streams of the
-/// connection get their turn (WATCH-21). The turn also ends when the stream has no more room.
-const BURST: usize = 512;
-/// Searches for events in such a turn. One that reads the history can take milliseconds.
-const SEARCHES: usize = 2;
-/// How often a stream without room checks whether its client is still reading.
-const DRAIN_CHECK: Duration = Duration::from_secs(2);
+/// Maximum number of requests read, and of distinct responses sent, in one poll before yielding to
+/// the connection's other streams (WATCH-21). The poll also ends when the send buffer is full.
+const MAX_MESSAGES_PER_POLL: usize = 512;
+/// Maximum number of searches for events per poll. A search that reads the history can take
+/// milliseconds.
+const MAX_SEARCHES_PER_POLL: usize = 2;
+/// How often a stream with a full send buffer checks whether its client is still reading.
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn watch(
-    context: &Context,
+    context: &CallContext,
     by: Caller,
-    requests: Requests<WatchRequest>,
-    responses: &mut Responses,
-) -> Result<(), Abort> {
+    requests: RequestReceiver<WatchRequest>,
+    responses: &mut ResponseSender,
+) -> Result<(), StreamAbort> {
     let mut watch = context.member.watch(by).await;
     watch.respond_in_pieces();
-    let holder = responses.holder.take().map(|holder| WatchHolder::new(*holder));
-    let watchers = Watchers::new(context.session.clone());
-    let mut stream = Stream {
+    let tracker = responses.client.take().map(|tracker| WatchTracker::new(*tracker));
+    let watchers = WatcherPermits::new(context.session.clone());
+    let mut stream = WatchCall {
         requests,
         half_closed: false,
-        has_lost_piece: false,
+        has_lost_chunk: false,
         draining: None,
         watch,
-        sends: context.watch_sends.clone(),
-        holder,
+        send_metrics: context.watch_sends.clone(),
+        tracker,
         audit: responses.audit.clone(),
         watchers,
     };
-    let ended = context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await;
+    let result =
+        context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await;
     stream.complete_response(responses).await?;
-    ended
+    result
 }
 
-struct Stream {
-    requests: Requests<WatchRequest>,
+struct WatchCall {
+    requests: RequestReceiver<WatchRequest>,
     /// The client sends no more requests, but still wants events (WATCH-19).
     half_closed: bool,
-    /// A piece of the current response could not be read, so it cannot be completed.
-    has_lost_piece: bool,
-    /// Set while the connection has no room for the stream.
-    draining: Option<Draining>,
+    /// Set if a chunk of the current response could not be read, so the response cannot be
+    /// completed.
+    has_lost_chunk: bool,
+    /// Set while the stream's send buffer is full.
+    draining: Option<DrainProgress>,
     watch: NodeWatch,
-    sends: Arc<WatchSends>,
-    holder: Option<WatchHolder>,
-    audit: Option<Arc<AuditedStream>>,
-    watchers: Watchers,
+    send_metrics: Arc<WatchSendMetrics>,
+    tracker: Option<WatchTracker>,
+    audit: Option<Arc<StreamAudit>>,
+    watchers: WatcherPermits,
 }
 
-struct Draining {
-    /// The bytes that waited for the client at the last check.
+struct DrainProgress {
+    /// Number of bytes buffered for the client at the last check.
     buffered: usize,
     next_check: Pin<Box<Sleep>>,
 }
 
-impl Stream {
+impl WatchCall {
     /// Passes requests to the node and responses to the client. Ready when the stream ends.
-    fn poll(&mut self, responses: &mut Responses, cx: &mut task::Context<'_>) -> Poll<Abort> {
+    fn poll(
+        &mut self,
+        responses: &mut ResponseSender,
+        cx: &mut task::Context<'_>,
+    ) -> Poll<StreamAbort> {
         let mut requests = 0;
-        while !self.half_closed && !self.watch.is_backlogged() && requests < BURST {
+        while !self.half_closed && !self.watch.is_backlogged() && requests < MAX_MESSAGES_PER_POLL {
             requests += 1;
             match self.requests.poll_next(cx) {
                 Poll::Ready(Some(Ok(request))) => {
-                    self.holder.iter_mut().for_each(|holder| holder.received(&request));
-                    self.request(request);
+                    self.tracker.iter_mut().for_each(|tracker| tracker.on_request(&request));
+                    self.handle_request(request);
                 }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(status.into()),
                 Poll::Ready(None) => self.half_closed = true,
@@ -99,34 +106,34 @@ impl Stream {
             }
         }
         // Requests stay unread until responses have made room.
-        let unread = self.watch.is_backlogged() || requests == BURST;
+        let unread = self.watch.is_backlogged() || requests == MAX_MESSAGES_PER_POLL;
         let mut searches = 0;
-        for _ in 0..BURST {
+        for _ in 0..MAX_MESSAGES_PER_POLL {
             match responses.poll_ready(cx) {
                 Poll::Ready(true) => self.draining = None,
-                Poll::Ready(false) => return Poll::Ready(Abort::Gone),
+                Poll::Ready(false) => return Poll::Ready(StreamAbort::ClientGone),
                 Poll::Pending => {
-                    self.follow_draining(responses, cx);
+                    self.track_drain_progress(responses, cx);
                     return self.wait(true);
                 }
             }
             if self.watch.unsent_bytes() > 0 {
                 match self.watch.next_piece() {
-                    Ok(piece) => responses.send_piece(piece.into()),
+                    Ok(chunk) => responses.send_chunk(chunk.into()),
                     Err(error) => {
-                        self.has_lost_piece = true;
+                        self.has_lost_chunk = true;
                         return Poll::Ready(error.into());
                     }
                 }
                 break;
             }
             searches += usize::from(!self.watch.has_response());
-            if searches > SEARCHES {
+            if searches > MAX_SEARCHES_PER_POLL {
                 break;
             }
             match self.watch.poll_next(cx) {
                 Poll::Ready(Some(response)) => self.send(responses, &response, cx),
-                Poll::Ready(None) => return Poll::Ready(self.watch.end().into()),
+                Poll::Ready(None) => return Poll::Ready(self.watch.close_reason().into()),
                 Poll::Pending if unread => break,
                 Poll::Pending => return self.wait(false),
             }
@@ -135,39 +142,43 @@ impl Stream {
         Poll::Pending
     }
 
-    /// A slow client can take minutes for one response. The node must learn that it keeps reading,
-    /// or a compaction would cancel its watchers.
-    fn follow_draining(&mut self, responses: &Responses, cx: &mut task::Context<'_>) {
+    /// Tells the node when a slow client is still reading. One response can take minutes, and a
+    /// compaction would otherwise cancel the client's watchers.
+    fn track_drain_progress(&mut self, responses: &ResponseSender, cx: &mut task::Context<'_>) {
         loop {
-            let draining = self.draining.get_or_insert_with(|| Draining {
+            let draining = self.draining.get_or_insert_with(|| DrainProgress {
                 buffered: responses.buffered(),
-                next_check: Box::pin(sleep(DRAIN_CHECK)),
+                next_check: Box::pin(sleep(DRAIN_CHECK_INTERVAL)),
             });
             if draining.next_check.as_mut().poll(cx).is_pending() {
                 return;
             }
             if responses.buffered() < draining.buffered {
-                self.watch.note_reading();
+                self.watch.record_read_progress();
             }
             self.draining = None;
         }
     }
 
-    /// Sends the rest of a long response, because the stream's status can only follow a whole one.
-    async fn complete_response(&mut self, responses: &mut Responses) -> Result<(), Abort> {
-        while !self.has_lost_piece
+    /// Sends the rest of a partly sent response, because the stream's status can only follow a
+    /// complete message.
+    async fn complete_response(
+        &mut self,
+        responses: &mut ResponseSender,
+    ) -> Result<(), StreamAbort> {
+        while !self.has_lost_chunk
             && self.watch.unsent_bytes() > 0
             && poll_fn(|cx| responses.poll_ready(cx)).await
         {
-            responses.send_piece(self.watch.next_piece()?.into());
+            responses.send_chunk(self.watch.next_piece()?.into());
             yield_now().await;
         }
         Ok(())
     }
 
-    /// A watcher beyond the caller's limit is cancelled alone, because an error of the stream would
-    /// end all its watchers.
-    fn request(&mut self, request: WatchRequest) {
+    /// Passes a request to the node. A watcher over the caller's limit is cancelled individually,
+    /// because a stream error would end all of the stream's watchers.
+    fn handle_request(&mut self, request: WatchRequest) {
         let range = match &request.request_union {
             Some(RequestUnion::CreateRequest(it)) => Some((it.key.clone(), it.range_end.clone())),
             _ => None,
@@ -175,24 +186,27 @@ impl Stream {
         if range.is_some()
             && let Err(error) = self.watchers.add()
         {
-            return self.watch.refuse_create(&error);
+            return self.watch.reject_create(&error);
         }
         if let Err(error) = self.watch.checked_request(request)
             && let (Some(audit), Some((key, range_end))) = (&self.audit, range)
         {
-            audit.report(&|| Operations::of_read("watch", &key, &range_end), Some(error.message()));
+            audit.report(
+                &|| Operations::from_read("watch", &key, &range_end),
+                Some(error.message()),
+            );
         }
         self.watchers.reduce_to(self.watch.watchers());
     }
 
-    fn wait(&self, is_for_client: bool) -> Poll<Abort> {
-        self.holder.iter().for_each(|holder| holder.set_waiting(is_for_client));
+    fn wait(&self, is_for_client: bool) -> Poll<StreamAbort> {
+        self.tracker.iter().for_each(|tracker| tracker.set_waiting(is_for_client));
         Poll::Pending
     }
 
     fn send(
         &mut self,
-        responses: &mut Responses,
+        responses: &mut ResponseSender,
         response: &WatchResponse,
         cx: &mut task::Context<'_>,
     ) {
@@ -202,19 +216,21 @@ impl Stream {
             0 => responses.send(response),
             unsent => {
                 responses.begin_message(response.encoded_len() + unsent);
-                responses.send_piece(response.encode_to_vec().into());
+                responses.send_chunk(response.encode_to_vec().into());
             }
         }
-        let count = 1 + self.send_alike(responses, response, cx);
-        self.sends.sent(response, count, start.elapsed());
-        self.holder.iter_mut().for_each(|holder| holder.sent(response, responses.sent_bytes));
+        let count = 1 + self.fan_out(responses, response, cx);
+        self.send_metrics.record(response, count, start.elapsed());
+        self.tracker
+            .iter_mut()
+            .for_each(|tracker| tracker.on_response(response, responses.sent_bytes));
     }
 
-    /// Sends `response` to the next watchers that get the same events, while there is room. Returns
-    /// their number.
-    fn send_alike(
+    /// Sends `response` to the following watchers that get the same events, while there is buffer
+    /// space. Returns how many it was sent to.
+    fn fan_out(
         &mut self,
-        responses: &mut Responses,
+        responses: &mut ResponseSender,
         response: &WatchResponse,
         cx: &mut task::Context<'_>,
     ) -> u64 {
@@ -224,7 +240,7 @@ impl Stream {
             && responses.poll_ready(cx) == Poll::Ready(true)
             && let Some(watch_id) = self.watch.next_alike()
         {
-            let encoded = encoded.get_or_insert_with(|| EncodedEvents::of(response));
+            let encoded = encoded.get_or_insert_with(|| EncodedEvents::from_response(response));
             encoded.watch_id = watch_id;
             responses.send(encoded);
             count += 1;
@@ -233,7 +249,7 @@ impl Stream {
     }
 }
 
-impl Drop for Stream {
+impl Drop for WatchCall {
     fn drop(&mut self) {
         if self.watch.watchers() > STEP_KEYS
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
@@ -256,7 +272,7 @@ struct EncodedEvents {
 }
 
 impl EncodedEvents {
-    fn of(response: &WatchResponse) -> EncodedEvents {
+    fn from_response(response: &WatchResponse) -> EncodedEvents {
         EncodedEvents {
             header: response.header.as_ref().map(Message::encode_to_vec),
             watch_id: response.watch_id,
@@ -265,30 +281,30 @@ impl EncodedEvents {
     }
 }
 
-/// How long sending took, by kind of response.
-pub(crate) struct WatchSends {
-    pub(crate) events: Distribution,
-    pub(crate) per_event: Distribution,
+/// Send latencies of watch responses, by kind of response.
+pub(crate) struct WatchSendMetrics {
+    pub(crate) events: ExponentialHistogram,
+    pub(crate) per_event: ExponentialHistogram,
     /// Responses that create or cancel a watcher.
-    pub(crate) control: Distribution,
-    pub(crate) progress: Distribution,
+    pub(crate) control: ExponentialHistogram,
+    pub(crate) progress: ExponentialHistogram,
 }
 
-impl Default for WatchSends {
+impl Default for WatchSendMetrics {
     fn default() -> Self {
-        let new = || Distribution::new(0.001, 14);
-        WatchSends { events: new(), per_event: new(), control: new(), progress: new() }
+        let new = || ExponentialHistogram::new(0.001, 14);
+        WatchSendMetrics { events: new(), per_event: new(), control: new(), progress: new() }
     }
 }
 
-impl WatchSends {
-    /// `count` watchers have got the events of `response`.
-    fn sent(&self, response: &WatchResponse, count: u64, took: Duration) {
+impl WatchSendMetrics {
+    /// Records that sending `response` to `count` watchers `took` this long.
+    fn record(&self, response: &WatchResponse, count: u64, took: Duration) {
         let events = response.events.len();
         if response.created || response.canceled {
-            self.control.took(took);
+            self.control.observe_duration(took);
         } else if events == 0 {
-            self.progress.took(took);
+            self.progress.observe_duration(took);
         } else {
             let each = took.as_secs_f64() / count as f64;
             self.events.observe_times(each, count);

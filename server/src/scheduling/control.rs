@@ -8,28 +8,28 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use tokio_util::sync::CancellationToken;
 
-/// How other parts of the server act on a connection's task.
-pub(crate) struct Control {
+/// A handle through which other parts of the server identify and close a connection's task.
+pub(crate) struct ConnectionControl {
     pub(crate) id: u64,
-    /// The [`caller_id`] of its latest call, and before that of its address.
+    /// The [`caller_id`] of the connection's latest call, or of its address before the first call.
     pub(crate) caller: AtomicU64,
-    /// Closes the connection at once.
+    /// Cancelling this closes the connection immediately.
     pub(crate) closing: CancellationToken,
 }
 
-impl Control {
-    pub(crate) fn new(address: Option<IpAddr>) -> Control {
-        static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
-        Control {
-            id: CONNECTIONS.fetch_add(1, Relaxed),
+impl ConnectionControl {
+    pub(crate) fn new(address: Option<IpAddr>) -> ConnectionControl {
+        static NEXT_CONNECTION_ID: AtomicU64 = AtomicU64::new(0);
+        ConnectionControl {
+            id: NEXT_CONNECTION_ID.fetch_add(1, Relaxed),
             caller: caller_id(address).into(),
             closing: CancellationToken::new(),
         }
     }
 }
 
-/// The number under which a caller with these names takes turns.
-pub(crate) fn caller_id(names: impl Hash) -> u64 {
+/// Hashes a caller's identity to the ID under which it is fairly queued.
+pub(crate) fn caller_id(identity: impl Hash) -> u64 {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    HASHER.hash_one(names)
+    HASHER.hash_one(identity)
 }

@@ -1,9 +1,9 @@
-//! Decides what runs next: when threads wake each other, and which caller is served.
+//! Scheduling: batched wake-ups between threads, and fair queuing among callers.
 
 mod control;
 pub(crate) mod fair_queue;
 mod runtime;
-pub(crate) mod turns;
+pub(crate) mod wake_batching;
 
-pub(crate) use self::control::{Control, caller_id};
-pub(crate) use self::runtime::TurnRuntime;
+pub(crate) use self::control::{ConnectionControl, caller_id};
+pub(crate) use self::runtime::BatchingRuntime;

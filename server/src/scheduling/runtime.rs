@@ -1,17 +1,17 @@
-//! tokio as the runtime of the node, whose tasks other threads wake once per turn.
+//! The node's async runtime: tokio, with wake-ups from other threads batched.
 
 use std::time::Duration;
 
 use coracle_core::raft::types::AsyncRuntime;
 use openraft_rt_tokio::TokioRuntime;
 
-use super::turns;
+use super::wake_batching;
 
-/// [`TokioRuntime`], except that tasks are spawned with [`turns::spawn`].
+/// [`TokioRuntime`], except that tasks are spawned with [`wake_batching::spawn`].
 #[derive(Debug)]
-pub(crate) struct TurnRuntime(TokioRuntime);
+pub(crate) struct BatchingRuntime(TokioRuntime);
 
-impl AsyncRuntime for TurnRuntime {
+impl AsyncRuntime for BatchingRuntime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: Send + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
@@ -30,7 +30,7 @@ impl AsyncRuntime for TurnRuntime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        turns::spawn(future)
+        wake_batching::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -63,8 +63,8 @@ impl AsyncRuntime for TurnRuntime {
         TokioRuntime::thread_rng()
     }
 
-    fn new(threads: usize) -> TurnRuntime {
-        TurnRuntime(TokioRuntime::new(threads))
+    fn new(threads: usize) -> BatchingRuntime {
+        BatchingRuntime(TokioRuntime::new(threads))
     }
 
     fn block_on<F, T>(&mut self, future: F) -> T

@@ -1,7 +1,7 @@
 //! JSON web tokens (`--auth-token jwt,…`), which members need not store.
 //!
 //! The claims are etcd's: `username`, `revision` (the auth revision when it was signed) and `exp`.
-//! Requests about keys reject a token of an earlier revision, and the client logs in again. Other
+//! Key-value requests reject a token of an earlier revision, and the client logs in again. Other
 //! programs that have the key may also sign tokens. As in etcd, a token without `exp` does not
 //! expire.
 
@@ -16,13 +16,13 @@ use coracle_core::error::{Code, Error};
 use coracle_core::platform::{Claims, TokenSigner};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use self::keys::{Method, SigningKey, VerifyingKey};
+use self::keys::{SignMethod, SigningKey, VerifyingKey};
 use crate::config::JwtConfig;
 
 /// Signs with a private key or a secret, and verifies with the matching public key.
 pub(super) struct JwtSigner {
-    method: &'static Method,
-    /// Without it the member can only verify tokens from elsewhere.
+    method: &'static SignMethod,
+    /// The signing key. Without one, the member can only verify tokens that were issued elsewhere.
     sign: Option<SigningKey>,
     verify: VerifyingKey,
     ttl: Duration,
@@ -38,11 +38,11 @@ struct Header {
     crit: Option<serde_json::Value>,
 }
 
-/// The checks of a token, which may come from another program, are the same as in etcd with Go's
-/// library: numbers may have fractions; a time that is 0 or missing is ignored, and so are `aud`,
-/// `iat` and all other claims.
+/// The claims of a token, which another program may have issued. They are validated as etcd does
+/// with Go's library: numbers may have fractions; a time that is 0 or missing is ignored, and so
+/// are `aud`, `iat` and all other claims.
 #[derive(Deserialize)]
-struct Body {
+struct TokenClaims {
     username: String,
     revision: f64,
     #[serde(default, deserialize_with = "number")]
@@ -56,9 +56,9 @@ fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::
     f64::deserialize(deserializer).map(Some)
 }
 
-impl Body {
-    /// Whether the token is valid at `now`, in seconds.
-    fn holds_at(&self, now: f64) -> bool {
+impl TokenClaims {
+    /// Whether the token is valid at `now`, in seconds since the Unix epoch.
+    fn is_valid_at(&self, now: f64) -> bool {
         let time = |claim: Option<f64>| claim.filter(|time| *time != 0.0).map(f64::trunc);
         time(self.exp).is_none_or(|end| now < end)
             && time(self.nbf).is_none_or(|begin| now >= begin)
@@ -66,13 +66,13 @@ impl Body {
 }
 
 impl JwtSigner {
-    /// Reads the key files. The error is for the operator.
+    /// Reads the key files. The error is a message for the operator.
     pub(super) fn read(config: &JwtConfig) -> Result<JwtSigner, String> {
-        let method = Method::find(&config.sign_method).ok_or_else(|| {
+        let method = SignMethod::find(&config.sign_method).ok_or_else(|| {
             format!(
                 "--auth-token: sign-method {:?} is not known; choose {}",
                 config.sign_method,
-                Method::names()
+                SignMethod::names()
             )
         })?;
         let read = |path: &Option<String>| {
@@ -83,51 +83,52 @@ impl JwtSigner {
         };
         let private = read(&config.priv_key).transpose()?;
         let public = read(&config.pub_key).transpose()?;
-        let unfit = |what: &str| {
+        let invalid_key = |what: &str| {
             let what = format!("the {what} is not a PEM-encoded key for {}", config.sign_method);
             format!("--auth-token: {what}")
         };
-        if method.is_secret() {
+        if method.is_symmetric() {
             // A public key cannot serve as the secret.
             let secret = private.as_ref().filter(|secret| !secret.is_empty());
-            let keys = secret.and_then(|secret| method.secret(secret));
+            let keys = secret.and_then(|secret| method.symmetric_keys(secret));
             let (sign, verify) = keys.ok_or_else(|| {
                 "--auth-token: missing key data: priv-key must name the file with the secret"
                     .to_owned()
             })?;
             return Ok(JwtSigner { method, sign: Some(sign), verify, ttl: config.ttl });
         }
-        let sign = private.map(|pem| method.signing_key(&pem).ok_or_else(|| unfit("priv-key")));
+        let sign =
+            private.map(|pem| method.signing_key(&pem).ok_or_else(|| invalid_key("priv-key")));
         let sign = sign.transpose()?;
         let verify = match (public, &sign) {
-            (Some(pem), _) => method.verifying_key(&pem).ok_or_else(|| unfit("pub-key"))?,
+            (Some(pem), _) => method.verifying_key(&pem).ok_or_else(|| invalid_key("pub-key"))?,
             // The private key contains the public one.
-            (None, Some(sign)) => sign.public_key().ok_or_else(|| unfit("priv-key"))?,
+            (None, Some(sign)) => sign.public_key().ok_or_else(|| invalid_key("priv-key"))?,
             (None, None) => {
                 let text = "--auth-token: missing key data: specify pub-key, priv-key or both";
                 return Err(text.to_owned());
             }
         };
         let signer = JwtSigner { method, sign, verify, ttl: config.ttl };
-        signer.check_pair()?;
+        signer.check_key_pair()?;
         Ok(signer)
     }
 
-    /// Checks that the two keys match, so that a mistake shows at the start and not at the first
-    /// login.
-    fn check_pair(&self) -> Result<(), String> {
+    /// Checks that the two keys match, so that a mistake is reported at startup rather than at the
+    /// first login.
+    fn check_key_pair(&self) -> Result<(), String> {
         if self.sign.is_none() {
             return Ok(());
         }
         let token = self.sign("nobody", 0).map_err(|error| format!("--auth-token: {error}"))?;
         let (message, signature) = token.rsplit_once('.').unwrap_or_default();
-        match self.is_signed(message, signature) {
+        match self.has_valid_signature(message, signature) {
             true => Ok(()),
             false => Err("--auth-token: priv-key and pub-key do not match".to_owned()),
         }
     }
 
-    fn is_signed(&self, message: &str, signature: &str) -> bool {
+    fn has_valid_signature(&self, message: &str, signature: &str) -> bool {
         let signature = URL_SAFE_NO_PAD.decode(signature);
         signature.is_ok_and(|signature| self.verify.verify(message.as_bytes(), &signature))
     }
@@ -165,11 +166,11 @@ impl TokenSigner for JwtSigner {
         if header.alg != self.method.name || header.crit.is_some() {
             return None;
         }
-        if !self.is_signed(message, signature) {
+        if !self.has_valid_signature(message, signature) {
             return None;
         }
-        let body: Body = from_base64(body)?;
-        let valid = body.holds_at(since_epoch().as_secs_f64()) && body.revision >= 0.0;
+        let body: TokenClaims = from_base64(body)?;
+        let valid = body.is_valid_at(since_epoch().as_secs_f64()) && body.revision >= 0.0;
         valid.then_some(Claims { user: body.username, revision: body.revision as u64 })
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    /// Reads the keys that `config` names. The error is for the operator.
+    /// Reads the keys that `config` names. The error is a message for the operator.
     pub(crate) fn new(config: &AuthConfig) -> Result<Secrets, String> {
         let signer: Option<Arc<dyn TokenSigner>> = match &config.token {
             TokenConfig::Simple => None,

@@ -1,7 +1,7 @@
-//! bcrypt on threads of its own.
+//! A dedicated thread pool for bcrypt.
 //!
-//! By design, one hash takes as long as thousands of puts. So there are few threads, however many
-//! clients log in, and a limit for the waiting jobs, beyond which requests are refused.
+//! By design, one hash takes as long as thousands of puts. So the pool is small, however many
+//! clients log in, and its queue is bounded: requests beyond that are rejected.
 
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -10,7 +10,7 @@ use std::thread;
 use bytes::Bytes;
 use coracle_core::error::Error;
 use coracle_core::limits::MAX_PASSWORD_JOBS;
-use coracle_core::platform::{Passwords, hash_password, is_password};
+use coracle_core::platform::{PasswordHasher, hash_password, verify_password};
 use coracle_core::sync::Mutex;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -52,7 +52,8 @@ impl BcryptThreads {
     ) -> BoxFuture<'static, Result<T, Error>> {
         let (sender, result) = oneshot::channel();
         let job = Box::new(move || {
-            // Work for callers that have given up would delay the others until they give up too.
+            // Skip the work if the caller has given up; it would delay other callers until they
+            // time out too.
             if !sender.is_closed() {
                 drop(sender.send(work()));
             }
@@ -68,7 +69,7 @@ impl BcryptThreads {
     }
 }
 
-impl Passwords for BcryptThreads {
+impl PasswordHasher for BcryptThreads {
     fn hash(&self, password: String) -> BoxFuture<'static, Result<String, Error>> {
         let cost = self.cost;
         self.run(move || hash_password(&password, cost, rand::random()))
@@ -81,7 +82,7 @@ impl Passwords for BcryptThreads {
     ) -> BoxFuture<'static, Result<bool, Error>> {
         let cost = self.cost;
         self.run(move || match hashed {
-            Some(hashed) => Ok(is_password(&password, &hashed)),
+            Some(hashed) => Ok(verify_password(&password, &hashed)),
             None => hash_password(&password, cost, rand::random()).map(|_| false),
         })
     }
@@ -126,7 +127,7 @@ mod tests {
         let jobs: Vec<_> =
             (0..10 * MAX_PASSWORD_JOBS).map(|_| threads.verify("guess".to_owned(), None)).collect();
         let results = wait(futures_util::future::join_all(jobs));
-        let refused = results.iter().filter(|r| **r == Err(Error::RequestTooManyRequests)).count();
-        assert!(refused > 0 && refused < results.len(), "{refused} of {}", results.len());
+        let rejected = results.iter().filter(|r| **r == Err(Error::RequestTooManyRequests)).count();
+        assert!(rejected > 0 && rejected < results.len(), "{rejected} of {}", results.len());
     }
 }

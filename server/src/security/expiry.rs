@@ -1,28 +1,28 @@
-//! When the certificates in a member's files expire, for the console and the metrics.
+//! Tracks when a member's certificates expire, for the console and the metrics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_api::console::Certificate;
 use coracle_core::sync::Mutex;
-use coracle_gateway::metrics::Page;
+use coracle_gateway::metrics::MetricsPage;
 use coracle_net::tls::{TlsFlags, first_to_expire};
 
 /// The files are read again after this time, because a rotation replaces them.
 const MAX_AGE: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
-pub(crate) struct Expiries(Arc<Shared>);
+pub(crate) struct CertificateExpiries(Arc<ExpiryCache>);
 
-struct Shared {
-    /// Each path with its flag.
+struct ExpiryCache {
+    /// The path of each certificate file, and the flag that names it.
     files: Vec<(String, String)>,
-    /// The time is `None` while the files are being read.
-    known: Mutex<(Option<Instant>, Vec<Certificate>)>,
+    /// When the files were last read (`None` during a refresh), and their certificates.
+    cached: Mutex<(Option<Instant>, Vec<Certificate>)>,
 }
 
-impl Expiries {
-    pub(crate) fn new(clients: &TlsFlags, peers: &TlsFlags) -> Expiries {
+impl CertificateExpiries {
+    pub(crate) fn new(clients: &TlsFlags, peers: &TlsFlags) -> CertificateExpiries {
         let mut files = Vec::new();
         for (side, prefix) in [(clients, "--"), (peers, "--peer-")] {
             let own = if side.auto { "auto-tls" } else { "cert-file" };
@@ -34,23 +34,23 @@ impl Expiries {
             let given = named.into_iter().filter(|(_, path)| !path.is_empty());
             files.extend(given.map(|(flag, path)| (path.clone(), format!("{prefix}{flag}"))));
         }
-        let shared = Shared { files, known: Mutex::default() };
+        let shared = ExpiryCache { files, cached: Mutex::default() };
         shared.refresh();
-        Expiries(Arc::new(shared))
+        CertificateExpiries(Arc::new(shared))
     }
 
-    /// The times when the files were last read. It does not wait for a disk: a later call gets the
-    /// current ones.
+    /// The expiry times as of the last read. Never blocks on the disk: stale data is refreshed in
+    /// the background for a later call.
     pub(crate) fn get(&self) -> Vec<Certificate> {
-        let mut known = self.0.known.lock();
-        if !self.0.files.is_empty() && known.0.take_if(|at| at.elapsed() > MAX_AGE).is_some() {
+        let mut cached = self.0.cached.lock();
+        if !self.0.files.is_empty() && cached.0.take_if(|at| at.elapsed() > MAX_AGE).is_some() {
             let shared = self.0.clone();
             tokio::task::spawn_blocking(move || shared.refresh());
         }
-        known.1.clone()
+        cached.1.clone()
     }
 
-    pub(crate) fn metrics(&self, page: &mut Page) {
+    pub(crate) fn metrics(&self, page: &mut MetricsPage) {
         let all = self.get();
         if all.is_empty() {
             return;
@@ -68,14 +68,14 @@ impl Expiries {
     }
 }
 
-impl Shared {
+impl ExpiryCache {
     fn refresh(&self) {
         let read = |(path, flag): &(String, String)| {
-            // The next handshake logs a file that cannot be used.
+            // Skip an unusable file, which the next handshake logs.
             let (begins, expires) = first_to_expire(path)?.into_inner();
             Some(Certificate { flag: flag.clone(), expires, begins })
         };
         let found = self.files.iter().filter_map(read).collect();
-        *self.known.lock() = (Some(Instant::now()), found);
+        *self.cached.lock() = (Some(Instant::now()), found);
     }
 }

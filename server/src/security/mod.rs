@@ -1,33 +1,35 @@
-//! A member's TLS, from its flags: which certificate serves which URLs.
+//! Sets up a member's TLS from its flags: which certificate serves which URLs.
 
 pub(crate) mod expiry;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle_net::tls::{Acceptor, Connector, Policy, SetupError, Side, TlsFlags, self_signed};
+use coracle_net::tls::{
+    Acceptor, Connector, ListenerKind, SetupError, TlsFlags, TlsPolicy, self_signed,
+};
 use coracle_net::urls::Url;
 
-use self::expiry::Expiries;
+use self::expiry::CertificateExpiries;
 use crate::config::Config;
 
 /// The TLS configuration of a server, for the URLs that it listens on and dials.
-pub(crate) struct Security {
-    /// For clients, if one of the URLs uses TLS.
+pub(crate) struct TlsSetup {
+    /// The acceptor for clients, if any client URL uses TLS.
     pub(crate) clients: Option<Arc<Acceptor>>,
-    /// For peers, if one of the URLs uses TLS.
+    /// The acceptor for peers, if any peer URL uses TLS.
     pub(crate) peers: Option<Arc<Acceptor>>,
-    pub(crate) to_peers: Connector,
-    pub(crate) expiries: Expiries,
+    pub(crate) peer_connector: Connector,
+    pub(crate) expiries: CertificateExpiries,
 }
 
-impl Security {
+impl TlsSetup {
     /// Reads all files that `config` names. With `--auto-tls`, creates the missing certificates.
-    pub(crate) fn new(config: &Config) -> Result<Security, SetupError> {
+    pub(crate) fn new(config: &Config) -> Result<TlsSetup, SetupError> {
         let tls = &config.tls;
-        let policy = Policy::new(&tls.cipher_suites, &tls.min_version, &tls.max_version)?;
-        if !policy.left_out.is_empty() {
-            let suites = policy.left_out.join(",");
+        let policy = TlsPolicy::new(&tls.cipher_suites, &tls.min_version, &tls.max_version)?;
+        if !policy.unsupported_suites.is_empty() {
+            let suites = policy.unsupported_suites.join(",");
             tracing::warn!(
                 suites,
                 "ignoring TLS cipher suites that are not implemented: weak ones"
@@ -41,12 +43,12 @@ impl Security {
         ];
         let client_urls = client_urls.concat();
         let years = tls.self_signed_validity_years;
-        let with_own = |files: &TlsFlags, side: &str, urls: &[Url]| {
-            let folder = config.data_dir.join("fixtures").join(side);
-            with_own_certificate(files, side, &folder, urls, years)
+        let resolve_files = |files: &TlsFlags, side: &str, urls: &[Url]| {
+            let dir = config.data_dir.join("fixtures").join(side);
+            with_auto_tls(files, side, &dir, urls, years)
         };
-        let clients = with_own(&tls.client, "client", &client_urls)?;
-        let peers = with_own(&tls.peer, "peer", &config.listen_peer_urls)?;
+        let clients = resolve_files(&tls.client, "client", &client_urls)?;
+        let peers = resolve_files(&tls.peer, "peer", &config.listen_peer_urls)?;
         let serving = [&config.listen_client_urls[..], &config.listen_client_http_urls].concat();
         check_urls(&serving, &clients, "--cert-file, --key-file", "client")?;
         check_urls(&config.listen_console_urls, &clients, "--cert-file, --key-file", "console")?;
@@ -57,24 +59,25 @@ impl Security {
             return Err(SetupError::Flags(text.to_owned()));
         }
         check_urls(&config.listen_peer_urls, &peers, "--peer-cert-file, --peer-key-file", "peer")?;
-        let acceptor = |urls: &[Url], files: &TlsFlags, side: Side| {
+        let acceptor = |urls: &[Url], files: &TlsFlags, side: ListenerKind| {
             let is_secure = urls.iter().any(|url| url.secure);
             is_secure.then(|| Acceptor::new(files, side, &policy).map(Arc::new)).transpose()
         };
-        Ok(Security {
-            clients: acceptor(&client_urls, &clients, Side::Clients)?,
-            peers: acceptor(&config.listen_peer_urls, &peers, Side::Peers)?,
-            to_peers: Connector::to_peers(&peers, &policy)?,
-            expiries: Expiries::new(&clients, &peers),
+        Ok(TlsSetup {
+            clients: acceptor(&client_urls, &clients, ListenerKind::Clients)?,
+            peers: acceptor(&config.listen_peer_urls, &peers, ListenerKind::Peers)?,
+            peer_connector: Connector::to_peers(&peers, &policy)?,
+            expiries: CertificateExpiries::new(&clients, &peers),
         })
     }
 }
 
-/// `files`, completed by a self-signed certificate if that is wanted and no other is given.
-fn with_own_certificate(
+/// Returns `files` with a self-signed certificate added, if auto TLS is enabled and no certificate
+/// is given.
+fn with_auto_tls(
     files: &TlsFlags,
     side: &str,
-    folder: &Path,
+    dir: &Path,
     urls: &[Url],
     years: u64,
 ) -> Result<TlsFlags, SetupError> {
@@ -85,12 +88,12 @@ fn with_own_certificate(
     }
     if files.auto {
         let hosts: Vec<_> = urls.iter().map(|url| url.host().to_owned()).collect();
-        (files.cert_file, files.key_file) = self_signed(folder, &hosts, years)?;
+        (files.cert_file, files.key_file) = self_signed(dir, &hosts, years)?;
     }
     Ok(files)
 }
 
-/// Fails or warns if URLs and files contradict each other, with etcd's texts.
+/// Fails or warns if the URL schemes and the TLS files contradict each other, with etcd's messages.
 fn check_urls(urls: &[Url], files: &TlsFlags, flags: &str, side: &str) -> Result<(), SetupError> {
     let has_files = !(files.cert_file.is_empty() && files.key_file.is_empty());
     for url in urls {

@@ -8,32 +8,33 @@ use std::path::{self, Path};
 
 use anyhow::{Context, Result};
 use coracle_native::logging::LogOutput;
-use coracle_native::logging::lossy::Target;
+use coracle_native::logging::lossy::LogTarget;
 use coracle_net::socket::SocketOptions;
 use coracle_net::urls::Address;
 use rustix::fs::{Access, access};
 
-use super::announcements;
+use super::startup_log;
 use super::{ServeError, listen};
 use crate::backup;
 use crate::callers::LimitsFile;
 use crate::config::Config;
 use crate::secrets::Secrets;
-use crate::security::Security;
+use crate::security::TlsSetup;
 
-/// Logs the warnings about `config`. Returns a line for each of the member's folders, which
-/// `coracle-from-etcd` compares with those that etcd has open.
+/// Validates `config` and logs its warnings. Returns a line for each of the member's directories,
+/// which `coracle-from-etcd` compares with those that etcd has open.
 pub fn check_settings(config: &Config) -> Result<String> {
-    config.warnings.iter().for_each(announcements::log_warning);
+    config.warnings.iter().for_each(startup_log::log_warning);
     Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
     if let Some(path) = &config.limits_file {
         LimitsFile::open(path, config).map_err(ServeError::Limits)?;
     }
     backup::destination(config).map_err(ServeError::Backup)?;
-    // `--auto-tls` writes its certificates into the data directory.
+    // Use a scratch directory, because `--auto-tls` writes its certificates into the data
+    // directory.
     let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let elsewhere = Config { data_dir: scratch.path().to_owned(), ..config.clone() };
-    Security::new(&elsewhere).map_err(ServeError::Tls)?;
+    let scratch_config = Config { data_dir: scratch.path().to_owned(), ..config.clone() };
+    TlsSetup::new(&scratch_config).map_err(ServeError::Tls)?;
     check_addresses(config)?;
     for output in &config.log.outputs {
         if let LogOutput::File { path, .. } = output {
@@ -41,18 +42,19 @@ pub fn check_settings(config: &Config) -> Result<String> {
             check_writable(path).with_context(|| format!("cannot write --log-outputs={shown}"))?;
         }
     }
-    if let Some(Target::File { path, .. }) = &config.audit_log {
+    if let Some(LogTarget::File { path, .. }) = &config.audit_log {
         check_writable(path)
             .with_context(|| format!("cannot write --audit-log={}", path.display()))?;
     }
-    let mut folders = format!("data-dir={}\n", path::absolute(&config.data_dir)?.display());
+    let mut directories = format!("data-dir={}\n", path::absolute(&config.data_dir)?.display());
     if let Some(wal_dir) = &config.wal_dir {
-        folders += &format!("wal-dir={}\n", path::absolute(wal_dir)?.display());
+        directories += &format!("wal-dir={}\n", path::absolute(wal_dir)?.display());
     }
-    Ok(folders)
+    Ok(directories)
 }
 
-/// A port may be in use by the process that the member will replace.
+/// Checks that the listen addresses can be bound. A port that is in use is accepted: the process
+/// that the member will replace may hold it.
 fn check_addresses(config: &Config) -> Result<()> {
     let urls = [
         &config.listen_client_urls,
@@ -63,8 +65,8 @@ fn check_addresses(config: &Config) -> Result<()> {
     ];
     for url in urls.into_iter().flatten() {
         match &url.address {
-            // Binding would replace the file of that process.
-            Address::Unix(socket) => check_folder_of(Path::new(socket))
+            // Do not bind a Unix socket, which would replace the running process's socket file.
+            Address::Unix(socket) => check_parent_writable(Path::new(socket))
                 .with_context(|| format!("cannot listen on {url}"))?,
             Address::Tcp { .. } => match listen(url, SocketOptions { reuse_port: false }) {
                 Err(ServeError::Listen { cause, .. }) if cause.kind() == ErrorKind::AddrInUse => {}
@@ -77,13 +79,13 @@ fn check_addresses(config: &Config) -> Result<()> {
 
 fn check_writable(file: &Path) -> io::Result<()> {
     match OpenOptions::new().append(true).open(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => check_folder_of(file),
+        Err(error) if error.kind() == ErrorKind::NotFound => check_parent_writable(file),
         opened => opened.map(drop),
     }
 }
 
 /// Fails unless this user may create `file`.
-fn check_folder_of(file: &Path) -> io::Result<()> {
+fn check_parent_writable(file: &Path) -> io::Result<()> {
     let file = path::absolute(file)?;
     Ok(access(file.parent().unwrap_or(&file), Access::WRITE_OK)?)
 }

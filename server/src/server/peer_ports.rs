@@ -1,5 +1,5 @@
-//! The peer ports of a member whose node does not run yet. Its client ports are closed meanwhile,
-//! so clients are refused at once and use another member.
+//! Serves the peer ports of a member whose node is not running yet. Its client ports are closed
+//! meanwhile, so clients' connections are refused at once and they use another member.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -11,38 +11,41 @@ use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::standby::Standby;
-use super::waiting::WaitStatus;
+use super::health_probes::HealthProbeServer;
+use super::wait_status::WaitStatus;
 use super::{PeerSocket, ServeError, listen_for_peers};
 use crate::config::Config;
-use crate::platform::{Handshakes, Identity, PeerListener, RecentCallers, TcpTransport};
-use crate::security::Security;
+use crate::platform::{
+    HandshakeThread, PeerListener, RecentCallers, TcpTransport, TransportIdentity,
+};
+use crate::security::TlsSetup;
 
-/// Answers peers in place of the node.
-pub(super) trait Responder: Send + Sync {
-    fn knows(&self, member: u64) -> bool;
-    fn answer(&self, from: u64, request: PeerRequest) -> PeerResponse;
+/// Responds to peer requests while the node is not running.
+pub(super) trait PeerResponder: Send + Sync {
+    fn is_known_member(&self, member: u64) -> bool;
+    fn respond(&self, from: u64, request: PeerRequest) -> PeerResponse;
 }
 
 pub(super) struct PeerPorts {
     listeners: Vec<PeerSocket>,
-    handshakes: Handshakes,
+    handshakes: HandshakeThread,
     pub(super) transport: Arc<TcpTransport>,
     pub(super) callers: RecentCallers,
     pub(super) status: WaitStatus,
-    _probes: Standby,
+    _probes: HealthProbeServer,
 }
 
 impl PeerPorts {
     pub(super) fn bind(config: &Config) -> Result<PeerPorts, ServeError> {
-        let security = Security::new(config).map_err(ServeError::Tls)?;
-        let (listeners, handshakes) = (listen_for_peers(config, &security)?, Handshakes::start()?);
+        let security = TlsSetup::new(config).map_err(ServeError::Tls)?;
+        let (listeners, handshakes) =
+            (listen_for_peers(config, &security)?, HandshakeThread::start()?);
         let status = WaitStatus::default();
-        let _probes = Standby::start(config, &security, &status)?;
+        let _probes = HealthProbeServer::start(config, &security, &status)?;
         let transport = TcpTransport::new(
             Handle::current(),
             handshakes.clone(),
-            security.to_peers,
+            security.peer_connector,
             config.local_address(),
             config.node.election_timeout,
         );
@@ -57,15 +60,15 @@ impl PeerPorts {
         })
     }
 
-    /// Serves peers until `work` ends, and then closes the ports.
+    /// Serves peers until `work` completes, and then closes the ports.
     pub(super) async fn serve_during<T>(
         mut self,
         MemberIdentity { cluster_id, member_id }: MemberIdentity,
         protocol: u32,
-        responder: Arc<dyn Responder>,
+        responder: Arc<dyn PeerResponder>,
         work: impl Future<Output = T>,
     ) -> Result<T, ServeError> {
-        let identity = Identity { cluster_id, member_id };
+        let identity = TransportIdentity { cluster_id, member_id };
         self.transport.set_identity(identity);
         let stopping = CancellationToken::new();
         let _closes_connections = stopping.clone().drop_guard();
@@ -75,18 +78,18 @@ impl PeerPorts {
 
     fn serve(
         &mut self,
-        identity: Identity,
+        identity: TransportIdentity,
         protocol: u32,
-        responder: &Arc<dyn Responder>,
+        responder: &Arc<dyn PeerResponder>,
         stopping: &CancellationToken,
     ) -> Result<impl Future<Output = Vec<()>> + use<>, ServeError> {
         let mut serving = Vec::new();
         for (listener, tls) in self.listeners.drain(..) {
-            let (asked, known) = (responder.clone(), responder.clone());
+            let (for_requests, for_lookups) = (responder.clone(), responder.clone());
             let peers = PeerListener {
                 identity,
-                handle: move |from, request| ready(asked.answer(from, request)),
-                knows: move |id| known.knows(id),
+                handle: move |from, request| ready(for_requests.respond(from, request)),
+                is_member: move |id| for_lookups.is_known_member(id),
                 protocol: move || protocol,
                 version: String::new,
                 tls,

@@ -5,38 +5,39 @@ use std::sync::Arc;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::node::{Repair, StartError};
 
-use super::peer_ports::{PeerPorts, Responder};
-use super::{Restart, ServeError};
-use crate::platform::Native;
-use crate::scheduling::TurnRuntime;
+use super::peer_ports::{PeerPorts, PeerResponder};
+use super::{RestartState, ServeError};
+use crate::platform::NativePlatform;
+use crate::scheduling::BatchingRuntime;
 use crate::secrets::Secrets;
 
-const REPAIRING: &str = "fetching this member's data from another member, which needs a majority \
+const REPAIRING_STATUS: &str = "fetching this member's data from another member, which needs a majority \
                          without it. If this persists, start the other members";
 
-/// Returns whether it has repaired the cause of `error`.
-pub(super) async fn run(error: &StartError, restart: &Restart) -> Result<bool, ServeError> {
-    if error.damage().is_none() {
+/// Repairs the member's files if `error` reports corruption. Returns whether the repair succeeded.
+pub(super) async fn run(error: &StartError, restart: &RestartState) -> Result<bool, ServeError> {
+    if error.corruption().is_none() {
         return Ok(false);
     }
-    let Restart { config, disk, journal, .. } = restart.clone();
+    let RestartState { config, disk, journal, .. } = restart.clone();
     let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
     let ports = PeerPorts::bind(&config)?;
-    let native = Arc::new(Native::new(disk, ports.transport.clone(), secrets, journal));
-    let Some(repair) = Repair::after::<TurnRuntime>(error, config.node, native).map(Arc::new)
+    let native = Arc::new(NativePlatform::new(disk, ports.transport.clone(), secrets, journal));
+    let Some(repair) =
+        Repair::for_error::<BatchingRuntime>(error, config.node, native).map(Arc::new)
     else {
         return Ok(false);
     };
-    ports.status.set(REPAIRING);
+    ports.status.set(REPAIRING_STATUS);
     ports.serve_during(repair.identity(), repair.protocol(), repair.clone(), repair.run()).await
 }
 
-impl Responder for Repair {
-    fn knows(&self, member: u64) -> bool {
-        Repair::knows(self, member)
+impl PeerResponder for Repair {
+    fn is_known_member(&self, member: u64) -> bool {
+        Repair::is_known_peer(self, member)
     }
 
-    fn answer(&self, from: u64, request: PeerRequest) -> PeerResponse {
-        Repair::answer(self, from, request)
+    fn respond(&self, from: u64, request: PeerRequest) -> PeerResponse {
+        Repair::handle_peer(self, from, request)
     }
 }

@@ -1,4 +1,4 @@
-//! `--root-password-file`: turns authentication on before the member serves clients.
+//! `--root-password-file`: enables authentication before the member serves clients.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,37 +8,39 @@ use coracle_core::auth::Caller::Internal;
 use coracle_core::error::Error;
 use coracle_core::node::Node;
 
-use super::waiting::{WaitStatus, Waiting};
+use super::wait_status::{WaitReporter, WaitStatus};
 
-const WAITING: &str = "waiting to turn authentication on before serving clients";
+const WAITING_MESSAGE: &str = "waiting to turn authentication on before serving clients";
 const ROOT: &str = "root";
-/// How long a follower leaves the work to the leader, which may lack the flag.
-const LEADERS_TURN: Duration = Duration::from_secs(2);
+/// How long a follower waits for the leader to enable authentication. The leader may lack the flag.
+const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
 
-/// Returns when authentication is on. Several members may do this at once, and any may be killed
-/// between two steps.
-pub(super) async fn ensure(member: Arc<Node>, password: String) {
-    let mut waiting = Waiting::new(WaitStatus::default());
+/// Returns once authentication is enabled. Several members may run this concurrently, and any of
+/// them may be killed between two steps.
+pub(super) async fn ensure_auth_enabled(member: Arc<Node>, password: String) {
+    let mut waiting = WaitReporter::new(WaitStatus::default());
     let began = Instant::now();
     while !member.authenticator().auth_enabled() {
-        if !member.info().is_leader && began.elapsed() < LEADERS_TURN {
-            waiting.pause().await;
+        if !member.info().is_leader && began.elapsed() < FOLLOWER_DELAY {
+            waiting.back_off().await;
         } else if let Err(error) = enable(&member, &password).await {
-            waiting
-                .report(WAITING, &format!("{error}. That needs a leader; start the other members"));
-            waiting.pause().await;
+            waiting.report(
+                WAITING_MESSAGE,
+                &format!("{error}. That needs a leader; start the other members"),
+            );
+            waiting.back_off().await;
         }
     }
 }
 
 async fn enable(member: &Node, password: &str) -> Result<(), Error> {
-    // A member that lags learns here that authentication is on, and leaves the password alone.
+    // A lagging member learns here that authentication is enabled, and leaves the password alone.
     if member.auth_status(&Internal, pb::AuthStatusRequest {}).await?.enabled {
         return Ok(());
     }
     let user =
         pb::AuthUserAddRequest { name: ROOT.into(), password: password.into(), ..<_>::default() };
-    // Each member would log a request that fails, so the steps that are done are left out.
+    // Skip the steps that are already done, because every member would log a failed request.
     let users = member.user_list(&Internal, pb::AuthUserListRequest {}).await?.users;
     if !users.contains(&user.name) {
         member.user_add(&Internal, user).await?;

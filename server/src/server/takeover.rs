@@ -1,7 +1,7 @@
 //! Takes over etcd's data directory, once a majority of the voters can do the same.
 //!
-//! Until then this member neither votes nor appends, so an operator who has switched it too early
-//! can start etcd again.
+//! Until then this member neither votes nor appends, so an operator who has switched it to Coracle
+//! too early can start etcd again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -22,20 +22,20 @@ use futures_util::future::select_all;
 use tokio::time::sleep;
 
 use super::ServeError;
-use super::peer_ports::{PeerPorts, Responder};
-use super::waiting::WaitStatus;
+use super::peer_ports::{PeerPorts, PeerResponder};
+use super::wait_status::WaitStatus;
 use crate::config::Config;
 
-const PAUSE: Duration = Duration::from_millis(50);
-const CALL_LIMIT: Duration = Duration::from_secs(30);
-/// A member that has been silent for longer may run etcd again.
-const FRESH: Duration = Duration::from_secs(2);
-const FIRST_REPORT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a peer's last message shows that it runs Coracle. After that, it may be back on etcd.
+const CONTACT_TTL: Duration = Duration::from_secs(2);
+const FIRST_REPORT_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-/// `coracle-from-etcd` looks for this beginning of the service's status.
-const WAITING: &str = "waiting until a majority of the members runs Coracle";
+/// The prefix of the systemd status while waiting. `coracle-from-etcd` matches on it.
+const WAITING_MESSAGE: &str = "waiting until a majority of the members runs Coracle";
 
-/// Returns whether the directory was etcd's.
+/// Takes over the data directory if it is etcd's, and returns whether it was.
 pub(super) async fn run(config: &Config, disk: &Arc<NativeDisk>) -> Result<bool, ServeError> {
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
     let Some(takeover) =
@@ -49,74 +49,77 @@ pub(super) async fn run(config: &Config, disk: &Arc<NativeDisk>) -> Result<bool,
         && !config.node.force_new_cluster
     {
         let (members, status) = (members.to_vec(), ports.status.clone());
-        let waiting = Arc::new(Waiting { own, members, status, peers: Mutex::default() });
+        let barrier = Arc::new(TakeoverBarrier { own, members, status, peers: Mutex::default() });
         let transport = ports.transport.clone();
         ports
-            .serve_during(own, protocol::OLDEST, waiting.clone(), waiting.run(&*transport))
+            .serve_during(own, protocol::OLDEST, barrier.clone(), barrier.run(&*transport))
             .await?;
     }
-    super::check_in_place(config, disk)?;
+    super::check_directories_unmoved(config, disk)?;
     takeover.commit(disk.clone(), &config.node).map_err(ServeError::Adoption)?;
     Ok(true)
 }
 
-struct Waiting {
+struct TakeoverBarrier {
     own: MemberIdentity,
     members: Vec<Member>,
     status: WaitStatus,
-    peers: Mutex<BTreeMap<u64, Peer>>,
+    peers: Mutex<BTreeMap<u64, PeerContact>>,
 }
 
 #[derive(Default)]
-struct Peer {
-    /// When it has last asked or answered, which only a member of Coracle with the same cluster ID
-    /// can do.
-    heard: Option<Instant>,
+struct PeerContact {
+    /// When the peer last sent a request or a response, which only a Coracle member with the same
+    /// cluster ID can do.
+    last_contact: Option<Instant>,
     error: Option<TransportError>,
 }
 
-impl Waiting {
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
+impl TakeoverBarrier {
+    fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, PeerContact>> {
         self.peers.lock()
     }
 
     async fn run(&self, transport: &dyn Transport) {
         let others = self.members.iter().filter(|member| member.id != self.own.member_id);
-        let asking = select_all(others.map(|member| Box::pin(self.ask(member, transport))));
+        let polling = select_all(others.map(|member| Box::pin(self.poll_peer(member, transport))));
         tokio::select! {
-            _ = asking => {}
-            () = self.majority() => {}
+            _ = polling => {}
+            () = self.wait_for_majority() => {}
         }
     }
 
-    /// Returns if the cluster has already had a leader with Coracle. Its members may be others by
-    /// now.
-    async fn ask(&self, member: &Member, transport: &dyn Transport) {
+    /// Polls `member`, and returns only if its cluster has already had a Coracle leader. The
+    /// membership may have changed since.
+    async fn poll_peer(&self, member: &Member, transport: &dyn Transport) {
         loop {
             let target = PeerTarget {
                 id: member.id,
                 urls: member.peer_ur_ls.clone(),
                 protocol: protocol::OLDEST,
             };
-            let request = PeerRequest::of(Request::Members(Members {}));
-            match transport.call(target, request, CALL_LIMIT).await.map(|answer| answer.response) {
+            let request = PeerRequest::new(Request::Members(Members {}));
+            match transport.call(target, request, CALL_TIMEOUT).await.map(|answer| answer.response)
+            {
                 Ok(Some(Response::Members(table))) if !table.cluster_version.is_empty() => return,
-                Ok(_) => self.heard(member.id),
+                Ok(_) => self.record_contact(member.id),
                 Err(error) => self.peers().entry(member.id).or_default().error = Some(error),
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn heard(&self, member: u64) {
-        self.peers().insert(member, Peer { heard: Some(Instant::now()), error: None });
+    fn record_contact(&self, member: u64) {
+        self.peers()
+            .insert(member, PeerContact { last_contact: Some(Instant::now()), error: None });
     }
 
-    async fn majority(&self) {
+    async fn wait_for_majority(&self) {
         let voters = || self.members.iter().filter(|member| !member.is_learner);
-        let mut next_report = Instant::now() + FIRST_REPORT;
+        let mut next_report = Instant::now() + FIRST_REPORT_DELAY;
         loop {
-            let missing: Vec<_> = voters().filter_map(|member| self.absence(member)).collect();
+            let missing: Vec<_> =
+                voters().filter_map(|member| self.missing_reason(member)).collect();
             if 2 * missing.len() < voters().count() {
                 return;
             }
@@ -126,23 +129,25 @@ impl Waiting {
                     missing = missing.join("; "),
                     remedy = "stop etcd on the other members and start Coracle there, or stop this \
                               process and start etcd again: its files are unchanged",
-                    "{WAITING}"
+                    "{WAITING_MESSAGE}"
                 );
-                self.status.set(&format!("{WAITING}: {}. Switch it to Coracle", missing[0]));
+                self.status
+                    .set(&format!("{WAITING_MESSAGE}: {}. Switch it to Coracle", missing[0]));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Why `member` does not count yet.
-    fn absence(&self, member: &Member) -> Option<String> {
+    /// Why `member` does not count toward the majority yet; `None` if it does.
+    fn missing_reason(&self, member: &Member) -> Option<String> {
         let mut peers = self.peers();
         let peer = peers.entry(member.id).or_default();
         let is_present = member.id == self.own.member_id
-            || peer.heard.is_some_and(|heard| heard.elapsed() < FRESH);
+            || peer.last_contact.is_some_and(|heard| heard.elapsed() < CONTACT_TTL);
         let cause = match &peer.error {
             None => "no response yet",
-            // etcd's HTTP server accepts the connection, and waits for a request or refuses ours.
+            // etcd's HTTP server accepts the connection, and then waits for a request or rejects
+            // our `Hello`.
             Some(TransportError::NoGreeting(_)) => "it seems to run etcd",
             Some(error) => &error.to_string(),
         };
@@ -150,14 +155,14 @@ impl Waiting {
     }
 }
 
-impl Responder for Waiting {
-    fn knows(&self, member: u64) -> bool {
+impl PeerResponder for TakeoverBarrier {
+    fn is_known_member(&self, member: u64) -> bool {
         self.members.iter().any(|known| known.id == member)
     }
 
-    fn answer(&self, from: u64, request: PeerRequest) -> PeerResponse {
-        if self.knows(from) {
-            self.heard(from);
+    fn respond(&self, from: u64, request: PeerRequest) -> PeerResponse {
+        if self.is_known_member(from) {
+            self.record_contact(from);
         }
         let response = match request.request {
             Some(Request::Members(_)) => Response::Members(MembersResponse {
@@ -170,6 +175,6 @@ impl Responder for Waiting {
                 message: Error::Stopped.message().into(),
             }),
         };
-        PeerResponse::of(response)
+        PeerResponse::new(response)
     }
 }

@@ -1,4 +1,4 @@
-//! Messages in both directions on the socket between a member and its supervisor.
+//! A bidirectional message channel on the socket between a member and its supervisor.
 //!
 //! ```text
 //! frame   header length BE32 | payload length BE32 | header as JSON | payload
@@ -22,42 +22,42 @@ use tokio::sync::{mpsc, oneshot};
 
 /// An error of etcd's API.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Failure {
+pub(crate) struct RpcFailure {
     pub(crate) code: u32,
     pub(crate) message: String,
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure { code: error.code() as u32, message: error.message().to_owned() }
+impl From<Error> for RpcFailure {
+    fn from(error: Error) -> RpcFailure {
+        RpcFailure { code: error.code() as u32, message: error.message().to_owned() }
     }
 }
 
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
+impl From<RpcFailure> for Error {
+    fn from(failure: RpcFailure) -> Error {
         Error::from_wire(failure.code, failure.message)
     }
 }
 
 #[derive(Serialize, Deserialize)]
 enum Header<T> {
-    /// Without an ID, the sender expects no reply.
+    /// A message. If it has no ID, the sender expects no reply.
     Message {
         id: Option<u64>,
         content: T,
     },
     Reply {
         id: u64,
-        outcome: Outcome,
+        outcome: ReplyKind,
     },
 }
 
 #[derive(Serialize, Deserialize)]
-enum Outcome {
+enum ReplyKind {
     Empty,
     Payload,
     Deferred,
-    Failed(Failure),
+    Failed(RpcFailure),
 }
 
 struct Frame {
@@ -65,22 +65,23 @@ struct Frame {
     payload: Bytes,
 }
 
-pub(crate) enum Answer {
+pub(crate) enum ReplyBody {
     Empty,
     Payload(Bytes),
-    /// The sender should continue with other work, and ask again in a way that can wait.
+    /// The sender should continue with other work, and resubmit the message where waiting blocks
+    /// nothing else.
     Deferred,
 }
 
-type Replied = Result<Answer, Error>;
+type ReplyResult = Result<ReplyBody, Error>;
 
 /// One end of the socket.
 pub(crate) struct Channel {
-    /// The callers bound this queue: each call and command waits for its reply, and the other end
-    /// reads without pause unless it is frozen.
+    /// The outgoing frames. The queue is bounded by its callers: each call and command waits for
+    /// its reply, and the other end reads continuously unless it is frozen.
     outbox: mpsc::UnboundedSender<Frame>,
-    /// `None` once the socket has closed.
-    waiting: Mutex<Option<HashMap<u64, oneshot::Sender<Replied>>>>,
+    /// The callers that await a reply, by message ID. `None` once the socket has closed.
+    pending_replies: Mutex<Option<HashMap<u64, oneshot::Sender<ReplyResult>>>>,
     next_id: AtomicU64,
 }
 
@@ -90,24 +91,24 @@ pub(crate) struct Outbox(mpsc::UnboundedReceiver<Frame>);
 impl Channel {
     pub(crate) fn new() -> (Arc<Channel>, Outbox) {
         let (outbox, frames) = mpsc::unbounded_channel();
-        let waiting = Mutex::new(Some(HashMap::new()));
-        (Arc::new(Channel { outbox, waiting, next_id: AtomicU64::new(0) }), Outbox(frames))
+        let pending_replies = Mutex::new(Some(HashMap::new()));
+        (Arc::new(Channel { outbox, pending_replies, next_id: AtomicU64::new(0) }), Outbox(frames))
     }
 
     /// Sends a message that needs no reply.
-    pub(crate) fn tell(&self, content: &impl Serialize, payload: Bytes) {
+    pub(crate) fn notify(&self, content: &impl Serialize, payload: Bytes) {
         self.send(&Header::Message { id: None, content }, payload);
     }
 
-    /// Sends a message immediately, and returns the future of its reply.
-    pub(crate) fn ask<T: Serialize>(
+    /// Sends a message immediately, and returns a future for its reply.
+    pub(crate) fn request<T: Serialize>(
         &self,
         content: &T,
         payload: Bytes,
-    ) -> impl Future<Output = Replied> + use<T> {
+    ) -> impl Future<Output = ReplyResult> + use<T> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
-        if let Some(waiting) = self.waiting.lock().as_mut() {
+        if let Some(waiting) = self.pending_replies.lock().as_mut() {
             waiting.insert(id, sender);
         }
         self.send(&Header::Message { id: Some(id), content }, payload);
@@ -121,7 +122,8 @@ impl Channel {
         _ = self.outbox.send(Frame { header, payload });
     }
 
-    /// Sends and receives until the socket closes. `handle` gets the other end's messages in order.
+    /// Sends and receives until the socket closes. `handle` is called with the other end's
+    /// messages, in order.
     pub(crate) async fn run<T: DeserializeOwned>(
         self: &Arc<Self>,
         socket: std::os::unix::net::UnixStream,
@@ -155,7 +157,7 @@ impl Channel {
                 }
                 io::Result::Ok(())
             };
-            // After a failed write, the last messages of the other end are still to be read.
+            // After a failed write, keep reading the other end's last messages.
             tokio::select! {
                 ended = read => ended,
                 Ok(()) = write => Ok(()),
@@ -163,7 +165,7 @@ impl Channel {
         };
         // Every error means that the other process is gone.
         _ = exchange.await;
-        self.waiting.lock().take();
+        self.pending_replies.lock().take();
     }
 
     fn receive<T>(
@@ -177,12 +179,13 @@ impl Channel {
                 handle(content, payload, Reply { channel: self.clone(), id });
             }
             Header::Reply { id, outcome } => {
-                let waiter = self.waiting.lock().as_mut().and_then(|waiting| waiting.remove(&id));
+                let waiter =
+                    self.pending_replies.lock().as_mut().and_then(|waiting| waiting.remove(&id));
                 let replied = match outcome {
-                    Outcome::Empty => Ok(Answer::Empty),
-                    Outcome::Payload => Ok(Answer::Payload(payload)),
-                    Outcome::Deferred => Ok(Answer::Deferred),
-                    Outcome::Failed(failure) => Err(failure.into()),
+                    ReplyKind::Empty => Ok(ReplyBody::Empty),
+                    ReplyKind::Payload => Ok(ReplyBody::Payload(payload)),
+                    ReplyKind::Deferred => Ok(ReplyBody::Deferred),
+                    ReplyKind::Failed(failure) => Err(failure.into()),
                 };
                 // The caller may have been cancelled.
                 _ = waiter.map(|waiter| waiter.send(replied));
@@ -199,7 +202,7 @@ async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> 
     Ok(Frame { header, payload: payload.into() })
 }
 
-/// The reply to one message. Dropping it sends a reply without a payload.
+/// A handle for replying to one message. Dropping it sends a reply without a payload.
 pub(crate) struct Reply {
     channel: Arc<Channel>,
     id: Option<u64>,
@@ -208,16 +211,16 @@ pub(crate) struct Reply {
 impl Reply {
     pub(crate) fn send(mut self, result: Result<Bytes, Error>) {
         match result {
-            Ok(payload) => self.finish(Outcome::Payload, payload),
-            Err(error) => self.finish(Outcome::Failed(error.into()), Bytes::new()),
+            Ok(payload) => self.finish(ReplyKind::Payload, payload),
+            Err(error) => self.finish(ReplyKind::Failed(error.into()), Bytes::new()),
         }
     }
 
     pub(crate) fn defer(mut self) {
-        self.finish(Outcome::Deferred, Bytes::new());
+        self.finish(ReplyKind::Deferred, Bytes::new());
     }
 
-    fn finish(&mut self, outcome: Outcome, payload: Bytes) {
+    fn finish(&mut self, outcome: ReplyKind, payload: Bytes) {
         if let Some(id) = self.id.take() {
             self.channel.send(&Header::<()>::Reply { id, outcome }, payload);
         }
@@ -226,6 +229,6 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        self.finish(Outcome::Empty, Bytes::new());
+        self.finish(ReplyKind::Empty, Bytes::new());
     }
 }

@@ -20,110 +20,120 @@ use coracle_core::error::Code;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 
-use super::channel::{Answer, Channel, Failure};
-use super::{Mode, Notice, SUPERVISOR};
-use crate::front::call::{Abort, Call, Responses, Status, framed};
+use super::channel::{Channel, ReplyBody, RpcFailure};
+use super::{Notice, SUPERVISOR, SupervisionMode};
+use crate::front::call::{Call, ResponseSender, Status, StreamAbort, framed};
 use crate::front::local::{LocalCall, LocalRequests};
 
-/// The requests of one stream that can be deferred before the later ones wait too.
+/// How many requests of one stream can be deferred before later requests have to wait too.
 const MAX_DEFERRED: usize = 1024;
 
 static NEXT_CALL: AtomicU64 = AtomicU64::new(0);
 
-type Routed = Result<BoxFuture<'static, ()>, (Call, Status)>;
+type RouteResult = Result<BoxFuture<'static, ()>, (Call, Status)>;
 
-/// Exists only in a member of `coracle test`.
+/// Routes client calls through the supervisor. Exists only in a member started by `coracle test`.
 #[derive(Clone, Copy)]
 pub(crate) struct Interceptor(&'static Channel);
 
 impl Interceptor {
-    pub(crate) fn of_process() -> Option<Interceptor> {
-        let supervisor = SUPERVISOR.get().filter(|it| it.mode == Mode::Intercept)?;
+    pub(crate) fn for_process() -> Option<Interceptor> {
+        let supervisor = SUPERVISOR.get().filter(|it| it.mode == SupervisionMode::Intercept)?;
         Some(Interceptor(&supervisor.channel))
     }
 
-    /// Returns the work of `call`, which `route` serves as a local call. `method` is its name.
-    #[allow(clippy::result_large_err)] // As `Handler::grpc`.
+    /// Returns the future that serves `call` through the supervisor; `route` dispatches the inner,
+    /// local call. `method` is the RPC's name.
+    #[allow(clippy::result_large_err)] // The same result type as `Handler::grpc`.
     pub(crate) fn wrap(
         self,
         method: &str,
         is_unary: bool,
         mut call: Call,
-        route: impl FnOnce(Call) -> Routed,
-    ) -> Routed {
-        let mut session = Session::begin(self.0, method, &call);
-        let requests = session.requests(&mut call);
-        let (remote, link) = (call.remote().clone(), call.link.clone());
+        route: impl FnOnce(Call) -> RouteResult,
+    ) -> RouteResult {
+        let mut intercepted = InterceptedCall::begin(self.0, method, &call);
+        let requests = intercepted.requests(&mut call);
+        let (remote, link) = (call.remote().clone(), call.client_connection.clone());
         let mut rejection = None;
-        // The outer call has enforced the limit on sizes.
-        let inner = LocalCall::begin(call.headers(), requests, usize::MAX, |inner| {
-            route(inner.of(remote, link)).inspect_err(|(_, it)| rejection = Some(it.clone()))
+        // The outer call has already enforced the message size limit.
+        let inner = LocalCall::start(call.headers(), requests, usize::MAX, |inner| {
+            route(inner.with_client(remote, link))
+                .inspect_err(|(_, it)| rejection = Some(it.clone()))
         });
         match rejection {
             Some(status) => {
-                session.ending = Err(status.clone());
+                intercepted.final_status = Err(status.clone());
                 Err((call, status))
             }
-            None if is_unary => Ok(session.unary(call, inner).boxed()),
-            None => Ok(session.stream(call, inner).boxed()),
+            None if is_unary => Ok(intercepted.unary(call, inner).boxed()),
+            None => Ok(intercepted.stream(call, inner).boxed()),
         }
     }
 }
 
-/// One intercepted call. Dropping it reports its end.
-struct Session {
+/// One intercepted call. Dropping it tells the supervisor that the call has ended.
+struct InterceptedCall {
     channel: &'static Channel,
     call: u64,
-    ending: Result<(), Status>,
+    final_status: Result<(), Status>,
 }
 
-impl Session {
-    fn begin(channel: &'static Channel, method: &str, client: &Call) -> Session {
+impl InterceptedCall {
+    fn begin(channel: &'static Channel, method: &str, client: &Call) -> InterceptedCall {
         let call = NEXT_CALL.fetch_add(1, Ordering::Relaxed);
         let port = client.remote().address.map_or(0, |address| address.port());
         let timeout = client.metadata("grpc-timeout").and_then(coracle_gateway::parse_timeout);
         let timeout = timeout.map(|timeout| timeout.as_micros().try_into().unwrap_or(u64::MAX));
-        channel
-            .tell(&Notice::Begin { call, port, method: method.to_owned(), timeout }, Bytes::new());
-        Session { channel, call, ending: Err(Status::new(Code::Canceled, "context canceled")) }
+        channel.notify(
+            &Notice::Begin { call, port, method: method.to_owned(), timeout },
+            Bytes::new(),
+        );
+        InterceptedCall {
+            channel,
+            call,
+            final_status: Err(Status::new(Code::Canceled, "context canceled")),
+        }
     }
 
-    /// The requests that the supervisor has passed, in their order. A client renews all its leases
-    /// on one stream, so the supervisor defers a renewal instead of holding up the others.
+    /// The requests that the supervisor has let through, in that order. A client renews all its
+    /// leases on one stream, so the supervisor defers a keep-alive instead of blocking the ones
+    /// behind it.
     fn requests(&self, client: &mut Call) -> LocalRequests {
         let (channel, call) = (self.channel, self.call);
         let decided = client.take_requests().and_then(move |request| async move {
-            let answer = channel.ask(&Notice::Request { call }, request.clone()).await?;
+            let reply = channel.request(&Notice::Request { call }, request.clone()).await?;
             Ok(async move {
-                let answer = match answer {
-                    Answer::Deferred => {
-                        channel.ask(&Notice::Deferred { call }, request.clone()).await?
+                let reply = match reply {
+                    ReplyBody::Deferred => {
+                        channel.request(&Notice::Deferred { call }, request.clone()).await?
                     }
-                    answer => answer,
+                    reply => reply,
                 };
-                Ok(framed(&passed(answer, request)))
+                Ok(framed(&message_to_deliver(reply, request)))
             })
         });
         decided.try_buffer_unordered(MAX_DEFERRED).boxed()
     }
 
-    /// The next response that the supervisor has passed; `None` after the last one.
+    /// The next response that the supervisor has let through; `None` after the last one.
     async fn next_response(
         &self,
         inner: &mut LocalCall,
-        is_only: bool,
+        is_unary: bool,
     ) -> Result<Option<Bytes>, Status> {
         let mut response = BytesMut::new();
         while let Some(piece) = inner.try_next().await? {
             response.extend_from_slice(&piece.bytes);
             if piece.is_last {
-                // The metrics would count a call that is dropped before its end as cancelled.
-                if is_only {
+                // Drain a unary call: the metrics would count a call that is dropped early as
+                // cancelled.
+                if is_unary {
                     inner.try_next().await?;
                 }
                 let (notice, response) = (Notice::Response { call: self.call }, response.freeze());
-                let answer = self.channel.ask(&notice, response.clone()).await?;
-                return Ok(Some(passed(answer, response)));
+                let reply = self.channel.request(&notice, response.clone()).await?;
+                return Ok(Some(message_to_deliver(reply, response)));
             }
         }
         Ok(None)
@@ -134,7 +144,8 @@ impl Session {
             let (client, mut has_waited) = (&mut call, false);
             let mut work = pin!(self.next_response(&mut inner, true));
             poll_fn(move |cx| {
-                // Checked before the work continues, so that a cancelled call cannot take a lock.
+                // Check for cancellation before polling the work, so that a cancelled call cannot
+                // take a lock.
                 if mem::replace(&mut has_waited, true) && client.poll_gone(cx).is_ready() {
                     return Poll::Ready(Ok(None));
                 }
@@ -147,14 +158,14 @@ impl Session {
         };
         match response {
             Ok(Some(response)) => {
-                self.ending = Ok(());
+                self.final_status = Ok(());
                 let (_, mut responses) = call.stream::<()>();
                 let sent = send(&mut responses, response).await;
                 responses.finish(sent);
             }
             Err(status) => {
-                self.ending = Err(status.clone());
-                call.refuse(status);
+                self.final_status = Err(status.clone());
+                call.reject(status);
             }
             Ok(None) => {}
         }
@@ -164,7 +175,7 @@ impl Session {
         let (_, mut responses) = call.stream::<()>();
         let relay = async {
             while let Some(response) =
-                responses.unless_gone(self.next_response(&mut inner, false)).await??
+                responses.unless_client_gone(self.next_response(&mut inner, false)).await??
             {
                 send(&mut responses, response).await?;
             }
@@ -172,33 +183,33 @@ impl Session {
         };
         let ended = relay.await;
         match &ended {
-            Ok(()) => self.ending = Ok(()),
-            Err(Abort::Failed(status)) => self.ending = Err(status.clone()),
-            Err(Abort::Gone) => {}
+            Ok(()) => self.final_status = Ok(()),
+            Err(StreamAbort::Failed(status)) => self.final_status = Err(status.clone()),
+            Err(StreamAbort::ClientGone) => {}
         }
         responses.finish(ended);
     }
 }
 
-impl Drop for Session {
+impl Drop for InterceptedCall {
     fn drop(&mut self) {
-        let failure = self.ending.as_ref().err();
+        let failure = self.final_status.as_ref().err();
         let failure =
-            failure.map(|it| Failure { code: it.code as u32, message: it.message.clone() });
-        self.channel.tell(&Notice::End { call: self.call, failure }, Bytes::new());
+            failure.map(|it| RpcFailure { code: it.code as u32, message: it.message.clone() });
+        self.channel.notify(&Notice::End { call: self.call, failure }, Bytes::new());
     }
 }
 
-/// The message with which a call continues.
-fn passed(answer: Answer, original: Bytes) -> Bytes {
-    match answer {
-        Answer::Payload(replacement) => replacement,
-        Answer::Empty | Answer::Deferred => original,
+/// The message to deliver: the supervisor's replacement, or else `original`.
+fn message_to_deliver(reply: ReplyBody, original: Bytes) -> Bytes {
+    match reply {
+        ReplyBody::Payload(replacement) => replacement,
+        ReplyBody::Empty | ReplyBody::Deferred => original,
     }
 }
 
-async fn send(responses: &mut Responses, message: Bytes) -> Result<(), Abort> {
-    // An empty message has no piece that could end it.
+async fn send(responses: &mut ResponseSender, message: Bytes) -> Result<(), StreamAbort> {
+    // An empty message has no encoded chunk that could mark its end, so send it as `()`.
     match message.is_empty() {
         true => responses.send_when_ready(&()).await,
         false => responses.send_encoded(message).await,

@@ -1,8 +1,9 @@
-//! A member that `coracle demo` or `coracle test` has started, and that obeys this supervisor.
+//! The member's side of its link to the supervisor, `coracle demo` or `coracle test`, that started
+//! it.
 //!
 //! The supervisor passes a socket as the member's standard input. It sends [`Command`]s, which need
-//! no authentication, and receives [`Notice`]s. Under `coracle test`, it also decides the fate of
-//! each message of a client ([`intercept`]). No other process can reach the socket, and an ordinary
+//! no authentication, and receives [`Notice`]s. Under `coracle test`, it also intercepts each
+//! message of a client ([`intercept`]). No other process can reach the socket, and an ordinary
 //! member has none.
 
 pub(crate) mod channel;
@@ -26,28 +27,28 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use self::channel::{Channel, Failure, Reply};
+use self::channel::{Channel, Reply, RpcFailure};
 
-/// The environment variable with the [`Mode`].
-pub(crate) const VARIABLE: &str = "CORACLE_SUPERVISED";
+/// The environment variable with the [`SupervisionMode`].
+pub(crate) const MODE_VARIABLE: &str = "CORACLE_SUPERVISED";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum SupervisionMode {
     Commands,
-    /// The member also submits its clients' messages.
+    /// The member also lets the supervisor intercept its clients' messages.
     Intercept,
 }
 
-impl Mode {
+impl SupervisionMode {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Mode::Commands => "commands",
-            Mode::Intercept => "intercept",
+            SupervisionMode::Commands => "commands",
+            SupervisionMode::Intercept => "intercept",
         }
     }
 }
 
-/// What a supervisor asks of a member.
+/// A command from the supervisor to a member.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Command {
     /// Replies with a [`MemberStatus`] as JSON.
@@ -63,15 +64,15 @@ pub(crate) enum Command {
     },
 }
 
-/// What a member tells its supervisor. A call's number is unique within the process.
+/// A notification from a member to its supervisor. Call numbers are unique within the process.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Notice {
-    /// The node runs, and accepts commands.
+    /// The node is running, and accepts commands.
     Started,
     Serving,
-    /// The payload is a `WatchResponse`.
+    /// Changes to the store. The payload is a `WatchResponse`.
     Changes,
-    /// A call has arrived from this source port. `method` is its name, such as `Put`.
+    /// A client call has arrived from the source port `port`. `method` is its name, such as `Put`.
     Begin {
         call: u64,
         port: u16,
@@ -79,21 +80,21 @@ pub(crate) enum Notice {
         /// The client's `grpc-timeout` in microseconds.
         timeout: Option<u64>,
     },
-    /// The payload is a message of the call, which waits for the reply. An empty reply passes the
-    /// message, a payload replaces it, and an error fails the call.
+    /// The payload is a request or response of the call, which waits for the supervisor's reply. An
+    /// empty reply lets the message pass, a payload replaces it, and an error fails the call.
     Request {
         call: u64,
     },
     Response {
         call: u64,
     },
-    /// The payload is a request that the supervisor has deferred. Later ones overtake it.
+    /// The payload is a request that the supervisor has deferred. Later requests may overtake it.
     Deferred {
         call: u64,
     },
     End {
         call: u64,
-        failure: Option<Failure>,
+        failure: Option<RpcFailure>,
     },
 }
 
@@ -102,7 +103,8 @@ pub(crate) enum Notice {
 pub(crate) struct MemberStatus {
     pub(crate) id: u64,
     pub(crate) leader: Option<u64>,
-    /// Whether it admits calls that require a leader, which lags behind the loss of one.
+    /// Whether the member admits calls that require a leader. This lags behind the loss of the
+    /// leader.
     pub(crate) admits_calls: bool,
     pub(crate) term: u64,
     pub(crate) applied: u64,
@@ -111,9 +113,9 @@ pub(crate) struct MemberStatus {
 }
 
 struct Supervisor {
-    mode: Mode,
+    mode: SupervisionMode,
     channel: Arc<Channel>,
-    /// Replaced when the node restarts after a repair.
+    /// The running node, which is replaced when it restarts after a repair.
     node: Mutex<Option<RunningNode>>,
 }
 
@@ -124,16 +126,19 @@ struct RunningNode {
     admits_calls: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// Like the standard input that it uses, it belongs to the process.
+/// The link to the supervisor. It is process-wide, like the standard input that it uses.
 static SUPERVISOR: OnceLock<Supervisor> = OnceLock::new();
 
-/// Connects to the supervisor, if one has started this process. The process exits with it.
+/// Connects to the supervisor, if one has started this process. The process exits when the
+/// supervisor does.
 pub fn connect() -> Result<()> {
-    let Some(name) = env::var_os(VARIABLE) else { return Ok(()) };
+    let Some(name) = env::var_os(MODE_VARIABLE) else { return Ok(()) };
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let mode = [Mode::Commands, Mode::Intercept].into_iter().find(|mode| name == mode.name());
+    let mode = [SupervisionMode::Commands, SupervisionMode::Intercept]
+        .into_iter()
+        .find(|mode| name == mode.name());
     let (Some(mode), Ok(_)) = (mode, socket.peer_addr()) else {
-        bail!("only `coracle demo` and `coracle test` may set {VARIABLE}; unset it");
+        bail!("only `coracle demo` and `coracle test` may set {MODE_VARIABLE}; unset it");
     };
     let (channel, outbox) = Channel::new();
     let supervisor = SUPERVISOR.get_or_init(|| Supervisor { mode, channel, node: <_>::default() });
@@ -149,7 +154,7 @@ pub fn connect() -> Result<()> {
 
 /// Lets the supervisor command `node`, which runs on `runtime`. See [`MemberStatus`] for
 /// `admits_calls`.
-pub(crate) fn node_started(
+pub(crate) fn notify_node_started(
     node: &Arc<Node>,
     runtime: &Handle,
     admits_calls: impl Fn() -> bool + Send + Sync + 'static,
@@ -158,14 +163,14 @@ pub(crate) fn node_started(
         let (node, runtime) = (Arc::downgrade(node), runtime.clone());
         *supervisor.node.lock() =
             Some(RunningNode { node, runtime, admits_calls: Arc::new(admits_calls) });
-        supervisor.channel.tell(&Notice::Started, Bytes::new());
+        supervisor.channel.notify(&Notice::Started, Bytes::new());
     }
 }
 
 /// Tells the supervisor that clients are served.
-pub(crate) fn serving() {
+pub(crate) fn notify_serving() {
     if let Some(supervisor) = SUPERVISOR.get() {
-        supervisor.channel.tell(&Notice::Serving, Bytes::new());
+        supervisor.channel.notify(&Notice::Serving, Bytes::new());
     }
 }
 
@@ -209,7 +214,7 @@ async fn execute(
             Ok(Bytes::new())
         }
         Command::Follow { from } => {
-            follow(node, from).await;
+            stream_changes(node, from).await;
             Ok(Bytes::new())
         }
         Command::Call { method } => {
@@ -218,8 +223,9 @@ async fn execute(
     }
 }
 
-/// After a compaction it continues with what is left, because other members report the same.
-async fn follow(node: &Node, from: i64) {
+/// Streams all changes from revision `from` on to the supervisor. After a compaction it skips
+/// ahead, because the other members report the same changes.
+async fn stream_changes(node: &Node, from: i64) {
     let Some(Supervisor { channel, .. }) = SUPERVISOR.get() else { return };
     let everything = |start_revision| {
         let (key, range_end) = ("\0".into(), "\0".into());
@@ -232,7 +238,7 @@ async fn follow(node: &Node, from: i64) {
         if response.compact_revision > 0 {
             watch.request(everything(response.compact_revision + 1));
         } else if !response.events.is_empty() {
-            channel.tell(&Notice::Changes, response.encode_to_vec().into());
+            channel.notify(&Notice::Changes, response.encode_to_vec().into());
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum ChildState {
     Running,
     Stopped,
     Exited(ExitStatus),
@@ -24,10 +24,10 @@ pub(crate) enum State {
 /// The children that have not been reaped. Reaping takes the lock, so a signal that is sent under
 /// it cannot reach another process with the same ID.
 #[derive(Clone, Default)]
-pub(crate) struct Children(Arc<Mutex<HashMap<Pid, watch::Sender<State>>>>);
+pub(crate) struct Children(Arc<Mutex<HashMap<Pid, watch::Sender<ChildState>>>>);
 
 impl Children {
-    /// Starts the task that waits, on the current runtime.
+    /// Starts the reaper task on the current runtime.
     pub(crate) fn watch() -> io::Result<Children> {
         let (children, mut changes) = (Children::default(), signal(SignalKind::child())?);
         let reaper = children.clone();
@@ -42,7 +42,7 @@ impl Children {
     pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
         let mut children = self.0.lock();
         let pid = Pid::from_child(&command.spawn()?);
-        let (sender, state) = watch::channel(State::Running);
+        let (sender, state) = watch::channel(ChildState::Running);
         children.insert(pid, sender);
         Ok(Child { pid, state, children: self.clone() })
     }
@@ -53,11 +53,11 @@ impl Children {
         while let Ok(Some((pid, status))) = wait(options) {
             let Some(child) = children.get(&pid) else { continue };
             if status.stopped() {
-                child.send_replace(State::Stopped);
+                child.send_replace(ChildState::Stopped);
             } else if status.continued() {
-                child.send_replace(State::Running);
+                child.send_replace(ChildState::Running);
             } else {
-                child.send_replace(State::Exited(ExitStatus::from_raw(status.as_raw())));
+                child.send_replace(ChildState::Exited(ExitStatus::from_raw(status.as_raw())));
                 children.remove(&pid);
             }
         }
@@ -67,7 +67,7 @@ impl Children {
 #[derive(Clone)]
 pub(crate) struct Child {
     pid: Pid,
-    state: watch::Receiver<State>,
+    state: watch::Receiver<ChildState>,
     children: Children,
 }
 
@@ -76,14 +76,14 @@ impl Child {
         self.pid.as_raw_pid().unsigned_abs()
     }
 
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> ChildState {
         *self.state.borrow()
     }
 
-    /// Does nothing once the child has exited.
+    /// Sends `signal` to the child. Does nothing once the child has exited.
     pub(crate) fn signal(&self, signal: Signal) {
         let _unreaped = self.children.0.lock();
-        if !matches!(self.state(), State::Exited(_)) {
+        if !matches!(self.state(), ChildState::Exited(_)) {
             _ = kill_process(self.pid, signal);
         }
     }
@@ -95,16 +95,17 @@ impl Child {
     }
 
     /// Waits until the child is in `wanted` state, or has exited.
-    pub(crate) async fn reaches(&self, wanted: State) {
-        let is_reached = |state: &State| *state == wanted || matches!(state, State::Exited(_));
-        // The sender is dropped only after the exit.
+    pub(crate) async fn wait_for_state(&self, target: ChildState) {
+        let is_reached =
+            |state: &ChildState| *state == target || matches!(state, ChildState::Exited(_));
+        // Ignore the error: the sender is dropped only after the child has exited.
         _ = self.state.clone().wait_for(is_reached).await;
     }
 
-    pub(crate) async fn exit(&self) -> ExitStatus {
+    pub(crate) async fn wait_for_exit(&self) -> ExitStatus {
         let mut state = self.state.clone();
         loop {
-            if let State::Exited(status) = *state.borrow_and_update() {
+            if let ChildState::Exited(status) = *state.borrow_and_update() {
                 return status;
             }
             _ = state.changed().await;
@@ -112,12 +113,13 @@ impl Child {
     }
 }
 
-/// Has the kernel kill the child when the thread that starts it exits, also by `kill -9`.
+/// Makes the kernel kill the child when the thread that spawned it exits, even by `kill -9`.
 #[cfg(target_os = "linux")]
 pub(crate) fn die_with_parent(command: &mut Command) {
-    let ask = || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
+    let set_death_signal =
+        || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
     // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
-    unsafe { command.pre_exec(ask) };
+    unsafe { command.pre_exec(set_death_signal) };
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -131,7 +133,8 @@ pub(crate) fn own_command() -> io::Result<Command> {
 }
 
 pub(crate) fn own_executable() -> io::Result<std::path::PathBuf> {
-    // The first fails where `/proc` is not mounted. The program is then found as by the shell.
+    // `current_exe` fails if `/proc` is not mounted. Fall back to `argv[0]`, which is looked up as
+    // a shell would.
     let path = std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(Into::into));
     path.ok_or_else(|| io::Error::other("cannot find this program's executable"))
 }

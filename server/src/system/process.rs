@@ -8,32 +8,32 @@ const TICKS_PER_SECOND: u64 = 100;
 pub(crate) const NANOS_PER_TICK: i64 = 1_000_000_000 / TICKS_PER_SECOND as i64;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Process {
+pub(crate) struct ProcessStats {
     pub(crate) cpu: Duration,
     pub(crate) resident_bytes: u64,
     pub(crate) virtual_bytes: u64,
-    /// The largest number if there is no limit.
+    /// The limit on virtual memory; `u64::MAX` if there is none.
     pub(crate) virtual_max_bytes: u64,
     pub(crate) open_fds: u64,
     pub(crate) max_fds: u64,
-    /// Seconds since the Unix epoch.
+    /// The process's start time, in seconds since the Unix epoch.
     pub(crate) start_seconds: u64,
 }
 
-impl Process {
-    pub(crate) fn read() -> Process {
+impl ProcessStats {
+    pub(crate) fn read() -> ProcessStats {
         let file =
             |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
         let (cpu, started) = parse_stat(&file("stat")).unwrap_or_default();
         let boot = fs::read_to_string("/proc/stat").unwrap_or_default();
         let status = file("status");
         let kilobytes = |key| field(&status, key).unwrap_or(0) * 1024;
-        Process {
+        ProcessStats {
             cpu,
             resident_bytes: kilobytes("VmRSS:"),
             virtual_bytes: kilobytes("VmSize:"),
             virtual_max_bytes: field(&file("limits"), "Max address space").unwrap_or(u64::MAX),
-            // Counting opens the folder, which takes a descriptor itself.
+            // Subtract the descriptor that reading the directory itself uses.
             open_fds: fs::read_dir("/proc/self/fd").map_or(0, |fds| fds.count() as u64 - 1),
             max_fds: field(&file("limits"), "Max open files").unwrap_or(0),
             start_seconds: field(&boot, "btime").map_or(0, |boot| boot + started.as_secs()),
@@ -41,13 +41,13 @@ impl Process {
     }
 }
 
-/// Much cheaper than [`Process::read`], which lists the open files.
+/// The resident set size. Much cheaper than [`ProcessStats::read`], which lists the open files.
 pub(crate) fn resident_bytes() -> Option<u64> {
     Some(field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
 }
 
-/// Returns the pages that have been free for a second. The allocator otherwise does that only
-/// during further allocations. Each thread must call this, because each has pages of its own.
+/// Returns to the OS the pages that have been free for a second. The allocator otherwise does that
+/// only during later allocations. Each thread must call this, because each has its own pages.
 pub(crate) fn return_free_pages() {
     // SAFETY: the call has no preconditions, and touches no memory that is in use.
     unsafe { libmimalloc_sys::mi_collect(false) };

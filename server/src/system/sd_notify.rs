@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// How long to wait for a manager that does not read its socket.
-const SEND_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for a send, in case the service manager does not read its socket.
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends `READY=1` to the socket in `NOTIFY_SOCKET`. As in etcd, both lines are logged even without
 /// such a socket, because start scripts wait for the second one.
@@ -22,14 +22,16 @@ pub fn notify_ready() {
     }
 }
 
-/// Sets the text that `systemctl status` shows. A failure is ignored: the log has the facts.
+/// Sets the text that `systemctl status` shows. A failure is ignored, because the log has the same
+/// information.
 pub(crate) fn notify_status(text: &str) {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET") {
         _ = send(&socket, format!("STATUS={text}").as_bytes());
     }
 }
 
-/// A name that begins with `@` is an abstract socket of Linux, which has no file.
+/// Sends `message` to `socket`. A name that starts with `@` is a Linux abstract socket, which has
+/// no file.
 fn send(socket: &OsStr, message: &[u8]) -> io::Result<()> {
     let address = match socket.as_bytes().strip_prefix(b"@") {
         #[cfg(target_os = "linux")]
@@ -37,7 +39,7 @@ fn send(socket: &OsStr, message: &[u8]) -> io::Result<()> {
         _ => SocketAddr::from_pathname(socket)?,
     };
     let sender = UnixDatagram::unbound()?;
-    sender.set_write_timeout(Some(SEND_LIMIT))?;
+    sender.set_write_timeout(Some(SEND_TIMEOUT))?;
     sender.send_to_addr(message, &address).map(drop)
 }
 
@@ -51,13 +53,13 @@ mod tests {
         let path = std::env::temp_dir().join(&name);
         _ = std::fs::remove_file(&path);
         let abstracted = SocketAddr::from_abstract_name(&name).unwrap();
-        for (address, told) in [
+        for (address, socket_name) in [
             (SocketAddr::from_pathname(&path).unwrap(), path.clone().into_os_string()),
             (abstracted, format!("@{name}").into()),
         ] {
             let socket = UnixDatagram::bind_addr(&address).unwrap();
             socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-            send(&told, b"READY=1").unwrap();
+            send(&socket_name, b"READY=1").unwrap();
             let mut buffer = [0; 64];
             let length = socket.recv(&mut buffer).unwrap();
             assert_eq!(&buffer[..length], b"READY=1");

@@ -1,9 +1,9 @@
-//! A socket that collects writes and sends them once per poll of its connection.
+//! A socket that coalesces writes and sends them once per poll of its connection.
 //!
 //! Protocol libraries flush after every message, which costs one system call and one TCP segment
-//! each. Here a write only appends to a buffer, and a flush does nothing; [`flushing`] polls the
-//! connection's future and writes the buffer after each poll, when it contains every message that
-//! was ready.
+//! each. Here a write only appends to a buffer, and a flush does nothing; [`run_flushing`] polls
+//! the connection's future and writes the buffer after each poll, when it contains every message
+//! that was ready.
 //!
 //! Invariants: bytes leave in the order in which they were written. The buffer holds at most
 //! [`HIGH_WATER`] bytes plus one write; beyond that, writes wait for the socket.
@@ -21,12 +21,12 @@ use coracle_net::socket::Stream;
 use coracle_net::tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Unwritten bytes above which a write waits for the socket.
+/// The number of buffered bytes above which a write waits for the socket (backpressure).
 const HIGH_WATER: usize = 256 * 1024;
 /// An empty buffer larger than this is freed.
-const KEEP_BYTES: usize = 64 * 1024;
+const MAX_IDLE_BUFFER_BYTES: usize = 64 * 1024;
 
-/// The socket, shared by the protocol (which reads and appends) and by [`flushing`].
+/// The socket, shared by the protocol (which reads and appends) and by [`run_flushing`].
 ///
 /// Both run in one task, so the lock is never contended; it is needed because the protocol owns its
 /// half, which may move between threads before the first poll.
@@ -36,7 +36,7 @@ pub(crate) struct Socket(Arc<Mutex<Inner>>);
 struct Inner {
     stream: Stream,
     outgoing: Vec<u8>,
-    /// How many bytes of `outgoing` the socket has taken.
+    /// How many bytes of `outgoing` have been written to the stream.
     written: usize,
 }
 
@@ -45,22 +45,23 @@ impl Socket {
         Socket(Arc::new(Mutex::new(Inner { stream, outgoing: Vec::new(), written: 0 })))
     }
 
-    /// The protocol's half. It first reads `replay` again, which was read from the socket before.
+    /// The I/O handle for the protocol library. It first replays `replay`, which was already read
+    /// from the socket.
     pub(crate) fn io(&self, replay: Bytes) -> CoalescingIo {
         CoalescingIo { socket: self.clone(), replay }
     }
 
-    /// Writes the collected bytes.
+    /// Writes the buffered bytes to the stream.
     pub(crate) fn poll_drain(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.lock().poll_drain(cx)
     }
 
-    /// Appends `data` without waiting for room; see [`Socket::has_room`].
+    /// Buffers `data` without backpressure; see [`Socket::has_room`].
     pub(crate) fn push(&self, data: &[u8]) {
         self.lock().outgoing.extend_from_slice(data);
     }
 
-    /// The same; a large buffer is not copied if nothing waits before it.
+    /// Like `push`, but avoids copying large `data` if the buffer is empty.
     pub(crate) fn push_owned(&self, data: Bytes) {
         let outgoing = &mut self.lock().outgoing;
         match outgoing.is_empty() && data.len() > outgoing.capacity() {
@@ -69,13 +70,13 @@ impl Socket {
         }
     }
 
-    /// Whether fewer than [`HIGH_WATER`] bytes are waiting.
+    /// Whether fewer than [`HIGH_WATER`] bytes are buffered.
     pub(crate) fn has_room(&self) -> bool {
         self.lock().pending() < HIGH_WATER
     }
 
-    /// Waits until there is room.
-    pub(crate) async fn room(&self) -> io::Result<()> {
+    /// Waits until the buffer is below its high-water mark.
+    pub(crate) async fn wait_for_room(&self) -> io::Result<()> {
         poll_fn(|cx| self.lock().poll_room(cx)).await
     }
 
@@ -105,14 +106,14 @@ impl Inner {
         }
         self.written = 0;
         self.outgoing.clear();
-        if self.outgoing.capacity() > KEEP_BYTES {
+        if self.outgoing.capacity() > MAX_IDLE_BUFFER_BYTES {
             self.outgoing = Vec::new();
         }
         // TLS streams have a buffer of their own; for others this does nothing.
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Waits until fewer than [`HIGH_WATER`] bytes are waiting.
+    /// Waits until fewer than [`HIGH_WATER`] bytes are buffered.
     fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.pending() < HIGH_WATER {
             return Poll::Ready(Ok(()));
@@ -121,14 +122,14 @@ impl Inner {
     }
 }
 
-/// Runs `protocol`, which uses the halves of `socket`, and writes the collected bytes after each
-/// poll. Returns an error if the socket breaks first.
-pub(crate) async fn flushing<F: Future>(socket: &Socket, protocol: F) -> io::Result<F::Output> {
+/// Runs `protocol`, which does its I/O on `socket`, and flushes the buffered bytes after each poll.
+/// Returns an error if the socket fails first.
+pub(crate) async fn run_flushing<F: Future>(socket: &Socket, protocol: F) -> io::Result<F::Output> {
     let mut protocol = pin!(protocol);
     poll_fn(|cx| {
-        let turn = protocol.as_mut().poll(cx);
+        let polled = protocol.as_mut().poll(cx);
         let drained = socket.poll_drain(cx);
-        match (turn, drained) {
+        match (polled, drained) {
             (Poll::Ready(output), _) => Poll::Ready(Ok(output)),
             (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
             (Poll::Pending, _) => Poll::Pending,
@@ -137,7 +138,7 @@ pub(crate) async fn flushing<F: Future>(socket: &Socket, protocol: F) -> io::Res
     .await
 }
 
-/// The protocol's half of a [`Socket`].
+/// The protocol library's I/O handle to a [`Socket`].
 pub(crate) struct CoalescingIo {
     socket: Socket,
     replay: Bytes,
@@ -200,8 +201,8 @@ impl AsyncWrite for CoalescingIo {
     }
 }
 
-/// Logs a failed handshake with etcd's text. Clients that only check whether the port is open, such
-/// as load balancers, are logged at debug level.
+/// Logs a failed handshake with etcd's message. Clients that only check whether the port is open,
+/// such as load balancers, are logged at debug level.
 pub(crate) fn report_rejected(text: &str, remote: Option<SocketAddr>, error: &io::Error) {
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
     let (kind, error) = (error.kind(), tls::go_error_text(error));
@@ -228,10 +229,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn writes_leave_together_after_the_poll_that_made_them() {
+    async fn writes_are_coalesced_and_sent_after_the_poll() {
         let (socket, mut client) = pair().await;
         let mut io = socket.io(Bytes::new());
-        let written = flushing(&socket, async {
+        let written = run_flushing(&socket, async {
             for part in [&b"one "[..], b"two ", b"three"] {
                 io.write_all(part).await.unwrap();
                 io.flush().await.unwrap();
@@ -263,7 +264,7 @@ mod tests {
         let mut io = socket.io(Bytes::new());
         let chunk = vec![7; 64 * 1024];
         let total = 64 * 1024 * 1024;
-        let writer = flushing(&socket, async {
+        let writer = run_flushing(&socket, async {
             for _ in 0..total / chunk.len() {
                 io.write_all(&chunk).await.unwrap();
                 assert!(socket.lock().pending() <= HIGH_WATER + chunk.len());

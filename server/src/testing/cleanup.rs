@@ -11,29 +11,31 @@ use tokio::time::{Instant, sleep};
 
 use super::warn;
 
-/// How long processes that the command has left get to finish, such as a `tee` of its output, and
-/// how long they get after `SIGTERM`.
-const FINISH_LIMIT: Duration = Duration::from_millis(100);
-const TERMINATE_LIMIT: Duration = Duration::from_secs(2);
-/// A process can survive `SIGKILL` while it waits for a disk, or if it belongs to another user.
-const KILL_LIMIT: Duration = Duration::from_secs(5);
-const CHECK_EVERY: Duration = Duration::from_millis(10);
-/// A detached daemon may still be creating files.
+/// The grace periods for processes that the command has left behind, such as a `tee` of its output:
+/// before `SIGTERM`, and after it.
+const FINISH_GRACE: Duration = Duration::from_millis(100);
+const TERMINATE_GRACE: Duration = Duration::from_secs(2);
+/// How long to wait after `SIGKILL`. A process can survive it while it waits for a disk, or if it
+/// belongs to another user.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// How often deleting the directory is attempted, since a detached daemon may still be creating
+/// files.
 const DELETE_ATTEMPTS: usize = 5;
 
-/// Makes this process the parent of its descendants' orphans, so that it can find them.
+/// Makes this process a subreaper, which adopts its orphaned descendants, so that it can find them.
 pub(super) fn adopt_orphans() {
-    // Without it, only an orphan outside the known process groups is left behind.
+    // Ignore a failure: at worst, an orphan outside the known process groups is left behind.
     #[cfg(target_os = "linux")]
     let _ = rustix::process::set_child_subreaper(Some(getpid()));
 }
 
-/// Ends all descendants, except daemons that have a session of their own.
-pub(super) async fn end_descendants() {
+/// Terminates all descendants, except daemons that have their own session.
+pub(super) async fn terminate_descendants() {
     let stages = [
-        (&[][..], FINISH_LIMIT),
-        (&[Signal::CONT, Signal::TERM], TERMINATE_LIMIT),
-        (&[Signal::KILL], KILL_LIMIT),
+        (&[][..], FINISH_GRACE),
+        (&[Signal::CONT, Signal::TERM], TERMINATE_GRACE),
+        (&[Signal::KILL], KILL_TIMEOUT),
     ];
     for (signals, limit) in stages {
         let (deadline, mut signalled) = (Instant::now() + limit, Vec::new());
@@ -45,11 +47,11 @@ pub(super) async fn end_descendants() {
             left.retain(|pid| !signalled.contains(pid));
             for (pid, signal) in left.iter().flat_map(|pid| signals.iter().map(move |it| (pid, it)))
             {
-                // It may have exited.
+                // Ignore the error: the process may have exited.
                 _ = kill_process(*pid, *signal);
             }
             signalled.extend(left);
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
     for pid in descendants() {
@@ -57,33 +59,34 @@ pub(super) async fn end_descendants() {
     }
 }
 
-struct Process {
+struct ProcessInfo {
     pid: Pid,
     parent: i32,
     session: i32,
     is_zombie: bool,
 }
 
-impl Process {
-    fn read(pid: Pid) -> Option<Process> {
+impl ProcessInfo {
+    fn read(pid: Pid) -> Option<ProcessInfo> {
         let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
         // The second field is the program's name in parentheses, which may contain anything.
         let stat = String::from_utf8_lossy(&stat);
         let fields = Vec::from_iter(stat.rsplit_once(") ")?.1.split(' '));
         let number = |index: usize| fields.get(index)?.parse().ok();
-        // The main thread is a zombie while other threads are still running.
+        // The main thread can be a zombie while other threads are still running, so check the
+        // thread count.
         let is_zombie = fields[0] == "Z" && number(17)? <= 1;
-        Some(Process { pid, parent: number(1)?, session: number(3)?, is_zombie })
+        Some(ProcessInfo { pid, parent: number(1)?, session: number(3)?, is_zombie })
     }
 }
 
 /// The live descendants in this process's session. Only Linux reports them.
 fn descendants() -> Vec<Pid> {
-    let Some(own) = Process::read(getpid()) else { return Vec::new() };
-    let mut by_parent: HashMap<i32, Vec<Process>> = HashMap::new();
+    let Some(own) = ProcessInfo::read(getpid()) else { return Vec::new() };
+    let mut by_parent: HashMap<i32, Vec<ProcessInfo>> = HashMap::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
-        if let Some(process) = pid.and_then(Process::read) {
+        if let Some(process) = pid.and_then(ProcessInfo::read) {
             by_parent.entry(process.parent).or_default().push(process);
         }
     }
@@ -97,7 +100,7 @@ fn descendants() -> Vec<Pid> {
     found
 }
 
-/// Deletes the run's directory, if it exists, and says so if that fails.
+/// Deletes the run's directory, if it exists, and warns if that fails.
 pub(super) fn delete(directory: &Path) {
     let mut deleted = Ok(());
     for _ in 0..DELETE_ATTEMPTS {
@@ -105,7 +108,7 @@ pub(super) fn delete(directory: &Path) {
         if deleted.is_ok() || !directory.exists() {
             return;
         }
-        // The next attempt reports what is left.
+        // Ignore the error: the next attempt reports what is left.
         _ = make_writable(directory);
     }
     if let Err(error) = deleted {
@@ -113,7 +116,7 @@ pub(super) fn delete(directory: &Path) {
     }
 }
 
-/// Go's module cache, for example, has read-only directories.
+/// Makes a directory tree writable. Go's module cache, for example, has read-only directories.
 fn make_writable(directory: &Path) -> io::Result<()> {
     fs::set_permissions(directory, fs::Permissions::from_mode(0o700))?;
     for entry in fs::read_dir(directory)?.flatten() {

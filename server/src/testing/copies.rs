@@ -1,6 +1,7 @@
 //! The copies of a long-lived program, which are restarted when they exit.
 //!
-//! Each has its own process group and no input, so that it can be paused with its children.
+//! Each has its own process group and no standard input, so that it can be paused with its
+//! children.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -12,8 +13,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Error, Result};
-use coracle_api::hidden::visible;
-use coracle_checks::record::Kind;
+use coracle_api::hidden::escape_hidden;
+use coracle_checks::record::EventKind;
 use coracle_core::sync::Mutex;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
@@ -22,103 +23,105 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::options::Options;
-use super::program::{CannotRun, Setting};
+use super::program::{CopyEnvironment, SpawnError};
 use super::warn;
 use crate::local_cluster::recorder::Recorder;
-use crate::system::children::{Child, Children, State, die_with_parent};
+use crate::system::children::{Child, ChildState, Children, die_with_parent};
 
-/// The pause before a restart doubles from the first to the longest, until a run lasts that long.
-const FIRST_BACKOFF: Duration = Duration::from_millis(250);
-const LONGEST_BACKOFF: Duration = Duration::from_secs(4);
+/// The restart backoff doubles from the initial to the maximum value, and is reset by a run that
+/// lasts longer than the maximum.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(4);
 /// How long a copy gets between `SIGTERM` and `SIGKILL`.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
-/// A detached daemon can keep the output open after the copy has exited.
-const LAST_OUTPUT: Duration = Duration::from_millis(200);
-/// How much of a copy's output is kept. A longer line is split.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for the rest of the output after a copy exits. A detached daemon can keep the
+/// pipe open.
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
+/// How many lines of a copy's output are kept. A line longer than `MAX_LINE_BYTES` is split.
 const KEPT_LINES: usize = 200;
-/// The lines that the finding of an exit shows.
+/// How many lines of output an `wait_for_exit` finding shows.
 const EXIT_LINES: usize = 8;
-const LINE_BYTES: u64 = 2_000;
+const MAX_LINE_BYTES: u64 = 2_000;
 
-pub(super) struct Copies {
-    pub(super) all: Vec<Copy>,
+pub(super) struct ProgramCopies {
+    pub(super) all: Vec<ProgramCopy>,
 }
 
-pub(super) struct Copy {
+pub(super) struct ProgramCopy {
     pub(super) index: usize,
-    setting: Setting,
-    words: Vec<OsString>,
+    environment: CopyEnvironment,
+    argv: Vec<OsString>,
     children: Children,
     recorder: Arc<Recorder>,
     child: Mutex<Option<Child>>,
     exits: Mutex<Vec<ExitStatus>>,
-    output: Arc<Output>,
+    output: Arc<OutputTail>,
 }
 
-/// The end of a copy's standard output and error.
-struct Output {
+/// The last lines of a copy's standard output and error.
+struct OutputTail {
     lines: Mutex<VecDeque<String>>,
     /// Printed before each line, if the output is shown.
     prefix: Option<String>,
 }
 
-impl Copies {
+impl ProgramCopies {
     pub(super) fn new(
         options: &Options,
-        settings: Vec<Setting>,
+        environments: Vec<CopyEnvironment>,
         children: &Children,
         recorder: &Arc<Recorder>,
-    ) -> Copies {
-        let copy = |(index, setting)| Copy {
+    ) -> ProgramCopies {
+        let copy = |(index, environment)| ProgramCopy {
             index,
-            setting,
-            words: options.command.clone(),
+            environment,
+            argv: options.command.clone(),
             children: children.clone(),
             recorder: recorder.clone(),
             child: Mutex::default(),
             exits: Mutex::default(),
-            output: Arc::new(Output {
+            output: Arc::new(OutputTail {
                 lines: Mutex::default(),
                 prefix: options.shows_output.then(|| format!("copy {} | ", index + 1)),
             }),
         };
-        Copies { all: settings.into_iter().enumerate().map(copy).collect() }
+        ProgramCopies { all: environments.into_iter().enumerate().map(copy).collect() }
     }
 
-    /// Returns only if a copy cannot be started.
+    /// Runs the copies, and restarts those that exit. Returns only if a copy cannot be started.
     pub(super) async fn keep_running(&self) -> Error {
         select_all(self.all.iter().map(|copy| copy.keep_running().boxed_local())).await.0
     }
 
     pub(super) async fn stop(&self) {
-        join_all(self.all.iter().map(Copy::stop)).await;
+        join_all(self.all.iter().map(ProgramCopy::stop)).await;
     }
 }
 
-impl Copy {
+impl ProgramCopy {
     async fn keep_running(&self) -> Error {
-        let mut backoff = FIRST_BACKOFF;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
             let began = Instant::now();
             if let Err(error) = self.run_once().await {
                 return error;
             }
-            if began.elapsed() > LONGEST_BACKOFF {
-                backoff = FIRST_BACKOFF;
+            if began.elapsed() > MAX_BACKOFF {
+                backoff = INITIAL_BACKOFF;
             }
             sleep(backoff).await;
-            backoff = LONGEST_BACKOFF.min(backoff * 2);
+            backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
 
     async fn run_once(&self) -> Result<()> {
         let (reader, writer) = io::pipe()?;
-        self.recorder.record(Kind::Started { copy: self.index });
+        self.recorder.record(EventKind::Started { copy: self.index });
         let child = {
-            let mut command = self.setting.command(&self.words);
+            let mut command = self.environment.command(&self.argv);
             command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
             die_with_parent(command.process_group(0));
-            self.children.spawn(&mut command).map_err(|cause| CannotRun::new(&command, cause))?
+            self.children.spawn(&mut command).map_err(|cause| SpawnError::new(&command, cause))?
         };
         *self.child.lock() = Some(child.clone());
         let (output, (reading, read)) = (self.output.clone(), oneshot::channel::<()>());
@@ -126,14 +129,14 @@ impl Copy {
             output.read(reader);
             drop(reading);
         })?;
-        let status = child.exit().await;
-        // Its children would otherwise keep its ports and leases.
+        let status = child.wait_for_exit().await;
+        // Kill the copy's children, which would otherwise keep its ports and leases.
         child.signal_group(Signal::KILL);
         *self.child.lock() = None;
-        _ = timeout(LAST_OUTPUT, read).await;
+        _ = timeout(OUTPUT_DRAIN_TIMEOUT, read).await;
         self.exits.lock().push(status);
         let (status, output) = (status.to_string(), self.last_lines(EXIT_LINES));
-        self.recorder.record(Kind::Exited { copy: self.index, status, output });
+        self.recorder.record(EventKind::Exited { copy: self.index, status, output });
         Ok(())
     }
 
@@ -146,29 +149,32 @@ impl Copy {
         lines.iter().skip(lines.len().saturating_sub(count)).cloned().collect()
     }
 
-    /// Stops or continues the copy and its children, if it is running.
+    /// Pauses or resumes the copy and its children, if it is running.
     pub(super) async fn set_paused(&self, is_paused: bool) {
         let Some(child) = self.child.lock().clone() else { return };
         child.signal_group(if is_paused { Signal::STOP } else { Signal::CONT });
-        child.reaches(if is_paused { State::Stopped } else { State::Running }).await;
+        child
+            .wait_for_state(if is_paused { ChildState::Stopped } else { ChildState::Running })
+            .await;
     }
 
     async fn stop(&self) {
         let Some(child) = self.child.lock().take() else { return };
         child.signal_group(Signal::CONT);
         child.signal_group(Signal::TERM);
-        // If only the leader has exited, the run's cleanup gives its children time too.
-        if timeout(STOP_LIMIT, child.exit()).await.is_err() {
+        // If only the group leader has exited, the run's cleanup gives its children a grace period
+        // too.
+        if timeout(STOP_TIMEOUT, child.wait_for_exit()).await.is_err() {
             child.signal_group(Signal::KILL);
         }
     }
 }
 
-impl Output {
+impl OutputTail {
     fn read(&self, pipe: PipeReader) {
         let (mut pipe, mut line) = (BufReader::new(pipe), Vec::new());
-        while (&mut pipe).take(LINE_BYTES).read_until(b'\n', &mut line).is_ok_and(|it| it > 0) {
-            let text = as_text(&line);
+        while (&mut pipe).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).is_ok_and(|it| it > 0) {
+            let text = sanitize_line(&line);
             line.clear();
             self.prefix.iter().for_each(|prefix| warn(&format!("{prefix}{text}")));
             let mut lines = self.lines.lock();
@@ -181,7 +187,7 @@ impl Output {
 }
 
 /// A line of output without its colours, and with all other control characters escaped.
-fn as_text(line: &[u8]) -> String {
+fn sanitize_line(line: &[u8]) -> String {
     let line = String::from_utf8_lossy(line.trim_ascii_end()).replace('\t', "  ");
     let mut parts = line.split("\x1b[");
     let mut text = parts.next().unwrap_or_default().to_owned();
@@ -192,7 +198,7 @@ fn as_text(line: &[u8]) -> String {
             None => text += &format!("\x1b[{part}"),
         }
     }
-    visible(&text)
+    escape_hidden(&text)
 }
 
 #[cfg(test)]
@@ -201,6 +207,6 @@ mod tests {
 
     #[test]
     fn output_loses_its_colours_and_cannot_control_a_terminal() {
-        assert_eq!(as_text(b"\x1b[1;34mINFO\x1b[0m a\x1b[2J\r\n"), "INFO a\\u001b[2J");
+        assert_eq!(sanitize_line(b"\x1b[1;34mINFO\x1b[0m a\x1b[2J\r\n"), "INFO a\\u001b[2J");
     }
 }

@@ -6,20 +6,21 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use coracle_api::go::parse_duration;
-use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
+use coracle_ctl::args::{Flag, FlagError, FlagKind, ParsedArgs};
 use coracle_ctl::{Outline, describe_flag};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::options::describe_flags;
-use super::{TOKEN_VARIABLE, URL_VARIABLE, USAGE_ERROR, say, warn};
-use crate::local_cluster::api::{Failed, PATH, VERBS, Verb, exchange, find_verb};
-use crate::local_cluster::faults::{Fault, LONGEST_LEASE, Outcome};
+use super::{TOKEN_VARIABLE, URL_VARIABLE, USAGE_ERROR, print_line, warn};
+use crate::local_cluster::api::{ErrorBody, FaultVerb, PATH, VERBS, find_verb, round_trip};
+use crate::local_cluster::faults::{Fault, FaultOutcome, MAX_LEASE_TTL};
 
-/// Longer than the cluster's own limits, whose errors say more.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(200);
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for the response. It exceeds the cluster's own timeouts, whose errors are more
+/// informative.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const ABOUT: &str = "\
 Injects a fault into the cluster of `coracle test`, and returns once it has taken effect.
@@ -28,10 +29,15 @@ The members' faults also work on `coracle demo`.
 A MEMBER is leader, follower, a name such as member-1, or one of its endpoints.";
 
 static FLAGS: [Flag; 6] = [
-    Flag::new("url", Kind::Text, "", "The cluster's URL for faults, instead of CORACLE_FAULT_URL"),
-    Flag::new("token", Kind::Text, "", "The cluster's token, instead of CORACLE_FAULT_TOKEN"),
-    Flag::new("copy", Kind::Uint64, "", "Apply a fault of clients only to this copy"),
-    Flag::new("lease", Kind::Text, "", "For expire-lease, the lease's ID in hexadecimal"),
+    Flag::new(
+        "url",
+        FlagKind::Text,
+        "",
+        "The cluster's URL for faults, instead of CORACLE_FAULT_URL",
+    ),
+    Flag::new("token", FlagKind::Text, "", "The cluster's token, instead of CORACLE_FAULT_TOKEN"),
+    Flag::new("copy", FlagKind::Uint64, "", "Apply a fault of clients only to this copy"),
+    Flag::new("lease", FlagKind::Text, "", "For expire-lease, the lease's ID in hexadecimal"),
     Flag::switch("no-wait", "Do not wait until the other members have reacted"),
     Flag::switch("json", "Print the result and the members as JSON"),
 ];
@@ -48,8 +54,9 @@ pub(crate) fn outline() -> Outline {
 }
 
 fn usage() -> String {
-    let row =
-        |verb: &Verb| format!("  {:<28}{}\n", format!("{} {}", verb.name, verb.usage), verb.help);
+    let row = |verb: &FaultVerb| {
+        format!("  {:<28}{}\n", format!("{} {}", verb.name, verb.usage), verb.help)
+    };
     let (verbs, flags) =
         (String::from_iter(VERBS.iter().map(row)), describe_flags(&outline().flags));
     format!(
@@ -65,7 +72,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
         warn(&format!("Error: {error:#}"));
         ExitCode::from(code)
     };
-    let parsed = match Parsed::parse(&[&FLAGS], &words) {
+    let parsed = match ParsedArgs::parse(&[&FLAGS], &words) {
         Ok(parsed) if !parsed.arguments.is_empty() => parsed,
         Ok(_) => {
             return fail(anyhow!("the verb is missing; see `coracle fault --help`"), USAGE_ERROR);
@@ -74,24 +81,24 @@ pub fn run(arguments: &[String]) -> ExitCode {
             return fail(anyhow!("{text}; see `coracle fault --help`"), USAGE_ERROR);
         }
         Err(FlagError::Help) => {
-            say(usage().trim_end());
+            print_line(usage().trim_end());
             return ExitCode::SUCCESS;
         }
     };
-    let fault = match fault_of(&parsed) {
+    let fault = match parse_fault(&parsed) {
         Ok(fault) => fault,
         Err(error) => return fail(error, USAGE_ERROR),
     };
     match send(&parsed, &fault) {
         Ok(outcome) => {
-            print(&outcome, &fault, parsed.is_on("json"));
+            print(&outcome, &fault, parsed.is_enabled("json"));
             ExitCode::SUCCESS
         }
         Err(error) => fail(error, 1),
     }
 }
 
-fn fault_of(parsed: &Parsed) -> Result<Fault> {
+fn parse_fault(parsed: &ParsedArgs) -> Result<Fault> {
     let words = Vec::from_iter(parsed.arguments.iter().map(|word| String::from_utf8_lossy(word)));
     let verb = find_verb(&words[0]).map_err(|text| anyhow!(text))?;
     let words = Vec::from_iter(words[1..].iter().map(|word| word.to_string()));
@@ -136,23 +143,23 @@ fn millis(text: &str) -> Result<u32> {
     Ok(duration.as_millis().try_into().unwrap_or(u32::MAX))
 }
 
-/// Where faults are sent.
+/// The fault API's address and token.
 #[derive(Debug, PartialEq, Eq)]
-struct Target {
+struct FaultEndpoint {
     /// The host and the port.
     address: String,
     token: String,
 }
 
-impl Target {
-    fn of(parsed: &Parsed) -> Result<Target> {
+impl FaultEndpoint {
+    fn from_flags(parsed: &ParsedArgs) -> Result<FaultEndpoint> {
         let flag = |name| Some(parsed.text(name).to_owned()).filter(|value| !value.is_empty());
         let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
         let url = flag("url").or(variable(URL_VARIABLE)).context(
             "no cluster is known; run this inside `coracle test -- COMMAND`, or pass the --url and \
              --token that `coracle test` or `coracle demo` has printed",
         )?;
-        // The address of the demo's console contains its token.
+        // The URL of the demo's console contains its token.
         let in_url = url.split_once("#token=").map(|(_, token)| token.to_owned());
         let token = flag("token").or(in_url).or(variable(TOKEN_VARIABLE)).unwrap_or_default();
         let address = url.trim_start_matches("http://").split(['/', '?', '#']).next();
@@ -160,20 +167,22 @@ impl Target {
         let has_port =
             |it: &&str| it.rsplit_once(':').is_some_and(|it| it.1.parse::<u16>().is_ok());
         match address.filter(has_port).filter(|address| is_plain(address)) {
-            Some(address) if is_plain(&token) => Ok(Target { address: address.to_owned(), token }),
+            Some(address) if is_plain(&token) => {
+                Ok(FaultEndpoint { address: address.to_owned(), token })
+            }
             Some(_) => bail!("the token contains a space or a control character; copy it again"),
             None => bail!("{url:?} is not a URL such as http://127.0.0.1:8080"),
         }
     }
 }
 
-fn send(parsed: &Parsed, fault: &Fault) -> Result<Outcome> {
-    let Target { address, token } = Target::of(parsed)?;
+fn send(parsed: &ParsedArgs, fault: &Fault) -> Result<FaultOutcome> {
+    let FaultEndpoint { address, token } = FaultEndpoint::from_flags(parsed)?;
     let tagged = json!(fault);
     let (verb, arguments) =
         tagged.as_object().and_then(|it| it.iter().next()).context("no verb")?;
     let mut arguments = arguments.clone();
-    arguments["wait"] = json!(!parsed.is_on("no-wait"));
+    arguments["wait"] = json!(!parsed.is_enabled("no-wait"));
     let body = arguments.to_string();
     let request = format!(
         "POST {PATH}{verb} HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\n\
@@ -181,13 +190,14 @@ fn send(parsed: &Parsed, fault: &Fault) -> Result<Outcome> {
         body.len()
     );
     let expiry =
-        if matches!(fault, Fault::ExpireLease { .. }) { LONGEST_LEASE } else { <_>::default() };
+        if matches!(fault, Fault::ExpireLease { .. }) { MAX_LEASE_TTL } else { <_>::default() };
     let exchanged = async {
-        let stream = timeout(CONNECT_LIMIT, TcpStream::connect(&address)).await.ok();
+        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await.ok();
         let stream = stream.and_then(Result::ok).with_context(|| {
             format!("cannot connect to {address}; the cluster has stopped, or the URL is wrong")
         })?;
-        let response = timeout(RESPONSE_LIMIT + expiry, exchange(stream, request.as_bytes())).await;
+        let response =
+            timeout(RESPONSE_TIMEOUT + expiry, round_trip(stream, request.as_bytes())).await;
         response.ok().and_then(Result::ok).with_context(|| {
             format!("{address} sent no HTTP response; the cluster has stopped, or the URL is wrong")
         })
@@ -195,7 +205,7 @@ fn send(parsed: &Parsed, fault: &Fault) -> Result<Outcome> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (_, body) = runtime.block_on(exchanged)?;
     serde_json::from_slice(&body).map_err(|_| match serde_json::from_slice(&body) {
-        Ok(Failed { error }) => anyhow!(error),
+        Ok(ErrorBody { error }) => anyhow!(error),
         Err(_) => anyhow!(
             "{address} does not serve faults, and no member does; use {URL_VARIABLE} of `coracle \
              test`, or the address of the demo's console"
@@ -203,24 +213,24 @@ fn send(parsed: &Parsed, fault: &Fault) -> Result<Outcome> {
     })
 }
 
-fn print(outcome: &Outcome, fault: &Fault, as_json: bool) {
+fn print(outcome: &FaultOutcome, fault: &Fault, as_json: bool) {
     let leader = match &outcome.leader {
         Some(leader) => format!("{leader} is the leader"),
         None => "there is no leader".to_owned(),
     };
     match fault {
-        _ if as_json => say(&json!(outcome).to_string()),
+        _ if as_json => print_line(&json!(outcome).to_string()),
         Fault::Status {} => outcome.members.iter().for_each(|it| {
             let role = if outcome.leader.as_ref() == Some(&it.name) { ", leader" } else { "" };
-            say(&format!("{}  {}  {}{role}", it.name, it.endpoint, it.state.name()));
+            print_line(&format!("{}  {}  {}{role}", it.name, it.endpoint, it.state.name()));
         }),
         Fault::Crash { .. }
         | Fault::Restart { .. }
         | Fault::Freeze { .. }
         | Fault::Isolate { .. }
         | Fault::Partition { .. }
-        | Fault::Heal { .. } => say(&format!("{}; {leader}", outcome.message)),
-        _ => say(&outcome.message),
+        | Fault::Heal { .. } => print_line(&format!("{}; {leader}", outcome.message)),
+        _ => print_line(&outcome.message),
     }
     outcome.warnings.iter().for_each(|warning| warn(&format!("warning: {warning}")));
 }

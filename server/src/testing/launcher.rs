@@ -1,5 +1,5 @@
-//! The process that the user starts. It passes signals to the supervisor, and returns its exit
-//! code.
+//! The process that the user starts. It forwards signals to the supervisor, and returns the
+//! supervisor's exit code.
 
 use std::ffi::OsString;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -10,8 +10,8 @@ use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 
 use super::options::Options;
-use super::signals::{Signals, Witness, end_of_input, killed_by};
-use super::supervisor::STARTED;
+use super::signals::{SignalSentinel, Signals, end_of_input, signal_exit_code};
+use super::supervisor::STARTED_FILE;
 use super::{DIRECTORY_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code};
 use crate::system::children::{Children, own_command};
 
@@ -22,15 +22,16 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
     cleanup::adopt_orphans();
     let directory = new_directory_path()?;
     let shares_group = !options.command.is_empty() && options.steps.is_none();
-    let mut witness = shares_group.then(|| Witness::start(&children)).transpose()?;
+    let mut sentinel = shares_group.then(|| SignalSentinel::start(&children)).transpose()?;
     let mut command = own_command()?;
     // SAFETY: the call has no preconditions.
     let group = unsafe { libc::getpgrp() };
     command.arg(SUPERVISOR_COMMAND).arg(std::process::id().to_string()).arg(group.to_string());
-    // In its own process group, it survives a signal that kills the caller's whole group.
+    // In its own process group, the supervisor survives a signal that kills the caller's whole
+    // group.
     command.arg(&directory).args(arguments).process_group(0);
     if options.command.is_empty() {
-        // Only this process may read a terminal.
+        // Only this process may read the terminal, so relay the end of input through a pipe.
         let ((reader, writer), end) = (io::pipe()?, end_of_input()?);
         command.stdin(reader);
         tokio::spawn(async move { drop((end.await, writer)) });
@@ -41,39 +42,41 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
         let signal = tokio::select! {
             biased;
             signal = signals.next() => *received.insert(signal),
-            status = supervisor.exit() => break status,
+            status = supervisor.wait_for_exit() => break status,
         };
-        let has_command = directory.join(STARTED).exists();
+        let has_command = directory.join(STARTED_FILE).exists();
         let mut reached_group = false;
-        if let Some(witness) = &mut witness
-            && witness.confirms().await
+        if let Some(sentinel) = &mut sentinel
+            && sentinel.was_signalled().await
         {
-            (*witness, reached_group) = (Witness::start(&children)?, true);
+            (*sentinel, reached_group) = (SignalSentinel::start(&children)?, true);
         }
         if !(reached_group && has_command) {
             supervisor.signal(signal);
         }
     };
-    if let Some(witness) = witness {
-        witness.stop().await;
+    if let Some(sentinel) = sentinel {
+        sentinel.stop().await;
     }
     if status.signal().is_some() || directory.exists() {
-        cleanup::end_descendants().await;
+        cleanup::terminate_descendants().await;
         cleanup::delete(&directory);
     }
     if status.signal().is_some_and(|own| received.is_none_or(|signal| signal.as_raw() != own)) {
         bail!("the cluster's supervisor was killed ({status})");
     }
-    // A shell stops its script after Ctrl-C only if its command has died of that signal.
-    if received == Some(Signal::INT) && exit_code(status) == killed_by(Signal::INT) {
-        coracle_tools::ctl::die_of(libc::SIGINT);
+    // A shell aborts its script after Ctrl-C only if its command was killed by that signal.
+    if received == Some(Signal::INT) && exit_code(status) == signal_exit_code(Signal::INT) {
+        coracle_tools::ctl::die_by_signal(libc::SIGINT);
     }
     Ok(exit_code(status))
 }
 
-/// The supervisor creates it, so that it never exists without a process that will delete it.
+/// Chooses the path of the run's directory. The supervisor creates it, so that it never exists
+/// without a process that will delete it.
 fn new_directory_path() -> io::Result<PathBuf> {
-    // An outer run may have to kill both processes of this one.
+    // Nest inside an outer run's directory, because that run may have to kill both processes of
+    // this one.
     let outer = env::var_os(DIRECTORY_VARIABLE).map(PathBuf::from).filter(|it| it.is_dir());
     let name = format!("{DIRECTORY_PREFIX}{:016x}", rand::random::<u64>());
     path::absolute(outer.unwrap_or_else(env::temp_dir).join(name))

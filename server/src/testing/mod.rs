@@ -5,8 +5,8 @@
 //!                           └─► the command, or its copies ──► `coracle fault` ──► supervisor
 //! ```
 //!
-//! The user starts the launcher. It and the supervisor watch each other, and the one that outlives
-//! the other removes all processes and files. So neither is left behind by a `kill -9`.
+//! The user starts the launcher. It and the supervisor monitor each other, and whichever outlives
+//! the other removes all processes and files, so a `kill -9` leaves nothing behind.
 
 mod cleanup;
 mod copies;
@@ -30,18 +30,20 @@ use anyhow::Result;
 
 use self::options::Options;
 
-/// The undocumented commands with which the launcher starts its processes.
+/// The hidden subcommands with which the launcher starts its processes.
 pub const SUPERVISOR_COMMAND: &str = "test-supervisor";
-pub const WITNESS_COMMAND: &str = "test-witness";
+pub const SENTINEL_COMMAND: &str = "test-witness";
 const DIRECTORY_VARIABLE: &str = "CORACLE_COPY_DIR";
-/// Names a file for the events of `--faults`, from which the rules' tests are made.
+/// The variable that names a file in which to record the events of `--faults`. The tests of the
+/// rules are made from such recordings.
 const RECORD_VARIABLE: &str = "CORACLE_TEST_RECORD";
 const URL_VARIABLE: &str = "CORACLE_FAULT_URL";
 const TOKEN_VARIABLE: &str = "CORACLE_FAULT_TOKEN";
 
 const USAGE_ERROR: u8 = 2;
-/// As in `env` and `timeout`, these three leave the usual codes to the command.
-const OWN_FAILURE: u8 = 125;
+/// The exit codes of `coracle test` itself. As in `env` and `timeout`, they leave the usual codes
+/// to the command.
+const INTERNAL_FAILURE: u8 = 125;
 const CANNOT_EXECUTE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
@@ -50,7 +52,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
     match Options::parse(arguments) {
         Ok(Some(options)) => block_on(launcher::run(&options, arguments)),
         Ok(None) => {
-            say(options::usage().trim_end());
+            print_line(options::usage().trim_end());
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -65,9 +67,9 @@ pub fn supervise(arguments: &[OsString]) -> ExitCode {
     block_on(supervisor::run(arguments))
 }
 
-/// Runs [`WITNESS_COMMAND`].
-pub fn witness() -> ExitCode {
-    block_on(signals::Witness::run())
+/// Runs [`SENTINEL_COMMAND`].
+pub fn sentinel() -> ExitCode {
+    block_on(signals::SignalSentinel::run())
 }
 
 fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {
@@ -76,7 +78,7 @@ fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             warn(&format!("Error: {error:#}"));
-            ExitCode::from(OWN_FAILURE)
+            ExitCode::from(INTERNAL_FAILURE)
         }
     }
 }
@@ -84,11 +86,11 @@ fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {
 /// The code that a shell reports for `status`.
 fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
-    code.and_then(|code| code.try_into().ok()).unwrap_or(OWN_FAILURE)
+    code.and_then(|code| code.try_into().ok()).unwrap_or(INTERNAL_FAILURE)
 }
 
-/// Prints a line. The reader may have closed its end, and the cluster must still be stopped later.
-fn say(text: &str) {
+/// Prints a line, and ignores a closed pipe, because the cluster must still be stopped later.
+fn print_line(text: &str) {
     _ = writeln!(std::io::stdout(), "{text}");
 }
 

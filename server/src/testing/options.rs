@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use coracle_api::go::parse_duration;
-use coracle_api::hidden::visible;
+use coracle_api::hidden::escape_hidden;
 use coracle_checks::report::NO_FAULT;
-use coracle_checks::rules::Ignore;
+use coracle_checks::rules::IgnoreRule;
 use coracle_ctl::{FlagOutline, Outline};
 
 use super::steps::Step;
 
-const REPORT: &str = "coracle-report";
+const DEFAULT_REPORT_NAME: &str = "coracle-report";
 const MAX_COPIES: usize = 64;
-const LONGEST_WARM_UP: Duration = Duration::from_secs(3600);
+const MAX_WARM_UP: Duration = Duration::from_secs(3600);
 
 const ABOUT: &str = "\
 Starts a private cluster, runs COMMAND, and exits with its exit code. The command finds the
@@ -39,7 +39,11 @@ pub(crate) fn outline() -> Outline {
             switch("faults", "Run a long-lived program through each fault; --faults=LIST selects"),
             switch("strict", "With --faults, also fail for warnings"),
             flag("ignore", "", "With --faults, ignore findings: KIND or KIND:PREFIX; repeatable"),
-            flag("report", REPORT, "With --faults, the name of the HTML and JSON files"),
+            flag(
+                "report",
+                DEFAULT_REPORT_NAME,
+                "With --faults, the name of the HTML and JSON files",
+            ),
             flag("warm-up", "3s", "With --faults, the time from connecting to the first fault"),
             switch("show-output", "With --faults, print the program's output"),
         ],
@@ -71,23 +75,23 @@ pub(super) struct Options {
     pub(super) members: usize,
     pub(super) copies: usize,
     pub(super) member_flags: Vec<String>,
-    /// `None` without `--faults`.
+    /// The faults to run the program through; `None` without `--faults`.
     pub(super) steps: Option<Vec<Step>>,
     /// The value of `--faults`, if it has one.
     pub(super) selection: Option<String>,
-    /// All other arguments, quoted for a shell.
+    /// All arguments except `--faults`, quoted for a shell.
     pub(super) arguments: String,
     pub(super) is_strict: bool,
-    pub(super) ignores: Vec<Ignore>,
+    pub(super) ignores: Vec<IgnoreRule>,
     pub(super) report: String,
     pub(super) warm_up: Duration,
     pub(super) shows_output: bool,
-    /// Empty without a command.
+    /// The command to run, with its arguments; empty if there is none.
     pub(super) command: Vec<OsString>,
 }
 
 impl Options {
-    /// `None` if the arguments ask for help.
+    /// Parses `arguments`; `None` if they request help.
     pub(super) fn parse(arguments: &[OsString]) -> Result<Option<Options>> {
         let own = arguments.iter().position(|it| it == "--").unwrap_or(arguments.len());
         let is_faults =
@@ -103,7 +107,7 @@ impl Options {
             arguments: Vec::from_iter(others.map(|(_, word)| shell_word(word))).join(" "),
             is_strict: false,
             ignores: Vec::new(),
-            report: REPORT.to_owned(),
+            report: DEFAULT_REPORT_NAME.to_owned(),
             warm_up: Duration::from_secs(3),
             shows_output: false,
             command: arguments.iter().skip(own + 1).cloned().collect(),
@@ -163,7 +167,7 @@ fn copies(text: &str) -> Result<usize> {
 }
 
 fn warm_up(text: &str) -> Result<Duration> {
-    let duration = parse_duration(text).ok().filter(|duration| *duration <= LONGEST_WARM_UP);
+    let duration = parse_duration(text).ok().filter(|duration| *duration <= MAX_WARM_UP);
     duration
         .with_context(|| format!("--warm-up must be a duration like 10s, up to 1h, not {text:?}"))
 }
@@ -182,10 +186,10 @@ fn steps(list: Option<&str>) -> Result<Vec<Step>> {
     }
 }
 
-/// `word` as a shell reads it back, on one line and without control characters.
+/// Quotes `word` for a shell, on one line and without control characters.
 fn shell_word(word: &OsStr) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_./:=,@%+-".contains(byte);
-    match word.to_str().filter(|text| visible(text) == *text) {
+    match word.to_str().filter(|text| escape_hidden(text) == *text) {
         Some(text) if !text.is_empty() && text.as_bytes().iter().all(is_plain) => text.to_owned(),
         Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
         None => format!("$'{}'", word.as_encoded_bytes().escape_ascii()),
@@ -212,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_reads_the_arguments_of_a_repetition_back() {
+    fn quoted_arguments_round_trip_through_a_shell() {
         let words =
             ["--faults=none", "--copies=2", "--", "--faults", "it's {copy}", "", "a\n\x1b'ä"];
         let options = Options::parse(&words.map(OsString::from)).unwrap().unwrap();
@@ -223,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_fix() {
+    fn a_usage_error_suggests_its_fix() {
         for (line, text) in [
             ("pytest", "as in `coracle test -- pytest`"),
             ("--members=2 -- a", "1, 3 or 5"),

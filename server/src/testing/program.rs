@@ -21,27 +21,29 @@ use crate::system::descriptors;
 
 const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
 
-/// The settings of the caller's process that the supervisor changes for itself.
+/// The inherited process settings that the supervisor changes for itself, and restores for the
+/// program under test.
 #[derive(Clone, Copy)]
-pub(super) struct Inherited {
+pub(super) struct InheritedSettings {
     open_files: Rlimit,
-    background_output: libc::sighandler_t,
+    sigttou_handler: libc::sighandler_t,
 }
 
-impl Inherited {
-    /// Lets the supervisor relay many connections, and print from its background group.
-    pub(super) fn replace() -> io::Result<Inherited> {
+impl InheritedSettings {
+    /// Raises the open file limit and ignores `SIGTTOU`, so that the supervisor can relay many
+    /// connections and print from a background process group. Returns the original settings.
+    pub(super) fn replace() -> io::Result<InheritedSettings> {
         let open_files = getrlimit(Resource::Nofile);
-        descriptors::raise()?;
+        descriptors::raise_limit()?;
         // SAFETY: the call takes plain numbers, and nothing else here handles this signal.
-        let background_output = unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
-        Ok(Inherited { open_files, background_output })
+        let sigttou_handler = unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
+        Ok(InheritedSettings { open_files, sigttou_handler })
     }
 
     fn restore_for(self, command: &mut Command) {
         let restore = move || {
-            // SAFETY: as above.
-            unsafe { libc::signal(libc::SIGTTOU, self.background_output) };
+            // SAFETY: the call takes plain numbers, and restores the signal's original disposition.
+            unsafe { libc::signal(libc::SIGTTOU, self.sigttou_handler) };
             Ok(setrlimit(Resource::Nofile, self.open_files)?)
         };
         // SAFETY: the closure makes two system calls, and neither allocates nor takes a lock.
@@ -49,25 +51,26 @@ impl Inherited {
     }
 }
 
-/// What one copy is told about its cluster.
-pub(super) struct Setting {
-    /// From 1.
+/// The environment of one copy of the program: its endpoints, directory and variables.
+pub(super) struct CopyEnvironment {
+    /// The copy's number, starting at 1.
     number: usize,
-    /// In the order of the members.
+    /// The copy's relay URLs, in member order.
     endpoints: Vec<String>,
     directory: PathBuf,
-    inherited: Inherited,
+    inherited: InheritedSettings,
     variables: BTreeMap<&'static str, OsString>,
 }
 
-/// Creates the copies' directories below `directory`.
-pub(super) fn settings(
+/// Builds the environment of each copy, and creates its directory under `directory`.
+pub(super) fn environments(
     cluster: &LocalCluster,
     fault_url: &str,
     directory: &Path,
-    inherited: Inherited,
-) -> Result<Vec<Setting>> {
-    // With this directory first, `coracle fault` is this program, and shadows no other one.
+    inherited: InheritedSettings,
+) -> Result<Vec<CopyEnvironment>> {
+    // Put a directory with only this program first in `PATH`, so that `coracle fault` runs it and
+    // no other program is shadowed.
     let programs = directory.join("bin");
     fs::create_dir(&programs)?;
     symlink(own_executable()?, programs.join("coracle"))?;
@@ -76,7 +79,7 @@ pub(super) fn settings(
     let path = path.context("TMPDIR must not contain a colon")?;
     let direct = Vec::from_iter(cluster.members.iter().map(|member| url(member.client_port)));
     let clients = cluster.clients.as_ref().context("the cluster has no clients")?;
-    let setting = |index: usize| {
+    let environment = |index: usize| {
         let (number, endpoints) = (index + 1, clients.endpoints(index));
         let directory = directory.join(format!("copy-{number}"));
         fs::create_dir(&directory)?;
@@ -90,37 +93,37 @@ pub(super) fn settings(
             (TOKEN_VARIABLE, cluster.token.clone().into()),
             ("PATH", path.clone()),
         ]);
-        Ok(Setting { number, endpoints, directory, inherited, variables })
+        Ok(CopyEnvironment { number, endpoints, directory, inherited, variables })
     };
-    (0..clients.copies).map(setting).collect()
+    (0..clients.copies).map(environment).collect()
 }
 
-/// The line that `coracle test` prints without a command.
-pub(super) fn describe(settings: &[Setting]) -> Value {
-    let first = &settings[0];
+/// The JSON line that `coracle test` prints if it has no command.
+pub(super) fn describe(environments: &[CopyEnvironment]) -> Value {
+    let first = &environments[0];
     let text = |name| first.variables[name].to_string_lossy();
     let variables = first.variables.keys().map(|name| ((*name).to_owned(), json!(text(name))));
     json!({
         "endpoints": first.endpoints,
         "direct_endpoints": Vec::from_iter(text(&"CORACLE_DIRECT_ENDPOINTS").split(',')),
-        "copies": Vec::from_iter(settings.iter().map(|setting| &setting.endpoints)),
+        "copies": Vec::from_iter(environments.iter().map(|environment| &environment.endpoints)),
         "url": text(&URL_VARIABLE),
         "token": text(&TOKEN_VARIABLE),
         "env": Value::Object(variables.collect()),
     })
 }
 
-impl Setting {
-    /// `words` are the program and its arguments, with placeholders.
-    pub(super) fn command(&self, words: &[OsString]) -> Command {
+impl CopyEnvironment {
+    /// Builds the copy's command. `argv` is the program and its arguments, with placeholders.
+    pub(super) fn command(&self, argv: &[OsString]) -> Command {
         let values = self.placeholders();
-        let mut command = Command::new(substitute(&words[0], &values));
-        command.args(words[1..].iter().map(|word| substitute(word, &values)));
+        let mut command = Command::new(substitute(&argv[0], &values));
+        command.args(argv[1..].iter().map(|word| substitute(word, &values)));
         self.inherited.restore_for(command.envs(&self.variables));
-        // etcdctl 3.5 rejects the flag together with the variable.
+        // etcdctl 3.5 rejects `--endpoints` if `ETCDCTL_ENDPOINTS` is set too.
         let has_flag = |word: &OsString| word.to_string_lossy().contains("--endpoints");
         let names_etcdctl = |word: &OsString| word.to_string_lossy().contains("etcdctl");
-        if words.iter().any(has_flag) && words.iter().any(names_etcdctl) {
+        if argv.iter().any(has_flag) && argv.iter().any(names_etcdctl) {
             command.env_remove(ETCDCTL_ENDPOINTS);
         }
         command
@@ -141,7 +144,8 @@ impl Setting {
     }
 }
 
-/// Replaces the placeholders. `${name}` belongs to a shell, and `{{name}}` stands for `{name}`.
+/// Replaces the placeholders. `${name}` is left for a shell, and `{{name}}` escapes a literal
+/// `{name}`.
 fn substitute(word: &OsStr, values: &[(&str, OsString)]) -> OsString {
     let (mut rest, mut result) = (word.as_bytes(), Vec::new());
     'bytes: while let Some((&first, after_first)) = rest.split_first() {
@@ -162,17 +166,17 @@ fn substitute(word: &OsStr, values: &[(&str, OsString)]) -> OsString {
     OsString::from_vec(result)
 }
 
-/// A program that cannot be started.
+/// The error for a program that cannot be started.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot run {program:?}: {cause}")]
-pub(super) struct CannotRun {
+pub(super) struct SpawnError {
     program: OsString,
     cause: io::Error,
 }
 
-impl CannotRun {
-    pub(super) fn new(command: &Command, cause: io::Error) -> CannotRun {
-        CannotRun { program: command.get_program().to_owned(), cause }
+impl SpawnError {
+    pub(super) fn new(command: &Command, cause: io::Error) -> SpawnError {
+        SpawnError { program: command.get_program().to_owned(), cause }
     }
 
     pub(super) fn exit_code(&self) -> u8 {

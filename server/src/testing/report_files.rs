@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use coracle_checks::report::{Font, Report};
 use tempfile::NamedTempFile;
 
-use crate::console::page::Page;
+use crate::console::assets::WebAssets;
 
 /// The paths of the HTML and the JSON file; `None` if the user wants neither.
 pub(super) struct ReportFiles(Option<[PathBuf; 2]>);
@@ -26,18 +26,19 @@ impl ReportFiles {
                 ErrorKind::NotFound => Ok(()),
                 _ => Err(error),
             });
-            deleted.and_then(|()| temporary(path)).with_context(|| cannot_write(path))?;
+            deleted.and_then(|()| temp_file_for(path)).with_context(|| cannot_write(path))?;
         }
         Ok(ReportFiles(paths))
     }
 
-    /// Returns where the report is.
+    /// Writes the report files. Returns a line with their paths, if there are any.
     pub(super) fn write(&self, report: &Report) -> Result<Option<String>> {
         let Some([html, json]) = &self.0 else { return Ok(None) };
         for (path, text) in [(html, report.html(&fonts())), (json, report.json())] {
-            // Parallel runs in one directory must not mix their files' contents.
+            // Write atomically, so that parallel runs in one directory do not mix their files'
+            // contents.
             let write = || {
-                let mut file = temporary(path)?;
+                let mut file = temp_file_for(path)?;
                 file.write_all(text.as_bytes())?;
                 io::Result::Ok(file.persist(path)?)
             };
@@ -49,15 +50,15 @@ impl ReportFiles {
 
 /// The fonts of the web UI, if this binary has it.
 fn fonts() -> Vec<Font> {
-    let Ok(page) = Page::load() else { return Vec::new() };
+    let Ok(page) = WebAssets::load() else { return Vec::new() };
     let font =
         |family, name| Some(Font { family, file: page.file(&format!("/fonts/{name}.woff2"))? });
     let fonts = [font("Inter Variable", "inter"), font("JetBrains Mono", "jetbrains-mono")];
     fonts.into_iter().flatten().collect()
 }
 
-/// A file next to `path`, with the permissions that the umask gives.
-fn temporary(path: &Path) -> io::Result<NamedTempFile> {
+/// A temporary file next to `path`, with the permissions that the umask gives.
+fn temp_file_for(path: &Path) -> io::Result<NamedTempFile> {
     let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(".".as_ref());
     tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(directory)
 }

@@ -1,4 +1,4 @@
-//! The signals that end a run, and whether the command has received one itself.
+//! Handles the signals that end a run, and detects whether the command has received them directly.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,25 +10,29 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::WITNESS_COMMAND;
+use super::SENTINEL_COMMAND;
 use crate::system::children::{Child, Children, own_command};
 
-/// How long a witness may take to exit after a signal.
-const WITNESS_LIMIT: Duration = Duration::from_millis(200);
+/// How long the sentinel may take to exit after a signal.
+const SENTINEL_TIMEOUT: Duration = Duration::from_millis(200);
 
-pub(super) struct Signals(Vec<Watched>);
+pub(super) struct Signals(Vec<SignalStream>);
 
-struct Watched {
+struct SignalStream {
     signal: Signal,
     stream: unix::Signal,
 }
 
 impl Signals {
-    /// A signal that the caller ignores, as under `nohup`, stays ignored, also in the command.
+    /// Installs the signal handlers. A signal that the parent ignores, as under `nohup`, stays
+    /// ignored, in the command too.
     pub(super) fn watch() -> io::Result<Signals> {
         let all = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT].into_iter();
         let watch = |signal: Signal| {
-            Ok(Watched { signal, stream: unix::signal(SignalKind::from_raw(signal.as_raw()))? })
+            Ok(SignalStream {
+                signal,
+                stream: unix::signal(SignalKind::from_raw(signal.as_raw()))?,
+            })
         };
         all.filter(|signal| !is_ignored(*signal)).map(watch).collect::<io::Result<_>>().map(Signals)
     }
@@ -52,34 +56,35 @@ fn is_ignored(signal: Signal) -> bool {
     }
 }
 
-/// A process in the launcher's group that exits at a signal. A signal does not say whether it was
-/// sent to one process or to the group. In the second case, as after Ctrl-C, the command has it
-/// too, and many programs would skip their cleanup at a second one.
-pub(super) struct Witness {
+/// A process in the launcher's group that exits on any signal, and so reveals whether a signal went
+/// to the whole group or to the launcher alone. A group signal, such as Ctrl-C, has reached the
+/// command too. It must not be forwarded, because many programs skip their cleanup on a second
+/// signal.
+pub(super) struct SignalSentinel {
     child: Child,
-    /// The witness also exits when this closes.
+    /// The sentinel's standard input. It also exits when this pipe closes.
     _input: io::PipeWriter,
 }
 
-impl Witness {
-    pub(super) fn start(children: &Children) -> io::Result<Witness> {
+impl SignalSentinel {
+    pub(super) fn start(children: &Children) -> io::Result<SignalSentinel> {
         let (reader, _input) = io::pipe()?;
         let mut command = own_command()?;
-        command.arg(WITNESS_COMMAND).stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(Witness { child: children.spawn(&mut command)?, _input })
+        command.arg(SENTINEL_COMMAND).stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(SignalSentinel { child: children.spawn(&mut command)?, _input })
     }
 
-    /// Whether it has received the signal that this process has just received.
-    pub(super) async fn confirms(&self) -> bool {
-        timeout(WITNESS_LIMIT, self.child.exit()).await.is_ok()
+    /// Whether the sentinel has also received the signal that this process has just received.
+    pub(super) async fn was_signalled(&self) -> bool {
+        timeout(SENTINEL_TIMEOUT, self.child.wait_for_exit()).await.is_ok()
     }
 
     pub(super) async fn stop(self) {
         self.child.signal(Signal::KILL);
-        self.child.exit().await;
+        self.child.wait_for_exit().await;
     }
 
-    /// The work of that process.
+    /// The main function of the sentinel process.
     pub(super) async fn run() -> anyhow::Result<u8> {
         let mut signals = Signals::watch()?;
         tokio::select! {
@@ -89,7 +94,7 @@ impl Witness {
     }
 }
 
-/// Reads and discards standard input; the result completes at its end.
+/// Reads and discards standard input; the returned receiver completes at end of file.
 pub(super) fn end_of_input() -> io::Result<oneshot::Receiver<()>> {
     let (closed, end) = oneshot::channel();
     std::thread::Builder::new().spawn(move || {
@@ -101,6 +106,6 @@ pub(super) fn end_of_input() -> io::Result<oneshot::Receiver<()>> {
 }
 
 /// The code that a shell reports for a process that `signal` has killed.
-pub(super) fn killed_by(signal: Signal) -> u8 {
+pub(super) fn signal_exit_code(signal: Signal) -> u8 {
     128 + signal.as_raw() as u8
 }

@@ -1,39 +1,42 @@
-//! The faults of `coracle test --faults`, each aimed at what the program is doing.
+//! The faults of `coracle test --faults`, each targeted at what the program is currently doing.
 
 use std::time::Duration;
 
 use anyhow::Result;
-use coracle_checks::history::{Aim, History};
-use coracle_checks::record::{Impairment, Kind, Target};
-use coracle_checks::rules::{PATIENCE, is_any_copy_waiting};
+use coracle_checks::history::{History, WriteFilter};
+use coracle_checks::record::{EventKind, Impairment, Target};
+use coracle_checks::rules::{MAX_MEMBER_WAIT, is_any_copy_waiting};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::copies::Copy;
+use super::copies::ProgramCopy;
 use super::races;
 use crate::local_cluster::LocalCluster;
-use crate::local_cluster::faults::{Fault, Wait};
-use crate::local_cluster::recorder::{Caught, Recorder};
-use crate::local_cluster::traffic::Traffic;
+use crate::local_cluster::faults::{Fault, WaitMode};
+use crate::local_cluster::recorder::{InterceptedWrite, Recorder};
+use crate::local_cluster::traffic::TrafficInterceptor;
 
-/// Also covers a request that a copy sends shortly after a member has gone bad.
-const BAD_MEMBER: Duration = Duration::from_micros(PATIENCE).saturating_add(Duration::from_secs(3));
-const SHORT_FAULT: Duration = Duration::from_secs(3);
-/// How long a fault waits for a write, and for one of a program that is known to make it.
-const WRITE_LIMIT: Duration = Duration::from_secs(4);
-const KNOWN_WRITE_LIMIT: Duration = Duration::from_secs(12);
-/// How many more unguarded writes `pause-holder` delays, and how long it first lets a holder work.
-const FURTHER_PAUSES: usize = 2;
-const SUCCESSOR_WORKS: Duration = Duration::from_millis(500);
+/// How long a member stays frozen or isolated for the `bad-member` check. The margin covers a
+/// request that a copy sends shortly after the fault starts.
+const BAD_MEMBER_DURATION: Duration =
+    Duration::from_micros(MAX_MEMBER_WAIT).saturating_add(Duration::from_secs(3));
+const SHORT_FAULT_DURATION: Duration = Duration::from_secs(3);
+/// How long a fault waits for a write: in general, and if the program is known to write.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(4);
+const EXPECTED_WRITE_TIMEOUT: Duration = Duration::from_secs(12);
+/// How many more unguarded writes `pause-holder` delays, and how long it lets the lock holder work
+/// before each.
+const MAX_EXTRA_PAUSES: usize = 2;
+const SUCCESSOR_RUN_TIME: Duration = Duration::from_millis(500);
 const LATENCY_MS: u32 = 100;
 /// Leases with a longer TTL are left alone. Go's sessions have 60 seconds by default.
-const LONGEST_TTL: Duration = Duration::from_secs(90);
-const NO_LEASE: &str = "no copy has a lease of up to 90 s";
-/// The watched ranges that change before a compaction.
+const MAX_TTL: Duration = Duration::from_secs(90);
+const NO_LEASE_REASON: &str = "no copy has a lease of up to 90 s";
+/// The maximum number of watched ranges that are rewritten before a compaction.
 const MAX_COMPACTED_RANGES: usize = 200;
-const CHECK_EVERY: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How a step is named: on the command line, on the timeline, and in the help.
-pub(super) struct Names {
+pub(super) struct StepNames {
     pub(super) name: &'static str,
     pub(super) verb: &'static str,
     pub(super) object: &'static str,
@@ -48,10 +51,10 @@ macro_rules! steps {
         impl Step {
             pub(super) const ALL: [Step; [$($name),*].len()] = [$(Step::$step),*];
 
-            pub(super) fn names(self) -> Names {
+            pub(super) fn names(self) -> StepNames {
                 match self {
                     $(Step::$step => {
-                        Names { name: $name, verb: $verb, object: $object, help: $help }
+                        StepNames { name: $name, verb: $verb, object: $object, help: $help }
                     })*
                 }
             }
@@ -74,8 +77,8 @@ steps! {
     CompactHistory "compact-history" "Compact" "history" "Compact the history that watches need";
 }
 
-/// Returns whether `condition` has become true within `limit`. It takes at most a tenth of the
-/// thread that also relays the program's requests.
+/// Polls until `condition` is true, and returns whether that happened within `limit`. Polling uses
+/// at most a tenth of the thread's time, because the thread also relays the program's requests.
 pub(super) async fn wait_until(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
     loop {
@@ -83,20 +86,20 @@ pub(super) async fn wait_until(limit: Duration, mut condition: impl FnMut() -> b
         match condition() {
             true => return true,
             false if began >= deadline => return false,
-            false => sleep(CHECK_EVERY.max(began.elapsed() * 10)).await,
+            false => sleep(CHECK_INTERVAL.max(began.elapsed() * 10)).await,
         }
     }
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Injector<'a> {
+pub(super) struct FaultInjector<'a> {
     pub(super) cluster: &'a LocalCluster,
-    pub(super) traffic: &'a Traffic,
+    pub(super) traffic: &'a TrafficInterceptor,
     pub(super) recorder: &'a Recorder,
-    pub(super) copies: &'a [Copy],
+    pub(super) copies: &'a [ProgramCopy],
 }
 
-impl Injector<'_> {
+impl FaultInjector<'_> {
     /// Injects and heals a fault. Returns why it was skipped, if it was.
     pub(super) async fn run(&self, step: Step) -> Result<Option<&'static str>> {
         use Step::*;
@@ -107,39 +110,45 @@ impl Injector<'_> {
         }
         match step {
             CrashLeader => {
-                let (index, member) = self.aim(true).await?;
-                self.briefly(Fault::Crash { member }, [Target::Member(index)], Impairment::Down)
-                    .await?;
+                let (index, member) = self.choose_target(true).await?;
+                self.inject_briefly(
+                    Fault::Crash { member },
+                    [Target::Member(index)],
+                    Impairment::Down,
+                )
+                .await?;
             }
             IsolateLeader => self.isolate_leader().await?,
             LoseResponse => return self.lose_response().await,
             LoseQuorum => {
                 let groups = self.cluster.members.iter().map(|it| vec![it.name.clone()]).collect();
-                self.briefly(Fault::Partition { groups }, members, Impairment::Isolated).await?;
+                self.inject_briefly(Fault::Partition { groups }, members, Impairment::Isolated)
+                    .await?;
             }
             AddLatency => {
                 let fault = Fault::Latency { member: None, ms: LATENCY_MS };
-                self.briefly(fault, members, Impairment::Slow).await?;
+                self.inject_briefly(fault, members, Impairment::Slow).await?;
             }
             PauseHolder => return self.pause_holder().await,
             MoveLeader => self.inject(Fault::MoveLeader { member: None }).await?,
             FreezeFollower => self.freeze_follower().await?,
             DisconnectCopy => {
-                self.impair(self.all_copies(), Impairment::Disconnected);
+                self.record_impairment(self.all_copies(), Impairment::Disconnected);
                 self.inject(Fault::Disconnect { member: None, copy: None }).await?;
             }
             CutOffCopy => {
-                let fault = Fault::CutOff { member: None, copy: Some(self.holder() + 1) };
-                self.briefly(fault, [Target::Copy(self.holder())], Impairment::CutOff).await?;
+                let fault = Fault::CutOff { member: None, copy: Some(self.lock_holder() + 1) };
+                self.inject_briefly(fault, [Target::Copy(self.lock_holder())], Impairment::CutOff)
+                    .await?;
             }
             ExpireLease => {
                 let leases = self.short_leases(None).await?;
                 if leases.is_empty() {
-                    return Ok(Some(NO_LEASE));
+                    return Ok(Some(NO_LEASE_REASON));
                 }
                 let owners = Vec::from_iter(leases.iter().map(|it| self.traffic.lease_owner(*it)));
                 let copies = (0..self.copies.len()).filter(|copy| owners.contains(&Some(*copy)));
-                self.impair(copies.map(Target::Copy), Impairment::RenewalsHeld);
+                self.record_impairment(copies.map(Target::Copy), Impairment::RenewalsHeld);
                 self.expire(leases).await?;
             }
             CompactHistory => self.compact_history().await?,
@@ -148,12 +157,12 @@ impl Injector<'_> {
     }
 
     async fn inject(&self, fault: Fault) -> Result<()> {
-        self.cluster.inject(fault, Wait::UntilSettled).await.map(drop)
+        self.cluster.inject(fault, WaitMode::UntilSettled).await.map(drop)
     }
 
-    fn impair(&self, targets: impl IntoIterator<Item = Target>, impairment: Impairment) {
+    fn record_impairment(&self, targets: impl IntoIterator<Item = Target>, impairment: Impairment) {
         for target in targets {
-            self.recorder.record(Kind::Impaired { target, impairment });
+            self.recorder.record(EventKind::Impaired { target, impairment });
         }
     }
 
@@ -162,34 +171,35 @@ impl Injector<'_> {
     }
 
     async fn heal(&self) -> Result<()> {
-        // Recorded first, because a frozen member reports its calls as soon as it continues.
-        self.recorder.record(Kind::Healed);
+        // Record this first, because a frozen member reports its calls as soon as it resumes.
+        self.recorder.record(EventKind::Healed);
         self.inject(Fault::Heal { member: None }).await
     }
 
-    /// Injects `fault`, and waits until it has lasted for [`SHORT_FAULT`].
-    async fn briefly(
+    /// Injects `fault`, and waits until it has lasted for [`SHORT_FAULT_DURATION`].
+    async fn inject_briefly(
         &self,
         fault: Fault,
         targets: impl IntoIterator<Item = Target>,
         impairment: Impairment,
     ) -> Result<()> {
-        let lasted = sleep(SHORT_FAULT);
-        self.impair(targets, impairment);
+        let lasted = sleep(SHORT_FAULT_DURATION);
+        self.record_impairment(targets, impairment);
         self.inject(fault).await?;
         lasted.await;
         Ok(())
     }
 
-    fn holder(&self) -> usize {
-        self.recorder.ask(History::holder).unwrap_or(0)
+    fn lock_holder(&self) -> usize {
+        self.recorder.with_history(History::lock_holder_copy).unwrap_or(0)
     }
 
-    /// The index and name of the member on which the holder depends, after making that the leader
-    /// or a follower. Clients choose their members, and would not notice a fault of another one.
-    async fn aim(&self, leads: bool) -> Result<(usize, String)> {
+    /// The index and name of the member on which the lock holder depends, after making it the
+    /// leader if `leads`, or else a follower. Clients choose their members, and would not notice a
+    /// fault in another one.
+    async fn choose_target(&self, leads: bool) -> Result<(usize, String)> {
         let leader = self.cluster.leader().await?.index;
-        let target = self.traffic.member_of(self.holder()).unwrap_or(leader);
+        let target = self.traffic.primary_member(self.lock_holder()).unwrap_or(leader);
         let name = self.cluster.members[target].name.clone();
         if leads != (target == leader) {
             self.inject(Fault::MoveLeader { member: leads.then(|| name.clone()) }).await?;
@@ -198,40 +208,45 @@ impl Injector<'_> {
     }
 
     async fn isolate_leader(&self) -> Result<()> {
-        let (index, member) = self.aim(true).await?;
-        self.impair([Target::Member(index)], Impairment::Isolated);
+        let (index, member) = self.choose_target(true).await?;
+        self.record_impairment([Target::Member(index)], Impairment::Isolated);
         self.inject(Fault::Isolate { member }).await?;
-        self.recorder.record(Kind::MajorityServes);
-        sleep(SHORT_FAULT).await;
-        wait_until(BAD_MEMBER - SHORT_FAULT, || !self.recorder.ask(is_any_copy_waiting)).await;
+        self.recorder.record(EventKind::MajorityServes);
+        sleep(SHORT_FAULT_DURATION).await;
+        wait_until(BAD_MEMBER_DURATION - SHORT_FAULT_DURATION, || {
+            !self.recorder.with_history(is_any_copy_waiting)
+        })
+        .await;
         Ok(())
     }
 
-    /// A frozen member does not report who waits for it, so this always takes the whole time.
+    /// Freezes the follower on which the lock holder depends. A frozen member does not report which
+    /// copies wait for it, so this always takes the full duration.
     async fn freeze_follower(&self) -> Result<()> {
-        let (index, member) = self.aim(false).await?;
-        self.impair([Target::Member(index)], Impairment::Frozen);
+        let (index, member) = self.choose_target(false).await?;
+        self.record_impairment([Target::Member(index)], Impairment::Frozen);
         self.traffic.set_frozen(Some(index));
         self.inject(Fault::Freeze { member }).await?;
-        self.recorder.record(Kind::MajorityServes);
-        sleep(BAD_MEMBER).await;
+        self.recorder.record(EventKind::MajorityServes);
+        sleep(BAD_MEMBER_DURATION).await;
         self.traffic.set_frozen(None);
         Ok(())
     }
 
     async fn lose_response(&self) -> Result<Option<&'static str>> {
         self.inject(Fault::LoseResponse { prefix: None, copy: None }).await?;
-        let pause = self.recorder.ask(History::since_last_write).map(Duration::from_micros);
-        let writes = pause.is_some_and(|pause| pause < KNOWN_WRITE_LIMIT);
-        let limit = if writes { KNOWN_WRITE_LIMIT } else { WRITE_LIMIT };
-        wait_until(limit, || self.traffic.armed().is_empty()).await;
+        let pause =
+            self.recorder.with_history(History::since_last_write).map(Duration::from_micros);
+        let writes = pause.is_some_and(|pause| pause < EXPECTED_WRITE_TIMEOUT);
+        let limit = if writes { EXPECTED_WRITE_TIMEOUT } else { WRITE_TIMEOUT };
+        wait_until(limit, || self.traffic.armed_losses().is_empty()).await;
         Ok((!self.traffic.disarm().is_empty()).then_some("no copy wrote"))
     }
 
-    /// Changes each watched range while its watchers are away, and compacts that change.
+    /// Changes each watched range while its watchers are disconnected, and compacts that change.
     async fn compact_history(&self) -> Result<()> {
-        let ranges = self.recorder.ask(History::watched_ranges);
-        self.impair(self.all_copies(), Impairment::Disconnected);
+        let ranges = self.recorder.with_history(History::watched_ranges);
+        self.record_impairment(self.all_copies(), Impairment::Disconnected);
         self.inject(Fault::CutOff { member: None, copy: None }).await?;
         self.inject(Fault::Disconnect { member: None, copy: None }).await?;
         let leader = self.cluster.leader().await?;
@@ -241,80 +256,98 @@ impl Injector<'_> {
         self.inject(Fault::Compact { copy: None }).await
     }
 
-    /// The first pause shows which keys a second holder writes too. Further pauses are for those.
+    /// Pauses the lock holder several times. The first pause shows which keys its successor writes
+    /// too, and further pauses target those keys.
     async fn pause_holder(&self) -> Result<Option<&'static str>> {
-        let skipped = self.pause(self.catch_write().await).await?;
-        for _ in (0..FURTHER_PAUSES).take_while(|_| skipped.is_none()) {
-            sleep(SUCCESSOR_WORKS).await;
-            let Some(key) = self.recorder.ask(History::unraced_key) else { break };
-            let caught = timeout(KNOWN_WRITE_LIMIT, self.recorder.catch_write(Aim::Unguarded(key)));
-            let Ok(Ok(caught)) = caught.await else { break };
-            self.pause(Some(caught)).await?;
+        let skipped = self.pause(self.intercept_write().await).await?;
+        for _ in (0..MAX_EXTRA_PAUSES).take_while(|_| skipped.is_none()) {
+            sleep(SUCCESSOR_RUN_TIME).await;
+            let Some(key) = self.recorder.with_history(History::next_race_key) else { break };
+            let intercepted = timeout(
+                EXPECTED_WRITE_TIMEOUT,
+                self.recorder.intercept_write(WriteFilter::Unguarded(key)),
+            );
+            let Ok(Ok(intercepted)) = intercepted.await else { break };
+            self.pause(Some(intercepted)).await?;
         }
         Ok(skipped)
     }
 
-    /// Pauses a holder just as it sends a write, and lets that arrive after its successor's.
-    async fn pause(&self, caught: Option<Caught>) -> Result<Option<&'static str>> {
-        let holder = &self.copies[caught.as_ref().map_or(self.holder(), |it| it.write.copy)];
+    /// Pauses a lock holder just as it sends a write, and delivers that write after its
+    /// successor's.
+    async fn pause(&self, intercepted: Option<InterceptedWrite>) -> Result<Option<&'static str>> {
+        let holder =
+            &self.copies[intercepted.as_ref().map_or(self.lock_holder(), |it| it.write.copy)];
         holder.set_paused(true).await;
         let leases = self.short_leases(Some(holder.index)).await?;
-        let skipped = leases.is_empty().then_some(NO_LEASE);
+        let skipped = leases.is_empty().then_some(NO_LEASE_REASON);
         if skipped.is_none() {
-            self.impair([Target::Copy(holder.index)], Impairment::Paused);
-            caught.iter().for_each(|it| self.recorder.record(Kind::Held { call: it.write.call }));
+            self.record_impairment([Target::Copy(holder.index)], Impairment::Paused);
+            intercepted
+                .iter()
+                .for_each(|it| self.recorder.record(EventKind::Held { call: it.write.call }));
             self.expire(leases).await?;
-            if let Some(caught) = caught {
-                self.release(caught).await;
+            if let Some(intercepted) = intercepted {
+                self.release(intercepted).await;
             }
-            self.recorder.record(Kind::Healed);
+            self.recorder.record(EventKind::Healed);
         }
         holder.set_paused(false).await;
         Ok(skipped)
     }
 
-    async fn catch_write(&self) -> Option<Caught> {
-        self.recorder.ask(History::has_locks).then_some(())?;
-        if let Ok(caught) = timeout(WRITE_LIMIT, self.recorder.catch_write(Aim::AfterRead)).await {
-            return caught.ok();
+    async fn intercept_write(&self) -> Option<InterceptedWrite> {
+        self.recorder.with_history(History::has_locks).then_some(())?;
+        if let Ok(intercepted) =
+            timeout(WRITE_TIMEOUT, self.recorder.intercept_write(WriteFilter::AfterRead)).await
+        {
+            return intercepted.ok();
         }
-        self.recorder.ask(History::has_writes_under_locks).then_some(())?;
-        timeout(KNOWN_WRITE_LIMIT, self.recorder.catch_write(Aim::Any)).await.ok()?.ok()
+        self.recorder.with_history(History::has_writes_under_locks).then_some(())?;
+        timeout(EXPECTED_WRITE_TIMEOUT, self.recorder.intercept_write(WriteFilter::Any))
+            .await
+            .ok()?
+            .ok()
     }
 
-    async fn release(&self, Caught { write, member, method, request, reply }: Caught) {
+    async fn release(
+        &self,
+        InterceptedWrite { write, member, method, request, reply }: InterceptedWrite,
+    ) {
         if self.copies.len() > 1 {
-            let is_overtaken = || self.recorder.ask(|history| history.is_overtaken(&write));
-            wait_until(KNOWN_WRITE_LIMIT, is_overtaken).await;
+            let is_overtaken =
+                || self.recorder.with_history(|history| history.is_overwritten(&write));
+            wait_until(EXPECTED_WRITE_TIMEOUT, is_overtaken).await;
         }
-        let is_open = || self.recorder.ask(|history| history.is_open(write.call));
-        self.recorder.record(Kind::Released { call: write.call });
+        let is_open = || self.recorder.with_history(|history| history.is_in_flight(write.call));
+        self.recorder.record(EventKind::Released { call: write.call });
         if is_open() {
             drop(reply);
-            wait_until(WRITE_LIMIT, || !is_open()).await;
+            wait_until(WRITE_TIMEOUT, || !is_open()).await;
         } else if let Ok(response) =
             self.cluster.members[member].call_encoded(&method, request).await
         {
-            // Its deadline has passed. A pause just before the client set that would have left it
-            // the whole time.
+            // The call's deadline has passed, so the write was executed directly. Had the client
+            // been paused just before it set the deadline, the call would still have had its full
+            // timeout.
             self.recorder.response(write.call, &method, &response, false);
         }
     }
 
-    /// The leases of one copy, or of all, that expire soon enough.
+    /// The leases of `copy`, or of all copies, whose TTL is at most `MAX_TTL`.
     async fn short_leases(&self, copy: Option<usize>) -> Result<Vec<i64>> {
         let mut leases = Vec::new();
         for lease in self.cluster.leases_of(copy).await? {
             let ttl = self.cluster.ttl_of(lease).await?;
             let is_owned = self.traffic.lease_owner(lease).is_some();
-            leases.extend(ttl.filter(|ttl| is_owned && *ttl <= LONGEST_TTL).map(|_| lease));
+            leases.extend(ttl.filter(|ttl| is_owned && *ttl <= MAX_TTL).map(|_| lease));
         }
         Ok(leases)
     }
 
     async fn expire(&self, leases: Vec<i64>) -> Result<()> {
         let _held = self.traffic.hold_renewals(&leases);
-        self.recorder.record(Kind::Expiring { leases: leases.clone() });
-        self.cluster.await_expiry(&leases, LONGEST_TTL).await
+        self.recorder.record(EventKind::Expiring { leases: leases.clone() });
+        self.cluster.await_expiry(&leases, MAX_TTL).await
     }
 }

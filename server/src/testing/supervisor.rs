@@ -1,4 +1,4 @@
-//! The process that owns the cluster and the command, and serves the faults.
+//! The process that owns the cluster and the command, and serves the fault API.
 
 use std::env;
 use std::ffi::OsString;
@@ -16,43 +16,47 @@ use futures_util::future::{BoxFuture, join_all};
 use http::Request;
 use tokio::time::sleep;
 
-use super::copies::Copies;
+use super::copies::ProgramCopies;
 use super::launcher::DIRECTORY_PREFIX;
 use super::options::Options;
-use super::program::{self, CannotRun, Inherited, Setting};
-use super::signals::{Signals, end_of_input, killed_by};
+use super::program::{self, CopyEnvironment, InheritedSettings, SpawnError};
+use super::signals::{Signals, end_of_input, signal_exit_code};
 use super::{
-    OWN_FAILURE, RECORD_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code, say, schedule, warn,
+    INTERNAL_FAILURE, RECORD_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code, print_line,
+    schedule, warn,
 };
-use crate::front::body::{Answer, RequestBody};
+use crate::front::body::{HttpReply, RequestBody};
 use crate::front::call::{Call, Status};
-use crate::front::{Front, Handler, Settings};
+use crate::front::{Front, Handler, ListenerSettings};
 use crate::local_cluster::api::listener_settings;
-use crate::local_cluster::faults::{Fault, Wait};
-use crate::local_cluster::members::{Plan, name, url};
+use crate::local_cluster::faults::{Fault, WaitMode};
+use crate::local_cluster::members::{MemberSpec, name, url};
 use crate::local_cluster::recorder::Recorder;
-use crate::local_cluster::{Layout, LocalCluster};
+use crate::local_cluster::{ClusterSpec, LocalCluster};
 use crate::system::children::{Children, die_with_parent};
-use crate::system::ports::Ports;
+use crate::system::ports::ReservedPorts;
 
-/// This file tells the launcher that the command has started, and gets its group's signals.
-pub(super) const STARTED: &str = "started";
-const CHECK_LAUNCHER_EVERY: Duration = Duration::from_millis(50);
-/// A test's data need not survive a power loss, and it has no console and no earlier cluster.
+/// The file that tells the launcher that the command has started, and so receives the signals sent
+/// to its group.
+pub(super) const STARTED_FILE: &str = "started";
+const LAUNCHER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The default member flags. A test's data need not survive a power loss, and a test has no console
+/// and no former cluster.
 const MEMBER_FLAGS: [&str; 3] =
     ["--unsafe-no-fsync", "--activity-history=false", "--former-peers-wait=0s"];
 
-struct Run<'a> {
+struct TestRun<'a> {
     options: Options,
     directory: &'a Path,
-    /// The process group of the launcher, in which a terminal may have its foreground.
+    /// The launcher's process group, which may be the terminal's foreground group.
     group: i32,
-    inherited: Inherited,
+    inherited: InheritedSettings,
     children: Children,
-    ports: Ports,
+    ports: ReservedPorts,
 }
 
-/// `arguments` are the launcher's process and group, the run's directory, and the user's arguments.
+/// Runs the supervisor. `arguments` are the launcher's process ID and group ID, the run's
+/// directory, and the user's arguments.
 pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
     let invalid = || format!("only `coracle test` may run `coracle {SUPERVISOR_COMMAND}`");
     let [launcher, group, directory, arguments @ ..] = arguments else { bail!(invalid()) };
@@ -64,26 +68,27 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
     let options = Options::parse(arguments)?.with_context(invalid)?;
     let (children, mut signals) = (Children::watch()?, Signals::watch()?);
     cleanup::adopt_orphans();
-    let inherited = Inherited::replace()?;
+    let inherited = InheritedSettings::replace()?;
     DirBuilder::new().mode(0o700).create(directory).with_context(|| {
         format!("cannot create {}; set TMPDIR to a writable directory", directory.display())
     })?;
-    let mut run = Run { options, directory, group, inherited, children, ports: Ports::default() };
-    let outcome = match run.lay_out().and_then(|it| LocalCluster::new(it, &run.children)) {
+    let mut run =
+        TestRun { options, directory, group, inherited, children, ports: ReservedPorts::default() };
+    let outcome = match run.plan_cluster().and_then(|it| LocalCluster::new(it, &run.children)) {
         Err(error) => Err(error),
         Ok(cluster) => {
             let outcome = tokio::select! {
-                outcome = run.attend(&cluster, &mut signals) => outcome,
-                () = launcher_exits(launcher) => Ok(OWN_FAILURE),
+                outcome = run.supervise(&cluster, &mut signals) => outcome,
+                () = launcher_exits(launcher) => Ok(INTERNAL_FAILURE),
             };
             cluster.kill().await;
             outcome
         }
     };
-    cleanup::end_descendants().await;
+    cleanup::terminate_descendants().await;
     cleanup::delete(directory);
     outcome.or_else(|error| {
-        let cannot_run: CannotRun = error.downcast()?;
+        let cannot_run: SpawnError = error.downcast()?;
         warn(&format!("Error: {cannot_run}"));
         Ok(cannot_run.exit_code())
     })
@@ -91,18 +96,18 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
 
 async fn launcher_exits(launcher: i32) {
     while std::os::unix::process::parent_id() == launcher.unsigned_abs() {
-        sleep(CHECK_LAUNCHER_EVERY).await;
+        sleep(LAUNCHER_POLL_INTERVAL).await;
     }
 }
 
-impl Run<'_> {
-    fn lay_out(&mut self) -> Result<Layout> {
-        let Run { options, directory, ports, .. } = self;
+impl TestRun<'_> {
+    fn plan_cluster(&mut self) -> Result<ClusterSpec> {
+        let TestRun { options, directory, ports, .. } = self;
         let flags = MEMBER_FLAGS.map(str::to_owned).into_iter().chain(options.member_flags.clone());
         let record = env::var_os(RECORD_VARIABLE).map(File::create).transpose();
         let record =
             record.with_context(|| format!("cannot create the file in {RECORD_VARIABLE}"))?;
-        let mut layout = Layout {
+        let mut layout = ClusterSpec {
             recorder: options.steps.is_some().then(|| Arc::new(Recorder::new(record))),
             members: Vec::new(),
             peer_relays: Vec::new(),
@@ -111,7 +116,7 @@ impl Run<'_> {
         };
         for index in 0..options.members {
             let data = directory.join(name(index));
-            layout.members.push(Plan {
+            layout.members.push(MemberSpec {
                 log: data.with_extension("log"),
                 data,
                 client_port: ports.reserve()?,
@@ -127,53 +132,63 @@ impl Run<'_> {
     }
 
     /// Starts the cluster, and returns the run's exit code when it is no longer needed.
-    async fn attend(&mut self, cluster: &Arc<LocalCluster>, signals: &mut Signals) -> Result<u8> {
+    async fn supervise(
+        &mut self,
+        cluster: &Arc<LocalCluster>,
+        signals: &mut Signals,
+    ) -> Result<u8> {
         let listener = self.ports.listen_anywhere()?;
         let fault_url = url(listener.local_addr()?.port());
         let listeners = vec![(Listener::Tcp(listener), listener_settings())];
         let _front = Front::start(listeners, 1, &Arc::new(FaultServer(cluster.clone())))?;
         tokio::select! {
             started = cluster.bootstrap() => started?,
-            signal = signals.next() => return Ok(killed_by(signal)),
+            signal = signals.next() => return Ok(signal_exit_code(signal)),
         }
-        let settings = program::settings(cluster, &fault_url, self.directory, self.inherited)?;
+        let environments =
+            program::environments(cluster, &fault_url, self.directory, self.inherited)?;
         let recorder = cluster.clients.as_ref().and_then(|it| it.traffic.recorder.as_ref());
         let code = if let Some((steps, recorder)) = self.options.steps.as_ref().zip(recorder) {
-            let copies = Copies::new(&self.options, settings, &self.children, recorder);
+            let copies = ProgramCopies::new(&self.options, environments, &self.children, recorder);
             let schedule = schedule::run(cluster, recorder, &copies, steps, &self.options);
             let outcome = tokio::select! {
                 outcome = schedule => outcome,
-                signal = signals.next() => Ok(killed_by(signal)),
+                signal = signals.next() => Ok(signal_exit_code(signal)),
             };
             copies.stop().await;
             return outcome;
         } else if self.options.command.is_empty() {
-            say(&program::describe(&settings).to_string());
+            print_line(&program::describe(&environments).to_string());
             tokio::select! {
                 _ = end_of_input()? => 0,
-                signal = signals.next() => killed_by(signal),
+                signal = signals.next() => signal_exit_code(signal),
             }
         } else {
-            self.run_command(&settings, signals).await?
+            self.run_command(&environments, signals).await?
         };
-        report_unnoticed(cluster).await;
+        warn_of_hidden_failures(cluster).await;
         Ok(code)
     }
 
-    /// Runs the copies to their ends; returns the first exit code that is not 0.
-    async fn run_command(&self, settings: &[Setting], signals: &mut Signals) -> Result<u8> {
+    /// Runs the copies to completion; returns the first non-zero exit code.
+    async fn run_command(
+        &self,
+        environments: &[CopyEnvironment],
+        signals: &mut Signals,
+    ) -> Result<u8> {
         let mut copies = Vec::new();
-        for setting in settings {
-            // In the launcher's group, it can read the terminal, and gets Ctrl-C and Ctrl-Z.
-            let mut command = setting.command(&self.options.command);
+        for environment in environments {
+            // In the launcher's group, the command can read the terminal, and receives Ctrl-C and
+            // Ctrl-Z.
+            let mut command = environment.command(&self.options.command);
             die_with_parent(command.process_group(self.group));
             let spawned = self.children.spawn(&mut command);
-            copies.push(spawned.map_err(|cause| CannotRun::new(&command, cause))?);
+            copies.push(spawned.map_err(|cause| SpawnError::new(&command, cause))?);
         }
-        File::create(self.directory.join(STARTED))?;
+        File::create(self.directory.join(STARTED_FILE))?;
         let exits = loop {
             tokio::select! {
-                exits = join_all(copies.iter().map(|copy| copy.exit())) => break exits,
+                exits = join_all(copies.iter().map(|copy| copy.wait_for_exit())) => break exits,
                 signal = signals.next() => copies.iter().for_each(|copy| copy.signal(signal)),
             }
         };
@@ -181,11 +196,12 @@ impl Run<'_> {
     }
 }
 
-/// Warns of what makes a passed test doubtful: a fault that never fired, or a member that failed.
-async fn report_unnoticed(cluster: &LocalCluster) {
+/// Warns of problems that cast doubt on a passing test: a fault that never fired, or a member that
+/// failed.
+async fn warn_of_hidden_failures(cluster: &LocalCluster) {
     let failures = cluster.members.iter().filter_map(|member| member.check_alive().err());
     let mut warnings = Vec::from_iter(failures.map(|failure| failure.to_string()));
-    let status = cluster.inject(Fault::Status {}, Wait::UntilInjected).await;
+    let status = cluster.inject(Fault::Status {}, WaitMode::UntilInjected).await;
     warnings.extend(status.into_iter().flat_map(|status| status.warnings));
     warnings.iter().for_each(|warning| warn(&format!("coracle test: warning: {warning}")));
 }
@@ -201,7 +217,11 @@ impl Handler for FaultServer {
         Err((call, Status::new(Code::Unimplemented, "this port serves faults; use ETCD_ENDPOINTS")))
     }
 
-    async fn http(self: &Arc<Self>, _: Settings, request: Request<RequestBody>) -> Answer {
-        self.0.answer(request).await
+    async fn http(
+        self: &Arc<Self>,
+        _: ListenerSettings,
+        request: Request<RequestBody>,
+    ) -> HttpReply {
+        self.0.handle_request(request).await
     }
 }

@@ -4,15 +4,15 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-type Text<'a> = Peekable<Chars<'a>>;
+type CharStream<'a> = Peekable<Chars<'a>>;
 
-/// The assignments in their order. `systemd` is its version.
+/// Parses the assignments in `text`, in order. `systemd` is the version of systemd to emulate.
 pub(super) fn parse(text: &str, systemd: u32) -> Vec<(String, String)> {
     let (mut text, mut variables) = (text.chars().peekable(), Vec::new());
     while let Some(first) = text.find(|letter| !letter.is_ascii_whitespace()) {
         if matches!(first, '#' | ';') {
             while let Some(letter) = text.next_if(|letter| !is_line_end(*letter)) {
-                // Older versions continue a comment after a backslash.
+                // Older systemd versions continue a comment on the next line after a backslash.
                 text.next_if(|_| letter == '\\' && systemd < 254);
             }
             continue;
@@ -34,9 +34,9 @@ fn is_line_end(letter: char) -> bool {
     matches!(letter, '\n' | '\r')
 }
 
-fn read_value(text: &mut Text) -> String {
+fn read_value(text: &mut CharStream) -> String {
     let mut value = String::new();
-    // Quotes have no meaning after the first character outside of quotes.
+    // Quotes have no special meaning after the first unquoted character.
     while let Some(letter) = text.next_if(|letter| matches!(letter, ' ' | '\t' | '\'' | '"')) {
         match letter {
             '\'' => value.extend(text.by_ref().take_while(|letter| *letter != '\'')),
@@ -58,7 +58,7 @@ fn read_value(text: &mut Text) -> String {
     value
 }
 
-fn read_double_quoted(text: &mut Text, value: &mut String) {
+fn read_double_quoted(text: &mut CharStream, value: &mut String) {
     while let Some(letter) = text.next().filter(|letter| *letter != '"') {
         match text.next_if(|next| letter == '\\' && "\"\\`$\n".contains(*next)) {
             Some('\n') => {}

@@ -11,15 +11,16 @@ use std::env;
 use std::path::{self, Path};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use coracle_ctl::args::{FlagError, Parsed};
+use coracle_ctl::args::{FlagError, ParsedArgs};
 use coracle_ctl::{Outline, describe_flag};
 use coracle_net::urls::parse_initial_cluster;
-use coracle_tools::utl::{self, DataDir, EtcdVolume, MemberSettings, RESTORE_FLAGS, Receiver};
+use coracle_tools::utl::{self, DataDir, EtcdVolume, MemberSettings, RESTORE_FLAGS, WaitingMember};
 
-use self::service::Service;
+use self::service::SystemdService;
 use crate::config::{self, Config};
 
-const FLAGS: &str = "--data-dir=DIR [--wal-dir=DIR] --name=NAME --initial-cluster=NAME=URL,…";
+const REQUIRED_FLAGS: &str =
+    "--data-dir=DIR [--wal-dir=DIR] --name=NAME --initial-cluster=NAME=URL,…";
 
 const ABOUT: &str = "\
 Restores this member from SOURCE: a snapshot file (- for standard input), a backup directory,
@@ -47,10 +48,10 @@ pub fn outline() -> Outline {
     }
 }
 
-/// Prints as it goes. Returns the help if `arguments` ask for it.
+/// Runs `coracle restore`, printing its progress. Returns the help text if `arguments` request it.
 pub fn run(arguments: &[String]) -> Result<String> {
-    let (own, given) = split(arguments)?;
-    let parsed = match Parsed::parse(&[&RESTORE_FLAGS], &own) {
+    let (own, overrides) = split_arguments(arguments)?;
+    let parsed = match ParsedArgs::parse(&[&RESTORE_FLAGS], &own) {
         Ok(parsed) => parsed,
         Err(FlagError::Bad(message)) => bail!("{message}; see `coracle restore --help`"),
         Err(FlagError::Help) => {
@@ -60,37 +61,42 @@ pub fn run(arguments: &[String]) -> Result<String> {
     };
     let line = Vec::from_iter(arguments.iter().map(|it| utl::shell_word(it))).join(" ");
     let unit = parsed.text("unit");
-    let mut service = Service::find(unit);
+    let mut service = SystemdService::find(unit);
     let is_missing = service.is_none() && parsed.is_set("unit") && !unit.is_empty();
     ensure!(!is_missing, "systemd has no startable unit {unit}");
-    let Some(config) = find_member(&mut service, &given, &line)? else {
+    let Some(config) = find_member(&mut service, &overrides, &line)? else {
         ensure!(
-            parsed.is_on("dry-run"),
+            parsed.is_enabled("dry-run"),
             "no systemd unit {unit} has the member's settings, and no empty member is waiting in \
              /var/lib/coracle; pass --data-dir, --name and --initial-cluster, or --unit"
         );
         return utl::check_source(&parsed).map(|()| String::new());
     };
-    service.iter().for_each(Service::export_s3_settings);
+    service.iter().for_each(SystemdService::export_s3_settings);
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-    if let Some(receiver) = Receiver::waiting_in(&dir) {
+    if let Some(receiver) = WaitingMember::waiting_in(&dir) {
         return utl::hand_over(&parsed, &dir, &receiver).map(|()| String::new());
     }
-    if let Some(service) = service.as_ref().filter(|_| !parsed.is_on("dry-run")) {
+    if let Some(service) = service.as_ref().filter(|_| !parsed.is_enabled("dry-run")) {
         service.check_stopped()?;
     }
-    utl::restore_member(&parsed, &settings(config, service.as_ref(), &given)?)?;
+    utl::restore_member(&parsed, &member_settings(config, service.as_ref(), &overrides)?)?;
     Ok(String::new())
 }
 
-/// Flags of `serve`, or variables, by name.
-type Given = BTreeMap<String, String>;
+/// Values of `serve` flags or of environment variables, by name.
+type SettingMap = BTreeMap<String, String>;
 
-/// The configuration after `given` has overridden `arguments` and `environment`.
-fn configure(given: &Given, mut arguments: Vec<String>, mut environment: Given) -> Result<Config> {
-    // `settings` applies these two, because they must also override a configuration file.
+/// The configuration from `arguments` and `environment`, with `overrides` applied.
+fn configure(
+    overrides: &SettingMap,
+    mut arguments: Vec<String>,
+    mut environment: SettingMap,
+) -> Result<Config> {
+    // These two flags are applied later, by `member_settings`, because they must also override a
+    // configuration file.
     let is_late = |name: &str| matches!(name, "initial-cluster" | "initial-cluster-token");
-    for (name, value) in given.iter().filter(|(name, _)| !is_late(name)) {
+    for (name, value) in overrides.iter().filter(|(name, _)| !is_late(name)) {
         arguments.push(format!("--{name}={value}"));
         environment.remove(&format!("ETCD_{}", name.replace('-', "_").to_uppercase()));
     }
@@ -104,8 +110,8 @@ fn configure(given: &Given, mut arguments: Vec<String>, mut environment: Given) 
             || EtcdVolume::find().is_some_and(|it| it.path().join(path) == config.data_dir)
     };
     ensure!(
-        given.get("name").is_none_or(|name| *name == config.node.name)
-            && given.get("data-dir").is_none_or(is_data_dir),
+        overrides.get("name").is_none_or(|name| *name == config.node.name)
+            && overrides.get("data-dir").is_none_or(is_data_dir),
         "the configuration file sets a different --name or --data-dir"
     );
     config.data_dir = path::absolute(&config.data_dir)?;
@@ -115,8 +121,8 @@ fn configure(given: &Given, mut arguments: Vec<String>, mut environment: Given) 
 }
 
 /// Separates this command's own arguments from the flags of `serve`.
-fn split(arguments: &[String]) -> Result<(Vec<Vec<u8>>, Given)> {
-    let (mut own, mut given, mut words) = (Vec::new(), Given::new(), arguments.iter());
+fn split_arguments(arguments: &[String]) -> Result<(Vec<Vec<u8>>, SettingMap)> {
+    let (mut own, mut overrides, mut words) = (Vec::new(), SettingMap::new(), arguments.iter());
     while let Some(word) = words.next() {
         let flag = word.strip_prefix("--").unwrap_or_default();
         let (name, value) = flag.split_once('=').map_or((flag, None), |it| (it.0, Some(it.1)));
@@ -126,48 +132,53 @@ fn split(arguments: &[String]) -> Result<(Vec<Vec<u8>>, Given)> {
         };
         let value = value.or((!takes_value).then_some("true"));
         let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
-        // In a script, an empty value is usually a variable that is not set.
-        let decides = ["data-dir", "config-file", "name", "initial-cluster"].contains(&name);
-        ensure!(!(decides && value.is_empty()), "--{name} is empty; specify a value");
-        given.insert(name.to_owned(), value.to_owned());
+        // In a script, an empty value usually comes from an unset variable.
+        let is_required = ["data-dir", "config-file", "name", "initial-cluster"].contains(&name);
+        ensure!(!(is_required && value.is_empty()), "--{name} is empty; specify a value");
+        overrides.insert(name.to_owned(), value.to_owned());
     }
-    // The service has another working directory.
-    if let Some(file) = given.get_mut("config-file") {
+    // Make the path absolute, because the systemd service has a different working directory.
+    if let Some(file) = overrides.get_mut("config-file") {
         *file = path::absolute(&file)?.display().to_string();
     }
-    Ok((own, given))
+    Ok((own, overrides))
 }
 
-/// Forgets the `service` if that certainly runs another member.
-fn find_member(service: &mut Option<Service>, given: &Given, line: &str) -> Result<Option<Config>> {
-    let names_directory = given.get("data-dir").or(given.get("config-file")).is_some();
+/// Finds the configuration of the member to restore. Clears `service` if that unit certainly runs a
+/// different member.
+fn find_member(
+    service: &mut Option<SystemdService>,
+    overrides: &SettingMap,
+    line: &str,
+) -> Result<Option<Config>> {
+    let names_directory = overrides.get("data-dir").or(overrides.get("config-file")).is_some();
     if !(names_directory || is_set("ETCD_DATA_DIR") || is_set("ETCD_CONFIG_FILE")) {
         let Some(service) = service else { return waiting_in_container() };
-        let (unit, command) = (&service.unit, format!("coracle restore {line} {FLAGS}"));
+        let (unit, command) = (&service.unit, format!("coracle restore {line} {REQUIRED_FLAGS}"));
         let explain = |it| anyhow!("cannot use {unit}: {it:#}. Fill in and run:\n  {command}");
-        return service.config(given).map(Some).map_err(explain);
+        return service.config(overrides).map(Some).map_err(explain);
     }
     let text = |word: std::ffi::OsString| word.into_string().ok();
     let shell = env::vars_os().filter_map(|(name, value)| text(name).zip(text(value)));
-    let config = configure(given, Vec::new(), shell.collect())?;
+    let config = configure(overrides, Vec::new(), shell.collect())?;
     let Some(found) = service else { return Ok(Some(config)) };
     let unit = &found.unit;
-    match found.config(&Given::new()).map(|its| its.data_dir) {
-        Ok(its) if is_same_directory(&its, &config.data_dir) => {
-            let mut others = given.clone();
+    match found.config(&SettingMap::new()).map(|unit_data_dir| unit_data_dir.data_dir) {
+        Ok(unit_data_dir) if is_same_directory(&unit_data_dir, &config.data_dir) => {
+            let mut others = overrides.clone();
             others.remove("data-dir");
             return found.config(&others).map(Some);
         }
-        Ok(its) => {
+        Ok(unit_data_dir) => {
             eprintln!(
                 "Warning: {unit} will not use this restore; its data directory is {}",
-                its.display()
+                unit_data_dir.display()
             );
             *service = None;
         }
         Err(error) => {
             eprintln!("Warning: cannot use {unit}: {error:#}; pass any --wal-dir and --backup-to");
-            found.is_used = false;
+            found.provides_settings = false;
         }
     }
     Ok(Some(config))
@@ -177,30 +188,37 @@ fn is_set(variable: &str) -> bool {
     env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
-/// The empty member that waits in a container's default data directory.
+/// The configuration of an empty member that is waiting in a container's default data directory, if
+/// any.
 fn waiting_in_container() -> Result<Option<Config>> {
-    let flag = Receiver::waiting_in_container()?.map(|it| format!("--data-dir={}", it.display()));
-    flag.map(|flag| configure(&Given::new(), vec![flag], Given::new())).transpose()
+    let flag =
+        WaitingMember::waiting_in_container()?.map(|it| format!("--data-dir={}", it.display()));
+    flag.map(|flag| configure(&SettingMap::new(), vec![flag], SettingMap::new())).transpose()
 }
 
 fn is_same_directory(one: &Path, other: &Path) -> bool {
     one == other || one.canonicalize().is_ok_and(|it| Some(it) == other.canonicalize().ok())
 }
 
-fn settings(config: Config, service: Option<&Service>, given: &Given) -> Result<MemberSettings> {
-    let is_from_unit = service.is_some_and(|service| service.is_used);
+fn member_settings(
+    config: Config,
+    service: Option<&SystemdService>,
+    overrides: &SettingMap,
+) -> Result<MemberSettings> {
+    let is_from_unit = service.is_some_and(|service| service.provides_settings);
     let origin = service.filter(|_| is_from_unit).map_or("the command line", |it| &it.unit);
     ensure!(
         !config.node.force_new_cluster,
         "with --force-new-cluster, each restored member would form a cluster of its own; remove it \
          from the settings of {origin}"
     );
-    let initial_cluster = match (given.get("initial-cluster"), config.initial_cluster_fault) {
+    let initial_cluster = match (overrides.get("initial-cluster"), config.initial_cluster_error) {
         (Some(text), _) => Some(parse_initial_cluster(text).map_err(|it| anyhow!("{it}"))),
         (None, Some(fault)) => Some(Err(anyhow!(fault))),
         (None, None) => config.has_initial_cluster.then_some(Ok(config.node.initial_cluster)),
     };
-    let token = given.get("initial-cluster-token").unwrap_or(&config.node.initial_cluster_token);
+    let token =
+        overrides.get("initial-cluster-token").unwrap_or(&config.node.initial_cluster_token);
     Ok(MemberSettings {
         dir: DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
         is_from_unit,

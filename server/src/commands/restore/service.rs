@@ -1,5 +1,5 @@
-//! Asks systemd how it would start the member. systemd reads the files in `/etc/coracle`, not
-//! `serve`, so a shell does not have these settings.
+//! Queries systemd for how it would start the member. The files in `/etc/coracle` are read by
+//! systemd, not by `serve`, so a shell does not have these settings.
 
 use std::io::{ErrorKind, Read};
 use std::path::Path;
@@ -9,54 +9,58 @@ use std::{env, fs};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_tools::utl::Owner;
 
-use super::{Given, configure, environment_file, is_set};
+use super::{SettingMap, configure, environment_file, is_set};
 use crate::config::Config;
 
-/// systemd sets these only at the start. Until then, `${NAME}` has the value `${NAME?}`.
-const SET_AT_START: &str = "STATE_DIRECTORY CACHE_DIRECTORY LOGS_DIRECTORY RUNTIME_DIRECTORY \
+/// Variables that systemd sets only when it starts the service. Here, `${NAME}` expands to the
+/// placeholder `${NAME?}`.
+const RUNTIME_VARIABLES: &str = "STATE_DIRECTORY CACHE_DIRECTORY LOGS_DIRECTORY RUNTIME_DIRECTORY \
     CONFIGURATION_DIRECTORY CREDENTIALS_DIRECTORY HOME USER LOGNAME TMPDIR INVOCATION_ID";
-/// These change neither the paths nor the variables of their command.
+/// Wrapper programs that change neither the paths nor the environment of the command they run.
 const WRAPPERS: [&str; 5] = ["chrt", "ionice", "nice", "numactl", "taskset"];
 const AWS_KEYS: &str = "ACCESS_KEY_ID PROFILE SHARED_CREDENTIALS_FILE WEB_IDENTITY_TOKEN_FILE";
 
-pub(super) struct Service {
+pub(super) struct SystemdService {
     pub(super) unit: String,
-    /// From `systemctl show`.
+    /// The output of `systemctl show`.
     properties: String,
-    /// Whether the member's settings are the unit's.
-    pub(super) is_used: bool,
+    /// Whether the member's settings are taken from this unit.
+    pub(super) provides_settings: bool,
 }
 
-impl Service {
-    /// `None` without systemd, and if the unit is missing or masked.
-    pub(super) fn find(unit: &str) -> Option<Service> {
-        let properties = output("systemctl", &["show", "--", unit]).filter(|_| !unit.is_empty())?;
-        let mut service = Service { unit: unit.to_owned(), properties, is_used: true };
+impl SystemdService {
+    /// Looks up `unit`. `None` if there is no systemd, or if the unit is missing or masked.
+    pub(super) fn find(unit: &str) -> Option<SystemdService> {
+        let properties =
+            command_output("systemctl", &["show", "--", unit]).filter(|_| !unit.is_empty())?;
+        let mut service =
+            SystemdService { unit: unit.to_owned(), properties, provides_settings: true };
         service.unit = service.property("Id").unwrap_or(unit).to_owned();
         (service.property("LoadState")? == "loaded").then_some(service)
     }
 
-    fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+    fn property_values(&self, name: &str) -> impl Iterator<Item = &str> {
         let values = self.properties.lines().filter_map(|line| line.split_once('='));
         values.filter(move |(key, value)| *key == name && !value.is_empty()).map(|(_, value)| value)
     }
 
     fn property<'a>(&'a self, name: &'a str) -> Option<&'a str> {
-        self.all(name).next()
+        self.property_values(name).next()
     }
 
-    /// In the order of systemd.exec(5): later sources override earlier ones. After an error,
-    /// `variables` has those that are known.
-    fn environment(&self, variables: &mut Given) -> Result<()> {
+    /// Collects the unit's environment into `variables`, in the order of systemd.exec(5): later
+    /// sources override earlier ones. After an error, `variables` still has those that could be
+    /// determined.
+    fn environment(&self, variables: &mut SettingMap) -> Result<()> {
         let words = |name| shlex::split(self.property(name).unwrap_or("")).context(name);
         let unknown = |name: &str| format!("${{{name}?}}");
-        let manager = output("systemctl", &["show-environment"]).unwrap_or_default();
+        let manager = command_output("systemctl", &["show-environment"]).unwrap_or_default();
         for (name, it) in manager.lines().filter_map(|line| line.split_once('=')) {
             let it = it.trim_start_matches("$'").trim_end_matches('\'');
             variables
                 .insert(name.into(), if it.contains('\\') { unknown(name) } else { it.into() });
         }
-        variables.extend(SET_AT_START.split(' ').map(|name| (name.into(), unknown(name))));
+        variables.extend(RUNTIME_VARIABLES.split(' ').map(|name| (name.into(), unknown(name))));
         let init = fs::read_to_string("/proc/1/environ");
         for name in words("PassEnvironment")? {
             let value = init.as_ref().map_or(Some(unknown(&name)), |all| {
@@ -71,14 +75,14 @@ impl Service {
         for word in words("Environment")? {
             variables.extend(word.split_once('=').map(|(name, it)| (name.into(), it.into())));
         }
-        let version = output("systemctl", &["--version"]).unwrap_or_default();
+        let version = command_output("systemctl", &["--version"]).unwrap_or_default();
         let systemd = version.split_whitespace().find_map(|it| it.parse().ok()).unwrap_or(u32::MAX);
-        // Another command of the next start may create a file in /run.
-        let mut needed = self.all("Requires").chain(self.all("Wants"));
+        // A dependency or `ExecStartPre=` may create an environment file in /run at the next start.
+        let mut needed = self.property_values("Requires").chain(self.property_values("Wants"));
         let is_prepared =
             needed.any(|it| it.contains(".service")) || self.property("ExecStartPre").is_some();
         let mut outcome = Ok(());
-        for line in self.all("EnvironmentFiles") {
+        for line in self.property_values("EnvironmentFiles") {
             let (path, option) = line.rsplit_once(" (ignore_errors=").unwrap_or((line, ""));
             let is_optional = option == "yes)" && !(path.contains("/run/") && is_prepared);
             match fs::read_to_string(path) {
@@ -97,7 +101,7 @@ impl Service {
     }
 
     /// The expanded arguments of `serve` in `ExecStart=`.
-    fn arguments(&self, environment: &Given) -> Result<Vec<String>> {
+    fn arguments(&self, environment: &SettingMap) -> Result<Vec<String>> {
         let value = |name: &str| environment.get(name).map_or("", String::as_str);
         let expand = |text: &str| {
             let mut parts = text.split("${");
@@ -135,30 +139,31 @@ impl Service {
         Ok(arguments)
     }
 
-    /// The configuration of the next start, overridden by `given`.
-    pub(super) fn config(&self, given: &Given) -> Result<Config> {
+    /// The configuration that the service will next start with, with `overrides` applied.
+    pub(super) fn config(&self, overrides: &SettingMap) -> Result<Config> {
         let is_on = |name| self.property(name).is_some_and(|value| value != "no");
         ensure!(!is_on("NeedDaemonReload"), "it has changed; run `systemctl daemon-reload` first");
         for name in "RootDirectory RootImage MountImages BindPaths TemporaryFileSystem".split(' ') {
             ensure!(!is_on(name), "with {name}=, its paths may resolve differently");
         }
-        let mut environment = Given::new();
+        let mut environment = SettingMap::new();
         self.environment(&mut environment)?;
         let arguments = self.arguments(&environment)?;
         let settings = format!("{} {environment:?}", arguments.join(" ")).to_lowercase();
         let is_empty = ["data-dir= ", "data-dir  "].iter().any(|it| settings.contains(it));
         ensure!(!is_empty, "--data-dir expands to nothing");
         let has_file = settings.replace('_', "-").contains("config-file");
-        let mut binds = self.all("BindReadOnlyPaths").flat_map(|it| it.split(' '));
+        let mut binds = self.property_values("BindReadOnlyPaths").flat_map(|it| it.split(' '));
         let moves =
             binds.any(|it| it.trim_start_matches('-').split(':').next() != it.split(':').nth(1));
         ensure!(!(has_file && moves), "BindReadOnlyPaths= may replace its configuration file");
-        // Its relative paths begin at its working directory.
-        let (own, its) = (env::current_dir()?, self.property("WorkingDirectory").unwrap_or("/"));
-        let its = its.trim_start_matches(['!', '-']);
-        let home = self.account(5).filter(|_| its == "~");
-        env::set_current_dir(home.as_deref().unwrap_or(its)).context("WorkingDirectory=")?;
-        let config = configure(given, arguments, environment);
+        // Resolve relative paths against the service's working directory.
+        let (own, unit_dir) =
+            (env::current_dir()?, self.property("WorkingDirectory").unwrap_or("/"));
+        let unit_dir = unit_dir.trim_start_matches(['!', '-']);
+        let home = self.passwd_field(5).filter(|_| unit_dir == "~");
+        env::set_current_dir(home.as_deref().unwrap_or(unit_dir)).context("WorkingDirectory=")?;
+        let config = configure(overrides, arguments, environment);
         env::set_current_dir(own).context("run `cd /` first")?;
         let mut config = config?;
         if config.backup_to.take_if(|it| it.to_string().contains("?}")).is_some() {
@@ -178,7 +183,8 @@ impl Service {
         Ok(config)
     }
 
-    /// Also fails between two attempts of a service that keeps crashing, when no lock shows it.
+    /// Fails unless the service is stopped. This also catches a crash loop between two restarts,
+    /// when the data directory is not locked.
     pub(super) fn check_stopped(&self) -> Result<()> {
         ensure!(
             matches!(self.property("ActiveState"), Some("inactive" | "failed")),
@@ -188,35 +194,37 @@ impl Service {
         Ok(())
     }
 
-    /// A field of the user's entry in passwd(5).
-    fn account(&self, field: usize) -> Option<String> {
-        lookup("passwd", self.property("User").unwrap_or("root"), field)
+    /// A field of the service user's entry in passwd(5).
+    fn passwd_field(&self, field: usize) -> Option<String> {
+        getent_field("passwd", self.property("User").unwrap_or("root"), field)
     }
 
-    /// `None` for root, who can use the files of any owner.
+    /// The user and group that must own the restored files. `None` for root, who can use the files
+    /// of any owner.
     pub(super) fn owner(&self, data_dir: &Path) -> Result<Option<Owner>> {
-        // That user exists only while the service runs.
+        // A dynamic user exists only while the service runs.
         if self.property("DynamicUser") == Some("yes") {
-            return Ok(data_dir.ancestors().find_map(Owner::of));
+            return Ok(data_dir.ancestors().find_map(Owner::of_path));
         }
         let Some(name) = self.property("User") else { return Ok(None) };
         let id = |text: &str, found: Option<String>| found.as_deref().unwrap_or(text).parse().ok();
         let group = self.property("Group");
-        let found = group.map_or_else(|| self.account(3), |it| lookup("group", it, 2));
-        let ids = id(name, self.account(2)).zip(id(group.unwrap_or(name), found));
+        let found = group.map_or_else(|| self.passwd_field(3), |it| getent_field("group", it, 2));
+        let ids = id(name, self.passwd_field(2)).zip(id(group.unwrap_or(name), found));
         let (user, group) = ids.with_context(|| format!("User={name} or its group is unknown"))?;
         Ok(Some(Owner { user, group }))
     }
 
-    /// Lets this process read S3 as the service does, unless the shell has keys.
+    /// Exports the service's AWS variables, so that this process reads S3 as the service does,
+    /// unless the shell has its own credentials.
     pub(super) fn export_s3_settings(&self) {
         if AWS_KEYS.split(' ').any(|name| is_set(&format!("AWS_{name}"))) {
             return;
         }
-        let mut all = Given::new();
+        let mut all = SettingMap::new();
         _ = self.environment(&mut all);
         all.retain(|_, value| !value.contains("?}"));
-        let home = all.remove("HOME").or_else(|| self.account(5));
+        let home = all.remove("HOME").or_else(|| self.passwd_field(5));
         let home = home.filter(|it| Path::new(it).join(".aws").exists());
         // SAFETY: the command has not started any thread yet.
         unsafe {
@@ -229,12 +237,15 @@ impl Service {
     }
 }
 
-fn lookup(database: &str, name: &str, field: usize) -> Option<String> {
-    output("getent", &[database, "--", name])?.split(':').nth(field).map(str::to_owned)
+fn getent_field(database: &str, name: &str, field: usize) -> Option<String> {
+    command_output("getent", &[database, "--", name])?.split(':').nth(field).map(str::to_owned)
 }
 
-/// The output of a program that exists and succeeds.
-fn output(program: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(arguments).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+/// The standard output of `program`; `None` if it is missing or fails.
+fn command_output(program: &str, arguments: &[&str]) -> Option<String> {
+    let command_output = Command::new(program).args(arguments).output().ok()?;
+    command_output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&command_output.stdout).into_owned())
 }

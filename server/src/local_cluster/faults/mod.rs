@@ -1,7 +1,7 @@
 //! The verbs of `coracle fault`. Each returns once it has taken effect.
 
-mod of_clients;
-mod of_members;
+mod client_faults;
+mod member_faults;
 mod reset;
 
 use std::time::Duration;
@@ -10,15 +10,16 @@ use anyhow::{Result, anyhow};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-pub(crate) use self::of_clients::LONGEST_LEASE;
+pub(crate) use self::client_faults::MAX_LEASE_TTL;
 use super::LocalCluster;
-use super::members::{Stage, url};
+use super::members::{MemberStage, url};
 
 /// How long a fault waits for the previous one, which may be the expiry of a 60-second lease.
-const TURN_LIMIT: Duration = Duration::from_secs(100);
+const FAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// A member is given by its name, by an endpoint, or as `leader` or `follower`. Copies are numbered
-/// from 1. Without either, a fault applies to all.
+/// A fault to inject. A member is identified by its name, by an endpoint, or as `leader` or
+/// `follower`. Copies are numbered from 1. If no member or copy is given, the fault applies to all
+/// of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Fault {
@@ -72,40 +73,41 @@ pub(crate) enum Fault {
     Status {},
 }
 
-/// Whether a fault of the members also waits until the others have reacted to it.
+/// Whether a member fault also waits until the other members have reacted to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wait {
+pub(crate) enum WaitMode {
     UntilSettled,
     UntilInjected,
 }
 
-/// The request is wrong, or does not fit the cluster's state. Nothing was changed.
+/// The fault request is invalid, or not possible in the cluster's current state. Nothing was
+/// changed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Rejected(pub(crate) String);
+pub(crate) struct FaultRejected(pub(crate) String);
 
 fn rejected(text: impl Into<String>) -> anyhow::Error {
-    Rejected(text.into()).into()
+    FaultRejected(text.into()).into()
 }
 
 /// What a fault has done.
 #[derive(Default)]
-struct Effect {
+struct FaultEffect {
     message: String,
-    /// The members that it was aimed at.
+    /// The indexes of the members that the fault targeted.
     targets: Vec<usize>,
     warnings: Vec<String>,
 }
 
-impl Effect {
-    fn new(message: String, targets: impl IntoIterator<Item = usize>) -> Effect {
-        Effect { message, targets: targets.into_iter().collect(), warnings: Vec::new() }
+impl FaultEffect {
+    fn new(message: String, targets: impl IntoIterator<Item = usize>) -> FaultEffect {
+        FaultEffect { message, targets: targets.into_iter().collect(), warnings: Vec::new() }
     }
 }
 
 /// The response to a fault: its effect, and the cluster afterwards.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Outcome {
+pub(crate) struct FaultOutcome {
     pub(crate) message: String,
     pub(crate) targets: Vec<String>,
     pub(crate) leader: Option<String>,
@@ -116,56 +118,57 @@ pub(crate) struct Outcome {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct MemberState {
     pub(crate) name: String,
-    /// That of the first copy.
+    /// The member's endpoint, as the first copy of the program sees it.
     pub(crate) endpoint: String,
-    pub(crate) state: Condition,
+    pub(crate) state: MemberCondition,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Condition {
+pub(crate) enum MemberCondition {
     Running,
-    /// It reaches some members, but no leader.
+    /// The member reaches some of its peers, but no leader.
     Partitioned,
     Isolated,
     Frozen,
     Down,
 }
 
-impl Condition {
+impl MemberCondition {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Condition::Running => "running",
-            Condition::Partitioned => "partitioned",
-            Condition::Isolated => "isolated",
-            Condition::Frozen => "frozen",
-            Condition::Down => "down",
+            MemberCondition::Running => "running",
+            MemberCondition::Partitioned => "partitioned",
+            MemberCondition::Isolated => "isolated",
+            MemberCondition::Frozen => "frozen",
+            MemberCondition::Down => "down",
         }
     }
 }
 
 impl LocalCluster {
-    /// Must run on the supervisor's thread.
-    pub(crate) async fn inject(&self, fault: Fault, wait: Wait) -> Result<Outcome> {
+    /// Injects `fault`, and returns once it has taken effect. Must run on the supervisor's thread.
+    pub(crate) async fn inject(&self, fault: Fault, wait: WaitMode) -> Result<FaultOutcome> {
         if fault == (Fault::Status {}) {
             return Ok(self.outcome(self.status().await).await);
         }
-        let turn = async {
-            timeout(TURN_LIMIT, self.turn.lock()).await.map_err(|_| {
+        let acquire = async {
+            timeout(FAULT_LOCK_TIMEOUT, self.fault_lock.lock()).await.map_err(|_| {
                 rejected("an earlier fault has not taken effect yet; wait for it, or run `heal`")
             })
         };
-        let _turn = if matches!(fault, Fault::Heal { member: None } | Fault::Reset {}) {
+        let _guard = if matches!(fault, Fault::Heal { member: None } | Fault::Reset {}) {
             self.interrupt.notify_waiters();
-            turn.await?
+            acquire.await?
         } else {
-            self.unless_interrupted(turn).await?
+            self.unless_interrupted(acquire).await?
         };
-        // A member may have been killed by another program, which no fault is to blame for.
+        // Discard earlier exits: another program may have killed a member, which must not fail this
+        // fault.
         self.members.iter().for_each(|member| _ = member.take_exit());
         let effect = match fault {
             Fault::Disconnect { member, copy } => self.disconnect(member, copy).await?,
-            Fault::CutOff { member, copy } => self.cut_off(member, copy).await?,
+            Fault::CutOff { member, copy } => self.isolate_clients(member, copy).await?,
             Fault::LoseResponse { prefix, copy } => self.lose_response(prefix, copy)?,
             Fault::ExpireLease { prefix, lease, copy } => {
                 self.unless_interrupted(self.expire_lease(prefix, lease, copy)).await?
@@ -173,8 +176,8 @@ impl LocalCluster {
             Fault::Compact { copy } => self.compact(copy).await?,
             Fault::Reset {} => self.reset().await?,
             fault => {
-                let effect = self.inject_into_members(fault).await?;
-                if wait == Wait::UntilSettled {
+                let effect = self.inject_member_fault(fault).await?;
+                if wait == WaitMode::UntilSettled {
                     self.unless_interrupted(self.settle()).await?;
                 }
                 effect
@@ -193,46 +196,49 @@ impl LocalCluster {
         }
     }
 
-    async fn status(&self) -> Effect {
-        let leader = self.working_leader(&self.view().await);
+    async fn status(&self) -> FaultEffect {
+        let leader = self.leader_with_quorum(&self.view().await);
         let conditions = self.members.iter().map(|member| {
             format!("{} is {}", member.name, self.condition(member.index, leader).name())
         });
-        let armed = self.clients.iter().flat_map(|clients| clients.traffic.armed());
-        Effect {
-            warnings: armed.map(|loss| of_clients::never_fired(&loss)).collect(),
-            ..Effect::new(Vec::from_iter(conditions).join(", "), [])
+        let armed = self.clients.iter().flat_map(|clients| clients.traffic.armed_losses());
+        FaultEffect {
+            warnings: armed.map(|loss| client_faults::unfired_warning(&loss)).collect(),
+            ..FaultEffect::new(Vec::from_iter(conditions).join(", "), [])
         }
     }
 
-    pub(crate) fn condition(&self, index: usize, leader: Option<usize>) -> Condition {
+    pub(crate) fn condition(&self, index: usize, leader: Option<usize>) -> MemberCondition {
         let others = self.members.len() - 1;
         let cut = (0..=others).filter(|other| self.network.link(index, *other).cut.is_some());
         match cut.count() {
-            _ if self.members[index].stage() == Stage::Down => Condition::Down,
-            _ if self.members[index].is_frozen() => Condition::Frozen,
-            0 => Condition::Running,
-            count if count == others => Condition::Isolated,
-            _ if leader.is_some_and(|it| self.are_connected(index, it)) => Condition::Running,
-            _ => Condition::Partitioned,
+            _ if self.members[index].stage() == MemberStage::Down => MemberCondition::Down,
+            _ if self.members[index].is_frozen() => MemberCondition::Frozen,
+            0 => MemberCondition::Running,
+            count if count == others => MemberCondition::Isolated,
+            _ if leader.is_some_and(|it| self.are_connected(index, it)) => MemberCondition::Running,
+            _ => MemberCondition::Partitioned,
         }
     }
 
-    /// The endpoint of the first copy, or in the demo the member's own.
+    /// A member's endpoint for the first copy of the program, or its direct endpoint in the demo.
     fn endpoint(&self, index: usize) -> String {
         let relay = self.clients.iter().flat_map(|it| it.relays(Some(0), Some(index))).next();
         url(relay.map_or(self.members[index].client_port, |relay| relay.port))
     }
 
-    async fn outcome(&self, Effect { message, targets, warnings }: Effect) -> Outcome {
+    async fn outcome(
+        &self,
+        FaultEffect { message, targets, warnings }: FaultEffect,
+    ) -> FaultOutcome {
         let name = |index: usize| self.members[index].name.clone();
-        let leader = self.working_leader(&self.view().await);
+        let leader = self.leader_with_quorum(&self.view().await);
         let state = |index| MemberState {
             name: name(index),
             endpoint: self.endpoint(index),
             state: self.condition(index, leader),
         };
-        Outcome {
+        FaultOutcome {
             message,
             targets: targets.into_iter().map(name).collect(),
             leader: leader.map(name),
@@ -241,7 +247,8 @@ impl LocalCluster {
         }
     }
 
-    /// The index of the member that `given` names. `follower` is none of `taken`.
+    /// The index of the member that `given` names. `follower` resolves to a member that is not in
+    /// `taken`.
     async fn resolve(&self, given: &str, taken: &[usize]) -> Result<usize> {
         if matches!(given, "leader" | "follower") {
             let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?.index;

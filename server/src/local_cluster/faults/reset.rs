@@ -1,6 +1,6 @@
-//! Returns a cluster to the state in which a test expects it.
+//! Resets a cluster to a healthy, empty state between tests.
 //!
-//! Revisions continue, because a watch that is still open would otherwise stall.
+//! The revision is not reset, because a watch that is still open would then stall.
 
 use anyhow::{Context, Result, anyhow};
 use coracle_api::etcdserverpb::alarm_request::AlarmAction;
@@ -8,44 +8,45 @@ use coracle_api::etcdserverpb::{self as pb, AlarmMember, AlarmType};
 use coracle_core::error::Error;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::{Condition, Effect};
+use super::{FaultEffect, MemberCondition};
 use crate::local_cluster::LocalCluster;
-use crate::local_cluster::clients::{Path, disconnect};
+use crate::local_cluster::clients::{ClientLink, disconnect};
 use crate::local_cluster::members::Member;
 
-const REVOCATIONS_AT_ONCE: usize = 128;
-/// Earlier tests may leave the inverse of this share of the quota in use.
-const QUOTA_SHARE: i64 = 4;
+const MAX_CONCURRENT_REVOCATIONS: usize = 128;
+/// A reset compacts and defragments once the database uses 1/`QUOTA_DIVISOR` of the quota.
+const QUOTA_DIVISOR: i64 = 4;
 
 impl LocalCluster {
-    pub(super) async fn reset(&self) -> Result<Effect> {
+    pub(super) async fn reset(&self) -> Result<FaultEffect> {
         let clients = self.clients()?;
-        // What a fault has held back belongs to the last test, and must not reach the next one.
-        let leader = self.working_leader(&self.view().await);
+        // Traffic that a fault has held back belongs to the previous test, and must not reach the
+        // next one.
+        let leader = self.leader_with_quorum(&self.view().await);
         let faulty = clients.relays(None, None).filter(|relay| {
             leader.is_none()
-                || relay.path() != Path::default()
-                || self.condition(relay.member, leader) != Condition::Running
+                || relay.link() != ClientLink::default()
+                || self.condition(relay.member, leader) != MemberCondition::Running
         });
         disconnect(faulty).await;
-        self.network.discard_held().await;
-        let Effect { warnings, .. } = self.heal(None).await?;
+        self.network.discard_buffered().await;
+        let FaultEffect { warnings, .. } = self.heal(None).await?;
         self.settle().await?;
         let leader = self.leader().await.map_err(|_| {
             anyhow!("a membership change has left the cluster without a quorum; start another one")
         })?;
-        self.empty(leader).await.context("cannot empty the store")?;
-        clients.traffic.forget_leases();
+        self.clear_store(leader).await.context("cannot empty the store")?;
+        clients.traffic.clear_lease_owners();
         self.catch_up(leader.index).await?;
         let message = "healed everything and emptied the store".to_owned();
-        Ok(Effect { warnings, ..Effect::new(message, []) })
+        Ok(FaultEffect { warnings, ..FaultEffect::new(message, []) })
     }
 
-    async fn empty(&self, leader: &Member) -> Result<()> {
+    async fn clear_store(&self, leader: &Member) -> Result<()> {
         let listed: pb::AlarmResponse = leader.call("Alarm", &pb::AlarmRequest::default()).await?;
         let (full, others): (Vec<_>, Vec<_>) =
             listed.alarms.into_iter().partition(|it| it.alarm() == AlarmType::Nospace);
-        // `CORRUPT` rejects deletions too.
+        // Disarm the other alarms first, because `CORRUPT` also rejects deletions.
         disarm(leader, &others).await?;
         clear_authentication(leader).await?;
         self.restore_membership(leader).await?;
@@ -56,13 +57,15 @@ impl LocalCluster {
                 revoked => revoked,
             };
         let revocations = stream::iter(self.leases_of(None).await?).map(revoke);
-        revocations.buffer_unordered(REVOCATIONS_AT_ONCE).try_collect::<()>().await?;
+        revocations.buffer_unordered(MAX_CONCURRENT_REVOCATIONS).try_collect::<()>().await?;
         let all =
             pb::DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), prev_kv: false };
         let deleted: pb::DeleteRangeResponse = leader.call("DeleteRange", &all).await?;
-        // Otherwise the history stays, so that a watch that reconnects is not cancelled.
+        // Compact only if space is short. Otherwise keep the history, so that a watch that
+        // reconnects is not cancelled.
         let status: pb::StatusResponse = leader.call("Status", &()).await?;
-        if !full.is_empty() || (1..=status.db_size * QUOTA_SHARE).contains(&status.db_size_quota) {
+        if !full.is_empty() || (1..=status.db_size * QUOTA_DIVISOR).contains(&status.db_size_quota)
+        {
             let revision = deleted.header.unwrap_or_default().revision;
             match leader.call("Compact", &pb::CompactionRequest { revision, physical: true }).await
             {
@@ -77,7 +80,7 @@ impl LocalCluster {
         disarm(leader, &full).await
     }
 
-    /// Removes the members that a test has added. Fails if it has removed one.
+    /// Removes the members that a test has added. Fails if the test has removed an original member.
     async fn restore_membership(&self, leader: &Member) -> Result<()> {
         let mut own = Vec::new();
         for (member, status) in self.members.iter().zip(self.view().await.0) {

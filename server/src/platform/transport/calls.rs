@@ -1,4 +1,4 @@
-//! Sends requests and answers on a connection, and matches answers with their requests.
+//! Sends requests and responses on a connection, and matches responses to their requests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,65 +9,71 @@ use coracle_core::platform::TransportError;
 use tokio::sync::oneshot;
 
 use super::MAX_IN_FLIGHT;
-use super::frame::{self, Kind};
+use super::frame::{self, FrameKind};
 use super::traffic::PeerTraffic;
 use crate::system::socket::Socket;
 
-pub(super) type Answer = Result<PeerResponse, TransportError>;
+pub(super) type CallResult = Result<PeerResponse, TransportError>;
 
 /// A request that has not been sent yet.
-pub(super) struct Outgoing {
+pub(super) struct OutgoingRequest {
     pub(super) id: u64,
     pub(super) frame: Bytes,
-    pub(super) answer: oneshot::Sender<Answer>,
+    pub(super) result_tx: oneshot::Sender<CallResult>,
 }
 
-/// The requests that wait for an answer, by their ID.
+/// The in-flight requests of a connection, by request ID.
 #[derive(Default)]
-pub(super) struct Calls(BTreeMap<u64, oneshot::Sender<Answer>>);
+pub(super) struct InFlightCalls(BTreeMap<u64, oneshot::Sender<CallResult>>);
 
-impl Calls {
-    pub(super) fn send(&mut self, socket: &Socket, traffic: &PeerTraffic, request: Outgoing) {
-        if request.answer.is_closed() {
+impl InFlightCalls {
+    pub(super) fn send(
+        &mut self,
+        socket: &Socket,
+        traffic: &PeerTraffic,
+        request: OutgoingRequest,
+    ) {
+        if request.result_tx.is_closed() {
             return;
         }
         if self.0.len() >= MAX_IN_FLIGHT {
-            self.0.retain(|_, answer| !answer.is_closed());
+            self.0.retain(|_, response| !response.is_closed());
         }
         if self.0.len() >= MAX_IN_FLIGHT {
             let text = "too many requests are in flight".to_owned();
-            _ = request.answer.send(Err(TransportError::Unreachable(text)));
+            _ = request.result_tx.send(Err(TransportError::Unreachable(text)));
             return;
         }
         traffic.sent(request.frame.len());
         socket.push_owned(request.frame);
-        self.0.insert(request.id, request.answer);
+        self.0.insert(request.id, request.result_tx);
     }
 
-    /// Passes a response on to its caller.
-    pub(super) fn answer(&mut self, id: u64, response: PeerResponse) {
+    /// Delivers a response to the caller that is waiting for it.
+    pub(super) fn complete(&mut self, id: u64, response: PeerResponse) {
         if let Some(answer) = self.0.remove(&id) {
             // Fails if the caller has timed out.
             _ = answer.send(Ok(response));
         }
     }
 
-    /// Tells all callers why the connection has ended.
-    pub(super) fn fail(self, error: &io::Error) {
-        for answer in self.0.into_values() {
-            _ = answer.send(Err(TransportError::Broken(error.to_string())));
+    /// Fails all in-flight requests with the error that ended the connection.
+    pub(super) fn fail_all(self, error: &io::Error) {
+        for response in self.0.into_values() {
+            _ = response.send(Err(TransportError::Broken(error.to_string())));
         }
     }
 }
 
-/// Sends the answer to the peer's request `id`. The caller waits for room in the socket.
+/// Sends the response to the peer's request `id`. The caller must first wait for space in the
+/// socket's buffer.
 pub(super) fn reply(
     socket: &Socket,
     traffic: &PeerTraffic,
     id: u64,
-    answer: &PeerResponse,
+    response: &PeerResponse,
 ) -> io::Result<()> {
-    let Some(frame) = frame::encode(id, Kind::Response, answer) else {
+    let Some(frame) = frame::encode(id, FrameKind::Response, response) else {
         return Err(frame::invalid("a response is too large".to_owned()));
     };
     traffic.sent(frame.len());

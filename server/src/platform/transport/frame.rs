@@ -10,31 +10,31 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 pub(super) const MAX_FRAME: usize = coracle_core::limits::PEER_MESSAGE_BYTES;
 /// The largest frame before the peer has identified itself.
 pub(super) const MAX_HELLO: usize = 1024;
-/// Length, request ID, kind.
-const HEADER: usize = 4 + 8 + 1;
+/// Size of a frame's header: length, request ID and kind.
+const HEADER_BYTES: usize = 4 + 8 + 1;
 /// Minimum size of a read.
-const READ_BYTES: usize = 16 * 1024;
+const MIN_READ_BYTES: usize = 16 * 1024;
 /// Upper limit for the memory that a read reserves, whatever length a frame claims.
-const RESERVE_BYTES: usize = 1024 * 1024;
+const MAX_RESERVE_BYTES: usize = 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     Hello = 0,
     Request = 1,
     Response = 2,
 }
 
-/// One frame.
+/// One frame of the peer protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Frame {
     pub(super) id: u64,
-    pub(super) kind: Kind,
+    pub(super) kind: FrameKind,
     pub(super) payload: Bytes,
 }
 
 /// Encodes `message` as a frame; `None` if it exceeds [`MAX_FRAME`].
-pub(super) fn encode(id: u64, kind: Kind, message: &impl Message) -> Option<Bytes> {
-    let length = HEADER - 4 + message.encoded_len();
+pub(super) fn encode(id: u64, kind: FrameKind, message: &impl Message) -> Option<Bytes> {
+    let length = HEADER_BYTES - 4 + message.encoded_len();
     if length > MAX_FRAME {
         return None;
     }
@@ -53,15 +53,16 @@ pub(super) struct FrameReader {
 }
 
 impl FrameReader {
-    /// The bytes of an incomplete frame.
-    pub(super) fn rest(&self) -> &[u8] {
+    /// The buffered bytes of an incomplete frame.
+    pub(super) fn buffered(&self) -> &[u8] {
         &self.buffer
     }
 
     /// The next frame, of at most `limit` bytes. Cancel safe: the bytes that were read stay in the
     /// buffer.
     ///
-    /// The errors `InvalidData` (not a frame) and `UnexpectedEof` (the peer has gone) are final.
+    /// The errors `InvalidData` (not a frame) and `UnexpectedEof` (the peer has gone) are fatal to
+    /// the connection.
     pub(super) async fn next(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
@@ -72,7 +73,7 @@ impl FrameReader {
                 Ok(frame) => return Ok(frame),
                 Err(missing) => missing,
             };
-            self.buffer.reserve(missing.clamp(READ_BYTES, RESERVE_BYTES));
+            self.buffer.reserve(missing.clamp(MIN_READ_BYTES, MAX_RESERVE_BYTES));
             if stream.read_buf(&mut self.buffer).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -82,10 +83,10 @@ impl FrameReader {
     /// The first frame in the buffer, or the number of bytes that are missing.
     fn take(&mut self, limit: usize) -> io::Result<Result<Frame, usize>> {
         let Some(length) = self.buffer.first_chunk().copied().map(u32::from_be_bytes) else {
-            return Ok(Err(HEADER));
+            return Ok(Err(HEADER_BYTES));
         };
         let length = length as usize;
-        if !(HEADER - 4..=limit).contains(&length) {
+        if !(HEADER_BYTES - 4..=limit).contains(&length) {
             return Err(invalid(format!("a frame of {length} bytes")));
         }
         let whole = 4 + length;
@@ -94,7 +95,7 @@ impl FrameReader {
         }
         // Small frames are copied, so that a log entry does not keep a large read buffer in memory.
         // Large ones take the buffer itself.
-        let mut payload = if whole < READ_BYTES {
+        let mut payload = if whole < MIN_READ_BYTES {
             let copy = Bytes::copy_from_slice(&self.buffer[4..whole]);
             self.buffer.advance(whole);
             copy
@@ -105,9 +106,9 @@ impl FrameReader {
         };
         let id = payload.get_u64();
         let kind = match payload.get_u8() {
-            0 => Kind::Hello,
-            1 => Kind::Request,
-            2 => Kind::Response,
+            0 => FrameKind::Hello,
+            1 => FrameKind::Request,
+            2 => FrameKind::Response,
             other => return Err(invalid(format!("a frame of kind {other}"))),
         };
         Ok(Ok(Frame { id, kind, payload }))
@@ -138,14 +139,14 @@ mod tests {
         let mut bytes = Vec::new();
         let lengths = [0, 1, 100, 20_000, 300_000];
         for (id, length) in lengths.into_iter().enumerate() {
-            bytes.extend(encode(id as u64, Kind::Request, &status(length)).unwrap());
+            bytes.extend(encode(id as u64, FrameKind::Request, &status(length)).unwrap());
         }
-        for piece in [1000, 7, bytes.len()] {
-            let mut stream = tokio_test_stream(bytes.clone(), piece);
+        for chunk in [1000, 7, bytes.len()] {
+            let mut stream = chunked_stream(bytes.clone(), chunk);
             let mut reader = FrameReader::default();
             for (id, length) in lengths.into_iter().enumerate() {
                 let frame = reader.next(&mut stream, MAX_FRAME).await.unwrap();
-                assert_eq!((frame.id, frame.kind), (id as u64, Kind::Request));
+                assert_eq!((frame.id, frame.kind), (id as u64, FrameKind::Request));
                 assert_eq!(decode::<Status>(frame.payload).unwrap(), status(length));
             }
             let end = reader.next(&mut stream, MAX_FRAME).await.unwrap_err();
@@ -153,13 +154,13 @@ mod tests {
         }
     }
 
-    /// A stream that returns `piece` bytes at a time.
-    fn tokio_test_stream(bytes: Vec<u8>, piece: usize) -> impl AsyncRead + Unpin {
-        let pieces: Vec<_> = bytes
-            .chunks(piece)
-            .map(|piece| Ok::<_, io::Error>(Bytes::copy_from_slice(piece)))
+    /// A stream that returns `chunk` bytes at a time.
+    fn chunked_stream(bytes: Vec<u8>, chunk: usize) -> impl AsyncRead + Unpin {
+        let chunks: Vec<_> = bytes
+            .chunks(chunk)
+            .map(|chunk| Ok::<_, io::Error>(Bytes::copy_from_slice(chunk)))
             .collect();
-        tokio_util::io::StreamReader::new(tokio_stream::iter(pieces))
+        tokio_util::io::StreamReader::new(tokio_stream::iter(chunks))
     }
 
     #[tokio::test]

@@ -15,30 +15,30 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
-/// The thread, which ends when the last clone is dropped.
+/// A handle to the handshake thread, which exits when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Handshakes {
+pub(crate) struct HandshakeThread {
     runtime: Handle,
     _running: Arc<DropGuard>,
 }
 
-impl Handshakes {
-    pub(crate) fn start() -> io::Result<Handshakes> {
+impl HandshakeThread {
+    pub(crate) fn start() -> io::Result<HandshakeThread> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let ended = CancellationToken::new();
         let running = Arc::new(ended.clone().drop_guard());
         let run = move || {
             runtime.block_on(ended.cancelled());
-            // Does not wait for a resolver or a disk that does not answer.
+            // Do not wait for a hung resolver or disk.
             runtime.shutdown_background();
         };
         thread::Builder::new().name("peer-handshakes".to_owned()).spawn(run)?;
-        Ok(Handshakes { runtime: handle, _running: running })
+        Ok(HandshakeThread { runtime: handle, _running: running })
     }
 
-    /// Runs `handshake` on the thread. It fails if it takes longer than `limit`, and is dropped
-    /// with its caller.
+    /// Runs `handshake` on the thread. It fails after the timeout `limit`, and is aborted if the
+    /// returned future is dropped.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         limit: Duration,
@@ -54,22 +54,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn handshakes_run_on_their_own_threads_with_a_time_limit() {
-        let handshakes = Handshakes::start().unwrap();
+    async fn handshakes_run_on_their_own_thread_with_a_timeout() {
+        let handshakes = HandshakeThread::start().unwrap();
         let (soon, late) = (Duration::from_millis(20), Duration::from_secs(3600));
         let elsewhere = async { Ok(thread::current().id()) };
         assert_ne!(handshakes.run(late, elsewhere).await.unwrap(), thread::current().id());
         let silent = handshakes.run(soon, std::future::pending::<io::Result<()>>()).await;
         assert_eq!(silent.unwrap_err().kind(), io::ErrorKind::TimedOut);
-        // A handshake that computes blocks other handshakes, but not this thread.
-        let (go_on, wait) = std::sync::mpsc::channel();
+        // A CPU-bound handshake blocks other handshakes, but not this thread.
+        let (resume, wait) = std::sync::mpsc::channel();
         let busy = async move { Ok(wait.recv().is_ok()) };
         let busy = tokio::spawn({
             let handshakes = handshakes.clone();
             async move { handshakes.run(late, busy).await }
         });
         tokio::time::sleep(Duration::from_millis(1)).await;
-        go_on.send(()).unwrap();
+        resume.send(()).unwrap();
         assert!(busy.await.unwrap().unwrap());
     }
 }

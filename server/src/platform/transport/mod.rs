@@ -1,7 +1,7 @@
 //! Requests between members, over TCP, or with TLS if the peer's URL is `https`.
 //!
-//! Each member dials every other one. On a connection the dialling side sends requests and the
-//! accepting side answers them, many at a time. The protocol is Coracle's own:
+//! Each member dials every other one. On a connection, the dialling side sends requests and the
+//! accepting side responds, with many requests in flight. The protocol is Coracle's own:
 //!
 //! ```text
 //! frame      length BE32 of the rest | request id BE64 | kind u8 | protobuf message
@@ -12,22 +12,22 @@
 //! While a member cannot dial a peer, it sends its requests on the connection that this peer has
 //! opened ([`reverse`]), if the peer's Hello allows that.
 //!
-//! Both sides check the other's [`Hello`]: another cluster, another member than the intended one,
-//! or a release that does not know the cluster's [`protocol`] ends the connection before any
-//! request. A process that does not know its cluster yet sends cluster 0. It may only send
-//! `Members` requests, which are small, and at least one every [`STRANGER_IDLE`].
+//! Each side checks the other's [`Hello`], and closes the connection before any request if it names
+//! another cluster or an unexpected member, or if its release does not support the cluster's
+//! [`protocol`]. A process that does not know its cluster yet sends cluster 0. It may send only
+//! `Members` requests, which are small, and must send at least one every
+//! [`UNKNOWN_PEER_IDLE_TIMEOUT`].
 //!
 //! Everything except handshakes runs on the node's runtime, so entries go from Raft to the socket
-//! without changing threads. A connection breaks if the peer acknowledges nothing for
-//! [`UNACKNOWLEDGED`]. So after a network partition members connect again at once, instead of
-//! waiting for TCP's growing retransmission timer.
+//! without changing threads. A connection is dropped if the peer acknowledges nothing for
+//! [`ACK_TIMEOUT`]. So after a network partition members reconnect immediately, instead of waiting
+//! out TCP's retransmission backoff.
 
 mod calls;
 mod frame;
 mod handshakes;
+mod http_endpoints;
 mod listener;
-mod nameless;
-mod page;
 mod peer;
 mod presence;
 mod recent_callers;
@@ -36,6 +36,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod unidentified;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -46,10 +47,10 @@ use std::time::Duration;
 
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
 use coracle_core::node::DEFAULT_PEER_URL;
-use coracle_core::platform::{Mismatch, PeerTarget, Transport, TransportError};
+use coracle_core::platform::{PeerMismatch, PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
 use coracle_core::sync::Mutex;
-use coracle_net::dial::Resolved;
+use coracle_net::dial::ResolvedAddress;
 use coracle_net::socket::PlainStream;
 use coracle_net::tls::Connector;
 use coracle_net::urls::Url;
@@ -63,33 +64,33 @@ use tokio::time::timeout;
 use tokio_util::io::InspectReader;
 
 use self::frame::FrameReader;
-pub(crate) use self::handshakes::Handshakes;
+pub(crate) use self::handshakes::HandshakeThread;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
-use self::presence::OnEnded;
+use self::presence::PeerExitCallback;
 pub(crate) use self::recent_callers::RecentCallers;
-pub(crate) use self::reverse::Reverse;
+pub(crate) use self::reverse::ReverseChannels;
 use self::traffic::PeerTraffic;
-pub(crate) use self::traffic::Traffic;
+pub(crate) use self::traffic::TrafficCounters;
 
-/// How long a process without a cluster may be silent.
-const STRANGER_IDLE: Duration = Duration::from_secs(10);
-/// Requests on one connection that wait for an answer.
+/// Idle timeout for a connection from a process that does not know its cluster yet.
+const UNKNOWN_PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of in-flight requests per connection.
 const MAX_IN_FLIGHT: usize = 4096;
-/// Larger requests have their own connection. On a slow link they would hold up heartbeats, and the
-/// members would take each other for dead. Entries count together with the unanswered ones.
-const BULK_BYTES: usize = 32 * 1024;
-/// A connection may take this plus the election timeout, as in etcd. Looking up the name does not
-/// count.
+/// Larger requests use a separate connection. On a slow link they would delay heartbeats, and
+/// members would consider each other dead. A request with entries is measured together with the
+/// entries still in flight.
+const BULK_THRESHOLD_BYTES: usize = 32 * 1024;
+/// The dial timeout is this plus the election timeout, as in etcd. DNS resolution is not included.
 const DIAL_MARGIN: Duration = Duration::from_secs(1);
-/// Includes looking up the name of the caller's address.
+/// Timeout for a TLS handshake, including the DNS lookup of the dialling peer's address.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-/// The part of a Hello that its URLs may take. The other fields need less than 100 bytes.
-const HELLO_URL_BYTES: usize = frame::MAX_HELLO - 200;
-/// Sent bytes that stay unacknowledged this long break the connection. etcd gives up after the same
-/// time, so a link that is fast enough for it keeps its connections here too.
-pub(crate) const UNACKNOWLEDGED: Duration = Duration::from_secs(5);
+/// Maximum size of the URLs in a Hello. The other fields need less than 100 bytes.
+const MAX_HELLO_URL_BYTES: usize = frame::MAX_HELLO - 200;
+/// A connection is dropped if sent bytes stay unacknowledged for this long. etcd has the same
+/// timeout, so a link that is fast enough for etcd keeps its connections here too.
+pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads the [`Hello`] of a connection, for a relay; also returns all bytes that it has read.
 pub(crate) async fn read_hello(
@@ -99,16 +100,16 @@ pub(crate) async fn read_hello(
     let mut recorded = InspectReader::new(stream, |bytes| read.extend_from_slice(bytes));
     let hello = match FrameReader::default().next(&mut recorded, frame::MAX_HELLO).await {
         Ok(frame) => Hello::decode(frame.payload).unwrap_or_default(),
-        // A request for a page, such as `/version`.
+        // An HTTP request, such as for `/version`.
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Hello::default(),
         Err(error) => return Err(error),
     };
     Ok((hello, read))
 }
 
-/// This member's identity among the members.
+/// The cluster and member IDs that this member presents to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct TransportIdentity {
     pub(crate) cluster_id: u64,
     pub(crate) member_id: u64,
 }
@@ -116,21 +117,21 @@ pub(crate) struct Identity {
 /// The [`Transport`] over TCP, with two connections per peer, opened on demand: one for large
 /// requests, and one for all others.
 pub(crate) struct TcpTransport {
-    identity: watch::Sender<Option<Identity>>,
-    peers: Arc<Peers>,
+    identity: watch::Sender<Option<TransportIdentity>>,
+    peers: Arc<PeerPool>,
 }
 
-struct Peers {
+struct PeerPool {
     runtime: Handle,
-    handshakes: Handshakes,
+    handshakes: HandshakeThread,
     tls: Arc<Connector>,
-    /// The local address to dial from, if it matters.
-    local: Option<IpAddr>,
+    /// The local address to dial from, if one is configured.
+    local_address: Option<IpAddr>,
     dial_timeout: Duration,
-    traffic: Traffic,
-    reverse: Reverse,
-    on_ended: OnEnded,
-    /// This member's own, for its Hellos.
+    traffic: TrafficCounters,
+    reverse: ReverseChannels,
+    on_peer_exit: PeerExitCallback,
+    /// This member's own peer URLs, which it sends in its Hellos.
     peer_urls: OnceLock<Vec<String>>,
     by_key: Mutex<BTreeMap<PeerKey, Peer>>,
 }
@@ -139,39 +140,39 @@ struct Peers {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct PeerKey {
     id: u64,
-    /// Identifies a process whose member ID is not known (0); otherwise empty.
+    /// The URLs that identify a peer whose member ID is unknown (0). Otherwise empty.
     urls: Vec<String>,
     /// Whether the connection was opened before this process knew its cluster.
     anonymous: bool,
     /// The cluster's protocol when the connection was opened.
     protocol: u32,
-    /// Whether it carries the large requests.
+    /// Whether this is the connection for large requests.
     is_bulk: bool,
 }
 
 impl TcpTransport {
     /// A transport whose connections run on `runtime`, the node's, while `tls` performs handshakes
-    /// on the thread of `handshakes`. `local` is the local address to dial from; without it the
-    /// system chooses.
+    /// on the thread of `handshakes`. `local_address` is the local address to dial from; without it
+    /// the system chooses.
     pub(crate) fn new(
         runtime: Handle,
-        handshakes: Handshakes,
+        handshakes: HandshakeThread,
         tls: Connector,
-        local: Option<IpAddr>,
+        local_address: Option<IpAddr>,
         election_timeout: Duration,
     ) -> TcpTransport {
         let dial_timeout = DIAL_MARGIN + election_timeout;
         let (identity, _) = watch::channel(None);
-        let (tls, (traffic, reverse, on_ended, by_key)) = (Arc::new(tls), Default::default());
-        let peers = Peers {
+        let (tls, (traffic, reverse, on_peer_exit, by_key)) = (Arc::new(tls), Default::default());
+        let peers = PeerPool {
             runtime,
             handshakes,
             tls,
-            local,
+            local_address,
             dial_timeout,
             traffic,
             reverse,
-            on_ended,
+            on_peer_exit,
             peer_urls: OnceLock::new(),
             by_key,
         };
@@ -179,33 +180,33 @@ impl TcpTransport {
     }
 
     /// Counters of the traffic in both directions, which listeners also use.
-    pub(crate) fn traffic(&self) -> &Traffic {
+    pub(crate) fn traffic(&self) -> &TrafficCounters {
         &self.peers.traffic
     }
 
-    /// The state of requests against the direction of a connection, which listeners also use.
-    pub(crate) fn reverse(&self) -> &Reverse {
+    /// The state for sending requests over connections that peers have dialled. Listeners share it.
+    pub(crate) fn reverse(&self) -> &ReverseChannels {
         &self.peers.reverse
     }
 
-    /// Calls `tell` with each member whose process has probably ended ([`presence`]). Only the
-    /// first call has an effect.
-    pub(crate) fn on_ended(&self, tell: impl Fn(u64) + Send + Sync + 'static) {
-        self.peers.on_ended.get_or_init(|| Box::new(tell));
+    /// Registers `callback`, which is called with the ID of each member whose process has probably
+    /// exited ([`presence`]). Only the first registration has an effect.
+    pub(crate) fn on_peer_exit(&self, callback: impl Fn(u64) + Send + Sync + 'static) {
+        self.peers.on_peer_exit.get_or_init(|| Box::new(callback));
     }
 
-    /// Names `urls` in each Hello from now on, unless other machines cannot call them, or released
-    /// members would refuse so long a Hello. Only the first call has an effect.
+    /// Advertises `urls` in every Hello from now on, unless other machines cannot dial them or
+    /// older releases would reject a Hello that long. Only the first call has an effect.
     pub(crate) fn set_peer_urls(&self, urls: &[String]) {
         let bytes = Hello { peer_urls: urls.to_vec(), ..Hello::default() }.encoded_len();
-        if urls != [DEFAULT_PEER_URL] && bytes <= HELLO_URL_BYTES {
+        if urls != [DEFAULT_PEER_URL] && bytes <= MAX_HELLO_URL_BYTES {
             self.peers.peer_urls.get_or_init(|| urls.to_vec());
         }
     }
 
     /// Sets this member's identity. Requests other than `Members` wait for it, because Raft may
     /// send some before the host has asked the node for its identity.
-    pub(crate) fn set_identity(&self, identity: Identity) {
+    pub(crate) fn set_identity(&self, identity: TransportIdentity) {
         self.identity.send_replace(Some(identity));
     }
 }
@@ -216,7 +217,7 @@ impl Transport for TcpTransport {
     }
 
     fn disconnect(&self, member: u64) {
-        self.peers.traffic.hang_up(member);
+        self.peers.traffic.disconnect(member);
     }
 
     fn call(
@@ -240,13 +241,14 @@ impl Transport for TcpTransport {
                 _ => false,
             };
             let entries =
-                has_entries.then(|| Unanswered::add(peers.traffic.peer(target.id), bytes));
-            let is_bulk = entries.as_ref().map_or(bytes, Unanswered::total) > BULK_BYTES;
+                has_entries.then(|| InFlightEntries::add(peers.traffic.peer(target.id), bytes));
+            let is_bulk =
+                entries.as_ref().map_or(bytes, InFlightEntries::total) > BULK_THRESHOLD_BYTES;
             peers.peer(target, own, is_bulk).call(&request).await
         };
         Box::pin(async move {
-            // A new member that got no answer would not learn that it has run before. With TLS,
-            // both sides look names up.
+            // Extend the timeout for DNS lookups, which both sides do with TLS. A new member that
+            // got no response would not learn that it has run before.
             let limit = match unknown {
                 Some(urls) => limit + 3 * Box::pin(lookup_time(&urls)).await,
                 None => limit,
@@ -256,59 +258,61 @@ impl Transport for TcpTransport {
     }
 }
 
-/// How long the names in `urls` take to resolve, in whole milliseconds. Those that fail do not
+/// How long the host names in `urls` take to resolve, in whole milliseconds. Failed lookups do not
 /// count.
 async fn lookup_time(urls: &[String]) -> Duration {
     let mut millis = 0;
     for url in urls.iter().filter_map(|url| Url::parse(url).ok()) {
         let begun = tokio::time::Instant::now();
-        if Resolved::of(&url.address).await.is_ok() {
+        if ResolvedAddress::resolve(&url.address).await.is_ok() {
             millis += begun.elapsed().as_millis() as u64;
         }
     }
     Duration::from_millis(millis)
 }
 
-/// Counts a request with entries until it is answered or given up.
-struct Unanswered {
+/// Counts the bytes of a request with entries as in flight, until it gets a response or is
+/// abandoned.
+struct InFlightEntries {
     traffic: Arc<PeerTraffic>,
     bytes: usize,
 }
 
-impl Unanswered {
-    fn add(traffic: Arc<PeerTraffic>, bytes: usize) -> Unanswered {
-        traffic.unanswered_entries.fetch_add(bytes, Ordering::Relaxed);
-        Unanswered { traffic, bytes }
+impl InFlightEntries {
+    fn add(traffic: Arc<PeerTraffic>, bytes: usize) -> InFlightEntries {
+        traffic.in_flight_entry_bytes.fetch_add(bytes, Ordering::Relaxed);
+        InFlightEntries { traffic, bytes }
     }
 
     fn total(&self) -> usize {
-        self.traffic.unanswered_entries.load(Ordering::Relaxed)
+        self.traffic.in_flight_entry_bytes.load(Ordering::Relaxed)
     }
 }
 
-impl Drop for Unanswered {
+impl Drop for InFlightEntries {
     fn drop(&mut self) {
-        self.traffic.unanswered_entries.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.traffic.in_flight_entry_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
-impl Peers {
-    /// The peer for `target`, to which this process has the identity `own`.
-    fn peer(&self, target: PeerTarget, own: Option<Identity>, is_bulk: bool) -> Peer {
+impl PeerPool {
+    /// Returns the connection handle for `target`, creating it if needed. `own` is the identity
+    /// that this process presents.
+    fn peer(&self, target: PeerTarget, own: Option<TransportIdentity>, is_bulk: bool) -> Peer {
         let PeerTarget { id, urls, protocol } = target;
         let named_by = if id == 0 { urls.clone() } else { Vec::new() };
         let key = PeerKey { id, urls: named_by, anonymous: own.is_none(), protocol, is_bulk };
         let mut by_key = self.by_key.lock();
         if let Some(peer) = by_key.get(&key) {
-            peer.is_at(urls);
+            peer.set_urls(urls);
             return peer.clone();
         }
-        // This process now knows its cluster, or the cluster uses a newer protocol, so the
-        // connection with the old Hello ends.
+        // Close any connection with an outdated Hello: this process has since learned its cluster,
+        // or the cluster has moved to a newer protocol.
         by_key.retain(|other, _| {
             (other.id, &other.urls, other.is_bulk) != (key.id, &key.urls, is_bulk)
         });
-        let answers_requests = own.is_some() && id != 0 && !is_bulk && self.reverse.answers();
+        let answers_requests = own.is_some() && id != 0 && !is_bulk && self.reverse.has_handler();
         let peer_urls = self.peer_urls.get().cloned().unwrap_or_default();
         let hello = Hello { answers_requests, peer_urls, ..hello(own, key.id, protocol) };
         let dialler = Dialler {
@@ -316,11 +320,11 @@ impl Peers {
             hello,
             handshakes: self.handshakes.clone(),
             tls: self.tls.clone(),
-            local: self.local,
+            local_address: self.local_address,
             timeout: self.dial_timeout,
             reverse: self.reverse.clone(),
             is_bulk,
-            on_ended: self.on_ended.clone(),
+            on_peer_exit: self.on_peer_exit.clone(),
         };
         let peer = Peer::start(&self.runtime, dialler, self.traffic.peer(key.id));
         by_key.insert(key, peer.clone());
@@ -328,9 +332,9 @@ impl Peers {
     }
 }
 
-/// The Hello to member `to` of a cluster that uses `protocol`, from `own` or from a process that
-/// does not know its cluster.
-fn hello(own: Option<Identity>, to: u64, protocol: u32) -> Hello {
+/// Builds the Hello for member `to` of a cluster that uses `protocol`. `own` is `None` if this
+/// process does not know its cluster yet.
+fn hello(own: Option<TransportIdentity>, to: u64, protocol: u32) -> Hello {
     Hello {
         protocol,
         cluster_id: own.map_or(0, |own| own.cluster_id),
@@ -348,44 +352,43 @@ fn release_of(hello: &Hello) -> &str {
     if hello.release.is_empty() { "0040950" } else { &hello.release }
 }
 
-/// Whether the two belong to different clusters. A process that does not know its cluster yet
-/// belongs to none.
-fn is_foreign(theirs: &Hello, ours: &Hello) -> bool {
+/// Whether the two Hellos come from different clusters. A process that does not know its cluster
+/// yet belongs to none.
+fn is_other_cluster(theirs: &Hello, ours: &Hello) -> bool {
     theirs.cluster_id != ours.cluster_id && theirs.cluster_id != 0 && ours.cluster_id != 0
 }
 
-/// Checks `theirs`, the Hello that answered `ours` or that `ours` will answer.
-fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), Mismatch> {
-    let known_to_them = protocol::newest_of(theirs.newest_protocol);
+/// Checks that the peer's Hello, `theirs`, is compatible with `ours`.
+fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), PeerMismatch> {
+    let known_to_them = protocol::newest_from_reported(theirs.newest_protocol);
     if !(protocol::OLDEST..=ours.newest_protocol).contains(&theirs.protocol) {
-        Err(Mismatch::Other(format!(
+        Err(PeerMismatch::Other(format!(
             "the peer's cluster uses peer protocol {}, and this release of Coracle supports at \
              most {}: upgrade this member",
             theirs.protocol, ours.newest_protocol
         )))
     } else if known_to_them < ours.protocol {
-        Err(Mismatch::Other(format!(
+        Err(PeerMismatch::Other(format!(
             "the peer runs release {} of Coracle, which supports at most peer protocol \
              {known_to_them}, and this cluster uses {}: upgrade that member",
             release_of(theirs),
             ours.protocol
         )))
-    } else if is_foreign(theirs, ours) {
-        Err(Mismatch::Cluster { theirs: theirs.cluster_id, ours: ours.cluster_id })
+    } else if is_other_cluster(theirs, ours) {
+        Err(PeerMismatch::Cluster { theirs: theirs.cluster_id, ours: ours.cluster_id })
     } else {
         Ok(())
     }
 }
 
-/// Socket options of both sides.
-fn prepare(stream: &PlainStream) -> io::Result<()> {
+/// Sets the socket options that both the dialling and the accepting side use.
+fn configure_socket(stream: &PlainStream) -> io::Result<()> {
     let Some(stream) = stream.tcp() else { return Ok(()) };
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
-    let keepalive = socket2::TcpKeepalive::new()
-        .with_time(UNACKNOWLEDGED)
-        .with_interval(Duration::from_secs(1));
+    socket.set_tcp_user_timeout(Some(ACK_TIMEOUT))?;
+    let keepalive =
+        socket2::TcpKeepalive::new().with_time(ACK_TIMEOUT).with_interval(Duration::from_secs(1));
     socket.set_tcp_keepalive(&keepalive)
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, PeerRequest};
 use coracle_core::node::OTHER_CLUSTER_REMEDY;
-use coracle_core::platform::{Mismatch, TransportError};
+use coracle_core::platform::{PeerMismatch, TransportError};
 use coracle_core::sync::Mutex;
-use coracle_net::dial::Resolved;
+use coracle_net::dial::ResolvedAddress;
 use coracle_net::socket::Stream;
 use coracle_net::tls::{self, Connector};
 use coracle_net::urls::Url;
@@ -24,39 +24,41 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::calls::{Answer, Calls, Outgoing, reply};
-use super::frame::{self, FrameReader, Kind, MAX_FRAME, MAX_HELLO};
-use super::presence::{OnEnded, is_refusal};
-use super::status::Ends;
+use super::calls::{CallResult, InFlightCalls, OutgoingRequest, reply};
+use super::frame::{self, FrameKind, FrameReader, MAX_FRAME, MAX_HELLO};
+use super::presence::{PeerExitCallback, is_port_closed};
+use super::status::ConnectionEnds;
 use super::traffic::PeerTraffic;
 use super::{
-    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, Reverse, check_hello, is_foreign,
-    page, prepare, release_of,
+    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, HandshakeThread, MAX_IN_FLIGHT, ReverseChannels, check_hello,
+    configure_socket, http_endpoints, is_other_cluster, release_of,
 };
-use crate::system::socket::{Socket, flushing};
+use crate::system::socket::{Socket, run_flushing};
 
-/// After a failed attempt, requests fail at once for this long, which doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// A wiped member listens for its former peers for `--former-peers-wait`, which must be longer.
-const LONGEST_PAUSE: Duration = Duration::from_millis(150);
+/// The initial backoff after a failed dial, during which requests fail immediately. It doubles with
+/// each failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+/// The maximum backoff. A wiped member listens for its former peers for `--former-peers-wait`,
+/// which must be longer than this.
+const MAX_BACKOFF: Duration = Duration::from_millis(150);
 
-/// When a second attempt to connect begins beside the first one. A listener that is just closing
-/// can drop the first packet, which TCP would repeat only after a second.
-const SECOND_ATTEMPT: Duration = Duration::from_millis(50);
+/// Delay before a second connection attempt starts in parallel with the first. A listener that is
+/// just closing can drop the first packet, which TCP would retransmit only after a second.
+const SECOND_ATTEMPT_DELAY: Duration = Duration::from_millis(50);
 
 /// The ID of the next request. IDs are unique in the process, because the requests of several
 /// [`Peer`]s can share the connection that the peer has opened.
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
-/// A handle to the task that owns the connection. The task ends with the last handle.
+/// A handle to the task that owns the connection. The task exits when the last handle is dropped.
 #[derive(Clone)]
 pub(super) struct Peer {
-    queue: mpsc::Sender<Outgoing>,
-    urls: Urls,
+    queue: mpsc::Sender<OutgoingRequest>,
+    urls: SharedUrls,
 }
 
-/// The URLs for the next connection.
-type Urls = Arc<Mutex<Vec<String>>>;
+/// The peer's URLs, which are used for the next connection.
+type SharedUrls = Arc<Mutex<Vec<String>>>;
 
 impl Peer {
     /// Starts the task, which dials at the first request.
@@ -68,20 +70,20 @@ impl Peer {
     }
 
     /// Sets the peer's URLs for later connections. The current one stays.
-    pub(super) fn is_at(&self, urls: Vec<String>) {
+    pub(super) fn set_urls(&self, urls: Vec<String>) {
         let mut known = self.urls.lock();
         if *known != urls {
             *known = urls;
         }
     }
 
-    pub(super) async fn call(&self, request: &PeerRequest) -> Answer {
+    pub(super) async fn call(&self, request: &PeerRequest) -> CallResult {
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let Some(frame) = frame::encode(id, Kind::Request, request) else {
+        let Some(frame) = frame::encode(id, FrameKind::Request, request) else {
             return Err(TransportError::Unreachable("the request is too large".to_owned()));
         };
-        let (answer, result) = oneshot::channel();
-        if self.queue.try_send(Outgoing { id, frame, answer }).is_err() {
+        let (result_tx, result) = oneshot::channel();
+        if self.queue.try_send(OutgoingRequest { id, frame, result_tx }).is_err() {
             let text = "too many requests are in flight".to_owned();
             return Err(TransportError::Unreachable(text));
         }
@@ -90,15 +92,21 @@ impl Peer {
     }
 }
 
-/// Dials when there is a request, and when the last connection with the peer has closed.
-async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: Arc<PeerTraffic>) {
-    let mut pause = FIRST_PAUSE;
-    let ends = Ends { local: dialler.hello.from, peer: dialler.hello.to, accepted: false };
-    // While this process joins, it asks members that are not its peers yet.
+/// The connection task. Dials when there is a request, and when the last connection with the peer
+/// has closed.
+async fn run(
+    mut requests: mpsc::Receiver<OutgoingRequest>,
+    dialler: Dialler,
+    traffic: Arc<PeerTraffic>,
+) {
+    let mut backoff = INITIAL_BACKOFF;
+    let ends =
+        ConnectionEnds { local: dialler.hello.from, peer: dialler.hello.to, accepted: false };
+    // While this process is joining, it queries members that are not its peers yet.
     let is_peer = ends.local != 0 && ends.peer != 0;
     let (mut has_failed, mut has_closed) = (false, false);
-    // One of the peer's two tasks checks whether its process has ended.
-    let mut checks = is_peer && !dialler.is_bulk;
+    // Only the non-bulk one of a peer's two tasks checks whether its process has exited.
+    let mut checks_exit = is_peer && !dialler.is_bulk;
     let mut next_check = Instant::now();
     loop {
         let mut first = None;
@@ -108,17 +116,17 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
                     Some(request) => first = Some(request),
                     None => return,
                 },
-                () = traffic.presence.all_closed(), if checks => {
-                    // Without a pause, a peer that closes each connection would be dialled
-                    // endlessly.
+                () = traffic.presence.all_closed(), if checks_exit => {
+                    // Without a delay, a peer that closes every connection would be redialled in a
+                    // loop.
                     sleep_until(next_check).await;
-                    next_check = Instant::now() + FIRST_PAUSE;
+                    next_check = Instant::now() + INITIAL_BACKOFF;
                 }
             }
         }
         let mut attempt = pin!(dialler.dial());
         let dialled = loop {
-            // An attempt can take seconds, and will probably fail like the last one.
+            // Try the reverse channel: dialling can take seconds, and will probably fail again.
             if has_failed {
                 first = first.and_then(|request| dialler.reverse.send(ends.peer, request));
             }
@@ -131,97 +139,102 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
             }
         };
         has_failed = dialled.is_err();
-        let Failure { error, is_refusal } = match dialled {
+        let DialFailure { error, is_port_closed } = match dialled {
             Ok((socket, reader, theirs)) => {
-                pause = FIRST_PAUSE;
-                // The first release reads by a lease without asking for promises.
-                checks = is_peer && !dialler.is_bulk && !theirs.release.is_empty();
+                backoff = INITIAL_BACKOFF;
+                // Skip exit checks for the first release, which serves leader lease reads without
+                // asking followers for promises.
+                checks_exit = is_peer && !dialler.is_bulk && !theirs.release.is_empty();
                 let _open = traffic.presence.open();
                 if is_peer {
-                    traffic.status.established(ends, release_of(&theirs));
+                    traffic.status.record_established(ends, release_of(&theirs));
                 }
-                let conversation = dialler.converse(socket, reader, first, &mut requests, &traffic);
+                let conversation =
+                    dialler.exchange_frames(socket, reader, first, &mut requests, &traffic);
                 let ended = tokio::select! {
                     ended = conversation => ended,
-                    () = traffic.hangs_up.notified() => Ok(()),
+                    () = traffic.disconnect_signal.notified() => Ok(()),
                 };
                 if let Err(error) = ended {
-                    traffic.ended(&error);
+                    traffic.record_disconnect(&error);
                     if is_peer {
-                        traffic.status.lost(ends, &error);
+                        traffic.status.record_lost(ends, &error);
                     }
                 }
                 continue;
             }
             Err(failure) => failure,
         };
-        traffic.status.unreachable(ends.peer, &error);
-        if checks && is_refusal && !traffic.presence.is_connected() {
-            dialler.on_ended.get().inspect(|tell| tell(ends.peer));
+        traffic.status.record_unreachable(ends.peer, &error);
+        if checks_exit && is_port_closed && !traffic.presence.is_connected() {
+            dialler.on_peer_exit.get().inspect(|callback| callback(ends.peer));
         }
         first.into_iter().for_each(|request| dialler.divert_or_fail(request, &error));
         tokio::select! {
-            () = dialler.fail_for(pause, &mut requests, &error) => {}
-            () = traffic.presence.all_closed(), if checks => has_closed = true,
+            () = dialler.fail_during_backoff(backoff, &mut requests, &error) => {}
+            () = traffic.presence.all_closed(), if checks_exit => has_closed = true,
         }
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
-/// Why there is no connection.
-struct Failure {
+/// Why dialling a peer failed.
+struct DialFailure {
     error: TransportError,
-    /// See [`is_refusal`].
-    is_refusal: bool,
+    /// Whether nothing serves the peer's address; see [`is_port_closed`].
+    is_port_closed: bool,
 }
 
-impl From<TransportError> for Failure {
-    fn from(error: TransportError) -> Failure {
-        Failure { error, is_refusal: false }
+impl From<TransportError> for DialFailure {
+    fn from(error: TransportError) -> DialFailure {
+        DialFailure { error, is_port_closed: false }
     }
 }
 
 /// The settings for reaching a peer.
 pub(super) struct Dialler {
-    pub(super) urls: Urls,
+    pub(super) urls: SharedUrls,
     pub(super) hello: Hello,
-    pub(super) handshakes: Handshakes,
+    pub(super) handshakes: HandshakeThread,
     pub(super) tls: Arc<Connector>,
-    /// The local address to dial from, if it matters.
-    pub(super) local: Option<IpAddr>,
+    /// The local address to dial from, if one is configured.
+    pub(super) local_address: Option<IpAddr>,
     pub(super) timeout: Duration,
-    pub(super) reverse: Reverse,
+    pub(super) reverse: ReverseChannels,
     pub(super) is_bulk: bool,
-    pub(super) on_ended: OnEnded,
+    pub(super) on_peer_exit: PeerExitCallback,
 }
 
 impl Dialler {
     /// Tries the URLs in order; returns the last one's error.
-    async fn dial(&self) -> Result<(Socket, FrameReader, Hello), Failure> {
+    async fn dial(&self) -> Result<(Socket, FrameReader, Hello), DialFailure> {
         let mut error = TransportError::Unreachable("the peer has no URL".to_owned());
         let urls = self.urls.lock().clone();
-        let mut is_refusal = !urls.is_empty();
+        let mut is_port_closed = !urls.is_empty();
         for url in &urls {
             match self.dial_url(url).await {
                 Ok(connection) => return Ok(connection),
                 Err(failure) => {
-                    (error, is_refusal) = (failure.error, is_refusal && failure.is_refusal)
+                    (error, is_port_closed) =
+                        (failure.error, is_port_closed && failure.is_port_closed)
                 }
             }
         }
-        Err(Failure { error, is_refusal })
+        Err(DialFailure { error, is_port_closed })
     }
 
-    async fn dial_url(&self, url: &str) -> Result<(Socket, FrameReader, Hello), Failure> {
-        let failure =
-            |cause| Failure { error: unreachable(url, &cause), is_refusal: is_refusal(&cause) };
+    async fn dial_url(&self, url: &str) -> Result<(Socket, FrameReader, Hello), DialFailure> {
+        let failure = |cause| DialFailure {
+            error: unreachable_error(url, &cause),
+            is_port_closed: is_port_closed(&cause),
+        };
         let stream = self.connect(url).await.map_err(failure)?;
         // With TLS, the peer first looks up the names in this member's certificate.
         let limit =
             if matches!(stream, Stream::Secure(_)) { HANDSHAKE_TIMEOUT } else { HELLO_TIMEOUT };
         let socket = Socket::new(stream);
-        let greeting = flushing(&socket, greet(&socket, url, &self.hello));
-        // Some proxies wait for the end of a line, which a Hello does not have.
+        let greeting = run_flushing(&socket, exchange_hellos(&socket, url, &self.hello));
+        // Some proxies wait for a newline, which a Hello does not contain.
         let said = timeout(limit, greeting).await.map_err(|_| {
             TransportError::NoGreeting(format!(
                 "{url}: i/o timeout after connecting: the member hangs, or a proxy waits for a \
@@ -232,37 +245,37 @@ impl Dialler {
         Ok((socket, reader, theirs))
     }
 
-    /// Fails requests at once instead of queueing them: the callers repeat votes and entries
-    /// anyway.
-    async fn fail_for(
+    /// Fails requests immediately during the backoff instead of queueing them, because the callers
+    /// retry votes and entries anyway.
+    async fn fail_during_backoff(
         &self,
-        pause: Duration,
-        requests: &mut mpsc::Receiver<Outgoing>,
+        backoff: Duration,
+        requests: &mut mpsc::Receiver<OutgoingRequest>,
         error: &TransportError,
     ) {
-        let until = Instant::now() + pause;
+        let until = Instant::now() + backoff;
         while let Ok(Some(request)) = timeout_at(until, requests.recv()).await {
             self.divert_or_fail(request, error);
         }
     }
 
-    fn divert_or_fail(&self, request: Outgoing, error: &TransportError) {
+    fn divert_or_fail(&self, request: OutgoingRequest, error: &TransportError) {
         if let Some(request) = self.reverse.send(self.hello.to, request) {
-            _ = request.answer.send(Err(error.clone()));
+            _ = request.result_tx.send(Err(error.clone()));
         }
     }
 
     async fn connect(&self, url: &str) -> io::Result<Stream> {
         let url = Url::parse(url).map_err(|error| frame::invalid(error.to_string()))?;
-        let resolved = Resolved::of(&url.address).await?;
-        let connect = || resolved.connect(self.local);
+        let resolved = ResolvedAddress::resolve(&url.address).await?;
+        let connect = || resolved.connect(self.local_address);
         let again = async {
-            sleep(SECOND_ATTEMPT).await;
+            sleep(SECOND_ATTEMPT_DELAY).await;
             connect().await
         };
         let stream =
             timeout(self.timeout, select(pin!(connect()), pin!(again))).await?.factor_first().0?;
-        prepare(&stream)?;
+        configure_socket(&stream)?;
         if !url.secure {
             return Ok(Stream::Plain(stream));
         }
@@ -271,57 +284,58 @@ impl Dialler {
         self.handshakes.run(self.timeout.max(HELLO_TIMEOUT), handshake).await
     }
 
-    /// Sends requests and passes answers on, until the connection breaks or all handles are
-    /// dropped. Also answers the requests of a peer that cannot dial this member.
-    async fn converse(
+    /// Sends requests and delivers responses until the connection breaks or all handles are
+    /// dropped. Also serves the requests of a peer that cannot dial this member.
+    async fn exchange_frames(
         &self,
         socket: Socket,
         mut reader: FrameReader,
-        first: Option<Outgoing>,
-        requests: &mut mpsc::Receiver<Outgoing>,
+        first: Option<OutgoingRequest>,
+        requests: &mut mpsc::Receiver<OutgoingRequest>,
         traffic: &PeerTraffic,
     ) -> io::Result<()> {
-        let (mut calls, mut answers) = (Calls::default(), FuturesUnordered::new());
+        let (mut calls, mut pending_responses) =
+            (InFlightCalls::default(), FuturesUnordered::new());
         let mut io = socket.io(Bytes::new());
         let conversation = async {
             first.into_iter().for_each(|request| calls.send(&socket, traffic, request));
             loop {
-                // Always reads, even while the peer does not: otherwise two members could wait for
-                // each other. So the peer's requests beyond the limit are dropped, and time out.
+                // Always read, even while the peer does not, or two members could deadlock. So the
+                // peer's requests beyond the limit are dropped, and time out.
                 tokio::select! {
                     frame = reader.next(&mut io, MAX_FRAME) => {
                         let frame = frame?;
                         traffic.received(frame.payload.len());
-                        if frame.kind != Kind::Request {
-                            calls.answer(frame.id, frame::decode(frame.payload)?);
+                        if frame.kind != FrameKind::Request {
+                            calls.complete(frame.id, frame::decode(frame.payload)?);
                         } else if !self.hello.answers_requests {
                             return Err(frame::invalid("an unexpected request".to_owned()));
-                        } else if answers.len() < MAX_IN_FLIGHT {
+                        } else if pending_responses.len() < MAX_IN_FLIGHT {
                             let request = frame::decode(frame.payload)?;
-                            let answer = self.reverse.answer(self.hello.to, request);
-                            let answer = answer.ok_or(io::ErrorKind::ConnectionAborted)?;
-                            answers.push(async move { (frame.id, answer.await) });
+                            let response = self.reverse.handle(self.hello.to, request);
+                            let response = response.ok_or(io::ErrorKind::ConnectionAborted)?;
+                            pending_responses.push(async move { (frame.id, response.await) });
                         }
                     }
-                    Some((id, answer)) = answers.next(), if socket.has_room() => {
-                        reply(&socket, traffic, id, &answer)?;
+                    Some((id, response)) = pending_responses.next(), if socket.has_room() => {
+                        reply(&socket, traffic, id, &response)?;
                     }
                     request = requests.recv(), if socket.has_room() => match request {
                         Some(request) => calls.send(&socket, traffic, request),
                         None => return Ok(()),
                     },
-                    room = socket.room(), if !socket.has_room() => room?,
+                    room = socket.wait_for_room(), if !socket.has_room() => room?,
                 }
             }
         };
-        let ended = flushing(&socket, conversation).await.and_then(|ended| ended);
-        ended.inspect_err(|error| calls.fail(error))
+        let ended = run_flushing(&socket, conversation).await.and_then(|ended| ended);
+        ended.inspect_err(|error| calls.fail_all(error))
     }
 }
 
-/// The error for a URL that does not answer. If nothing listens there it has Go's text, because
-/// tools search logs for it.
-fn unreachable(url: &str, cause: &io::Error) -> TransportError {
+/// The error for an unreachable URL. Common connection errors use Go's wording, because tools
+/// search logs for it.
+fn unreachable_error(url: &str, cause: &io::Error) -> TransportError {
     let text = match cause.kind() {
         io::ErrorKind::ConnectionRefused => "connect: connection refused",
         io::ErrorKind::HostUnreachable => "connect: no route to host",
@@ -334,22 +348,26 @@ fn unreachable(url: &str, cause: &io::Error) -> TransportError {
 }
 
 /// Exchanges Hellos, and checks whether the peer accepts ours.
-async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader, Hello), Failure> {
+async fn exchange_hellos(
+    socket: &Socket,
+    url: &str,
+    hello: &Hello,
+) -> Result<(FrameReader, Hello), DialFailure> {
     let mut reader = FrameReader::default();
-    socket.push(&frame::encode(0, Kind::Hello, hello).unwrap_or_default());
-    let answer = async {
-        let answer = reader.next(&mut socket.io(Bytes::new()), MAX_HELLO).await?;
-        if answer.kind != Kind::Hello {
+    socket.push(&frame::encode(0, FrameKind::Hello, hello).unwrap_or_default());
+    let response = async {
+        let response = reader.next(&mut socket.io(Bytes::new()), MAX_HELLO).await?;
+        if response.kind != FrameKind::Hello {
             return Err(frame::invalid("no Hello".to_owned()));
         }
-        frame::decode::<Hello>(answer.payload)
+        frame::decode::<Hello>(response.payload)
     };
-    // A peer that closes without a Hello may be stopping, so this may be tried again.
-    let theirs = answer.await.map_err(|error| Failure {
-        is_refusal: reader.rest().is_empty() && is_refusal(&error),
-        error: match reader.rest() {
+    // A peer that closes without a Hello may be shutting down, so this can be retried.
+    let theirs = response.await.map_err(|error| DialFailure {
+        is_port_closed: reader.buffered().is_empty() && is_port_closed(&error),
+        error: match reader.buffered() {
             [] => TransportError::Unreachable(tls::go_error_text(&error)),
-            seen if page::is_http(seen) => TransportError::NoGreeting(format!(
+            seen if http_endpoints::is_http(seen) => TransportError::NoGreeting(format!(
                 "{url} responds with HTTP, so it is a proxy or etcd"
             )),
             _ => {
@@ -357,7 +375,7 @@ async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader
             }
         },
     })?;
-    if is_foreign(&theirs, hello) {
+    if is_other_cluster(&theirs, hello) {
         tracing::warn!(
             remote_peer_id = format!("{:x}", theirs.from),
             remote_peer_cluster_id = format!("{:x}", theirs.cluster_id),
@@ -371,7 +389,7 @@ async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader
     check_hello(&theirs, hello).map_err(TransportError::Refused)?;
     if hello.to != 0 && theirs.from != hello.to {
         let text = format!("member {:x} responded instead of member {:x}", theirs.from, hello.to);
-        return Err(TransportError::Refused(Mismatch::Other(text)).into());
+        return Err(TransportError::Refused(PeerMismatch::Other(text)).into());
     }
     Ok((reader, theirs))
 }

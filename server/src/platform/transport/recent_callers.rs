@@ -1,4 +1,4 @@
-//! Remembers which members call a process that has no identity yet.
+//! Records which members dial a process that has no identity yet.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,34 +7,35 @@ use std::time::{Duration, Instant};
 use coracle_core::api::coraclepb::Hello;
 use coracle_core::sync::Mutex;
 
-/// A running member calls each of its peers at least every 4 s.
-const RECENT: Duration = Duration::from_secs(10);
-/// With more callers, the one that has been silent for longest is forgotten.
+/// How long a dialling member counts as recent. A running member dials each of its peers at least
+/// every 4 s.
+const RECENT_WINDOW: Duration = Duration::from_secs(10);
+/// Maximum number of recorded members. Beyond it, the least recently seen one is evicted.
 const MAX_CALLERS: usize = 32;
 
 #[derive(Clone, Default)]
-pub(crate) struct RecentCallers(Arc<Mutex<VecDeque<Call>>>);
+pub(crate) struct RecentCallers(Arc<Mutex<VecDeque<ReceivedHello>>>);
 
-struct Call {
+struct ReceivedHello {
     hello: Hello,
     at: Instant,
 }
 
 impl RecentCallers {
-    pub(super) fn note(&self, hello: Hello) {
+    pub(super) fn record(&self, hello: Hello) {
         let ids = |it: &Hello| [it.cluster_id, it.from, it.to];
         let mut calls = self.0.lock();
         calls.retain(|call| ids(&call.hello) != ids(&hello));
         if calls.len() == MAX_CALLERS {
             calls.pop_front();
         }
-        calls.push_back(Call { hello, at: Instant::now() });
+        calls.push_back(ReceivedHello { hello, at: Instant::now() });
     }
 
-    /// The last greeting of each member that has not stopped calling, in the order of their IDs.
+    /// The latest Hello of each member that is still dialling, ordered by member ID.
     pub(crate) fn list(&self) -> Vec<Hello> {
         let calls = self.0.lock();
-        let recent = calls.iter().filter(|call| call.at.elapsed() < RECENT);
+        let recent = calls.iter().filter(|call| call.at.elapsed() < RECENT_WINDOW);
         let mut greetings = Vec::from_iter(recent.map(|call| call.hello.clone()));
         greetings.sort_by_key(|hello| hello.from);
         greetings

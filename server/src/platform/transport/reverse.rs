@@ -1,4 +1,5 @@
-//! Requests against the direction of a connection, for a peer that cannot be dialled.
+//! Reverse channels: sends requests to a peer that cannot be dialled, over the connection that this
+//! peer has opened.
 //!
 //! As in etcd, two members can then work together if only one of them can open a connection: after
 //! a mistyped `member update`, or behind a firewall that blocks one direction.
@@ -12,44 +13,44 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
 use super::MAX_IN_FLIGHT;
-use super::calls::Outgoing;
+use super::calls::OutgoingRequest;
 
-/// The answer to a request; `None` if this member has stopped.
-type Answering = Option<BoxFuture<'static, PeerResponse>>;
-/// Receives the ID of the requesting member, and its request.
-type Handler = Box<dyn Fn(u64, PeerRequest) -> Answering + Send + Sync>;
+/// The future response to a request, or `None` if this member has stopped.
+type ResponseFuture = Option<BoxFuture<'static, PeerResponse>>;
+/// Handles a request, given the ID of the requesting member.
+type RequestHandler = Box<dyn Fn(u64, PeerRequest) -> ResponseFuture + Send + Sync>;
 
-/// Shared by the dialling and the accepting side of one member.
+/// The reverse channels of one member, shared by its dialling and its accepting side.
 #[derive(Clone, Default)]
-pub(crate) struct Reverse(Arc<Shared>);
+pub(crate) struct ReverseChannels(Arc<ReverseState>);
 
 #[derive(Default)]
-struct Shared {
-    handler: OnceLock<Handler>,
+struct ReverseState {
+    handler: OnceLock<RequestHandler>,
     /// For each member, the queue of the newest connection that it has opened.
-    accepted: Mutex<BTreeMap<u64, mpsc::Sender<Outgoing>>>,
+    accepted: Mutex<BTreeMap<u64, mpsc::Sender<OutgoingRequest>>>,
 }
 
-impl Reverse {
-    /// Answers the requests on connections that this member opens from now on. Only the first call
-    /// has an effect.
-    pub(crate) fn answer_with(
+impl ReverseChannels {
+    /// Sets the handler for requests that arrive on connections that this member opens from now on.
+    /// Only the first call has an effect.
+    pub(crate) fn set_handler(
         &self,
-        handler: impl Fn(u64, PeerRequest) -> Answering + Send + Sync + 'static,
+        handler: impl Fn(u64, PeerRequest) -> ResponseFuture + Send + Sync + 'static,
     ) {
         self.0.handler.get_or_init(|| Box::new(handler));
     }
 
-    pub(super) fn answers(&self) -> bool {
+    pub(super) fn has_handler(&self) -> bool {
         self.0.handler.get().is_some()
     }
 
-    pub(super) fn answer(&self, from: u64, request: PeerRequest) -> Answering {
+    pub(super) fn handle(&self, from: u64, request: PeerRequest) -> ResponseFuture {
         self.0.handler.get()?(from, request)
     }
 
     /// Registers a connection that member `id` has opened; returns the requests to send on it.
-    pub(super) fn register(&self, id: u64) -> mpsc::Receiver<Outgoing> {
+    pub(super) fn register(&self, id: u64) -> mpsc::Receiver<OutgoingRequest> {
         let (queue, requests) = mpsc::channel(MAX_IN_FLIGHT);
         let mut accepted = self.accepted();
         accepted.retain(|_, queue| !queue.is_closed());
@@ -59,14 +60,14 @@ impl Reverse {
 
     /// Sends `request` on the connection that member `id` has opened. Returns the request if there
     /// is no such connection, or if its queue is full.
-    pub(super) fn send(&self, id: u64, request: Outgoing) -> Option<Outgoing> {
+    pub(super) fn send(&self, id: u64, request: OutgoingRequest) -> Option<OutgoingRequest> {
         match self.accepted().get(&id) {
-            Some(queue) => queue.try_send(request).err().map(|refused| refused.into_inner()),
+            Some(queue) => queue.try_send(request).err().map(|rejected| rejected.into_inner()),
             None => Some(request),
         }
     }
 
-    fn accepted(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<Outgoing>>> {
+    fn accepted(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<OutgoingRequest>>> {
         self.0.accepted.lock()
     }
 }

@@ -1,7 +1,7 @@
-//! Whether each peer is reachable, for `/metrics` and for the log, with etcd's texts.
+//! Tracks whether each peer is reachable, for `/metrics` and for the log, with etcd's messages.
 //!
-//! Scripts wait for these lines: bitnami's image decides by them whether a restarted member belongs
-//! to its cluster (an established connection) or to another one (the mismatches).
+//! Scripts wait for these log lines: Bitnami's image uses them to decide whether a restarted member
+//! belongs to its cluster (an established connection) or to another one (an ID mismatch).
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -9,24 +9,24 @@ use std::sync::MutexGuard;
 
 use coracle_core::sync::Mutex;
 
-/// How many different reasons are logged while a peer is unreachable.
+/// Maximum number of distinct errors that are logged while a peer is unreachable.
 const MAX_REASONS: usize = 16;
 
 /// The members at both ends of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ends {
+pub(super) struct ConnectionEnds {
     pub(super) local: u64,
     pub(super) peer: u64,
-    /// Whether the peer dialled.
+    /// Whether this member accepted the connection, rather than dialled it.
     pub(super) accepted: bool,
 }
 
 /// The state of one peer, from the connections in both directions.
 #[derive(Default)]
-pub(super) struct PeerStatus(Mutex<State>);
+pub(super) struct PeerStatus(Mutex<StatusState>);
 
 #[derive(Default)]
-struct State {
+struct StatusState {
     active: bool,
     /// How many times the peer became inactive.
     disconnects: u64,
@@ -34,7 +34,7 @@ struct State {
 }
 
 impl PeerStatus {
-    pub(super) fn established(&self, ends: Ends, release: &str) {
+    pub(super) fn record_established(&self, ends: ConnectionEnds, release: &str) {
         let mut state = self.lock();
         state.reasons.clear();
         let peer = format!("{:x}", ends.peer);
@@ -50,7 +50,7 @@ impl PeerStatus {
     }
 
     /// Records a broken connection. The peer stays active until dialling it fails, too.
-    pub(super) fn lost(&self, ends: Ends, error: &dyn Display) {
+    pub(super) fn record_lost(&self, ends: ConnectionEnds, error: &dyn Display) {
         tracing::warn!(
             local_member_id = format!("{:x}", ends.local),
             remote_peer_id = format!("{:x}", ends.peer),
@@ -61,7 +61,7 @@ impl PeerStatus {
     }
 
     /// Records that the peer cannot be dialled. Each reason is logged once.
-    pub(super) fn unreachable(&self, peer: u64, error: &dyn Display) {
+    pub(super) fn record_unreachable(&self, peer: u64, error: &dyn Display) {
         let mut state = self.lock();
         let was_active = std::mem::replace(&mut state.active, false);
         state.disconnects += u64::from(was_active);
@@ -71,7 +71,7 @@ impl PeerStatus {
             return;
         }
         if peer == 0 {
-            // The peer's ID is not known before it answers.
+            // The peer's ID is not known until it responds.
             tracing::warn!(error, "failed to reach the peer URL");
         } else {
             let text = "peer became inactive (message send to peer failed)";
@@ -85,7 +85,7 @@ impl PeerStatus {
         (state.active, state.disconnects)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, StatusState> {
         self.0.lock()
     }
 }

@@ -9,32 +9,32 @@ use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::PeerCounts;
 use tokio::sync::Notify;
 
-use super::presence::Presence;
+use super::presence::OpenConnections;
 use super::status::PeerStatus;
 
 /// The counters of all peers, by member ID.
 #[derive(Clone, Default)]
-pub(crate) struct Traffic(Arc<Mutex<BTreeMap<u64, Arc<PeerTraffic>>>>);
+pub(crate) struct TrafficCounters(Arc<Mutex<BTreeMap<u64, Arc<PeerTraffic>>>>);
 
 /// The counters of one peer.
 #[derive(Default)]
 pub(crate) struct PeerTraffic {
-    /// Bytes in frames.
+    /// Frame bytes sent to and received from the peer.
     sent: AtomicU64,
     received: AtomicU64,
-    /// Messages that could not be read.
+    /// Number of messages that could not be decoded.
     receive_failures: AtomicU64,
     pub(super) status: PeerStatus,
-    pub(super) presence: Arc<Presence>,
-    /// Each connection with the peer ends when this is notified.
-    pub(super) hangs_up: Notify,
-    /// Bytes in the requests with entries that wait for an answer.
-    pub(super) unanswered_entries: AtomicUsize,
+    pub(super) presence: Arc<OpenConnections>,
+    /// Notifying this closes every connection with the peer.
+    pub(super) disconnect_signal: Notify,
+    /// Total size of the in-flight requests that carry entries.
+    pub(super) in_flight_entry_bytes: AtomicUsize,
 }
 
-impl Traffic {
-    /// The counters of member `id`, which are kept for ever, so only IDs from the member table may
-    /// be used. All other processes share those of 0.
+impl TrafficCounters {
+    /// The counters of member `id`. They are never freed, so only IDs from the member table may be
+    /// used. All other processes share the counters of ID 0.
     pub(super) fn peer(&self, id: u64) -> Arc<PeerTraffic> {
         self.lock().entry(id).or_default().clone()
     }
@@ -51,12 +51,12 @@ impl Traffic {
     }
 
     /// Closes the connections with member `id`, in both directions.
-    pub(super) fn hang_up(&self, id: u64) {
-        self.lock().get(&id).inspect(|peer| peer.hangs_up.notify_waiters());
+    pub(super) fn disconnect(&self, id: u64) {
+        self.lock().get(&id).inspect(|peer| peer.disconnect_signal.notify_waiters());
     }
 
     #[cfg(test)]
-    pub(super) fn identifiers(&self) -> Vec<u64> {
+    pub(super) fn member_ids(&self) -> Vec<u64> {
         self.lock().keys().copied().collect()
     }
 
@@ -75,7 +75,7 @@ impl PeerTraffic {
     }
 
     /// Records that a connection of the peer ended with `error`.
-    pub(super) fn ended(&self, error: &io::Error) {
+    pub(super) fn record_disconnect(&self, error: &io::Error) {
         let unreadable = error.kind() == io::ErrorKind::InvalidData;
         self.receive_failures.fetch_add(u64::from(unreadable), Ordering::Relaxed);
     }

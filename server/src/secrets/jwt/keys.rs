@@ -13,22 +13,22 @@ use aws_lc_rs::signature::{EcdsaSigningAlgorithm, RsaEncoding, VerificationAlgor
 use coracle_net::tls::{pem, public_key};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-/// A `sign-method`.
-pub(super) struct Method {
+/// A JWT signing method, as selected by the `sign-method` option.
+pub(super) struct SignMethod {
     /// The name in the flag and in tokens.
     pub(super) name: &'static str,
-    kind: Kind,
+    kind: SignAlgorithm,
 }
 
-enum Kind {
+enum SignAlgorithm {
     Hmac(&'static hmac::Algorithm),
     Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
     Ecdsa(&'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm),
     Ed25519,
 }
 
-#[rustfmt::skip] // A table.
-static METHODS: [Method; 13] = [
+#[rustfmt::skip] // Formatted by hand.
+static METHODS: [SignMethod; 13] = [
     rsa("RS256", &signature::RSA_PKCS1_SHA256, &signature::RSA_PKCS1_2048_8192_SHA256),
     rsa("RS384", &signature::RSA_PKCS1_SHA384, &signature::RSA_PKCS1_2048_8192_SHA384),
     rsa("RS512", &signature::RSA_PKCS1_SHA512, &signature::RSA_PKCS1_2048_8192_SHA512),
@@ -38,26 +38,26 @@ static METHODS: [Method; 13] = [
     ecdsa("ES256", &ECDSA_P256_SHA256_FIXED_SIGNING, &ECDSA_P256_SHA256_FIXED),
     ecdsa("ES384", &ECDSA_P384_SHA384_FIXED_SIGNING, &ECDSA_P384_SHA384_FIXED),
     ecdsa("ES512", &ECDSA_P521_SHA512_FIXED_SIGNING, &ECDSA_P521_SHA512_FIXED),
-    Method { name: "EdDSA", kind: Kind::Ed25519 },
-    Method { name: "HS256", kind: Kind::Hmac(&hmac::HMAC_SHA256) },
-    Method { name: "HS384", kind: Kind::Hmac(&hmac::HMAC_SHA384) },
-    Method { name: "HS512", kind: Kind::Hmac(&hmac::HMAC_SHA512) },
+    SignMethod { name: "EdDSA", kind: SignAlgorithm::Ed25519 },
+    SignMethod { name: "HS256", kind: SignAlgorithm::Hmac(&hmac::HMAC_SHA256) },
+    SignMethod { name: "HS384", kind: SignAlgorithm::Hmac(&hmac::HMAC_SHA384) },
+    SignMethod { name: "HS512", kind: SignAlgorithm::Hmac(&hmac::HMAC_SHA512) },
 ];
 
 const fn rsa(
     name: &'static str,
     sign: &'static dyn RsaEncoding,
     verify: &'static dyn VerificationAlgorithm,
-) -> Method {
-    Method { name, kind: Kind::Rsa(sign, verify) }
+) -> SignMethod {
+    SignMethod { name, kind: SignAlgorithm::Rsa(sign, verify) }
 }
 
 const fn ecdsa(
     name: &'static str,
     sign: &'static EcdsaSigningAlgorithm,
     verify: &'static dyn VerificationAlgorithm,
-) -> Method {
-    Method { name, kind: Kind::Ecdsa(sign, verify) }
+) -> SignMethod {
+    SignMethod { name, kind: SignAlgorithm::Ecdsa(sign, verify) }
 }
 
 /// A key for signing.
@@ -74,12 +74,12 @@ pub(super) enum VerifyingKey {
     Public(ParsedPublicKey),
 }
 
-impl Method {
-    pub(super) fn find(name: &str) -> Option<&'static Method> {
+impl SignMethod {
+    pub(super) fn find(name: &str) -> Option<&'static SignMethod> {
         METHODS.iter().find(|method| method.name == name)
     }
 
-    /// The names of all methods, as a list in a sentence.
+    /// The names of all methods, formatted as "A, B or C".
     pub(super) fn names() -> String {
         let names: Vec<_> = METHODS.iter().map(|method| method.name).collect();
         let (last, others) = names.split_last().unwrap_or((&"", &[]));
@@ -87,42 +87,44 @@ impl Method {
     }
 
     /// Whether this method signs and verifies with the same secret.
-    pub(super) fn is_secret(&self) -> bool {
-        matches!(self.kind, Kind::Hmac(_))
+    pub(super) fn is_symmetric(&self) -> bool {
+        matches!(self.kind, SignAlgorithm::Hmac(_))
     }
 
-    /// Both keys, if this method uses one secret for them.
-    pub(super) fn secret(&self, secret: &[u8]) -> Option<(SigningKey, VerifyingKey)> {
-        let Kind::Hmac(algorithm) = self.kind else { return None };
+    /// The signing and verifying keys for a shared secret; `None` unless this is an HMAC method.
+    pub(super) fn symmetric_keys(&self, secret: &[u8]) -> Option<(SigningKey, VerifyingKey)> {
+        let SignAlgorithm::Hmac(algorithm) = self.kind else { return None };
         let key = Box::new(hmac::Key::new(*algorithm, secret));
         Some((SigningKey::Hmac(key.clone()), VerifyingKey::Hmac(key)))
     }
 
-    /// The private key in `text`, if it fits this method.
+    /// Parses the PEM private key in `text`; `None` unless it is valid for this method.
     pub(super) fn signing_key(&self, text: &[u8]) -> Option<SigningKey> {
-        let der = first_block(text)?;
+        let der = first_pem_block(text)?;
         match &self.kind {
-            Kind::Rsa(sign, verify) => {
+            SignAlgorithm::Rsa(sign, verify) => {
                 let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der));
                 Some(SigningKey::Rsa(key.ok()?, *sign, *verify))
             }
-            Kind::Ecdsa(sign, verify) => {
+            SignAlgorithm::Ecdsa(sign, verify) => {
                 let pair = EcdsaKeyPair::from_private_key_der(sign, &der).ok()?;
                 Some(SigningKey::Ecdsa(pair, *verify))
             }
-            Kind::Ed25519 => Some(SigningKey::Ed25519(Ed25519KeyPair::from_pkcs8(&der).ok()?)),
+            SignAlgorithm::Ed25519 => {
+                Some(SigningKey::Ed25519(Ed25519KeyPair::from_pkcs8(&der).ok()?))
+            }
             _ => None,
         }
     }
 
-    /// The public key in `text`, if it fits this method.
+    /// Parses the PEM public key in `text`; `None` unless it is valid for this method.
     pub(super) fn verifying_key(&self, text: &[u8]) -> Option<VerifyingKey> {
         let algorithm: &'static dyn VerificationAlgorithm = match &self.kind {
-            Kind::Hmac(_) => return None,
-            Kind::Rsa(_, verify) | Kind::Ecdsa(_, verify) => *verify,
-            Kind::Ed25519 => &signature::ED25519,
+            SignAlgorithm::Hmac(_) => return None,
+            SignAlgorithm::Rsa(_, verify) | SignAlgorithm::Ecdsa(_, verify) => *verify,
+            SignAlgorithm::Ed25519 => &signature::ED25519,
         };
-        let der = first_block(text)?;
+        let der = first_pem_block(text)?;
         let der = public_key(&CertificateDer::from(&der[..])).unwrap_or(der);
         ParsedPublicKey::new(algorithm, der).ok().map(VerifyingKey::Public)
     }
@@ -143,7 +145,7 @@ impl SigningKey {
         }
     }
 
-    /// The public key that belongs to this one.
+    /// The verifying key that corresponds to this signing key.
     pub(super) fn public_key(&self) -> Option<VerifyingKey> {
         let parsed = match self {
             SigningKey::Hmac(key) => return Some(VerifyingKey::Hmac(key.clone())),
@@ -160,13 +162,12 @@ impl SigningKey {
 impl VerifyingKey {
     /// The public key for this point on P-521.
     #[cfg(test)]
-    pub(super) fn of_point(point: &[u8]) -> Option<VerifyingKey> {
+    pub(super) fn from_point(point: &[u8]) -> Option<VerifyingKey> {
         let key = ParsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point);
         key.ok().map(VerifyingKey::Public)
     }
 
-    /// Whether `signature` belongs to `message`. The comparison's duration does not depend on the
-    /// secret.
+    /// Whether `signature` is valid for `message`. Secrets are compared in constant time.
     pub(super) fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
         match self {
             VerifyingKey::Hmac(key) => hmac::verify(key, message, signature).is_ok(),
@@ -175,9 +176,9 @@ impl VerifyingKey {
     }
 }
 
-/// The first block in a PEM file that does not contain curve parameters. Its label does not count,
-/// as in Go.
-fn first_block(file: &[u8]) -> Option<Vec<u8>> {
+/// The first block in a PEM file that does not contain curve parameters. Its label is ignored, as
+/// in Go.
+fn first_pem_block(file: &[u8]) -> Option<Vec<u8>> {
     pem::blocks(file)
         .into_iter()
         .find(|block| block.label != "EC PARAMETERS")

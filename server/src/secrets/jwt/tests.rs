@@ -48,9 +48,9 @@ fn auth_03_every_method_signs_and_verifies_with_both_keys_or_one() {
         if public.is_some() {
             let public_only = JwtSigner::read(&config(method, None, public)).unwrap();
             assert_eq!(public_only.verify(&token), claims, "{method}");
-            let refused = public_only.sign("alice", 7).unwrap_err();
+            let rejection = public_only.sign("alice", 7).unwrap_err();
             assert_eq!(
-                (refused.code(), refused.message()),
+                (rejection.code(), rejection.message()),
                 (Code::Unknown, "auth: token signing attempted with verify-only key")
             );
         }
@@ -62,7 +62,7 @@ fn auth_03_every_method_signs_and_verifies_with_both_keys_or_one() {
 
 #[test]
 fn auth_03_keys_are_read_in_every_unicode_encoding() {
-    let method = Method::find("ES256").unwrap();
+    let method = SignMethod::find("ES256").unwrap();
     let pem = fs::read_to_string(key("jwt-P-256.pem").unwrap()).unwrap();
     let utf16 = format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for saved in [format!("\u{feff}{pem}").into_bytes(), pem.replace('\n', "\r\n").into(), utf16] {
@@ -73,7 +73,7 @@ fn auth_03_keys_are_read_in_every_unicode_encoding() {
 }
 
 #[test]
-fn auth_03_a_token_of_another_method_or_key_or_time_is_refused() {
+fn auth_03_a_token_with_a_wrong_method_or_key_or_past_its_expiry_is_rejected() {
     let read = |method, name: &str| {
         JwtSigner::read(&config(method, key(&format!("{name}.pem")), None)).unwrap()
     };
@@ -81,7 +81,7 @@ fn auth_03_a_token_of_another_method_or_key_or_time_is_refused() {
     for other in [read("RS512", "jwt-rsa"), read("ES256", "jwt-P-256")] {
         assert_eq!(rs256.verify(&other.sign("root", 1).unwrap()), None);
     }
-    // A known attack: the public key is used as the secret.
+    // The algorithm confusion attack: the public key is used as an HMAC secret.
     let public = config("HS256", key("jwt-rsa.pub.pem"), None);
     let forged = JwtSigner::read(&public).unwrap().sign("root", 1).unwrap();
     assert_eq!(rs256.verify(&forged), None);
@@ -90,17 +90,17 @@ fn auth_03_a_token_of_another_method_or_key_or_time_is_refused() {
     assert_eq!(expired.verify(&token), None, "its time is over");
 }
 
-fn signed(signer: &JwtSigner, header: &str, body: &str) -> String {
+fn signed_token(signer: &JwtSigner, header: &str, body: &str) -> String {
     let message = [header, body].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
     let signature = signer.sign.as_ref().unwrap().sign(message.as_bytes()).unwrap();
     format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
 #[test]
-fn auth_03_claims_are_checked_as_by_gos_library() {
+fn auth_03_claims_are_validated_as_in_the_go_library() {
     let signer = JwtSigner::read(&config("HS256", key("jwt-secret.txt"), None)).unwrap();
     let verified = |claims: serde_json::Value| {
-        let token = signed(&signer, r#"{"alg":"HS256"}"#, &claims.to_string());
+        let token = signed_token(&signer, r#"{"alg":"HS256"}"#, &claims.to_string());
         signer.verify(&token).map(|claims| claims.revision)
     };
     let now = since_epoch().as_secs();
@@ -127,7 +127,7 @@ fn auth_03_claims_are_checked_as_by_gos_library() {
 }
 
 #[test]
-fn auth_03_headers_of_others_are_read_as_etcd_reads_them() {
+fn auth_03_headers_of_external_tokens_are_parsed_as_in_etcd() {
     let signer = JwtSigner::read(&config("HS256", key("jwt-secret.txt"), None)).unwrap();
     let body = r#"{"username":"alice","revision":3}"#;
     for (header, is_good) in [
@@ -137,10 +137,14 @@ fn auth_03_headers_of_others_are_read_as_etcd_reads_them() {
         (r#"{"alg":"HS256","crit":["b64"]}"#, false),
         (r#"{"typ":"JWT"}"#, false),
     ] {
-        assert_eq!(signer.verify(&signed(&signer, header, body)).is_some(), is_good, "{header}");
+        assert_eq!(
+            signer.verify(&signed_token(&signer, header, body)).is_some(),
+            is_good,
+            "{header}"
+        );
     }
     let negative = r#"{"username":"alice","revision":-1}"#;
-    assert_eq!(signer.verify(&signed(&signer, r#"{"alg":"HS256"}"#, negative)), None);
+    assert_eq!(signer.verify(&signed_token(&signer, r#"{"alg":"HS256"}"#, negative)), None);
 }
 
 #[test]
@@ -158,7 +162,7 @@ fn auth_03_keys_are_read_in_every_format_that_etcd_accepts() {
 
 /// The example in RFC 7515, appendix A.4.
 #[test]
-fn auth_03_es512_is_that_of_the_standard() {
+fn auth_03_es512_verifies_the_rfc_7515_example() {
     let message = b"eyJhbGciOiJFUzUxMiJ9.UGF5bG9hZA";
     let point = [
         "AekpBQ8ST8a8VcfVOTNl353vSrDCLLJXmPk06wTjxrrjcBpXp5EOnYG_NjFZ6OvLFV1jSfS9tsz4qUxcWceqwQGk",
@@ -169,14 +173,14 @@ fn auth_03_es512_is_that_of_the_standard() {
                      B34XO0aw_7XdtAG8GaSwFKdCAPZgoXD2YBJZCPEX3xKpRwcdOO8KpEHwJjyqOgzDO7iKvU8vcnwN\
                      rmxYbSW9ERBXukOXolLzeO_Jn";
     let signature = URL_SAFE_NO_PAD.decode(signature).unwrap();
-    let key = VerifyingKey::of_point(&[&[4][..], &point].concat()).unwrap();
+    let key = VerifyingKey::from_point(&[&[4][..], &point].concat()).unwrap();
     assert!(key.verify(message, &signature));
     assert!(!key.verify(b"eyJhbGciOiJFUzUxMiJ9.UGF5bG9hZB", &signature));
 }
 
 #[test]
 fn auth_03_unsuitable_keys_are_rejected_at_the_start() {
-    let refused = |config: JwtConfig| JwtSigner::read(&config).err().unwrap_or_default();
+    let rejection = |config: JwtConfig| JwtSigner::read(&config).err().unwrap_or_default();
     for (config, expected) in [
         (config("RS128", key("jwt-rsa.pem"), None), "sign-method \"RS128\" is not known"),
         (config("RS256", None, None), "missing key data"),
@@ -201,7 +205,7 @@ fn auth_03_unsuitable_keys_are_rejected_at_the_start() {
             "priv-key and pub-key do not match",
         ),
     ] {
-        let text = refused(config);
+        let text = rejection(config);
         assert!(text.starts_with("--auth-token: ") && text.contains(expected), "{text}");
     }
 }

@@ -1,13 +1,13 @@
-//! Makes `--force-new-cluster` act once, until a start without it.
+//! Makes `--force-new-cluster` take effect only once, until the member is started without it.
 //!
 //! Left in the settings, the flag would remove all other members at each restart, healthy or not.
-//! Asking them first does not help after a power cut, when all are down. So a marker records that
-//! the flag has acted.
+//! Probing them first does not help after a power failure, when all are down. So a marker file
+//! records that the flag has been applied.
 //!
-//! Cluster managers for two machines pass the flag at each failure, without a start in between. So
-//! a clean stop without a leader re-arms it if there are two voters, and the next start then acts
-//! unless the other voter answers. A crash never re-arms it: the other voter may have been forced
-//! meanwhile, and both would accept writes.
+//! Two-node cluster managers pass the flag at every failure, and never start the member without it
+//! in between. So if there are two voters, a clean stop without a leader re-arms the flag, and the
+//! next start applies it unless the other voter responds. A crash never re-arms it: the other voter
+//! may have been forced meanwhile, and both would accept writes.
 
 mod other_voter;
 
@@ -22,56 +22,58 @@ use coracle_core::node::{Node, NodeConfig};
 use coracle_native::directory::Directory;
 
 use super::ServeError;
-use super::waiting::{WaitStatus, Waiting};
+use super::wait_status::{WaitReporter, WaitStatus};
 use crate::config::Config;
-use crate::console::Reporter;
+use crate::console::MemberReporter;
 
-/// Has the peer URLs at which the flag has acted.
-const MARKER: &str = "forced";
-/// Re-arms the flag for one start. It has a line with its format, and the other voter's peer URLs.
-const REARMED: &str = "force-again";
-const REARMED_FORMAT: &str = "1\n";
-/// The election timeouts without a leader after which an ignored flag is reported.
-const PATIENCE: u32 = 3;
+/// The marker file, which holds the member's peer URLs at the time the flag was applied.
+const MARKER_FILE: &str = "forced";
+/// The file that re-arms the flag for one start. It has a format line, and the other voter's peer
+/// URLs.
+const REARM_FILE: &str = "force-again";
+const REARM_FORMAT: &str = "1\n";
+/// The number of election timeouts without a leader after which an ignored flag is reported.
+const LEADERLESS_ELECTION_TIMEOUTS: u32 = 3;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What becomes of `--force-new-cluster` at this start.
+/// How `--force-new-cluster` is handled at this start.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Flag {
+pub(super) enum ForceDecision {
     Unset,
-    Acts,
+    Applied,
     Ignored,
 }
 
-fn content(node: &NodeConfig) -> Vec<u8> {
+fn marker_content(node: &NodeConfig) -> Vec<u8> {
     format!("{}\n", node.advertise_peer_urls.join(",")).into_bytes()
 }
 
-/// Clears the flag in `config` if it must not act again. Without the flag, removes the marker.
+/// Clears `--force-new-cluster` in `config` if it must not be applied again. If the flag is not
+/// set, removes the marker file.
 pub(super) async fn limit_to_once(
     config: &mut Config,
     directory: &Directory,
-) -> Result<Flag, ServeError> {
+) -> Result<ForceDecision, ServeError> {
     if !config.node.force_new_cluster {
-        for name in [REARMED, MARKER] {
+        for name in [REARM_FILE, MARKER_FILE] {
             if let Err(error) = remove(directory, name) {
                 tracing::warn!(%error, "cannot remove member/{name}");
             }
         }
-        return Ok(Flag::Unset);
+        return Ok(ForceDecision::Unset);
     }
     let flag = decide(config, directory).await?;
-    // It must not outlast this start, which may end in a crash.
-    remove(directory, REARMED)
+    // The re-arm file must not outlive this start, which may end in a crash.
+    remove(directory, REARM_FILE)
         .map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })?;
     Ok(flag)
 }
 
-async fn decide(config: &mut Config, directory: &Directory) -> Result<Flag, ServeError> {
-    let Ok(marker) = directory.read(MARKER) else { return Ok(Flag::Acts) };
-    // The member may have moved, and must not be forced. Or this is a copy of its directory, which
-    // must not start in its place.
-    if marker != content(&config.node) {
+async fn decide(config: &mut Config, directory: &Directory) -> Result<ForceDecision, ServeError> {
+    let Ok(marker) = directory.read(MARKER_FILE) else { return Ok(ForceDecision::Applied) };
+    // The peer URLs have changed. Either the member has moved and must not be forced, or this is a
+    // copy of its directory, which must not start in its place.
+    if marker != marker_content(&config.node) {
         return Err(ServeError::Forced(format!(
             "--force-new-cluster has already acted on this data, at {}; remove the flag, or delete \
              {} to force a copy of the data",
@@ -80,15 +82,15 @@ async fn decide(config: &mut Config, directory: &Directory) -> Result<Flag, Serv
         )));
     }
     let rearmed =
-        String::from_utf8(directory.read(REARMED).unwrap_or_default()).unwrap_or_default();
+        String::from_utf8(directory.read(REARM_FILE).unwrap_or_default()).unwrap_or_default();
     let mut reason = None;
-    if let Some(urls) = rearmed.strip_prefix(REARMED_FORMAT).map(str::trim) {
-        if !other_voter::answers(config, urls).await? {
+    if let Some(urls) = rearmed.strip_prefix(REARM_FORMAT).map(str::trim) {
+        if !other_voter::responds(config, urls).await? {
             tracing::warn!(
                 other_voter = urls,
                 "--force-new-cluster acts again, because the other voter is silent"
             );
-            return Ok(Flag::Acts);
+            return Ok(ForceDecision::Applied);
         }
         reason = Some(format!("the other voter answers at {urls}"));
     }
@@ -98,7 +100,7 @@ async fn decide(config: &mut Config, directory: &Directory) -> Result<Flag, Serv
         remedy = "remove the flag; to force a new cluster again, first start once without it",
         "ignoring --force-new-cluster, because it has already acted"
     );
-    Ok(Flag::Ignored)
+    Ok(ForceDecision::Ignored)
 }
 
 fn remove(directory: &Directory, name: &str) -> std::io::Result<()> {
@@ -117,47 +119,48 @@ async fn other_voter(member: &Node) -> Option<String> {
     Some(other.peer_ur_ls.join(","))
 }
 
-/// Call this when a clean stop begins, while the node still runs.
+/// Re-arms `--force-new-cluster` if one of two voters stops without a leader. Call this at the
+/// start of a clean stop, while the node is still running.
 pub(super) async fn rearm_if_leaderless(member: &Node, directory: Arc<Directory>) {
-    if member.has_leader() || directory.read(MARKER).is_err() {
+    if member.has_leader() || directory.read(MARKER_FILE).is_err() {
         return;
     }
     let Some(urls) = other_voter(member).await else { return };
-    let content = format!("{REARMED_FORMAT}{urls}\n");
-    let write = move || directory.replace(REARMED, content.as_bytes());
+    let marker_content = format!("{REARM_FORMAT}{urls}\n");
+    let write = move || directory.replace(REARM_FILE, marker_content.as_bytes());
     match tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into())) {
         Ok(()) => tracing::warn!(
             "stopping without a leader; at the next start, --force-new-cluster acts again unless \
              the other voter answers"
         ),
-        Err(error) => tracing::error!(%error, "cannot write member/{REARMED}"),
+        Err(error) => tracing::error!(%error, "cannot write member/{REARM_FILE}"),
     }
 }
 
-/// While the member has no leader, says that the flag was ignored and what to do: in the log, to
-/// systemd and in `diagnose`.
+/// While the member has no leader, reports that `--force-new-cluster` was ignored and what to do:
+/// in the log, to systemd and in `diagnose`.
 pub(super) async fn report_lack_of_quorum(
     member: Arc<Node>,
-    reporter: Arc<Reporter>,
+    reporter: Arc<MemberReporter>,
     election_timeout: Duration,
 ) {
     let (mut led_at, mut waiting) = (Instant::now(), None);
     loop {
         if member.has_leader() {
-            (led_at, waiting, *reporter.ignored_force.lock()) = (Instant::now(), None, None);
+            (led_at, waiting, *reporter.ignored_force_advice.lock()) = (Instant::now(), None, None);
         } else {
-            let waiting = waiting.get_or_insert_with(|| Waiting::new(WaitStatus::default()));
-            if led_at.elapsed() >= election_timeout * PATIENCE {
-                let step = next_step(other_voter(&member).await.is_some());
+            let waiting = waiting.get_or_insert_with(|| WaitReporter::new(WaitStatus::default()));
+            if led_at.elapsed() >= election_timeout * LEADERLESS_ELECTION_TIMEOUTS {
+                let step = operator_advice(other_voter(&member).await.is_some());
                 waiting.report("no quorum, and --force-new-cluster was ignored", &step);
-                *reporter.ignored_force.lock() = Some(step.to_owned());
+                *reporter.ignored_force_advice.lock() = Some(step.to_owned());
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-fn next_step(has_two_voters: bool) -> &'static str {
+fn operator_advice(has_two_voters: bool) -> &'static str {
     match has_two_voters {
         true => {
             "The flag has already acted on this data. Start the other voter; or make sure that it \
@@ -172,26 +175,27 @@ fn next_step(has_two_voters: bool) -> &'static str {
 }
 
 fn marker_path(config: &Config) -> PathBuf {
-    config.data_dir.join("member").join(MARKER)
+    config.data_dir.join("member").join(MARKER_FILE)
 }
 
-/// Whether a running member was started with the flag.
+/// Whether the running member was started with `--force-new-cluster`.
 pub(super) fn is_still_set(config: &Config) -> bool {
     marker_path(config).exists()
 }
 
-/// Waits until the member has told the cluster about itself, and has removed the lost members if it
-/// was forced. The marker is durable by then.
-pub(super) fn published(
+/// Waits until the member has published its attributes to the cluster, and has removed the lost
+/// members if it was forced. The marker file is durable by then.
+pub(super) fn wait_until_published(
     node: &NodeConfig,
     member: Arc<Node>,
     directory: Arc<Directory>,
 ) -> impl Future<Output = ()> + use<> {
-    let marker = node.force_new_cluster.then(|| content(node));
+    let marker = node.force_new_cluster.then(|| marker_content(node));
     async move {
         member.published().await;
-        let Some(marker) = marker.filter(|_| member.refusal().is_none()) else { return };
-        let written = tokio::task::spawn_blocking(move || directory.replace(MARKER, &marker)).await;
+        let Some(marker) = marker.filter(|_| member.client_rejection().is_none()) else { return };
+        let written =
+            tokio::task::spawn_blocking(move || directory.replace(MARKER_FILE, &marker)).await;
         if let Ok(Err(error)) = written {
             tracing::error!(
                 %error,

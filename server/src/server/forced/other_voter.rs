@@ -1,4 +1,4 @@
-//! Finds out whether any process answers at the other voter's peer URLs.
+//! Finds out whether any process responds at the other voter's peer URLs.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -11,54 +11,59 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::config::Config;
-use crate::security::Security;
+use crate::security::TlsSetup;
 use crate::server::{ServeError, listen_for_peers};
 
-/// For how long connections are attempted.
-const DIAL_TIME: Duration = Duration::from_secs(3);
-const DIAL_PAUSE: Duration = Duration::from_millis(100);
-/// How long an open connection may be silent. A member listens before it has opened its data.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(8);
-/// How long a caller may take to send its first bytes.
-const CALLER_LIMIT: Duration = Duration::from_millis(200);
-/// TLS's fatal alert `internal_error`: an answer to any caller, but not a member's.
-const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
+/// How long to keep retrying the connection.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+const DIAL_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Timeout for a response on an open connection. It is long because a member listens before it has
+/// opened its data.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Timeout for the first bytes of an incoming connection.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_millis(200);
+/// The fatal TLS alert `internal_error`: a response that any prober sees, but does not mistake for
+/// a member's.
+const TLS_ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
-/// Answers on this member's own peer ports meanwhile, because the other voter may be asking too.
-pub(super) async fn answers(config: &Config, urls: &str) -> Result<bool, ServeError> {
-    // A URL that cannot be asked is not silent.
+/// Whether any process responds at `urls`. Meanwhile responds on this member's own peer ports,
+/// because the other voter may be probing too.
+pub(super) async fn responds(config: &Config, urls: &str) -> Result<bool, ServeError> {
+    // To be safe, treat URLs that cannot be parsed as responding.
     let Some(urls) = Url::parse_list(urls).ok().filter(|urls| !urls.is_empty()) else {
         return Ok(true);
     };
-    let security = Security::new(config).map_err(ServeError::Tls)?;
+    let security = TlsSetup::new(config).map_err(ServeError::Tls)?;
     let listeners = listen_for_peers(config, &security)?.into_iter();
     let listeners = listeners.map(|(it, _)| it.into_async()).collect::<io::Result<Vec<_>>>()?;
-    let deadline = Instant::now() + DIAL_TIME.max(config.node.election_timeout);
-    let asked = urls.iter().map(|url| Box::pin(keep_asking(url, &security.to_peers, deadline)));
-    let greeting = join_all(listeners.iter().map(greet));
-    let answer = match select(select_ok(asked), greeting).await {
-        Either::Left((answer, _)) => answer,
-        Either::Right((_, asked)) => asked.await,
+    let deadline = Instant::now() + DIAL_TIMEOUT.max(config.node.election_timeout);
+    let probes =
+        urls.iter().map(|url| Box::pin(probe_until(url, &security.peer_connector, deadline)));
+    let responding = join_all(listeners.iter().map(respond_with_alert));
+    let outcome = match select(select_ok(probes), responding).await {
+        Either::Left((outcome, _)) => outcome,
+        Either::Right((_, probes)) => probes.await,
     };
-    Ok(answer.is_ok())
+    Ok(outcome.is_ok())
 }
 
-async fn keep_asking(url: &Url, tls: &Connector, deadline: Instant) -> Result<(), ()> {
+async fn probe_until(url: &Url, tls: &Connector, deadline: Instant) -> Result<(), ()> {
     while Instant::now() < deadline {
         if let Ok(Ok(stream)) = timeout_at(deadline, PlainStream::connect(&url.address)).await
-            && timeout(RESPONSE_LIMIT, ask(stream, url, tls)).await == Ok(true)
+            && timeout(RESPONSE_TIMEOUT, probe(stream, url, tls)).await == Ok(true)
         {
             return Ok(());
         }
-        sleep(DIAL_PAUSE).await;
+        sleep(DIAL_RETRY_DELAY).await;
     }
     Err(())
 }
 
-/// A proxy accepts connections for a member that is down, so only a response counts.
-async fn ask(stream: PlainStream, url: &Url, tls: &Connector) -> bool {
+/// Whether the other end of `stream` sends a response. Connecting is not enough, because a proxy
+/// accepts connections for a member that is down.
+async fn probe(stream: PlainStream, url: &Url, tls: &Connector) -> bool {
     if url.secure {
-        // A rejected handshake has also had a response, and a local error shows nothing.
+        // A rejected handshake counts as a response, and a local error does not prove silence.
         return !tls.connect(stream, url.host()).await.is_err_and(|error| {
             use ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
             matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
@@ -69,12 +74,13 @@ async fn ask(stream: PlainStream, url: &Url, tls: &Connector) -> bool {
     stream.write_all(request).await.is_ok() && stream.read_u8().await.is_ok()
 }
 
-async fn greet(listener: &AsyncListener) {
+async fn respond_with_alert(listener: &AsyncListener) {
     while let Ok(accepted) = listener.accept().await {
         let Ok(mut stream) = accepted.into_async().map(Stream::Plain) else { continue };
-        // Closing with unread bytes would reset the connection before the caller has read.
-        _ = timeout(CALLER_LIMIT, stream.read(&mut [0; 4096])).await;
-        _ = stream.write_all(&ALERT).await;
+        // Read first: closing with unread bytes would reset the connection before the prober has
+        // read the alert.
+        _ = timeout(FIRST_READ_TIMEOUT, stream.read(&mut [0; 4096])).await;
+        _ = stream.write_all(&TLS_ALERT).await;
         _ = stream.shutdown().await;
     }
 }

@@ -1,5 +1,5 @@
-//! The thread on which a running member checks its flags for joining. The client's calls cannot
-//! move to the node's thread.
+//! The thread on which a running member checks its join flags. They need their own thread because
+//! the client's futures cannot be sent to the node's.
 
 use std::sync::Arc;
 use std::{io, thread};
@@ -10,13 +10,13 @@ use tokio::runtime::Builder;
 
 use super::{dry_runs, foreign_urls};
 use crate::config::Config;
-use crate::console::Reporter;
+use crate::console::MemberReporter;
 
-/// The checks run until the member stops.
-pub(in crate::server) fn keep_checking(
+/// Starts the thread that checks the join flags until the member stops.
+pub(in crate::server) fn spawn_checks(
     config: &Config,
     member: &Arc<Node>,
-    reporter: &Arc<Reporter>,
+    reporter: &Arc<MemberReporter>,
 ) -> io::Result<()> {
     let Some(join) = config.join.clone() else { return Ok(()) };
     let (config, member, reporter) = (config.clone(), member.clone(), reporter.clone());

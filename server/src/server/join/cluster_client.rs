@@ -1,4 +1,4 @@
-//! Calls the cluster through its client API, with the rights of the flags `--join-…`.
+//! Calls the cluster through its client API, with the credentials of the `--join-…` flags.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,11 +9,11 @@ use std::time::Duration;
 use coracle_core::api::coraclepb::MembersResponse;
 use coracle_core::api::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest};
 use coracle_core::error::{Code, Error};
-use coracle_core::node::REFUSAL;
+use coracle_core::node::DIVERGENCE_MESSAGE;
 use coracle_core::sync::Mutex;
 use coracle_ctl::client::{Client, RpcError};
-use coracle_ctl::environment::Connection;
-use coracle_net::dial::Resolved;
+use coracle_ctl::environment::ConnectionConfig;
+use coracle_net::dial::ResolvedAddress;
 use coracle_net::socket::Stream;
 use coracle_net::urls::Url;
 use coracle_tools::client::{GrpcClient, rpc_error};
@@ -21,27 +21,29 @@ use futures_util::FutureExt;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
-use super::neighbours::find_own;
-use crate::trust::{ClientAnswer, Table};
+use super::peer_prober::find_own_record;
+use crate::join_policy::{ClientProbeResult, MemberTableView};
 
-const CALL_LIMIT: Duration = Duration::from_secs(10);
-/// Shorter than the time after which a member closes a connection that has sent nothing.
-const PROBE: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to watch whether an idle connection stays open. It is shorter than the time after which
+/// a member closes a connection that has sent nothing.
+const IDLE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
-pub(super) struct ClusterClient(Arc<Shared>);
+pub(super) struct ClusterClient(Arc<ClientCache>);
 
-struct Shared {
-    connection: Connection,
+struct ClientCache {
+    connection: ConnectionConfig,
     peer_urls: Vec<String>,
-    /// The client for each URL that has answered last time. A new one costs the cluster a login.
+    /// A cached client for each URL whose last call succeeded. Each new client costs the cluster a
+    /// login.
     clients: Mutex<BTreeMap<String, GrpcClient>>,
 }
 
 impl ClusterClient {
-    /// For the member with `peer_urls`.
-    pub(super) fn new(connection: &Connection, peer_urls: &[String]) -> ClusterClient {
-        ClusterClient(Arc::new(Shared {
+    /// Creates a client for the joining member, which has `peer_urls`.
+    pub(super) fn new(connection: &ConnectionConfig, peer_urls: &[String]) -> ClusterClient {
+        ClusterClient(Arc::new(ClientCache {
             connection: connection.clone(),
             peer_urls: peer_urls.to_vec(),
             clients: Mutex::default(),
@@ -54,107 +56,112 @@ impl ClusterClient {
             return Ok(client);
         }
         let connection =
-            Connection { endpoints: vec![url.to_owned()], ..self.0.connection.clone() };
-        let client = in_time(GrpcClient::connect(connection)).await?;
+            ConnectionConfig { endpoints: vec![url.to_owned()], ..self.0.connection.clone() };
+        let client = with_timeout(GrpcClient::connect(connection)).await?;
         self.0.clients.lock().insert(url.to_owned(), client.clone());
         Ok(client)
     }
 
-    /// Finds out what answers at `url`.
-    pub(super) async fn ask(&self, url: &str) -> ClientAnswer {
+    /// Probes the client URL `url`.
+    pub(super) async fn probe(&self, url: &str) -> ClientProbeResult {
         let mut probe = match connect(url, self.0.connection.dial_timeout).await {
             Ok(probe) => probe,
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-                return ClientAnswer::Unclear(format!("{url}: i/o timeout"));
+                return ClientProbeResult::Inconclusive(format!("{url}: i/o timeout"));
             }
-            Err(error) => return ClientAnswer::Absent(format!("{url}: {error}")),
+            Err(error) => return ClientProbeResult::NoListener(format!("{url}: {error}")),
         };
-        // A member keeps an idle connection, also if it hangs or has another certificate. A
-        // balancer or a container's port without a member behind it closes the connection.
-        let closed =
-            async { matches!(timeout(PROBE, probe.read(&mut [0])).await, Ok(Ok(0) | Err(_))) };
+        // A member keeps an idle connection open, even if it hangs or has a different certificate.
+        // A load balancer or a container's port without a member behind it closes the connection.
+        let closed = async {
+            matches!(timeout(IDLE_CHECK_TIMEOUT, probe.read(&mut [0])).await, Ok(Ok(0) | Err(_)))
+        };
         let closed = closed.shared();
-        let mut listed = pin!(self.list(url));
+        let mut listed = pin!(self.list_members(url));
         let listed = tokio::select! {
             listed = &mut listed => listed,
             _ = closed.clone() => listed.await,
         };
         let error = match listed {
-            Ok(answer) => return answer,
+            Ok(reply) => return reply,
             Err(error) => error,
         };
         self.0.clients.lock().remove(url);
         let cause = format!("{url}: {error}");
-        if is_refusal(&error) {
-            ClientAnswer::Refused(cause)
+        if is_auth_rejection(&error) {
+            ClientProbeResult::AuthRejected(cause)
         } else if error.is_from_store() {
-            // A member that refuses clients cannot check a password, so its members are unknown.
+            // A member that rejects clients cannot check a password, so its member list is unknown.
             let response = MembersResponse { refuses_clients: true, ..<_>::default() };
-            let table = (error.message == REFUSAL).then_some(Table { response, own: None });
-            ClientAnswer::Minority { table, cause, has_no_leader: shows_no_leader(&error) }
+            let table = (error.message == DIVERGENCE_MESSAGE)
+                .then_some(MemberTableView { response, own_record: None });
+            ClientProbeResult::NoQuorum { table, cause, has_no_leader: shows_no_leader(&error) }
         } else if closed.await {
-            ClientAnswer::Absent(cause)
+            ClientProbeResult::NoListener(cause)
         } else {
-            ClientAnswer::Unclear(cause)
+            ClientProbeResult::Inconclusive(cause)
         }
     }
 
-    async fn list(&self, url: &str) -> Result<ClientAnswer, RpcError> {
+    async fn list_members(&self, url: &str) -> Result<ClientProbeResult, RpcError> {
         let client = self.client(url).await?;
-        let list = |linearizable| in_time(client.member_list(MemberListRequest { linearizable }));
+        let list =
+            |linearizable| with_timeout(client.member_list(MemberListRequest { linearizable }));
         let local = list(false).await?;
         let linearizable = list(true).await;
-        // A member that refuses clients answers both requests from its own table.
-        let refuses_clients = match in_time(client.status(StatusRequest {})).await {
-            Ok(status) => status.errors.iter().any(|error| error == REFUSAL),
-            Err(error) => !is_refusal(&error),
+        // A member that rejects clients serves both requests from its local member table.
+        let refuses_clients = match with_timeout(client.status(StatusRequest {})).await {
+            Ok(status) => status.errors.iter().any(|error| error == DIVERGENCE_MESSAGE),
+            Err(error) => !is_auth_rejection(&error),
         };
         let has_no_leader = linearizable.as_ref().is_err_and(shows_no_leader);
         let cause = match linearizable {
             Ok(list) if !refuses_clients => {
                 let member_id = list.header.unwrap_or_default().member_id;
-                return Ok(ClientAnswer::Majority { table: self.table(list).await, member_id });
+                return Ok(ClientProbeResult::Quorum { table: self.table(list).await, member_id });
             }
             Ok(_) => format!("{url}: it rejects clients"),
             Err(error) => format!("{url}: {error}"),
         };
         let mut table = self.table(local).await;
         table.response.refuses_clients = refuses_clients;
-        Ok(ClientAnswer::Minority { table: Some(table), cause, has_no_leader })
+        Ok(ClientProbeResult::NoQuorum { table: Some(table), cause, has_no_leader })
     }
 
-    async fn table(&self, list: MemberListResponse) -> Table {
-        let own = find_own(&list.members, &self.0.peer_urls).await;
+    async fn table(&self, list: MemberListResponse) -> MemberTableView {
+        let own_record = find_own_record(&list.members, &self.0.peer_urls).await;
         let cluster_id = list.header.unwrap_or_default().cluster_id;
-        Table {
+        MemberTableView {
             response: MembersResponse { cluster_id, members: list.members, ..<_>::default() },
-            own,
+            own_record,
         }
     }
 }
 
 async fn connect(url: &str, limit: Duration) -> io::Result<Stream> {
-    let resolved = Resolved::of(&Url::parse(url).map_err(io::Error::other)?.address).await?;
+    let resolved =
+        ResolvedAddress::resolve(&Url::parse(url).map_err(io::Error::other)?.address).await?;
     Ok(Stream::Plain(timeout(limit, resolved.connect(None)).await??))
 }
 
-pub(super) async fn in_time<T>(
+pub(super) async fn with_timeout<T>(
     call: impl Future<Output = Result<T, RpcError>>,
 ) -> Result<T, RpcError> {
-    let late = |_| rpc_error(Code::DeadlineExceeded, format!("no response in {CALL_LIMIT:?}"));
-    timeout(CALL_LIMIT, call).await.map_err(late)?
+    let timed_out =
+        |_| rpc_error(Code::DeadlineExceeded, format!("no response in {CALL_TIMEOUT:?}"));
+    timeout(CALL_TIMEOUT, call).await.map_err(timed_out)?
 }
 
-/// Whether a member has failed a call that only needs a leader.
+/// Whether `error`, from a call that needs nothing but a leader, shows that the member has none.
 fn shows_no_leader(error: &RpcError) -> bool {
     use Error::{NoLeader, Timeout, TimeoutDueToConnectionLost, TimeoutDueToLeaderFail};
     let errors = [NoLeader, Timeout, TimeoutDueToLeaderFail, TimeoutDueToConnectionLost];
     errors.into_iter().any(|it| error.is(it))
 }
 
-/// Whether the cluster has refused the user, or the user's rights.
-pub(super) fn is_refusal(error: &RpcError) -> bool {
-    let refusals =
+/// Whether the cluster has rejected the user's credentials or permissions.
+pub(super) fn is_auth_rejection(error: &RpcError) -> bool {
+    let rejections =
         [Error::AuthFailed, Error::UserEmpty, Error::UserNotFound, Error::PermissionDenied];
-    refusals.into_iter().any(|refusal| error.is(refusal))
+    rejections.into_iter().any(|rejection| error.is(rejection))
 }

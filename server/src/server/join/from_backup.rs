@@ -1,4 +1,4 @@
-//! `--start-from-backup`: finds and restores the end of the backup.
+//! `--start-from-backup`: finds and restores the latest state in the backup.
 
 use std::io;
 
@@ -6,52 +6,61 @@ use anyhow::{Context, Result, bail};
 use coracle_backup::destination::Outage;
 use coracle_backup::encoding::Identity;
 use coracle_core::snapshot::NewCluster;
-use coracle_tools::utl::{self, FoundEnd, MissingKey, StagedRestore};
+use coracle_tools::utl::{self, BackupLookup, MissingKey, StagedRestore};
 use tokio::sync::oneshot;
 
 use super::data_dir;
 use crate::config::{Config, JoinConfig};
-use crate::trust::{BackupAnswer, BackupEnd, Flags, Reason};
+use crate::join_policy::{BackupEnd, BackupProbeResult, BlockedReason, JoinFlags};
 
 const NO_ADDRESS: &str = "--backup-to is missing";
 
-pub(super) async fn find_end(config: &Config) -> BackupAnswer {
+pub(super) async fn probe_backup(config: &Config) -> BackupProbeResult {
     let address = config.backup_to.clone();
-    match on_thread(move || utl::BackupEnd::find(&address.context(NO_ADDRESS)?)).await {
-        Ok(FoundEnd::Missing) => BackupAnswer::Missing,
-        Ok(FoundEnd::End(end)) => {
-            BackupAnswer::End(BackupEnd { found: end.found(), cluster_id: end.cluster_id() })
+    match run_on_detached_thread(move || utl::LatestBackup::find(&address.context(NO_ADDRESS)?))
+        .await
+    {
+        Ok(BackupLookup::Missing) => BackupProbeResult::Missing,
+        Ok(BackupLookup::Found(end)) => BackupProbeResult::Found(BackupEnd {
+            found: end.end_position(),
+            cluster_id: end.cluster_id(),
+        }),
+        Ok(BackupLookup::Ambiguous { cause, clusters }) => {
+            BackupProbeResult::Ambiguous { cause, clusters }
         }
-        Ok(FoundEnd::Ambiguous { cause, clusters }) => BackupAnswer::Ambiguous { cause, clusters },
-        Err(error) => BackupAnswer::Unavailable(format!("{error:#}")),
+        Err(error) => BackupProbeResult::Unavailable(format!("{error:#}")),
     }
 }
 
-/// Restores the end of the backup into a temporary folder, as the state of the founders' cluster.
+/// Restores the backup's latest state into a temporary directory, as the state of a cluster of the
+/// initial members.
 pub(super) async fn stage(
     config: &Config,
     join: &JoinConfig,
-    flags: &Flags,
-) -> Result<StagedRestore, Reason> {
-    let own_id = flags.founder_id.expect("only the first founder restores");
-    let cluster = NewCluster::of(flags.founders.clone(), own_id);
+    flags: &JoinFlags,
+) -> Result<StagedRestore, BlockedReason> {
+    let own_id = flags.initial_member_id.expect("only the first founder restores");
+    let cluster = NewCluster::from_members(flags.initial_members.clone(), own_id);
     let (address, dir) = (config.backup_to.clone(), data_dir(config));
     let identity = join.backup_identity.clone();
-    let staged = on_thread(move || match utl::BackupEnd::find(&address.context(NO_ADDRESS)?)? {
-        FoundEnd::End(end) => end.stage(&identity, &cluster, &dir, rand::random()),
-        _ => bail!("the backup has changed"),
+    let staged = run_on_detached_thread(move || {
+        match utl::LatestBackup::find(&address.context(NO_ADDRESS)?)? {
+            BackupLookup::Found(end) => end.stage(&identity, &cluster, &dir, rand::random()),
+            _ => bail!("the backup has changed"),
+        }
     });
     staged.await.map_err(|error| match format!("{error:#}") {
-        // No other point in time would help with these.
+        // Choosing another point in time would not help with these errors.
         cause if error.is::<MissingKey>() || error.is::<Outage>() || error.is::<io::Error>() => {
-            Reason::BackupUnavailable(cause)
+            BlockedReason::BackupUnavailable(cause)
         }
-        cause => Reason::backup_unusable(flags, cause, "--index=N"),
+        cause => BlockedReason::backup_unusable(flags, cause, "--index=N"),
     })
 }
 
-/// The thread is not the runtime's, which would wait for a hanging destination at its end.
-pub(super) async fn on_thread<T: Send + 'static>(
+/// Runs blocking `work` on its own thread. The runtime's pool is avoided, because shutting it down
+/// would wait for a backup destination that hangs.
+pub(super) async fn run_on_detached_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let (sender, result) = oneshot::channel();
@@ -60,9 +69,10 @@ pub(super) async fn on_thread<T: Send + 'static>(
     result.await?
 }
 
-/// Warns at every start, so that a wrong key is not found only after a disaster.
+/// Warns if `--backup-identity` cannot decrypt the backup. Runs at every start, so that a wrong key
+/// is found before a disaster.
 pub(super) fn check_key(config: &Config, join: &JoinConfig) {
-    let encoding = &config.backup_encoding.wanted;
+    let encoding = &config.backup_encoding.configured;
     let fits = |it: Identity| encoding.layers().check(Some(&it), &encoding.public_keys).is_ok();
     if join.starts_from_backup
         && encoding.layers().is_encrypted

@@ -1,5 +1,5 @@
-//! `--start-from-snapshot`, the handover of `coracle restore`, and the data of etcd that an empty
-//! member does not use.
+//! `--start-from-snapshot`, the handover of a restored state from `coracle restore`, and warnings
+//! about etcd data that an empty member does not use.
 
 use std::path::PathBuf;
 
@@ -8,26 +8,27 @@ use coracle_backup::destination::Address;
 use coracle_core::snapshot::NewCluster;
 use coracle_native::disk::NativeDisk;
 use coracle_tools::utl::{
-    Announcement, ReceivedSnapshot, Receiver, StagedSnapshot, closed_folders, etcds_data_dirs,
-    etcds_snapshots,
+    ReceivedSnapshot, StagedSnapshot, WaitingMarker, WaitingMember, etcd_data_dirs, etcd_snapshots,
+    unreadable_dirs,
 };
 
 use super::data_dir;
-use super::from_backup::on_thread;
+use super::from_backup::run_on_detached_thread;
 use crate::config::{Config, JoinConfig};
-use crate::trust::{Flags, Reason, Received};
+use crate::join_policy::{BlockedReason, JoinFlags, ReceivedState};
 
-/// Lets `coracle restore` hand a state to this member, if it has a flag that allows a restore.
+/// Announces that `coracle restore` can send a state to this member, if one of its flags allows a
+/// restore.
 pub(super) fn announce(
     join: &JoinConfig,
-    flags: &Flags,
+    flags: &JoinFlags,
     disk: &NativeDisk,
-) -> Option<Announcement> {
-    let first = flags.founders.first().filter(|_| accepts_handover(flags))?;
-    let receiver = Receiver {
+) -> Option<WaitingMarker> {
+    let first = flags.initial_members.first().filter(|_| accepts_handover(flags))?;
+    let receiver = WaitingMember {
         name: flags.name.clone(),
         first_member: first.name.clone(),
-        peer_urls: flags.founders.iter().flat_map(|it| it.peer_ur_ls.clone()).collect(),
+        peer_urls: flags.initial_members.iter().flat_map(|it| it.peer_ur_ls.clone()).collect(),
         backup_to: Some(flags.backup_to.clone()).filter(|address| !address.is_empty()),
         backup_identity: join.backup_identity.clone(),
     };
@@ -35,28 +36,34 @@ pub(super) fn announce(
     announced.inspect_err(|error| tracing::warn!(%error, "cannot accept `coracle restore`")).ok()
 }
 
-fn accepts_handover(flags: &Flags) -> bool {
+fn accepts_handover(flags: &JoinFlags) -> bool {
     flags.starts_from_backup || flags.starts_from_snapshot
 }
 
-pub(super) fn received(config: &Config, flags: &Flags) -> Received {
+pub(super) fn received_state(config: &Config, flags: &JoinFlags) -> ReceivedState {
     match ReceivedSnapshot::find(&data_dir(config)).filter(|_| accepts_handover(flags)) {
-        None => Received::Nothing,
-        Some(snapshot) if snapshot.is_handover() => Received::Handover,
-        Some(_) => Received::Snapshot,
+        None => ReceivedState::Nothing,
+        Some(snapshot) if snapshot.is_handover() => ReceivedState::Handover,
+        Some(_) => ReceivedState::Snapshot,
     }
 }
 
-/// Restores the received snapshot into a temporary folder, as the state of the founders' cluster.
-pub(super) async fn stage(config: &Config, flags: &Flags) -> Result<StagedSnapshot, Reason> {
+/// Restores the received snapshot into a temporary directory, as the state of a cluster of the
+/// initial members.
+pub(super) async fn stage(
+    config: &Config,
+    flags: &JoinFlags,
+) -> Result<StagedSnapshot, BlockedReason> {
     let snapshot = ReceivedSnapshot::find(&data_dir(config));
-    let own_id = flags.founder_id.expect("only the first founder restores");
-    let cluster = NewCluster::of(flags.founders.clone(), own_id);
+    let own_id = flags.initial_member_id.expect("only the first founder restores");
+    let cluster = NewCluster::from_members(flags.initial_members.clone(), own_id);
     let stage = move || snapshot.context("it has disappeared")?.stage(&cluster, rand::random());
-    on_thread(stage).await.map_err(|error| Reason::snapshot_unusable(flags, format!("{error:#}")))
+    run_on_detached_thread(stage)
+        .await
+        .map_err(|error| BlockedReason::snapshot_unusable(flags, format!("{error:#}")))
 }
 
-/// For a member that has its place in a cluster.
+/// Deletes any received snapshot. Call this once the member has found its cluster.
 pub(super) fn remove_unused(config: &Config) {
     let dir = data_dir(config);
     if ReceivedSnapshot::find(&dir).is_some() {
@@ -71,16 +78,16 @@ pub(super) fn remove_unused(config: &Config) {
     }
 }
 
-/// Warns of etcd's files within or beside the data directory, and in the backup's folder.
-pub(in crate::server) fn name_etcds_data(config: &Config) {
+/// Warns of etcd's files in or next to the data directory, and in the backup directory.
+pub(in crate::server) fn warn_of_etcd_data(config: &Config) {
     let own = std::path::absolute(&config.data_dir).unwrap_or_default();
-    let mut found: Vec<PathBuf> = own.ancestors().take(2).flat_map(etcds_data_dirs).collect();
-    found.extend(closed_folders(&own));
+    let mut found: Vec<PathBuf> = own.ancestors().take(2).flat_map(etcd_data_dirs).collect();
+    found.extend(unreadable_dirs(&own));
     if ReceivedSnapshot::find(&data_dir(config)).is_none() {
-        found.extend(etcds_snapshots(&own));
+        found.extend(etcd_snapshots(&own));
     }
-    if let Some(Address::Folder(folder)) = &config.backup_to {
-        found.extend(etcds_snapshots(folder));
+    if let Some(Address::Directory(dir)) = &config.backup_to {
+        found.extend(etcd_snapshots(dir));
     }
     if !found.is_empty() {
         let paths = Vec::from_iter(found.iter().map(|path| path.display().to_string())).join(", ");

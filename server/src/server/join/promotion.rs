@@ -1,4 +1,4 @@
-//! Has the cluster promote this member, once it has caught up.
+//! Requests this learner's promotion to a voter, once it has caught up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,39 +10,40 @@ use coracle_ctl::client::Client;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
-use super::cluster_client::{ClusterClient, in_time, is_refusal};
+use super::cluster_client::{ClusterClient, is_auth_rejection, with_timeout};
 use crate::config::JoinConfig;
+use crate::join_policy::{BlockedReason, ClientProbeResult, ctl_command, has_scheme_of};
 use crate::server::Server;
-use crate::server::waiting::{WaitStatus, Waiting};
-use crate::trust::{ClientAnswer, Reason, ctl, has_scheme_of};
+use crate::server::wait_status::{WaitReporter, WaitStatus};
 
-/// Returns when the member is a voter. One that is a voter already makes no call.
+/// Returns once the member is a voter. If it already is, no request is sent.
 pub(in crate::server) async fn promote(server: &Server, join: &JoinConfig) {
     let id = server.member.member_id();
     let cluster = ClusterClient::new(&join.connection, &[]);
-    let mut waiting = Waiting::new(WaitStatus::default());
+    let mut waiting = WaitReporter::new(WaitStatus::default());
     loop {
         let known = members(server, false).await.unwrap_or_default();
         if known.iter().any(|member| member.id == id && !member.is_learner) {
             return;
         }
-        // The member stays useful as a learner, and an operator can promote it.
-        if let Err(reason) = attempt(server, join, &cluster, &known).await {
+        // Keep retrying on failure: the member stays useful as a learner, and an operator can
+        // promote it.
+        if let Err(reason) = try_promote(server, join, &cluster, &known).await {
             waiting.report("waiting to become a voter", &reason);
         }
-        waiting.pause().await;
+        waiting.back_off().await;
     }
 }
 
-async fn attempt(
+async fn try_promote(
     server: &Server,
     join: &JoinConfig,
     cluster: &ClusterClient,
     known: &[pb::Member],
 ) -> Result<(), String> {
-    let url = find_majority(server, join, cluster, known).await?;
-    if !is_current(server, server.restart.config.node.election_timeout).await {
-        let diagnose = ctl("diagnose", &url);
+    let url = find_quorum_url(server, join, cluster, known).await?;
+    if !is_caught_up(server, server.restart.config.node.election_timeout).await {
+        let diagnose = ctl_command("diagnose", &url);
         return Err(format!(
             "it has not caught up with the leader. If this persists, run `{diagnose}`"
         ));
@@ -52,13 +53,14 @@ async fn attempt(
     }
     let id = server.member.member_id();
     let request = MemberPromoteRequest { id };
-    let promoted = async { in_time(cluster.client(&url).await?.member_promote(request)).await };
+    let promoted =
+        async { with_timeout(cluster.client(&url).await?.member_promote(request)).await };
     promoted.await.map_err(|error| match format!("member promote: {error}") {
-        text if is_refusal(&error) => Reason::Refused(text).to_string(),
+        text if is_auth_rejection(&error) => BlockedReason::AuthRejected(text).to_string(),
         text => {
             format!(
                 "{text}. If this persists, run `{}`",
-                ctl(&format!("member promote {id:x}"), &url)
+                ctl_command(&format!("member promote {id:x}"), &url)
             )
         }
     })?;
@@ -66,8 +68,8 @@ async fn attempt(
     Ok(())
 }
 
-/// The first client URL at which this member's cluster answers with a majority.
-async fn find_majority(
+/// The first client URL at which this member's cluster responds with a quorum.
+async fn find_quorum_url(
     server: &Server,
     join: &JoinConfig,
     cluster: &ClusterClient,
@@ -76,40 +78,40 @@ async fn find_majority(
     let given = &join.connection.endpoints;
     let voters = known.iter().filter(|member| !member.is_learner);
     let named = voters.flat_map(|member| &member.client_ur_ls);
-    let mut answers = FuturesUnordered::new();
+    let mut replies = FuturesUnordered::new();
     for url in BTreeSet::from_iter(given.iter().chain(named.filter(|it| has_scheme_of(given, it))))
     {
-        answers.push(async move { (url, cluster.ask(url).await) });
+        replies.push(async move { (url, cluster.probe(url).await) });
     }
-    let (mut causes, mut refusal) = (Vec::new(), None);
-    while let Some((url, answer)) = answers.next().await {
-        causes.push(match answer {
-            ClientAnswer::Majority { table, .. } => {
+    let (mut causes, mut rejection) = (Vec::new(), None);
+    while let Some((url, reply)) = replies.next().await {
+        causes.push(match reply {
+            ClientProbeResult::Quorum { table, .. } => {
                 if table.response.members.iter().any(|it| it.id == server.member.member_id()) {
                     return Ok(url.clone());
                 }
                 format!("{url}: that cluster does not list this member")
             }
-            ClientAnswer::Refused(cause) => {
-                refusal = Some(Reason::Refused(cause));
+            ClientProbeResult::AuthRejected(cause) => {
+                rejection = Some(BlockedReason::AuthRejected(cause));
                 continue;
             }
-            ClientAnswer::Minority { cause, .. }
-            | ClientAnswer::Unclear(cause)
-            | ClientAnswer::Absent(cause) => cause,
+            ClientProbeResult::NoQuorum { cause, .. }
+            | ClientProbeResult::Inconclusive(cause)
+            | ClientProbeResult::NoListener(cause) => cause,
         });
     }
-    let silence = || Reason::NoMember(causes.into_iter().min().unwrap_or_default());
-    Err(refusal.unwrap_or_else(silence).to_string())
+    let silence = || BlockedReason::NoMember(causes.into_iter().min().unwrap_or_default());
+    Err(rejection.unwrap_or_else(silence).to_string())
 }
 
-/// Whether this member applies what is committed now within `limit`. The leader would accept a
-/// learner with 90 % of its log, and writes may then have to wait for the rest.
-async fn is_current(server: &Server, limit: Duration) -> bool {
+/// Whether this member applies everything that is committed now within `limit`. The leader would
+/// promote a learner with 90 % of its log, and writes might then have to wait for the rest.
+async fn is_caught_up(server: &Server, limit: Duration) -> bool {
     let began = Instant::now();
     members(server, true).await.is_some()
         && began.elapsed() <= limit
-        && server.member.refusal().is_none()
+        && server.member.client_rejection().is_none()
 }
 
 async fn members(server: &Server, linearizable: bool) -> Option<Vec<pb::Member>> {

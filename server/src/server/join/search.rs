@@ -1,6 +1,7 @@
-//! Asks the [questions](trust::questions) again and again, and takes the steps that follow.
+//! Repeats the join policy's [probes](join_policy::required_probes), and executes the steps that it
+//! decides on.
 //!
-//! Each question has its own pace, so that a URL which hangs does not delay the others' answers.
+//! Each probe repeats independently, so that a URL that hangs does not delay the other probes.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -17,177 +18,186 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::{sleep, timeout};
 
-use super::cluster_client::{ClusterClient, in_time, is_refusal};
+use super::cluster_client::{ClusterClient, is_auth_rejection, with_timeout};
 use super::evidence_file::EvidenceFile;
-use super::neighbours::Neighbours;
-use super::{FOUNDING_WAIT, Place, from_backup, from_snapshot};
+use super::peer_prober::PeerProber;
+use super::{BOOTSTRAP_WAIT_MESSAGE, JoinOutcome, from_backup, from_snapshot};
 use crate::config::{Config, JoinConfig};
-use crate::server::ServeError;
-use crate::server::waiting::{WaitStatus, Waiting};
-use crate::trust::{
-    self, BackupAnswer, ClientAnswer, Evidence, Flags, Learned, PeerAnswer, Question, Reason,
-    Staged, Step,
+use crate::join_policy::{
+    self, BackupProbeResult, BlockedReason, ClientProbeResult, JoinFlags, JoinStep,
+    MembershipEvidence, PeerProbeResult, Probe, ProbeResults, StagedBackup,
 };
+use crate::server::ServeError;
+use crate::server::wait_status::{WaitReporter, WaitStatus};
 
-/// The least pause before the backup is read again. After a long read, it is as long as that was.
-const BACKUP_PAUSE: Duration = Duration::from_secs(3);
-/// How long the names of two URLs may take to resolve.
-const NAME_LIMIT: Duration = Duration::from_secs(5);
-const JOINING_WAIT: &str = "waiting to join the cluster";
-const BACKUP_WAIT: &str = "waiting for the backup's destination";
+/// The minimum delay before the backup is read again. After a slower read, the delay is as long as
+/// that read took.
+const MIN_BACKUP_DELAY: Duration = Duration::from_secs(3);
+/// Timeout for resolving the host names of two URLs.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+const JOIN_WAIT_MESSAGE: &str = "waiting to join the cluster";
+const BACKUP_WAIT_MESSAGE: &str = "waiting for the backup's destination";
 
-pub(super) struct Search<'a> {
+pub(super) struct ClusterSearch<'a> {
     config: &'a Config,
     join: &'a JoinConfig,
-    flags: Flags,
+    flags: JoinFlags,
     disk: &'a NativeDisk,
-    neighbours: &'a Neighbours,
+    prober: &'a PeerProber,
     cluster: ClusterClient,
-    learned: Learned,
+    results: ProbeResults,
     evidence_file: EvidenceFile,
     staged: Option<StagedRestore>,
     staged_snapshot: Option<StagedSnapshot>,
-    began: Instant,
-    /// The questions that are under way, and their answers.
-    open: BTreeSet<Question>,
-    answers: FuturesUnordered<LocalBoxFuture<'a, (Question, Duration, Answer)>>,
-    /// Whether all answers have arrived after the last decision to begin a cluster.
+    started_at: Instant,
+    /// The probes that are in flight, and the futures of their results.
+    in_flight: BTreeSet<Probe>,
+    replies: FuturesUnordered<LocalBoxFuture<'a, (Probe, Duration, ProbeReply)>>,
+    /// Whether a decision to bootstrap is being confirmed, so that all current results are newer
+    /// than it.
     is_confirming: bool,
-    /// Whether the last staging has failed. Its reason then stays visible during the next one.
+    /// Whether the last attempt to stage a restore failed. Its reason then stays visible during the
+    /// next attempt.
     has_staging_failed: bool,
-    waiting: Waiting,
+    waiting: WaitReporter,
 }
 
-enum Answer {
-    Peer(PeerAnswer),
-    Client(ClientAnswer),
+enum ProbeReply {
+    Peer(PeerProbeResult),
+    Client(ClientProbeResult),
     Alias(bool),
-    Backup(BackupAnswer),
+    Backup(BackupProbeResult),
 }
 
-impl<'a> Search<'a> {
+impl<'a> ClusterSearch<'a> {
     pub(super) fn new(
         config: &'a Config,
         join: &'a JoinConfig,
-        flags: Flags,
+        flags: JoinFlags,
         disk: &'a NativeDisk,
-        neighbours: &'a Neighbours,
+        prober: &'a PeerProber,
         status: WaitStatus,
-    ) -> Result<Search<'a>, ServeError> {
-        let mut evidence_file = EvidenceFile::of(disk);
-        let mut search = Search {
+    ) -> Result<ClusterSearch<'a>, ServeError> {
+        let mut evidence_file = EvidenceFile::new(disk);
+        let mut search = ClusterSearch {
             config,
             join,
             cluster: ClusterClient::new(&join.connection, &flags.peer_urls),
             flags,
             disk,
-            neighbours,
-            learned: Learned { evidence: evidence_file.load()?, ..Learned::default() },
+            prober,
+            results: ProbeResults { evidence: evidence_file.load()?, ..ProbeResults::default() },
             evidence_file,
             staged: None,
             staged_snapshot: None,
-            began: Instant::now(),
-            open: BTreeSet::new(),
-            answers: FuturesUnordered::new(),
+            started_at: Instant::now(),
+            in_flight: BTreeSet::new(),
+            replies: FuturesUnordered::new(),
             is_confirming: false,
             has_staging_failed: false,
-            waiting: Waiting::new(status),
+            waiting: WaitReporter::new(status),
         };
-        // The very first answer to another member must name the witnesses.
-        search.review();
+        // The very first response to another member's probe must already list the former peers.
+        search.refresh();
         Ok(search)
     }
 
-    pub(super) async fn run(mut self) -> Result<Place, String> {
+    pub(super) async fn run(mut self) -> Result<JoinOutcome, String> {
         loop {
-            // Staging and committing a restore use paths.
-            self.disk.check_in_place().map_err(|error| error.to_string())?;
-            if let Some(place) = self.take(trust::decide(&self.flags, &self.learned)).await? {
-                return Ok(place);
+            // Staging and committing a restore access the directories by path, so they must not
+            // have moved.
+            self.disk.check_not_moved().map_err(|error| error.to_string())?;
+            if let Some(outcome) =
+                self.execute_step(join_policy::decide(&self.flags, &self.results)).await?
+            {
+                return Ok(outcome);
             }
-            for question in trust::questions(&self.flags, &self.learned) {
-                self.ask(question, Duration::ZERO);
+            for probe in join_policy::required_probes(&self.flags, &self.results) {
+                self.start_probe(probe, Duration::ZERO);
             }
-            let (question, took, answer) = self.answers.next().await.expect("it asks its own URL");
-            self.open.remove(&question);
-            let pause = match answer {
-                Answer::Backup(_) => took.max(BACKUP_PAUSE),
-                _ => self.waiting.interval(),
+            let (probe, took, reply) = self.replies.next().await.expect("it asks its own URL");
+            self.in_flight.remove(&probe);
+            let pause = match reply {
+                ProbeReply::Backup(_) => took.max(MIN_BACKUP_DELAY),
+                _ => self.waiting.retry_delay(),
             };
-            self.note(question.clone(), answer);
-            if self.review().contains(&question) {
-                self.ask(question, pause);
+            self.record_reply(probe.clone(), reply);
+            if self.refresh().contains(&probe) {
+                self.start_probe(probe, pause);
             }
         }
     }
 
-    /// Asks `question` after `pause`, unless it is under way.
-    fn ask(&mut self, question: Question, pause: Duration) {
-        if !self.open.insert(question.clone()) {
+    /// Starts `probe` after `pause`, unless it is already in flight.
+    fn start_probe(&mut self, probe: Probe, pause: Duration) {
+        if !self.in_flight.insert(probe.clone()) {
             return;
         }
-        let (config, neighbours, cluster) = (self.config, self.neighbours, self.cluster.clone());
-        let asked = async move {
+        let (config, prober, cluster) = (self.config, self.prober, self.cluster.clone());
+        let probing = async move {
             sleep(pause).await;
             let began = Instant::now();
-            let answer = match &question {
-                Question::Peer(urls) => Answer::Peer(neighbours.ask(urls).await),
-                Question::Client(url) => Answer::Client(cluster.ask(url).await),
-                Question::Alias { join_url, client_url } => {
+            let reply = match &probe {
+                Probe::Peer(urls) => ProbeReply::Peer(prober.probe(urls).await),
+                Probe::Client(url) => ProbeReply::Client(cluster.probe(url).await),
+                Probe::Alias { join_url, client_url } => {
                     let (this, that) = ([join_url.clone()], [client_url.clone()]);
-                    Answer::Alias(
-                        timeout(NAME_LIMIT, are_same_urls(&this, &that)).await == Ok(true),
+                    ProbeReply::Alias(
+                        timeout(RESOLVE_TIMEOUT, are_same_urls(&this, &that)).await == Ok(true),
                     )
                 }
-                Question::Backup => Answer::Backup(from_backup::find_end(config).await),
+                Probe::Backup => ProbeReply::Backup(from_backup::probe_backup(config).await),
             };
-            (question, began.elapsed(), answer)
+            (probe, began.elapsed(), reply)
         };
-        self.answers.push(asked.boxed_local());
+        self.replies.push(probing.boxed_local());
     }
 
-    fn note(&mut self, question: Question, answer: Answer) {
-        match (question, answer) {
-            (Question::Peer(urls), Answer::Peer(it)) => _ = self.learned.peers.insert(urls, it),
-            (Question::Client(url), Answer::Client(it)) => _ = self.learned.clients.insert(url, it),
-            (alias, Answer::Alias(is_same)) => _ = self.learned.aliases.insert(alias, is_same),
-            (_, Answer::Backup(answer)) => {
-                self.neighbours.own.lock().backup = match &answer {
-                    BackupAnswer::Missing => Some(FoundBackup::default()),
-                    BackupAnswer::End(end) => Some(end.found),
-                    BackupAnswer::Ambiguous { .. } | BackupAnswer::Unavailable(_) => None,
+    fn record_reply(&mut self, probe: Probe, reply: ProbeReply) {
+        match (probe, reply) {
+            (Probe::Peer(urls), ProbeReply::Peer(it)) => _ = self.results.peers.insert(urls, it),
+            (Probe::Client(url), ProbeReply::Client(it)) => {
+                _ = self.results.clients.insert(url, it)
+            }
+            (alias, ProbeReply::Alias(is_same)) => _ = self.results.aliases.insert(alias, is_same),
+            (_, ProbeReply::Backup(reply)) => {
+                self.prober.own_response.lock().backup = match &reply {
+                    BackupProbeResult::Missing => Some(FoundBackup::default()),
+                    BackupProbeResult::Found(end) => Some(end.found),
+                    BackupProbeResult::Ambiguous { .. } | BackupProbeResult::Unavailable(_) => None,
                 };
-                self.learned.backup = Some(answer);
+                self.results.backup = Some(reply);
             }
             _ => unreachable!("an answer is of its question's kind"),
         }
     }
 
-    /// Adds the calls and the time to what was learned, and stores the evidence. Returns the
-    /// questions that follow.
-    fn review(&mut self) -> BTreeSet<Question> {
-        let learned = &mut self.learned;
-        learned.callers = self.neighbours.callers.list();
-        learned.listened = self.began.elapsed();
-        learned.received = from_snapshot::received(self.config, &self.flags);
+    /// Updates the results with the incoming connections and the elapsed time, and stores the
+    /// evidence. Returns the probes that are now required.
+    fn refresh(&mut self) -> BTreeSet<Probe> {
+        let results = &mut self.results;
+        results.incoming_peers = self.prober.callers.list();
+        results.listened_for = self.started_at.elapsed();
+        results.received = from_snapshot::received_state(self.config, &self.flags);
         if self.evidence_file.was_deleted() {
-            learned.evidence = Evidence::default();
+            results.evidence = MembershipEvidence::default();
         }
-        learned.evidence = Evidence::after(&self.flags, learned);
-        self.evidence_file.store(&learned.evidence);
-        let questions = trust::questions(&self.flags, learned);
-        learned.keep_only(&questions);
-        self.neighbours.own.lock().awaited = learned.awaited().map(ToString::to_string).collect();
-        questions
+        results.evidence = MembershipEvidence::updated(&self.flags, results);
+        self.evidence_file.store(&results.evidence);
+        let probes = join_policy::required_probes(&self.flags, results);
+        results.retain_probes(&probes);
+        self.prober.own_response.lock().awaited =
+            results.peers_with_data().map(ToString::to_string).collect();
+        probes
     }
 
-    /// Returns the place if `step` has found one.
-    async fn take(&mut self, step: Step) -> Result<Option<Place>, String> {
+    /// Executes `step`. Returns the outcome if the step ends the search.
+    async fn execute_step(&mut self, step: JoinStep) -> Result<Option<JoinOutcome>, String> {
         match step {
-            Step::Wait(None) => {}
-            Step::Wait(Some(reason)) => self.wait(&reason),
-            Step::Exit(reason) => return Err(reason.to_string()),
-            Step::Return(listing) => {
+            JoinStep::Wait(None) => {}
+            JoinStep::Wait(Some(reason)) => self.wait(&reason),
+            JoinStep::Exit(reason) => return Err(reason.to_string()),
+            JoinStep::Rejoin(listing) => {
                 let local_member_id = format!("{:x}", listing.record.id);
                 let is_learner = listing.record.is_learner;
                 tracing::info!(
@@ -195,28 +205,36 @@ impl<'a> Search<'a> {
                     is_learner,
                     "found this member in the cluster's list"
                 );
-                return Ok(Some(Place::Listed(listing)));
+                return Ok(Some(JoinOutcome::Listed(listing)));
             }
-            Step::Join(url) => self.add_learner(&url).await?,
-            Step::Stage => self.stage().await,
-            Step::Import if self.staged_snapshot.is_none() => self.stage_snapshot().await,
-            // The answers are of different times: the backup's may be from before the last wipe.
-            Step::Follow(_) | Step::Begin | Step::Restore | Step::Import if !self.is_confirming => {
-                self.confirm()
+            JoinStep::Join(url) => self.add_learner(&url).await?,
+            JoinStep::StageBackup => self.stage().await,
+            JoinStep::ImportSnapshot if self.staged_snapshot.is_none() => {
+                self.stage_snapshot().await
             }
-            Step::Follow(listing) => {
+            // The results have different ages: the backup's may predate the last wipe. Probe again
+            // before acting.
+            JoinStep::JoinBootstrapped(_)
+            | JoinStep::BootstrapEmpty
+            | JoinStep::RestoreBackup
+            | JoinStep::ImportSnapshot
+                if !self.is_confirming =>
+            {
+                self.restart_probes()
+            }
+            JoinStep::JoinBootstrapped(listing) => {
                 tracing::info!("following the member that has begun the cluster");
-                return Ok(Some(listing.map_or(Place::Founder, Place::Listed)));
+                return Ok(Some(listing.map_or(JoinOutcome::Bootstrap, JoinOutcome::Listed)));
             }
-            Step::Begin => {
+            JoinStep::BootstrapEmpty => {
                 tracing::info!("all members are empty; beginning an empty cluster");
-                return Ok(Some(Place::Founder));
+                return Ok(Some(JoinOutcome::Bootstrap));
             }
-            Step::Restore => {
+            JoinStep::RestoreBackup => {
                 let staged = self.staged.take().expect("a restore follows its staging");
                 return restored(staged.commit());
             }
-            Step::Import => {
+            JoinStep::ImportSnapshot => {
                 let staged = self.staged_snapshot.take().expect("an import follows its staging");
                 return restored(staged.commit());
             }
@@ -224,95 +242,106 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    fn wait(&mut self, reason: &Reason) {
+    fn wait(&mut self, reason: &BlockedReason) {
         self.is_confirming = false;
-        // The operator may send another snapshot meanwhile.
+        // Discard the staged snapshot: the operator may send another one during the wait.
         self.staged_snapshot = None;
         self.report(reason);
     }
 
-    fn report(&mut self, reason: &Reason) {
-        let has_majority = |it: &ClientAnswer| matches!(it, ClientAnswer::Majority { .. });
+    fn report(&mut self, reason: &BlockedReason) {
+        let has_majority = |it: &ClientProbeResult| matches!(it, ClientProbeResult::Quorum { .. });
         let message = match reason {
-            Reason::BackupUnavailable(_) | Reason::BackupUnusable { .. } => BACKUP_WAIT,
-            _ if !self.flags.may_found || self.learned.clients.values().any(has_majority) => {
-                JOINING_WAIT
+            BlockedReason::BackupUnavailable(_) | BlockedReason::BackupUnusable { .. } => {
+                BACKUP_WAIT_MESSAGE
             }
-            _ => FOUNDING_WAIT,
+            _ if !self.flags.may_bootstrap || self.results.clients.values().any(has_majority) => {
+                JOIN_WAIT_MESSAGE
+            }
+            _ => BOOTSTRAP_WAIT_MESSAGE,
         };
         self.waiting.report(message, reason);
     }
 
-    /// Asks all questions anew.
-    fn confirm(&mut self) {
+    /// Discards all results, so that every probe is repeated.
+    fn restart_probes(&mut self) {
         self.is_confirming = true;
-        self.open.clear();
-        self.answers.clear();
-        self.learned.forget_answers();
+        self.in_flight.clear();
+        self.replies.clear();
+        self.results.clear_results();
     }
 
     async fn add_learner(&mut self, url: &str) -> Result<(), String> {
         let request =
             MemberAddRequest { peer_ur_ls: self.flags.peer_urls.clone(), is_learner: true };
-        let added = async { in_time(self.cluster.client(url).await?.member_add(request)).await };
+        let added =
+            async { with_timeout(self.cluster.client(url).await?.member_add(request)).await };
         match added.await {
             Ok(_) => tracing::info!("the cluster has added this member as a learner"),
-            // A list that was under way has lacked the new record.
+            // Already added: a member list request that was in flight missed the new record.
             Err(error) if error.is(Error::PeerURLExist) => {}
-            Err(error) if is_refusal(&error) => {
-                return Err(Reason::Refused(format!("member add: {error}")).to_string());
+            Err(error) if is_auth_rejection(&error) => {
+                return Err(BlockedReason::AuthRejected(format!("member add: {error}")).to_string());
             }
             Err(error) => {
                 let is_unhealthy = error.is(Error::Unhealthy);
-                self.report(&trust::not_added(&self.learned, url, error.to_string(), is_unhealthy));
+                self.report(&join_policy::add_failure_reason(
+                    &self.results,
+                    url,
+                    error.to_string(),
+                    is_unhealthy,
+                ));
             }
         }
-        // The next lists have the record, as they do after a kill.
-        self.learned.clients.retain(|_, answer| !matches!(answer, ClientAnswer::Majority { .. }));
+        // Fetch the member lists again. They will have the new record, just as after a crash at
+        // this point.
+        self.results.clients.retain(|_, reply| !matches!(reply, ClientProbeResult::Quorum { .. }));
         Ok(())
     }
 
     async fn stage(&mut self) {
-        // Two stagings would need twice the room.
+        // Drop the previous staged restore first; two would need twice the disk space.
         self.staged = None;
         let (config, join, flags) = (self.config, self.join, self.flags.clone());
         self.staged =
-            self.attempt("reading the backup", from_backup::stage(config, join, &flags)).await;
+            self.try_staging("reading the backup", from_backup::stage(config, join, &flags)).await;
         let staged = self.staged.as_ref();
-        self.learned.staged =
-            staged.map(|it| Staged { found: it.found(), former_members: it.former_members() });
+        self.results.staged = staged.map(|it| StagedBackup {
+            found: it.end_position(),
+            former_members: it.former_members(),
+        });
     }
 
     async fn stage_snapshot(&mut self) {
-        (self.staged, self.learned.staged) = (None, None);
+        (self.staged, self.results.staged) = (None, None);
         let (config, flags) = (self.config, self.flags.clone());
         self.staged_snapshot =
-            self.attempt("reading the snapshot", from_snapshot::stage(config, &flags)).await;
+            self.try_staging("reading the snapshot", from_snapshot::stage(config, &flags)).await;
     }
 
-    /// Runs a staging. The answers are outdated afterwards.
-    async fn attempt<T>(
+    /// Stages a restore. The probe results are stale afterwards, so they are discarded.
+    async fn try_staging<T>(
         &mut self,
         step: &str,
-        staging: impl Future<Output = Result<T, Reason>>,
+        staging: impl Future<Output = Result<T, BlockedReason>>,
     ) -> Option<T> {
         if !self.has_staging_failed {
-            self.waiting.proceed(step);
+            self.waiting.report_progress(step);
         }
         let began = Instant::now();
         let staged = staging.await;
         self.has_staging_failed = staged.is_err();
         if let Err(reason) = &staged {
             self.report(reason);
-            sleep(began.elapsed().max(BACKUP_PAUSE)).await;
+            sleep(began.elapsed().max(MIN_BACKUP_DELAY)).await;
         }
-        self.confirm();
-        self.review();
+        self.restart_probes();
+        self.refresh();
         staged.ok()
     }
 }
 
-fn restored(commit: std::io::Result<()>) -> Result<Option<Place>, String> {
+fn restored(commit: std::io::Result<()>) -> Result<Option<JoinOutcome>, String> {
     commit.map_err(|error| format!("cannot keep the restored data: {error}"))?;
-    Ok(Some(Place::Restored))
+    Ok(Some(JoinOutcome::Restored))
 }

@@ -1,4 +1,4 @@
-//! The HTTP pages on the peer port: `/version`, `/members` and `/raft/probing` (H-03, H-06).
+//! The HTTP endpoints on the peer port: `/version`, `/members` and `/raft/probing` (H-03, H-06).
 //!
 //! Only scripts and probes request them, so a connection serves one request. None needs a quorum.
 
@@ -22,15 +22,15 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use super::frame::invalid;
 use crate::system::socket::CoalescingIo;
 
-/// Largest request, in bytes.
-const MAX_REQUEST: usize = 8 * 1024;
+/// Maximum size of a request, in bytes.
+const MAX_REQUEST_BYTES: usize = 8 * 1024;
 
-/// Whether these bytes may begin an HTTP/1 request or response. A Hello begins with a zero.
+/// Whether these bytes could start an HTTP/1 request or response. A Hello starts with a zero byte.
 pub(super) fn is_http(first: &[u8]) -> bool {
     first.first_chunk::<3>().is_some_and(|first| first.iter().all(u8::is_ascii_uppercase))
 }
 
-/// Answers the request on `io`.
+/// Serves one HTTP request on `io`.
 pub(super) async fn serve(
     io: CoalescingIo,
     version: String,
@@ -46,14 +46,19 @@ pub(super) async fn serve(
         ready(Ok::<_, Infallible>(page.map(Full::new)))
     });
     let mut builder = http1::Builder::new();
-    builder.keep_alive(false).half_close(true).title_case_headers(true).max_buf_size(MAX_REQUEST);
+    builder
+        .keep_alive(false)
+        .half_close(true)
+        .title_case_headers(true)
+        .max_buf_size(MAX_REQUEST_BYTES);
     match builder.serve_connection(TokioIo::new(io), service).await {
         Err(error) if error.is_parse() => Err(invalid(error.to_string())),
         served => served.map_err(io::Error::other),
     }
 }
 
-/// A member with etcd's names and order of fields, which scripts match as text.
+/// A member in `/members`, with etcd's field names and order, because scripts match the JSON as
+/// text.
 #[derive(Serialize)]
 struct Member<'a> {
     id: u64,

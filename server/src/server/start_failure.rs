@@ -12,16 +12,16 @@ use super::ServeError;
 
 /// Logs why a member with the data directory `data_dir` did not start.
 pub fn report(error: &anyhow::Error, data_dir: &Path) {
-    let refusal = error.downcast_ref::<ServeError>();
-    let remedy = match refusal {
+    let failure = error.downcast_ref::<ServeError>();
+    let remedy = match failure {
         Some(ServeError::Node(StartError::Storage(Fatal::Corrupt { .. } | Fatal::Backend(_)))) => {
             Some(recovery_advice(data_dir))
         }
-        refusal => refusal.and_then(remedy).map(str::to_owned),
+        failure => failure.and_then(remedy).map(str::to_owned),
     };
     let data_dir = data_dir.display();
     let error = with_causes(error);
-    match refusal {
+    match failure {
         Some(ServeError::Discovery(_)) => {
             tracing::error!(target: FATAL, error, remedy, %data_dir, "discovery failed");
         }
@@ -40,9 +40,9 @@ fn with_causes(error: &anyhow::Error) -> String {
     text
 }
 
-/// What the operator can do, unless the error itself says it.
+/// The suggested fix for `error`; `None` if there is none, or if the error's message includes it.
 fn remedy(error: &ServeError) -> Option<&'static str> {
-    let folder = |kind| match kind {
+    let dir_remedy = |kind| match kind {
         ErrorKind::WouldBlock => Some(
             "stop the process that is using the directory, or choose another one with --data-dir",
         ),
@@ -62,8 +62,10 @@ fn remedy(error: &ServeError) -> Option<&'static str> {
         _ => None,
     };
     match error {
-        ServeError::DataDir { cause, .. } => folder(cause.kind()),
-        ServeError::Node(StartError::Storage(Fatal::Io { source, .. })) => folder(source.kind()),
+        ServeError::DataDir { cause, .. } => dir_remedy(cause.kind()),
+        ServeError::Node(StartError::Storage(Fatal::Io { source, .. })) => {
+            dir_remedy(source.kind())
+        }
         ServeError::Listen { cause, .. } => match cause.kind() {
             ErrorKind::AddrInUse => {
                 Some("stop the process that listens there, or choose another port")
@@ -91,9 +93,9 @@ mod tests {
     fn fs_01_an_error_prints_each_cause_once() {
         let source = io::Error::from(ErrorKind::StorageFull);
         let fatal = Fatal::Io { action: "write", file: "wal-1".to_owned(), source };
-        let refusal = anyhow::Error::from(ServeError::from(StartError::from(fatal)));
-        assert_eq!(with_causes(&refusal), "write wal-1: no storage space");
-        let remedy = refusal.downcast_ref().and_then(remedy);
+        let failure = anyhow::Error::from(ServeError::from(StartError::from(fatal)));
+        assert_eq!(with_causes(&failure), "write wal-1: no storage space");
+        let remedy = failure.downcast_ref().and_then(remedy);
         assert_eq!(remedy, Some("free up space on the data directory's disk"));
         let signals = anyhow::Error::from(io::Error::other("none")).context("cannot watch signals");
         assert_eq!(with_causes(&signals), "cannot watch signals: none");

@@ -1,15 +1,15 @@
 //! Recognises a URL with this machine's own host name.
 //!
 //! Debian and Ubuntu map that name to 127.0.1.1 in `/etc/hosts`. The other members resolve it to
-//! the real address, so a connection from here says nothing about theirs.
+//! the real address, so a local connection attempt says nothing about whether they can connect.
 
 use std::net::IpAddr;
 
 use coracle_net::dns::lookup_host;
 use coracle_net::urls::{Address, Url};
 
-/// Whether `url` has a name that leads to a loopback address here, and one of `listeners` has its
-/// port and scheme.
+/// Whether `url` has a host name that resolves to a loopback address on this machine, and one of
+/// `listeners` has its port and scheme.
 pub(super) async fn is_served_under_loopback_name(url: &Url, listeners: &[Url]) -> bool {
     let Address::Tcp { host, port } = &url.address else { return false };
     let has_port = |listener: &Url| {

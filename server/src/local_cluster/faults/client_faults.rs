@@ -1,4 +1,4 @@
-//! The faults of clients: their connections, responses, leases and watches.
+//! Faults that affect clients: their connections, responses, leases and watches.
 
 use std::time::Duration;
 
@@ -10,44 +10,44 @@ use coracle_api::go::quote;
 use coracle_ctl::prefix_range;
 use tokio::time::{Instant, sleep};
 
-use super::{Effect, rejected};
-use crate::local_cluster::clients::{Clients, disconnect};
+use super::{FaultEffect, rejected};
+use crate::local_cluster::clients::{ClientRelays, disconnect};
 use crate::local_cluster::members::Member;
-use crate::local_cluster::settle::CHECK_EVERY;
-use crate::local_cluster::traffic::{MAX_ARMED, ResponseLoss};
-use crate::local_cluster::{LocalCluster, POLL};
+use crate::local_cluster::settle::CHECK_INTERVAL;
+use crate::local_cluster::traffic::{MAX_ARMED_LOSSES, ResponseLoss};
+use crate::local_cluster::{LocalCluster, POLL_INTERVAL};
 
-/// The longest TTL for whose expiry a fault waits.
-pub(crate) const LONGEST_LEASE: Duration = Duration::from_secs(600);
+/// The longest lease TTL that a fault will wait out.
+pub(crate) const MAX_LEASE_TTL: Duration = Duration::from_secs(600);
 /// How late a lease may expire, for example after a leader change.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(15);
-const COMPACTION_LIMIT: Duration = Duration::from_secs(30);
-/// Written and deleted, so that a compaction is ahead of every watch.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// A key that is written and deleted, so that the compaction revision is ahead of every watch.
 const COMPACTION_KEY: &str = "coracle-test/compaction";
 
-pub(super) fn never_fired(loss: &ResponseLoss) -> String {
-    format!("lose-response has not fired: there was no {}", matching_write(loss))
+pub(super) fn unfired_warning(loss: &ResponseLoss) -> String {
+    format!("lose-response has not fired: there was no {}", describe_matching_write(loss))
 }
 
-fn matching_write(ResponseLoss { copy, prefix }: &ResponseLoss) -> String {
+fn describe_matching_write(ResponseLoss { copy, prefix }: &ResponseLoss) -> String {
     let by = copy.map(|copy| format!(" by copy {}", copy + 1)).unwrap_or_default();
     let under = if prefix.is_empty() { String::new() } else { format!(" under {}", quote(prefix)) };
     format!("write{by}{under}")
 }
 
-fn count(number: usize, noun: &str) -> String {
+fn pluralize(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 impl LocalCluster {
-    pub(super) fn clients(&self) -> Result<&Clients> {
+    pub(super) fn clients(&self) -> Result<&ClientRelays> {
         self.clients.as_ref().ok_or_else(|| {
             rejected("the demo has only the members' faults; use `coracle test` for this one")
         })
     }
 
-    /// The index of the copy with this number.
-    fn copy(&self, number: Option<usize>) -> Result<Option<usize>> {
+    /// Converts a copy's 1-based number to its index.
+    fn copy_index(&self, number: Option<usize>) -> Result<Option<usize>> {
         let copies = self.clients()?.copies;
         match number {
             Some(number) if !(1..=copies).contains(&number) => Err(rejected(format!(
@@ -61,48 +61,52 @@ impl LocalCluster {
         &self,
         member: Option<String>,
         copy: Option<usize>,
-    ) -> Result<Effect> {
-        let (copy, member) = (self.copy(copy)?, self.resolve_optional(member).await?);
+    ) -> Result<FaultEffect> {
+        let (copy, member) = (self.copy_index(copy)?, self.resolve_optional(member).await?);
         let closed = disconnect(self.clients()?.relays(copy, member)).await;
-        Ok(Effect::new(format!("closed {}", count(closed, "connection")), member))
+        Ok(FaultEffect::new(format!("closed {}", pluralize(closed, "connection")), member))
     }
 
-    pub(super) async fn cut_off(
+    pub(super) async fn isolate_clients(
         &self,
         member: Option<String>,
         copy: Option<usize>,
-    ) -> Result<Effect> {
-        let (copy, member) = (self.copy(copy)?, self.resolve_optional(member).await?);
+    ) -> Result<FaultEffect> {
+        let (copy, member) = (self.copy_index(copy)?, self.resolve_optional(member).await?);
         let relays = self.clients()?.relays(copy, member);
-        relays.for_each(|relay| relay.change(|path| path.is_cut_off = true));
+        relays.for_each(|relay| relay.update_link(|path| path.is_isolated = true));
         let who = copy.map_or("the clients".to_owned(), |copy| format!("copy {}", copy + 1));
         let from = member.map_or("all members".to_owned(), |member| self.names([member]));
-        Ok(Effect::new(format!("cut {who} off from {from}"), member))
+        Ok(FaultEffect::new(format!("cut {who} off from {from}"), member))
     }
 
     pub(super) fn lose_response(
         &self,
         prefix: Option<String>,
         copy: Option<usize>,
-    ) -> Result<Effect> {
-        let loss =
-            ResponseLoss { copy: self.copy(copy)?, prefix: prefix.unwrap_or_default().into() };
-        let message = format!("the next {} will lose its response", matching_write(&loss));
+    ) -> Result<FaultEffect> {
+        let loss = ResponseLoss {
+            copy: self.copy_index(copy)?,
+            prefix: prefix.unwrap_or_default().into(),
+        };
+        let message = format!("the next {} will lose its response", describe_matching_write(&loss));
         if !self.clients()?.traffic.arm(loss) {
-            return Err(rejected(format!("{MAX_ARMED} losses have not fired yet; run `heal`")));
+            return Err(rejected(format!(
+                "{MAX_ARMED_LOSSES} losses have not fired yet; run `heal`"
+            )));
         }
-        Ok(Effect::new(message, []))
+        Ok(FaultEffect::new(message, []))
     }
 
-    /// Holds renewals instead of revoking: after a revocation, the holder's own clock would still
-    /// show time left.
+    /// Expires leases by holding back their keep-alives. They are not revoked, because the holder's
+    /// own clock would then still show time left.
     pub(super) async fn expire_lease(
         &self,
         prefix: Option<String>,
         lease: Option<String>,
         copy: Option<usize>,
-    ) -> Result<Effect> {
-        let copy = self.copy(copy)?;
+    ) -> Result<FaultEffect> {
+        let copy = self.copy_index(copy)?;
         let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?;
         let leases = match (prefix, lease) {
             (Some(_), Some(_)) => return Err(rejected("give a key prefix or a lease, not both")),
@@ -111,7 +115,7 @@ impl LocalCluster {
                 rejected(format!("{id:?} is not a lease ID; write it in hexadecimal"))
             })? as i64],
             (None, None) => {
-                // The clients of the direct endpoints are spared.
+                // Spare the leases of clients that use the direct endpoints.
                 let (mut leases, traffic) = (self.leases_of(copy).await?, &self.clients()?.traffic);
                 leases.retain(|lease| traffic.lease_owner(*lease).is_some());
                 leases
@@ -125,11 +129,12 @@ impl LocalCluster {
         self.await_expiry(&leases, longest).await?;
         let ids = Vec::from_iter(leases.iter().take(10).map(|lease| format!("{lease:016x}")));
         let more = if leases.len() > ids.len() { ", …" } else { "" };
-        let expired = count(leases.len(), "lease");
-        Ok(Effect::new(format!("let {expired} expire: {}{more}", ids.join(", ")), []))
+        let expired = pluralize(leases.len(), "lease");
+        Ok(FaultEffect::new(format!("let {expired} expire: {}{more}", ids.join(", ")), []))
     }
 
-    /// The lease of the oldest leased key under `prefix`, which holds a lock of that name.
+    /// The lease of the oldest leased key under `prefix`, which is the holder of a lock of that
+    /// name.
     async fn oldest_lease(
         &self,
         leader: &Member,
@@ -156,7 +161,7 @@ impl LocalCluster {
         copy.is_none() || self.clients.as_ref().and_then(|it| it.traffic.lease_owner(lease)) == copy
     }
 
-    /// The current leases of one copy, or all.
+    /// The current leases of `copy`, or all leases if it is `None`.
     pub(crate) async fn leases_of(&self, copy: Option<usize>) -> Result<Vec<i64>> {
         let leader = self.leader().await?;
         let listed: pb::LeaseLeasesResponse = leader.call("LeaseLeases", &()).await?;
@@ -176,12 +181,12 @@ impl LocalCluster {
         let mut longest = None;
         for &lease in leases {
             let ttl = self.ttl_of(lease).await?;
-            if let Some(ttl) = ttl.filter(|ttl| *ttl > LONGEST_LEASE) {
+            if let Some(ttl) = ttl.filter(|ttl| *ttl > MAX_LEASE_TTL) {
                 return Err(rejected(format!(
                     "lease {lease:016x} would take {} s to expire, and the limit is {} s; choose \
                      another lease, or shorten its TTL",
                     ttl.as_secs(),
-                    LONGEST_LEASE.as_secs()
+                    MAX_LEASE_TTL.as_secs()
                 )));
             }
             longest = longest.max(ttl);
@@ -189,29 +194,31 @@ impl LocalCluster {
         longest.ok_or_else(|| rejected("there is no such lease"))
     }
 
-    /// Waits until `leases` and their keys are gone on all members. They are no longer renewed, and
-    /// have at most the `longest` TTL.
+    /// Waits until `leases` and their keys are gone on all members. The leases must no longer be
+    /// renewed, and `longest` is their maximum TTL.
     pub(crate) async fn await_expiry(&self, leases: &[i64], longest: Duration) -> Result<()> {
         let deadline = Instant::now() + longest + EXPIRY_MARGIN;
         while let Some(left) = self.leases_of(None).await?.iter().find(|it| leases.contains(it)) {
             ensure!(Instant::now() < deadline, "lease {left:016x} has outlived its TTL");
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(self.catch_up(self.leader().await?.index).await?)
     }
 
-    /// A compaction never cancels a watch that is current, so the clients are away meanwhile.
-    pub(super) async fn compact(&self, copy: Option<usize>) -> Result<Effect> {
-        let relays = self.clients()?.relays(self.copy(copy)?, None);
+    /// Compacts the history past the clients' watches. A compaction never cancels a synced watcher,
+    /// so the clients are disconnected meanwhile.
+    pub(super) async fn compact(&self, copy: Option<usize>) -> Result<FaultEffect> {
+        let relays = self.clients()?.relays(self.copy_index(copy)?, None);
         let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?;
-        relays.clone().for_each(|relay| relay.change(|path| path.is_suspended = true));
-        let closed = count(disconnect(relays.clone()).await, "connection");
+        relays.clone().for_each(|relay| relay.update_link(|path| path.is_suspended = true));
+        let closed = pluralize(disconnect(relays.clone()).await, "connection");
         let compacted = self.compact_ahead_of_watches(leader).await;
-        relays.for_each(|relay| relay.change(|path| path.is_suspended = false));
-        Ok(Effect::new(format!("closed {closed} and compacted revision {}", compacted?), []))
+        relays.for_each(|relay| relay.update_link(|path| path.is_suspended = false));
+        Ok(FaultEffect::new(format!("closed {closed} and compacted revision {}", compacted?), []))
     }
 
-    /// Writes two revisions, because a watch can still start at the compacted one.
+    /// Compacts past every watch's revision. Writes two revisions first, because a watch can still
+    /// start at the compacted one.
     async fn compact_ahead_of_watches(&self, leader: &Member) -> Result<i64> {
         let key = Bytes::from(COMPACTION_KEY);
         let put = pb::PutRequest { key: key.clone(), ..pb::PutRequest::default() };
@@ -228,8 +235,8 @@ impl LocalCluster {
         let began = Instant::now();
         for member in self.members.iter().filter(|it| self.are_connected(it.index, leader.index)) {
             while member.status().await.is_none_or(|status| status.compact_revision < revision) {
-                ensure!(began.elapsed() < COMPACTION_LIMIT, "{} has not compacted", member.name);
-                sleep(CHECK_EVERY).await;
+                ensure!(began.elapsed() < COMPACTION_TIMEOUT, "{} has not compacted", member.name);
+                sleep(CHECK_INTERVAL).await;
             }
         }
         Ok(revision)

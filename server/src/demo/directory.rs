@@ -1,4 +1,5 @@
-//! The folder with the members' data and logs, and what a later demo must know about that data.
+//! The demo's directory: the members' data and logs, and the cluster identity that a later demo
+//! needs to reuse them.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -11,30 +12,32 @@ use tempfile::TempDir;
 
 use super::MEMBERS;
 use crate::local_cluster::members::name;
-use crate::system::ports::Ports;
+use crate::system::ports::ReservedPorts;
 
-const IDENTITY: &str = "demo.json";
-const LOCK: &str = "demo.lock";
-const BACKUP: &str = "demo-backup";
+const IDENTITY_FILE: &str = "demo.json";
+const LOCK_FILE: &str = "demo.lock";
+const BACKUP_DIR: &str = "demo-backup";
 
-/// What the members' IDs are made from. Their data has these peer URLs, so the ports cannot change.
+/// The inputs from which the members' IDs are derived. The peer URLs are stored in their data, so
+/// the ports cannot change.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Identity {
+pub(super) struct ClusterIdentity {
     pub(super) peer_ports: [u16; MEMBERS],
     pub(super) token: String,
 }
 
-pub(super) struct Folder {
+pub(super) struct DemoDir {
     path: PathBuf,
     temporary: Option<TempDir>,
-    /// Keeps a second demo from deleting the data.
+    /// A file lock that prevents a second demo from deleting the data.
     _lock: File,
 }
 
-impl Folder {
-    /// Opens the folder `kept`, or a temporary one. `fresh` deletes only what a demo has written.
-    pub(super) fn open(kept: Option<&Path>, fresh: bool) -> Result<Folder> {
-        let (path, temporary) = match kept {
+impl DemoDir {
+    /// Opens the directory `persistent`, or a temporary one. `fresh` deletes only what a demo has
+    /// written.
+    pub(super) fn open(persistent: Option<&Path>, fresh: bool) -> Result<DemoDir> {
+        let (path, temporary) = match persistent {
             Some(path) => (path.to_owned(), None),
             None => {
                 let made = TempDir::with_prefix("coracle-demo-");
@@ -42,7 +45,7 @@ impl Folder {
                 (made.path().to_owned(), Some(made))
             }
         };
-        let lock = fs::create_dir_all(&path).and_then(|()| File::create(path.join(LOCK)));
+        let lock = fs::create_dir_all(&path).and_then(|()| File::create(path.join(LOCK_FILE)));
         let lock = lock.with_context(|| format!("cannot use the directory {}", path.display()))?;
         lock.try_lock().map_err(|_| {
             anyhow!(
@@ -50,25 +53,25 @@ impl Folder {
                 path.display()
             )
         })?;
-        let folder = Folder { path, temporary, _lock: lock };
-        // A release without the file of the identity has left logs beside the data.
-        let is_demos = folder.path.join(IDENTITY).exists() || folder.log(0).exists();
-        if let Some(data) = (0..MEMBERS).map(|index| folder.data(index)).find(|it| it.exists()) {
+        let dir = DemoDir { path, temporary, _lock: lock };
+        // Older releases wrote no identity file, so their demos are recognised by the log files.
+        let is_demo_dir = dir.path.join(IDENTITY_FILE).exists() || dir.log(0).exists();
+        if let Some(data) = (0..MEMBERS).map(|index| dir.data(index)).find(|it| it.exists()) {
             ensure!(
-                is_demos,
+                is_demo_dir,
                 "{} was not created by a demo; choose another --data-dir",
                 data.display()
             );
         }
         if fresh {
-            let data = (0..MEMBERS).map(|index| folder.data(index));
-            let backup = is_demos.then(|| folder.backup());
+            let data = (0..MEMBERS).map(|index| dir.data(index));
+            let backup = is_demo_dir.then(|| dir.backup());
             for data in data.chain(backup).filter(|data| data.exists()) {
                 let removed = fs::remove_dir_all(&data);
                 removed.with_context(|| format!("cannot delete {}", data.display()))?;
             }
         }
-        Ok(folder)
+        Ok(dir)
     }
 
     pub(super) fn data(&self, index: usize) -> PathBuf {
@@ -80,26 +83,31 @@ impl Folder {
     }
 
     pub(super) fn backup(&self) -> PathBuf {
-        self.path.join(BACKUP)
+        self.path.join(BACKUP_DIR)
     }
 
     /// The cluster's identity, and a listener on each of its peer ports.
-    pub(super) fn identity(&self, ports: &mut Ports) -> Result<(Identity, Vec<TcpListener>)> {
-        let file = self.path.join(IDENTITY);
+    pub(super) fn identity(
+        &self,
+        ports: &mut ReservedPorts,
+    ) -> Result<(ClusterIdentity, Vec<TcpListener>)> {
+        let file = self.path.join(IDENTITY_FILE);
         if !(0..MEMBERS).any(|index| self.data(index).exists()) {
-            // Not etcd's usual ports, which another program is likely to use at a later start.
+            // Avoid etcd's usual ports, which another program is likely to be using at a later
+            // start.
             let (mut peer_ports, mut listeners) = ([0; MEMBERS], Vec::new());
             for port in &mut peer_ports {
                 let listener = ports.listen_anywhere()?;
                 *port = listener.local_addr()?.port();
                 listeners.push(listener);
             }
-            let identity = Identity { peer_ports, token: format!("{:x}", rand::random::<u64>()) };
+            let identity =
+                ClusterIdentity { peer_ports, token: format!("{:x}", rand::random::<u64>()) };
             let written = fs::write(&file, serde_json::to_vec(&identity)?);
             written.with_context(|| format!("cannot write {}", file.display()))?;
             return Ok((identity, listeners));
         }
-        let identity = read(&file)
+        let identity = read_identity(&file)
             .with_context(|| format!("cannot read {}; --fresh starts over", file.display()))?;
         let listen = |port: &u16| {
             ports.listen_on(*port).with_context(|| {
@@ -115,18 +123,20 @@ impl Folder {
     }
 }
 
-fn read(file: &Path) -> io::Result<Identity> {
+fn read_identity(file: &Path) -> io::Result<ClusterIdentity> {
     match fs::read(file) {
         Ok(json) => Ok(serde_json::from_slice(&json)?),
-        // The data is from `cargo xtask demo` of a release without this file.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Ok(Identity { peer_ports: [2380, 22380, 32380], token: "coracle-demo".to_owned() })
-        }
+        // The data was written by `cargo xtask demo` in an older release, which had no identity
+        // file.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ClusterIdentity {
+            peer_ports: [2380, 22380, 32380],
+            token: "coracle-demo".to_owned(),
+        }),
         Err(error) => Err(error),
     }
 }
 
-impl fmt::Display for Folder {
+impl fmt::Display for DemoDir {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fate = match self.temporary {
             Some(_) => "They are deleted on exit; use --data-dir to keep them",

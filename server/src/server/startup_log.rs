@@ -1,4 +1,5 @@
-//! Log lines of a starting server, with etcd's texts, because start scripts wait for them.
+//! The log lines of a starting server. They match etcd's messages, because start scripts wait for
+//! them.
 
 use std::path::Path;
 
@@ -7,10 +8,10 @@ use coracle_net::urls::Url;
 
 use crate::config::{Config, Warning};
 
-/// Logs the configuration, with etcd's names.
-pub(crate) fn starting(config: &Config) {
+/// Logs the configuration, with etcd's field names.
+pub(crate) fn log_config(config: &Config) {
     config.warnings.iter().for_each(log_warning);
-    crate::config::private_folders::warn(config);
+    crate::config::private_tmp::warn(config);
     let node = &config.node;
     let cluster = node.initial_cluster.iter().map(|(name, url)| format!("{name}={url}"));
     tracing::info!(
@@ -27,10 +28,10 @@ pub(crate) fn starting(config: &Config) {
         snapshot_count = node.snapshot_count,
         snapshot_catchup_entries = node.snapshot_catchup_entries,
         initial_advertise_peer_urls = ?node.advertise_peer_urls,
-        listen_peer_urls = ?texts(&config.listen_peer_urls),
+        listen_peer_urls = ?url_strings(&config.listen_peer_urls),
         advertise_client_urls = ?node.advertise_client_urls,
-        listen_client_urls = ?texts(&config.listen_client_urls),
-        listen_metrics_urls = ?texts(&config.listen_metrics_urls),
+        listen_client_urls = ?url_strings(&config.listen_client_urls),
+        listen_metrics_urls = ?url_strings(&config.listen_metrics_urls),
         initial_cluster = cluster.collect::<Vec<_>>().join(","),
         initial_cluster_state = format!("{:?}", node.initial_cluster_state).to_lowercase(),
         initial_cluster_token = node.initial_cluster_token,
@@ -55,7 +56,7 @@ pub(crate) fn log_warning(warning: &Warning) {
 }
 
 /// Logs the member's identity, and whether its data directory `is_new`.
-pub(crate) fn member(info: &NodeInfo, is_new: bool) {
+pub(crate) fn log_member(info: &NodeInfo, is_new: bool) {
     tracing::info!(
         cluster_id = format!("{:x}", info.cluster_id),
         local_member_id = format!("{:x}", info.member_id),
@@ -66,7 +67,7 @@ pub(crate) fn member(info: &NodeInfo, is_new: bool) {
 }
 
 /// The URLs on which a server is reachable.
-pub(crate) struct Served {
+pub(crate) struct ListenUrls {
     peers: Vec<Url>,
     clients: Vec<Url>,
     /// The URLs of `--listen-client-http-urls`.
@@ -75,9 +76,9 @@ pub(crate) struct Served {
     console: Vec<Url>,
 }
 
-impl Served {
-    pub(crate) fn of(config: &Config) -> Served {
-        Served {
+impl ListenUrls {
+    pub(crate) fn from_config(config: &Config) -> ListenUrls {
+        ListenUrls {
             peers: config.listen_peer_urls.clone(),
             clients: config.listen_client_urls.clone(),
             http: config.listen_client_http_urls.clone(),
@@ -86,13 +87,13 @@ impl Served {
         }
     }
 
-    pub(crate) fn announce_peers(&self) {
+    pub(crate) fn log_serving_peers(&self) {
         for url in &self.peers {
             tracing::info!(address = address(url), "serving peer traffic");
         }
     }
 
-    pub(crate) fn announce_clients(&self) {
+    pub(crate) fn log_serving_clients(&self) {
         let traffic = if self.http.is_empty() { "grpc+http" } else { "grpc" };
         let clients = self.clients.iter().map(|url| (url, traffic));
         for (url, traffic) in clients.chain(self.http.iter().map(|url| (url, "http"))) {
@@ -111,7 +112,7 @@ impl Served {
     }
 }
 
-fn texts(urls: &[Url]) -> Vec<String> {
+fn url_strings(urls: &[Url]) -> Vec<String> {
     urls.iter().map(Url::to_string).collect()
 }
 

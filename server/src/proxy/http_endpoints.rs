@@ -1,12 +1,12 @@
-//! The proxy's pages: `/health` and `/metrics` of its member, and the same below `/proxy` of
-//! itself.
+//! The proxy's HTTP endpoints: `/health` and `/metrics` for its member, and the same under `/proxy`
+//! for the proxy itself.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::RangeRequest;
-use coracle_gateway::metrics::{self, ClientVersions, Page, Rpc, Time};
+use coracle_gateway::metrics::{self, ClientVersions, ClockMode, MetricsPage, RpcMetrics};
 use coracle_gateway::pages::{JSON, TEXT, content, error, method_not_allowed, not_found};
 use http::{Method, Response, StatusCode, request};
 use serde_json::json;
@@ -14,11 +14,11 @@ use tokio::time::timeout;
 
 use super::{Proxy, RANGE};
 
-/// etcd's value.
-const HEALTH_LIMIT: Duration = Duration::from_secs(1);
+/// Timeout for a health check, as in etcd.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Proxy {
-    pub(super) async fn page(&self, head: &request::Parts) -> Response<Bytes> {
+    pub(super) async fn serve_http(&self, head: &request::Parts) -> Response<Bytes> {
         match head.uri.path() {
             "/health" | "/proxy/health" if head.method != Method::GET => method_not_allowed(),
             "/health" | "/proxy/health" => self.health().await,
@@ -35,19 +35,21 @@ impl Proxy {
 
     async fn health(&self) -> Response<Bytes> {
         let request = RangeRequest { key: "a".into(), count_only: true, ..RangeRequest::default() };
-        let cause = match timeout(HEALTH_LIMIT, self.ask::<()>(RANGE, &Vec::new(), &request)).await
-        {
-            Err(_) => "context deadline exceeded".to_owned(),
-            // The proxy has no user of its own.
-            Ok(Err(status))
-                if ![Error::UserEmpty, Error::PermissionDenied]
-                    .map(Into::into)
-                    .contains(&status) =>
+        let cause =
+            match timeout(HEALTH_TIMEOUT, self.call_upstream::<()>(RANGE, &Vec::new(), &request))
+                .await
             {
-                status.message
-            }
-            Ok(_) => return content(JSON, r#"{"health":"true","reason":""}"#),
-        };
+                Err(_) => "context deadline exceeded".to_owned(),
+                // An authentication error counts as healthy, because the proxy has no user of its own.
+                Ok(Err(status))
+                    if ![Error::UserEmpty, Error::PermissionDenied]
+                        .map(Into::into)
+                        .contains(&status) =>
+                {
+                    status.message
+                }
+                Ok(_) => return content(JSON, r#"{"health":"true","reason":""}"#),
+            };
         error(
             StatusCode::SERVICE_UNAVAILABLE,
             &json!({ "health": "false", "reason": format!("GET ERROR:{cause}") }).to_string(),
@@ -55,15 +57,15 @@ impl Proxy {
     }
 
     fn metrics(&self) -> Response<Bytes> {
-        let rpcs = self.methods.values().map(|(method, counters)| Rpc {
+        let rpcs = self.methods.values().map(|(method, counters)| RpcMetrics {
             service: method.service,
             name: method.name,
             kind: method.kind,
             counters,
         });
-        let mut page = Page::new(Time::Runs);
+        let mut page = MetricsPage::new(ClockMode::Running);
         metrics::write_calls(&mut page, &Vec::from_iter(rpcs), &ClientVersions::default(), false);
         crate::http::metrics::write_process(&mut page);
-        metrics::answer(page)
+        metrics::into_response(page)
     }
 }

@@ -1,0 +1,75 @@
+//! Serves health probes on the metrics ports while the node is not running, so that a supervisor
+//! does not kill a member that is joining, restoring or repairing itself.
+
+use std::sync::Arc;
+
+use coracle_core::error::Error;
+use coracle_gateway::pages::{TEXT, content, error, only_get};
+use futures_util::future::BoxFuture;
+use http::StatusCode;
+
+use super::wait_status::WaitStatus;
+use super::{ServeError, listen_as};
+use crate::config::Config;
+use crate::front::body::{HttpReply, RequestBody, full};
+use crate::front::call::{Call, Status};
+use crate::front::{Front, Handler, HttpEndpoints, ListenerSettings};
+use crate::security::TlsSetup;
+
+/// Serves the metrics ports until it is dropped, which frees them.
+pub(super) struct HealthProbeServer(Option<Front>);
+
+impl HealthProbeServer {
+    pub(super) fn start(
+        config: &Config,
+        security: &TlsSetup,
+        status: &WaitStatus,
+    ) -> Result<HealthProbeServer, ServeError> {
+        let ports = listen_as(
+            config,
+            security,
+            &config.listen_metrics_urls,
+            false,
+            HttpEndpoints::Metrics,
+        )?;
+        let front = (!ports.is_empty())
+            .then(|| Front::start(ports, 1, &Arc::new(ProbeHandler(status.clone()))));
+        Ok(HealthProbeServer(front.transpose()?))
+    }
+}
+
+impl Drop for HealthProbeServer {
+    fn drop(&mut self) {
+        if let Some(front) = self.0.take() {
+            front.shutdown();
+        }
+    }
+}
+
+struct ProbeHandler(WaitStatus);
+
+impl Handler for ProbeHandler {
+    fn grpc(
+        self: &Arc<Self>,
+        _: &str,
+        call: Call,
+    ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
+        Err((call, Error::Stopped.into()))
+    }
+
+    async fn http(
+        self: &Arc<Self>,
+        _: ListenerSettings,
+        request: http::Request<RequestBody>,
+    ) -> HttpReply {
+        let page = match request.uri().path() {
+            "/livez" => only_get(request.method(), || content(TEXT, "ok\n")),
+            _ => {
+                let text =
+                    format!("the member is waiting for its cluster or its data\n{}", self.0.get());
+                error(StatusCode::SERVICE_UNAVAILABLE, text.trim_end())
+            }
+        };
+        page.map(full).into()
+    }
+}
