@@ -6,8 +6,8 @@ use coracle_api::console::{GetCluster, GetSession, Session};
 use coracle_ctl::findings::observation::{Observation, Observer};
 use coracle_lab::protocol::Action;
 use coracle_web::cluster_view::components::chrome::Notices;
-use coracle_web::cluster_view::{Actions, ViewControl, live, use_view_control};
-use coracle_web::dom::{self, address};
+use coracle_web::cluster_view::{ActionSink, ViewControl, live, use_view_control};
+use coracle_web::dom::{self, url};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
@@ -40,18 +40,18 @@ pub(crate) fn App() -> Html {
         }))
     });
     let control = ViewControl::clone(&use_state(ViewControl::live));
-    let actions = Actions(use_callback((), {
+    let actions = ActionSink(use_callback((), {
         let (api, control) = (Api::clone(&api), control.clone());
         move |action, ()| act(&api, control.clone(), &action)
     }));
     html! {
         <ContextProvider<ViewControl> context={control}>
-            <ContextProvider<Actions> context={actions}>
+            <ContextProvider<ActionSink> context={actions}>
                 <ContextProvider<Api> context={Api::clone(&api)}>
                     // With another token, the page forgets all that it has read.
                     <><Page key={*logins.borrow()} /></>
                 </ContextProvider<Api>>
-            </ContextProvider<Actions>>
+            </ContextProvider<ActionSink>>
         </ContextProvider<ViewControl>>
     }
 }
@@ -62,7 +62,7 @@ fn act(api: &Api, control: ViewControl, action: &Action) {
     let api = api.clone();
     spawn_local(async move {
         if let Err(error) = api.call(&fault).await {
-            control.notice(&error.sentence());
+            control.notice(&error.message());
         }
     });
 }
@@ -70,30 +70,30 @@ fn act(api: &Api, control: ViewControl, action: &Action) {
 #[component]
 fn Page() -> Html {
     let api = use_api();
-    let place = use_state_eq(|| Place::parse(&address::fragment()));
+    let place = use_state_eq(|| Place::parse(&url::fragment()));
     let shown = use_mut_ref(Place::default);
     shown.replace(Place::clone(&place));
     use_memo((), |()| browser::guard_unload(unsaved::exists));
     use_effect_with((), {
         let place = place.setter();
         move |()| {
-            let listener = address::on_fragment(move || {
+            let listener = url::on_fragment(move || {
                 // A demo that has started again on the same port prints another token.
                 if api.take_demo_token() {
                     dom::reload();
                 }
-                let (next, shown) = (Place::parse(&address::fragment()), shown.borrow().clone());
+                let (next, shown) = (Place::parse(&url::fragment()), shown.borrow().clone());
                 let keeps_editor = (next.view, &next.key) == (shown.view, &shown.key);
                 match keeps_editor || unsaved::may_leave() {
                     true => place.set(next),
-                    false => address::push(&shown.fragment()),
+                    false => url::push(&shown.fragment()),
                 }
             });
             move || drop(listener)
         }
     });
     let onplace = use_callback(place.setter(), |next: Place, place| {
-        address::replace(&next.fragment());
+        url::replace(&next.fragment());
         place.set(next);
     });
     let identity = use_state_eq(|| None);
@@ -225,7 +225,7 @@ fn use_cluster() -> Followed {
                     });
                 }
             }
-            dom::rest(CLUSTER_MS).await;
+            dom::sleep(CLUSTER_MS).await;
         }
     });
     Followed::clone(&followed)
@@ -235,7 +235,7 @@ fn outage(error: &Error, age: Option<u64>) -> Html {
     html! {
         <div class="banner is-bad outage" data-testid="outage">
             // Screen readers would repeat the age with each attempt.
-            <strong role="alert">{ error.sentence() }</strong>
+            <strong role="alert">{ error.message() }</strong>
             if let Some(age) = age { <span>{ words::old(age) }</span> }
             <span>{ words::RETRIES }</span>
         </div>

@@ -155,7 +155,7 @@ pub(crate) fn use_typed(bytes: &Data, onchange: &Callback<Data>) -> Typed {
     }
     let value = typed.borrow().clone();
     let oninput = onchange.reform(move |event: InputEvent| {
-        typed.replace(dom::value(&event));
+        typed.replace(dom::input_value(&event));
         escapes::typed(&typed.borrow())
     });
     Typed { value, oninput }

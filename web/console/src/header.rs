@@ -8,8 +8,8 @@ use coracle_ctl::findings::observation::Observation;
 use coracle_web::cluster_view::components::chrome::theme_button;
 use coracle_web::cluster_view::{use_view, use_view_control};
 use coracle_web::dom;
+use coracle_web::strings::classroom;
 use coracle_web::widgets::logo;
-use coracle_web::words::classroom;
 use yew::prelude::*;
 
 use super::keys::unsaved;
@@ -27,7 +27,7 @@ pub(super) struct Identity {
 
 impl Identity {
     pub(super) fn of(seen: &Observation) -> Identity {
-        let releases = seen.reports().map(|(_, it)| words::visible(&it.release)).collect();
+        let releases = seen.reports().map(|(_, it)| words::escape_hidden(&it.release)).collect();
         Identity { cluster_id: seen.cluster.cluster_id, releases }
     }
 
@@ -94,7 +94,7 @@ pub(super) fn Header(props: &Props) -> Html {
                 </nav>
             }
             if let Some(user) = &session.user {
-                <span class="user" data-testid="user">{ words::visible(user) }</span>
+                <span class="user" data-testid="user">{ words::escape_hidden(user) }</span>
             }
             if can_log_out {
                 <button class="quiet" data-testid="log-out" onclick={log_out}>

@@ -72,7 +72,7 @@ where
             if !may_pass {
                 return;
             }
-            dom::rest(RETRY_MS).await;
+            dom::sleep(RETRY_MS).await;
         }
     });
     shown

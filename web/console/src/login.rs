@@ -4,7 +4,7 @@ use coracle_api::console::LogIn;
 use coracle_lab::protocol::Action;
 use coracle_web::cluster_view::use_actions;
 use coracle_web::dom::{self, is_in_demo};
-use coracle_web::words::labels::faults::HEAL;
+use coracle_web::strings::labels::faults::HEAL;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
@@ -20,7 +20,7 @@ pub(super) fn Login() -> Html {
     let input = |field: fn(&mut LogIn) -> &mut String| {
         let typed = typed.clone();
         Callback::from(move |event: InputEvent| {
-            *field(&mut typed.borrow_mut()) = dom::value(&event)
+            *field(&mut typed.borrow_mut()) = dom::input_value(&event)
         })
     };
     let onsubmit = {
@@ -33,11 +33,11 @@ pub(super) fn Login() -> Html {
                 match api.call(&request).await {
                     Ok(response) => api.set_user_token(Some(response.token)),
                     Err(failure) if failure.is_uncertain() => {
-                        let reason = failure.sentence();
+                        let reason = failure.message();
                         let reason = reason.trim_end_matches('.');
                         error.set(Some(format!("{reason}. {}", words::LOGIN_NEEDS_LEADER)));
                     }
-                    Err(failure) => error.set(Some(failure.sentence())),
+                    Err(failure) => error.set(Some(failure.message())),
                 }
             });
         })

@@ -1,18 +1,20 @@
-//! The console's program: a real cluster in the laboratory's picture, with its clients and keys.
+//! The console's program: shows a real cluster in the laboratory's picture, with its clients and
+//! keys.
 //!
-//! `?console` opens it. It sends the requests of [`coracle_api::console`] to its own server.
+//! `?console` in the URL opens it. It sends the requests of [`coracle_api::console`] to the server
+//! that it was loaded from.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`app`], [`header`], [`login`] | the page around the views |
+//! | [`app`], [`header`], [`login`] | the application shell around the views |
 //! | [`overview`], [`picture`] | the first screen, and the conversion to the laboratory's state |
 //! | [`activity`] | the views "Charts" and "Clients" |
 //! | [`keys`] | the views "Keys", "Changes" and "Leases" |
 //! | [`past`] | the view "History" |
 //! | [`accounts`] | the view "Users" |
-//! | [`values`] | values and their differences |
+//! | [`values`] | values and their diffs |
 //! | [`bulk`] | export, import and undo |
-//! | [`api`], [`poll`], [`load`] | requests: one, a repeated one, and a sequence |
+//! | [`api`], [`poll`], [`load`] | single requests, polling, and sequences of requests |
 //! | [`parts`], [`controls`] | the elements that several views use |
 //! | [`place`], [`escapes`], [`words`] | addresses, bytes as text, labels and sentences |
 //! | [`browser`] | the parts of the browser's API that only the console needs |

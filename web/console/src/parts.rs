@@ -44,8 +44,8 @@ pub(super) fn choice(target: &Place, label: &str, is_current: bool) -> Html {
 
 pub(super) fn error(error: &Error) -> Html {
     match error {
-        Error::Denied(sentence) => withheld(sentence),
-        _ => problem(Some(&error.sentence())),
+        Error::PermissionDenied(sentence) => withheld(sentence),
+        _ => problem(Some(&error.message())),
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) fn problem(sentence: Option<&str>) -> Html {
 
 /// The error of a poll. The page's banner already says that the server does not answer.
 pub(super) fn failure(error: Option<&Error>) -> Html {
-    error.filter(|it| **it != Error::NoAnswer).map(self::error).unwrap_or_default()
+    error.filter(|it| **it != Error::NoResponse).map(self::error).unwrap_or_default()
 }
 
 /// Stands in for a response that has not arrived.

@@ -1,14 +1,14 @@
 //! Converts the state of a real cluster to the laboratory's, so that the same components draw it.
 
-use coracle_api::console::{Cluster, Entry, Member, Process, Report};
+use coracle_api::console::{Cluster, Entry, Member, ProcessState, Report};
 use coracle_core::trace::{Change, Role};
+use coracle_ctl::findings::leadership::cannot_reach;
 use coracle_ctl::findings::observation::{Observation, Trend};
-use coracle_ctl::findings::standing::misses;
 use coracle_lab::conductor::entry_label;
 use coracle_lab::protocol::{
-    Condition, Lab, LinkView, LogView, MILLISECOND, Network, NodeNumber, NodeView, Refusal,
+    Condition, Lab, LinkView, LogView, MILLISECOND, Network, NodeNumber, NodeView, PutRejection,
 };
-use coracle_web::cluster_view::live::{Label, Live};
+use coracle_web::cluster_view::live::{LiveCluster, MemberLabel};
 
 use crate::activity::names::shortened;
 use crate::words;
@@ -18,7 +18,7 @@ use crate::words::warnings::{has_slow_syncs, is_nearly_full};
 const NAME_MAX: usize = 9;
 const NO_DELAY: Network = Network { delay_us: 0, jitter_us: 0, loss_ppm: 0, duplicate_ppm: 0 };
 
-pub(crate) fn picture(seen: &Observation) -> (Lab, Live) {
+pub(crate) fn picture(seen: &Observation) -> (Lab, LiveCluster) {
     let cluster = &seen.cluster;
     let nodes = seen.members().zip(1..=NodeNumber::MAX).map(|(it, id)| node(seen, id, it));
     let lab = Lab {
@@ -29,20 +29,20 @@ pub(crate) fn picture(seen: &Observation) -> (Lab, Live) {
         election_ms: cluster.election_ms,
         ..Lab::default()
     };
-    let names: Vec<_> = seen.members().map(|(member, _)| words::name(member)).collect();
+    let names: Vec<_> = seen.members().map(|(member, _)| words::member_name(member)).collect();
     let labels = seen.members().zip(shortened(&names, NAME_MAX));
     let labels = labels.map(|((member, trend), short)| label(member, trend, short)).collect();
-    (lab, Live { is_demo: seen.is_demo(), labels, round_trips: round_trips(seen) })
+    (lab, LiveCluster { is_demo: seen.is_demo(), labels, round_trips: round_trips(seen) })
 }
 
-fn label(member: &Member, trend: Trend, short_name: String) -> Label {
-    let (status, is_trouble) = words::status(member, trend);
-    Label {
-        name: words::name(member),
+fn label(member: &Member, trend: Trend, short_name: String) -> MemberLabel {
+    let (status, is_unhealthy) = words::status(member, trend);
+    MemberLabel {
+        name: words::member_name(member),
         short_name,
         status,
-        is_trouble,
-        has_warning: is_trouble
+        is_unhealthy,
+        has_warning: is_unhealthy
             || has_slow_syncs(trend)
             || member.report.as_ref().is_some_and(|it| is_nearly_full(it) || it.refuses_clients),
         is_unknown: condition(member) == Condition::Starting,
@@ -51,10 +51,10 @@ fn label(member: &Member, trend: Trend, short_name: String) -> Label {
 
 fn condition(member: &Member) -> Condition {
     match &member.process {
-        Some(Process::Killed) => Condition::Down,
-        Some(Process::Removed) => Condition::Removed,
-        Some(Process::Paused(_)) => Condition::Paused,
-        Some(Process::Stopped(reason)) => Condition::Stopped(reason.clone()),
+        Some(ProcessState::Killed) => Condition::Down,
+        Some(ProcessState::Removed) => Condition::Removed,
+        Some(ProcessState::Paused(_)) => Condition::Paused,
+        Some(ProcessState::Stopped(reason)) => Condition::Stopped(reason.clone()),
         _ if member.report.is_some() => Condition::Up,
         // Such a node is drawn without a role and a term. Its label says why they are unknown.
         _ => Condition::Starting,
@@ -65,8 +65,8 @@ fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -
     let (cluster, unknown) = (&seen.cluster, Report::default());
     let report = member.report.as_ref().unwrap_or(&unknown);
     let refusal = match () {
-        () if seen.has_alarm("CORRUPT") => Some(Refusal::Corrupt),
-        () => seen.has_alarm("NOSPACE").then_some(Refusal::NoSpace),
+        () if seen.has_alarm("CORRUPT") => Some(PutRejection::Corrupt),
+        () => seen.has_alarm("NOSPACE").then_some(PutRejection::NoSpace),
     };
     NodeView {
         id,
@@ -109,7 +109,9 @@ fn round_trips(seen: &Observation) -> Vec<((NodeNumber, NodeNumber), (String, bo
     for (one, a) in members() {
         for (other, b) in members().filter(|(_, b)| a < *b) {
             let trip = seen.round_trip(one, other);
-            all.extend(trip.map(|it| ((a, b), (words::millis(it.median_ms), seen.is_slow(it)))));
+            all.extend(
+                trip.map(|it| ((a, b), (words::format_millis(it.median_ms), seen.is_slow(it)))),
+            );
         }
     }
     all
@@ -138,7 +140,7 @@ fn links(seen: &Observation) -> Vec<LinkView> {
     let members = || cluster.members.iter().zip(1..=NodeNumber::MAX);
     for (one, a) in members().filter(|_| !seen.is_demo()) {
         for (other, b) in members().filter(|(_, b)| a < *b) {
-            if misses(cluster, one, other) || misses(cluster, other, one) {
+            if cannot_reach(cluster, one, other) || cannot_reach(cluster, other, one) {
                 add(a, b, true, None);
             }
         }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use coracle_api::console::{Data, Grouping, OccurrenceKind, Who};
+use coracle_api::console::{CallerId, Data, Grouping, TimelineEventKind};
 
 use crate::activity::Column;
 use crate::escapes::{hex_byte, unescape};
@@ -127,9 +127,9 @@ pub(crate) struct Place {
     pub(crate) until_ms: Option<u64>,
     /// In "Charts": the tab, and the only kind of events that is shown.
     pub(crate) tab: Tab,
-    pub(crate) kind: Option<OccurrenceKind>,
+    pub(crate) kind: Option<TimelineEventKind>,
     /// In "Clients": the filters, and the order of the tables.
-    pub(crate) who: Who,
+    pub(crate) who: CallerId,
     pub(crate) lease: Data,
     pub(crate) group: Grouping,
     pub(crate) sort: Option<Column>,
@@ -182,8 +182,8 @@ impl Place {
             seconds: text("seconds").parse().ok(),
             until_ms: text("until").parse().ok(),
             tab: Tab::ALL.into_iter().find(|tab| tab.id() == text("tab")).unwrap_or_default(),
-            kind: Some(text("kind")).filter(|name| !name.is_empty()).map(OccurrenceKind::from),
-            who: Who {
+            kind: Some(text("kind")).filter(|name| !name.is_empty()).map(TimelineEventKind::from),
+            who: CallerId {
                 user: text("user"),
                 certificate: text("certificate"),
                 address: text("address"),
@@ -216,7 +216,7 @@ impl Place {
         add("seconds", &digits(self.seconds));
         add("until", &digits(self.until_ms));
         add("tab", self.tab.id().as_bytes());
-        add("kind", self.kind.as_ref().map_or("", OccurrenceKind::name).as_bytes());
+        add("kind", self.kind.as_ref().map_or("", TimelineEventKind::name).as_bytes());
         add("user", self.who.user.as_bytes());
         add("certificate", self.who.certificate.as_bytes());
         add("address", self.who.address.as_bytes());

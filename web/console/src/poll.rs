@@ -33,16 +33,16 @@ impl Poller {
     pub(super) async fn ask<R: Route>(&self, request: &R) -> Option<Result<R::Response, Error>> {
         self.reserve(R::NAME).await?;
         let result = self.api.call(request).await;
-        self.api.release(R::NAME);
+        self.api.release_poll(R::NAME);
         (!self.is_over.get()).then_some(result)
     }
 
     async fn reserve(&self, route: &'static str) -> Option<()> {
         while !self.is_over.get() {
             match dom::is_hidden() {
-                true => dom::rest(HIDDEN_MS).await,
-                false if self.api.reserve(route) => return Some(()),
-                false => dom::rest(BUSY_MS).await,
+                true => dom::sleep(HIDDEN_MS).await,
+                false if self.api.reserve_poll(route) => return Some(()),
+                false => dom::sleep(BUSY_MS).await,
             }
         }
         None
@@ -103,7 +103,7 @@ where
             }
             update.force_update();
             let Some(millis) = millis else { return };
-            dom::rest(millis).await;
+            dom::sleep(millis).await;
         }
     });
     let Polled { value, error } = &latest.borrow().1;
@@ -132,7 +132,7 @@ where
             if let Ok(response) = result {
                 value.set(Some(Rc::new(Answer { request: request.clone(), response })));
             }
-            dom::rest(pause_ms).await;
+            dom::sleep(pause_ms).await;
         }
     });
     polled

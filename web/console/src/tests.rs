@@ -1,8 +1,8 @@
 //! Tests of what the console concludes from reports: health, figures and findings.
 
 use coracle_api::console::{
-    Backup, Certificate, Cluster, Disk, Entry, Link, Member, Process, Recent, Report, Sample,
-    SlowRequest, Timing,
+    Backup, Certificate, Cluster, Disk, Entry, Link, Member, ProcessState, RecentActivity, Report,
+    Sample, SlowRequest, Timing,
 };
 use coracle_core::trace::{Change, Role};
 use coracle_ctl::findings::observation::{Observation, Observer};
@@ -11,7 +11,7 @@ use super::picture::picture;
 use crate::overview::figures::{self, Figure};
 use crate::overview::findings::{Group, all_findings, sorted};
 use crate::words::health::health;
-use crate::words::warnings::{Layout, Warning, warnings};
+use crate::words::warnings::{AdviceLayout, Warning, warnings};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
@@ -99,7 +99,7 @@ fn the_error_of_a_silent_member_is_set_apart_from_the_advice() {
     let mut cluster = cluster(3);
     silence(&mut cluster, 3);
     let Warning { advice, layout, .. } = only_warning(&cluster);
-    let Layout::Quote { before, label, error, after } = layout else { panic!("{layout:?}") };
+    let AdviceLayout::Quote { before, label, error, after } = layout else { panic!("{layout:?}") };
     assert_eq!([&label, &error], ["The error for m3: ", "timed out"]);
     assert_eq!(format!("{before}{label}{error}. {after}"), advice);
 }
@@ -110,7 +110,7 @@ fn the_advice_for_a_slow_disk_begins_with_the_expected_time() {
     observer.observe(cluster.clone(), 0.0);
     report(&mut cluster, 1).disk = Disk { syncs: 10, sync_seconds: 0.5, ..Disk::default() };
     let found = warnings(&observer.observe(cluster, 500.0));
-    let Layout::Brief(remedy) = &found[0].layout else { panic!("{found:?}") };
+    let AdviceLayout::Brief(remedy) = &found[0].layout else { panic!("{found:?}") };
     assert!(remedy.starts_with("One should take less than 10 ms. Move "));
 }
 
@@ -153,7 +153,7 @@ fn a_member_of_an_older_release_counts_as_working() {
 #[test]
 fn the_demo_names_a_member_that_is_cut_off() {
     let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
-    cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
+    cluster.members.iter_mut().for_each(|member| member.process = Some(ProcessState::Running(9)));
     cluster.links = [1, 2].map(|a| Link { a, b: 3, is_cut: true, delay_ms: 0 }).into();
     report(&mut cluster, 3).unreachable = vec![1, 2];
     let end = "m3 is isolated: writes through it fail.";
@@ -226,8 +226,8 @@ fn critical_warnings_come_first() {
 #[test]
 fn a_member_that_was_removed_from_the_demo_does_not_count() {
     let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
-    cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
-    (cluster.members[1].process, cluster.members[1].report) = (Some(Process::Removed), None);
+    cluster.members.iter_mut().for_each(|member| member.process = Some(ProcessState::Running(9)));
+    (cluster.members[1].process, cluster.members[1].report) = (Some(ProcessState::Removed), None);
     assert!(caption(&cluster).contains("reaches all 2 members"), "{}", caption(&cluster));
     assert_eq!(warnings(&observe(&cluster)), []);
 }
@@ -277,10 +277,10 @@ fn record(cluster: &mut Cluster, id: usize, micros: Option<u64>) {
     let reads = Timing { count: 100, micros: 0 };
     let mut sample = Sample { millis: 10_000, reads, ..Sample::default() };
     if let Some(micros) = micros {
-        sample.durations.note(micros);
+        sample.durations.record(micros);
         sample.longest_us = micros;
     }
-    report(cluster, id).recent = Some(Recent { sample, ..Recent::default() });
+    report(cluster, id).recent = Some(RecentActivity { sample, ..RecentActivity::default() });
 }
 
 fn figure(compute: fn(&Observation) -> Figure, cluster: &Cluster) -> String {

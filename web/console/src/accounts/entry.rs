@@ -1,7 +1,7 @@
 //! What users and roles share: their entry in a list, and the way in which they are changed.
 
-use coracle_api::console::Manage;
-use coracle_api::hidden::visible;
+use coracle_api::console::AdminRequest;
+use coracle_api::hidden::escape_hidden;
 use yew::prelude::*;
 
 use crate::controls::{Button, Job, job};
@@ -17,7 +17,7 @@ pub(super) struct Manager {
 
 #[derive(Clone)]
 pub(super) struct Change {
-    pub(super) request: Manage,
+    pub(super) request: AdminRequest,
     /// What the user has to confirm first.
     pub(super) question: Option<String>,
     /// The sentence that reports the success.
@@ -51,9 +51,9 @@ impl Manager {
     }
 
     /// A button that asks before it deletes or revokes `what`.
-    pub(super) fn removal(&self, what: &str, request: Manage) -> Html {
+    pub(super) fn removal(&self, what: &str, request: AdminRequest) -> Html {
         let (id, label, done) = match request {
-            Manage::DeleteUser { .. } | Manage::DeleteRole { .. } => {
+            AdminRequest::DeleteUser { .. } | AdminRequest::DeleteRole { .. } => {
                 ("delete", text::DELETE, text::deleted(what))
             }
             _ => ("revoke", text::REVOKE, text::revoked(what)),
@@ -90,7 +90,7 @@ pub(super) fn Entry(Props { name, offers, removal, children }: &Props) -> Html {
     html! {
         <li class="stack">
             <div class="actions">
-                <strong>{ visible(name) }</strong>{ for buttons }{ removal.clone() }
+                <strong>{ escape_hidden(name) }</strong>{ for buttons }{ removal.clone() }
             </div>
             { children.clone() }
             if let Some(offer) = open.and_then(|place| offers.get(place)) { { offer.form.clone() } }

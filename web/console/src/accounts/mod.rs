@@ -78,7 +78,8 @@ pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
             </div>
         }
     });
-    let oninput = move |event: InputEvent| request.set(ListAccounts { text: dom::value(&event) });
+    let oninput =
+        move |event: InputEvent| request.set(ListAccounts { text: dom::input_value(&event) });
     html! {
         <div class="region">
             if !session.auth_enabled { <p class="warning">{ text::AUTH_IS_OFF }</p> }

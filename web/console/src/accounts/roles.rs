@@ -1,6 +1,6 @@
 //! The list of roles, and the forms that change them.
 
-use coracle_api::console::{Accounts, Data, Grant, Manage};
+use coracle_api::console::{Accounts, AdminRequest, Data, Grant};
 use coracle_ctl::prefix_range;
 use yew::prelude::*;
 
@@ -29,7 +29,7 @@ pub(super) fn list(accounts: &Accounts, manager: Option<&Manager>) -> Html {
 
 fn entry(role: &str, grants: &[Grant], manager: Option<&Manager>) -> Html {
     let row = |grant: &Grant| {
-        let request = Manage::RevokePermission { role: role.into(), grant: grant.clone() };
+        let request = AdminRequest::RevokePermission { role: role.into(), grant: grant.clone() };
         let removal = manager.map(|it| it.removal(&text::right_of(role, grant), request));
         html! { <div class="actions"><span>{ text::may(grant) }</span>{ removal }</div> }
     };
@@ -37,7 +37,7 @@ fn entry(role: &str, grants: &[Grant], manager: Option<&Manager>) -> Html {
         label: text::GRANT_PERMISSION,
         form: html! { <GrantPermission manager={manager.clone()} name={role.to_owned()} /> },
     });
-    let deletion = Manage::DeleteRole { role: role.into() };
+    let deletion = AdminRequest::DeleteRole { role: role.into() };
     let removal = manager.map(|it| it.removal(&text::role(role), deletion));
     html! {
         <Entry key={role} name={role.to_owned()} offers={Vec::from_iter(offer)} {removal}>
@@ -58,7 +58,7 @@ fn NewRole(NewProps { manager }: &NewProps) -> Html {
     let field = html! { <Field label={text::NAME} input={name.clone()} /> };
     let job = manager.job(move || {
         let role = text_of(&name);
-        Change { question: None, done: text::added(&role), request: Manage::AddRole { role } }
+        Change { question: None, done: text::added(&role), request: AdminRequest::AddRole { role } }
     });
     html! { <Form id="add-role" label={text::ADD_ROLE} {job}>{ field }</Form> }
 }
@@ -120,7 +120,7 @@ fn GrantPermission(ChangeProps { manager, name }: &ChangeProps) -> Html {
     let role = name.clone();
     let job = manager.job(move || {
         let grant = extent.grant(selected_in(&access) as i32, &escapes::typed(&text_of(&key)));
-        let request = Manage::GrantPermission { role: role.clone(), grant };
+        let request = AdminRequest::GrantPermission { role: role.clone(), grant };
         Change { request, question: None, done: text::GRANTED_PERMISSION.into() }
     });
     html! {

@@ -1,6 +1,6 @@
 //! The list of users, and the forms that change them.
 
-use coracle_api::console::{Accounts, Manage};
+use coracle_api::console::{Accounts, AdminRequest};
 use yew::prelude::*;
 
 use super::ROLE_NAMES;
@@ -26,7 +26,7 @@ pub(super) fn list(accounts: &Accounts, manager: Option<&Manager>) -> Html {
 
 fn entry(user: &str, roles: &[String], manager: Option<&Manager>) -> Html {
     let row = |role: &String| {
-        let request = Manage::RevokeRole { user: user.into(), role: role.clone() };
+        let request = AdminRequest::RevokeRole { user: user.into(), role: role.clone() };
         let removal = manager.map(|it| it.removal(&text::role_of(role, user), request));
         html! { <div class="actions">{ text::has_role(role) }{ removal }</div> }
     };
@@ -37,7 +37,7 @@ fn entry(user: &str, roles: &[String], manager: Option<&Manager>) -> Html {
         let form = html! { <SetPassword manager={manager.clone()} name={user.to_owned()} /> };
         offers.push(Offer { label: text::CHANGE_PASSWORD, form });
     }
-    let deletion = Manage::DeleteUser { user: user.into() };
+    let deletion = AdminRequest::DeleteUser { user: user.into() };
     let removal = manager.map(|it| it.removal(&text::user(user), deletion));
     html! {
         <Entry key={user} name={user.to_owned()} {offers} {removal}>
@@ -63,7 +63,7 @@ fn NewUser(NewProps { manager }: &NewProps) -> Html {
         Change {
             question: password.is_empty().then(|| text::NO_PASSWORD.into()),
             done: text::added(&user),
-            request: Manage::AddUser { user, password },
+            request: AdminRequest::AddUser { user, password },
         }
     });
     html! { <Form id="add-user" label={text::ADD_USER} {job}>{ fields }</Form> }
@@ -75,7 +75,7 @@ fn GrantRole(ChangeProps { manager, name }: &ChangeProps) -> Html {
     let field = html! { <Field label={text::ROLE} input={role.clone()} list={ROLE_NAMES} /> };
     let user = name.clone();
     let job = manager.job(move || Change {
-        request: Manage::GrantRole { user: user.clone(), role: text_of(&role) },
+        request: AdminRequest::GrantRole { user: user.clone(), role: text_of(&role) },
         question: None,
         done: text::GRANTED_ROLE.into(),
     });
@@ -88,7 +88,7 @@ fn SetPassword(ChangeProps { manager, name }: &ChangeProps) -> Html {
     let field = password_field(text::NEW_PASSWORD, &password, true);
     let user = name.clone();
     let job = manager.job(move || Change {
-        request: Manage::SetPassword { user: user.clone(), password: text_of(&password) },
+        request: AdminRequest::SetPassword { user: user.clone(), password: text_of(&password) },
         question: None,
         done: text::PASSWORD_IS_SET.into(),
     });

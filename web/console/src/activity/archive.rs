@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use coracle_api::console::{Gathered, GetTimeline, Occurrence, Sample, Timeline};
+use coracle_api::console::{GetTimeline, MemberResponses, Sample, Timeline, TimelineEvent};
 
 use super::{DAY, answers};
 
@@ -24,7 +24,7 @@ impl PartialEq for Archive {
 struct Past {
     /// By the length of their steps, and then by their beginnings.
     samples: BTreeMap<u64, BTreeMap<u64, Sample>>,
-    events: Vec<Occurrence>,
+    events: Vec<TimelineEvent>,
 }
 
 impl Archive {
@@ -33,8 +33,8 @@ impl Archive {
     pub(crate) fn complete(
         &self,
         request: &GetTimeline,
-        response: &Gathered<Timeline>,
-    ) -> Gathered<Timeline> {
+        response: &MemberResponses<Timeline>,
+    ) -> MemberResponses<Timeline> {
         let mut all = response.clone();
         let Some(step_ms) = answers(response).map(|it| it.step_ms).max().filter(|it| *it > 0)
         else {
@@ -98,29 +98,29 @@ impl Past {
 
 #[cfg(test)]
 mod tests {
-    use coracle_api::console::Part;
+    use coracle_api::console::MemberResponse;
 
     use super::*;
 
     /// Member `a` always responds. Member `b` responds if it is given samples, of 5 s each.
-    fn fetch(archive: &Archive, step_ms: u64, of_b: Option<&[u64]>) -> Part<Timeline> {
+    fn fetch(archive: &Archive, step_ms: u64, of_b: Option<&[u64]>) -> MemberResponse<Timeline> {
         let timeline = |starts: &[u64]| {
             let sample =
                 |&at_ms: &u64| Sample { at_ms, millis: 5_000, others: 1, ..Sample::default() };
             Timeline { step_ms, samples: starts.iter().map(sample).collect(), events: Vec::new() }
         };
-        let part = |id: &str, starts: Option<&[u64]>| Part {
+        let part = |id: &str, starts: Option<&[u64]>| MemberResponse {
             id: id.into(),
             answer: starts.map(timeline),
             error: starts.is_none().then(|| "timed out".into()),
-            ..Part::default()
+            ..MemberResponse::default()
         };
         let members = vec![part("a", Some(&[])), part("b", of_b)];
-        let response = Gathered { now_ms: 60_000, is_restricted: false, members };
+        let response = MemberResponses { now_ms: 60_000, is_restricted: false, members };
         archive.complete(&GetTimeline { seconds: 60, until_ms: None }, &response).members.remove(1)
     }
 
-    fn counts(member: Part<Timeline>) -> Vec<(u64, u64)> {
+    fn counts(member: MemberResponse<Timeline>) -> Vec<(u64, u64)> {
         member.answer.unwrap().samples.iter().map(|it| (it.at_ms, it.others)).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_api::console::{GetTimeline, Occurrence};
+use coracle_api::console::{GetTimeline, TimelineEvent};
 use coracle_web::dom;
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
@@ -47,7 +47,7 @@ struct Drawing {
     now_ms: u64,
     axis: Axis,
     rows: Vec<Row>,
-    events: Rc<Vec<Occurrence>>,
+    events: Rc<Vec<TimelineEvent>>,
     is_restricted: bool,
     missing: Html,
     markers: Html,
@@ -122,8 +122,9 @@ fn Board(BoardProps { drawing }: &BoardProps) -> Html {
     let point = Callback::from(move |time| pointed.set(time));
     let onpointermove = point.reform(move |event: PointerEvent| Some(time_at(event.into())));
     let onpointerleave = point.reform(|_| None);
-    let oninput = onchoose
-        .reform(move |event: InputEvent| dom::number(&event).unwrap_or(0.0) as u64 * axis.step);
+    let oninput = onchoose.reform(move |event: InputEvent| {
+        dom::input_number(&event).unwrap_or(0.0) as u64 * axis.step
+    });
     let in_steps = |time: u64| (time / axis.step).to_string();
     let clock = clock(chosen);
     let letters = drawing.rows.iter().map(|row| row.chart.longest_label()).max().unwrap_or(0);

@@ -1,6 +1,6 @@
 //! The view "Clients": who reads and writes which prefixes, and who holds watches and leases.
 
-use coracle_api::console::{Counts, Data, GetClients, Grouping, Who};
+use coracle_api::console::{CallerId, Data, GetClients, Grouping, RequestCounts};
 use yew::prelude::*;
 
 use super::connected::Connected;
@@ -74,7 +74,7 @@ fn search(label: &'static str, Typed { value, oninput }: Typed) -> Html {
 fn head(place: &Place, Answer { request, response }: &Answer<GetClients>, search: Html) -> Html {
     let from_ms = answers(response).map(|it| it.from_ms).min().unwrap_or_default();
     let until_ms = answers(response).map(|it| it.until_ms).max().unwrap_or_default();
-    let everyone = Place { who: Who::default(), ..place.clone() };
+    let everyone = Place { who: CallerId::default(), ..place.clone() };
     html! {
         <section class="box is-wide" aria-label={text::COUNTED} data-testid="counted">
             <div class="actions">
@@ -83,7 +83,7 @@ fn head(place: &Place, Answer { request, response }: &Answer<GetClients>, search
                 if request.until_ms.is_some() {
                     { parts::link(&Place { until_ms: None, ..place.clone() }, text::NOW) }
                 }
-                if request.who != Who::default() {
+                if request.who != CallerId::default() {
                     <b>{ text::only(&request.who) }</b>
                     { parts::link(&everyone, text::ALL_CALLERS) }
                 }
@@ -103,9 +103,9 @@ fn callers(place: &Place, Answer { request, response }: &Answer<GetClients>) -> 
         let target = Place { group, ..place.clone() };
         parts::choice(&target, text::grouping(group), group == request.group)
     };
-    let name = |who: &Who, counts: &Counts| {
+    let name = |who: &CallerId, counts: &RequestCounts| {
         html! {
-            if *who == Who::default() {
+            if *who == CallerId::default() {
                 { text::other_callers(request.group) }
             } else {
                 { caller_link(place, who) }
@@ -139,7 +139,7 @@ fn prefixes(place: &Place, Answer { request, response }: &Answer<GetClients>) ->
             start = end;
         }
     }
-    let name = |prefix: &Data, _: &Counts| match prefix == parent {
+    let name = |prefix: &Data, _: &RequestCounts| match prefix == parent {
         true if parent.is_empty() => text::NO_PREFIX.into(),
         true => text::OWN_PREFIX.into(),
         false => link(prefix, parts::key(prefix)),

@@ -2,7 +2,9 @@
 
 use std::cmp::Reverse;
 
-use coracle_api::console::{CallerState, Callers, Disconnect, Gathered, GetCallers, Part, Who};
+use coracle_api::console::{
+    CallerId, CallerState, Callers, Disconnect, GetCallers, MemberResponse, MemberResponses,
+};
 use yew::prelude::*;
 
 use super::holders::caller_link;
@@ -42,7 +44,11 @@ pub(super) fn Connected(Props { place, can_write }: &Props) -> Html {
 }
 
 /// With `onoutcome`, each row has a button.
-fn table(place: &Place, all: &Gathered<Callers>, onoutcome: Option<&Callback<String>>) -> Html {
+fn table(
+    place: &Place,
+    all: &MemberResponses<Callers>,
+    onoutcome: Option<&Callback<String>>,
+) -> Html {
     let mut states = Vec::new();
     for part in &all.members {
         states.extend(part.answer.iter().flat_map(|it| &it.callers).map(|state| (part, state)));
@@ -69,13 +75,13 @@ fn table(place: &Place, all: &Gathered<Callers>, onoutcome: Option<&Callback<Str
 
 fn row(
     place: &Place,
-    part: &Part<Callers>,
+    part: &MemberResponse<Callers>,
     state: &CallerState,
     onoutcome: Option<&Callback<String>>,
 ) -> Html {
     let figures = [state.connections, state.watchers, state.leases, state.waiting];
     let cell = |(label, figure): (&'static str, u64)| {
-        html! { <td data-label={label}>{ words::count(figure) }</td> }
+        html! { <td data-label={label}>{ words::format_count(figure) }</td> }
     };
     let class = classes!((state.refused > 0 && !state.is_report_only).then_some("is-bad"));
     html! {
@@ -83,7 +89,7 @@ fn row(
             <th scope="row">
                 { caller_link(place, &state.who) }
                 <small>{ activity::through(0, &name(part)) }</small>
-                if !state.rule.is_empty() { <small {class}>{ text::limited(state) }</small> }
+                if !state.rule.is_empty() { <small {class}>{ text::describe_limit(state) }</small> }
             </th>
             { for text::FIGURES.into_iter().zip(figures).map(cell) }
             if let Some(onoutcome) = onoutcome { <td>{ button(&state.who, onoutcome) }</td> }
@@ -91,13 +97,14 @@ fn row(
     }
 }
 
-fn button(who: &Who, onoutcome: &Callback<String>) -> Html {
+fn button(who: &CallerId, onoutcome: &Callback<String>) -> Html {
     let request = Disconnect { who: who.clone() };
     let onoutcome = onoutcome.clone();
     let job = job(async move |api| {
         if browser::confirm(&text::confirm_disconnect(&request.who)) {
             let members = api.call(&request).await?.members;
-            onoutcome.emit(members.iter().map(text::disconnected).collect::<Vec<_>>().join(" "));
+            onoutcome
+                .emit(members.iter().map(text::describe_disconnect).collect::<Vec<_>>().join(" "));
         }
         Ok(())
     });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use coracle_api::console::{Deletion, Gathered, Occurrence, OccurrenceKind, Timeline};
+use coracle_api::console::{Deletion, MemberResponses, Timeline, TimelineEvent, TimelineEventKind};
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
@@ -11,7 +11,7 @@ use crate::parts;
 use crate::place::{Place, Show, View};
 use crate::words::activity::clock;
 use crate::words::keys::keys;
-use crate::words::{charts as text, visible};
+use crate::words::{charts as text, escape_hidden};
 
 /// Members that report the same text within this time have seen the same event.
 const SAME_MS: u64 = 60_000;
@@ -24,7 +24,7 @@ struct Sighting<'a> {
 }
 
 /// Each event once, the newest first.
-pub(crate) fn merged(all: &Gathered<Timeline>) -> Vec<Occurrence> {
+pub(crate) fn merged(all: &MemberResponses<Timeline>) -> Vec<TimelineEvent> {
     let mut reports = Vec::new();
     for member in &all.members {
         let events = member.answer.iter().flat_map(|timeline| &timeline.events);
@@ -36,7 +36,7 @@ pub(crate) fn merged(all: &Gathered<Timeline>) -> Vec<Occurrence> {
     for (member, event) in reports {
         // The text of an election has its term, so it is the same event at any distance.
         if let Some(same) = known.get_mut(&event.text)
-            && (event.kind == OccurrenceKind::Election || event.at_ms - same.at_ms < SAME_MS)
+            && (event.kind == TimelineEventKind::Election || event.at_ms - same.at_ms < SAME_MS)
             && event.deletion.is_none()
             && same.members.insert(member)
         {
@@ -49,28 +49,31 @@ pub(crate) fn merged(all: &Gathered<Timeline>) -> Vec<Occurrence> {
     events
 }
 
-pub(super) fn of_chosen_kind<'a>(events: &'a [Occurrence], place: &Place) -> Vec<&'a Occurrence> {
+pub(super) fn of_chosen_kind<'a>(
+    events: &'a [TimelineEvent],
+    place: &Place,
+) -> Vec<&'a TimelineEvent> {
     events.iter().filter(|it| place.kind.as_ref().is_none_or(|kind| *kind == it.kind)).collect()
 }
 
-pub(super) fn sign(kind: &OccurrenceKind) -> Html {
+pub(super) fn sign(kind: &TimelineEventKind) -> Html {
     let path = match kind {
-        OccurrenceKind::Election => return icon(Icon::Crown),
-        OccurrenceKind::Start => return icon(Icon::Play),
-        OccurrenceKind::Stop => return icon(Icon::Power),
-        OccurrenceKind::Connection => return icon(Icon::Cut),
-        OccurrenceKind::Backup => return icon(Icon::Save),
-        OccurrenceKind::Other(_) => return icon(Icon::Tools),
-        OccurrenceKind::Deletion => "M4 6.5h16M9 3h6M6 6.5L7 21h10l1-14.5",
-        OccurrenceKind::Alarm => "M12 3L2 20.5h20zM12 10v4M12 17.3v.1",
-        OccurrenceKind::Compaction => "M4 12h16M12 2v6M9 5l3 3 3-3M12 22v-6M9 19l3-3 3 3",
+        TimelineEventKind::Election => return icon(Icon::Crown),
+        TimelineEventKind::Start => return icon(Icon::Play),
+        TimelineEventKind::Stop => return icon(Icon::Power),
+        TimelineEventKind::Connection => return icon(Icon::Cut),
+        TimelineEventKind::Backup => return icon(Icon::Save),
+        TimelineEventKind::Other(_) => return icon(Icon::Tools),
+        TimelineEventKind::Deletion => "M4 6.5h16M9 3h6M6 6.5L7 21h10l1-14.5",
+        TimelineEventKind::Alarm => "M12 3L2 20.5h20zM12 10v4M12 17.3v.1",
+        TimelineEventKind::Compaction => "M4 12h16M12 2v6M9 5l3 3 3-3M12 22v-6M9 19l3-3 3 3",
     };
     html! { <svg class="icon" viewBox="0 0 24 24" aria-hidden="true"><path d={path} /></svg> }
 }
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    pub(super) events: Rc<Vec<Occurrence>>,
+    pub(super) events: Rc<Vec<TimelineEvent>>,
     pub(super) place: Place,
     pub(super) is_restricted: bool,
     /// Gets the time of an event.
@@ -80,17 +83,17 @@ pub(super) struct Props {
 #[component]
 pub(super) fn EventList(Props { events, place, is_restricted, onchoose }: &Props) -> Html {
     let kinds: BTreeMap<_, _> = events.iter().map(|it| (it.kind.name(), &it.kind)).collect();
-    let filter = |kind: Option<&OccurrenceKind>| {
-        let label = kind.map_or(text::ALL_KINDS, OccurrenceKind::name).replace('_', " ");
+    let filter = |kind: Option<&TimelineEventKind>| {
+        let label = kind.map_or(text::ALL_KINDS, TimelineEventKind::name).replace('_', " ");
         let target = Place { kind: kind.cloned(), ..place.clone() };
         parts::choice(&target, &label, target.kind == place.kind)
     };
-    let item = |event: &&Occurrence| {
+    let item = |event: &&TimelineEvent| {
         let at_ms = event.at_ms;
         let sentence = event
             .deletion
             .as_ref()
-            .map_or_else(|| visible(&event.text.to_string()).into(), deletion);
+            .map_or_else(|| escape_hidden(&event.text.to_string()).into(), deletion);
         html! {
             <li>
                 <button onclick={onchoose.reform(move |_| at_ms)}>{ clock(at_ms) }</button>
@@ -138,29 +141,34 @@ fn deletion(deletion: &Deletion) -> Html {
 
 #[cfg(test)]
 mod tests {
-    use coracle_api::console::Part;
+    use coracle_api::console::MemberResponse;
 
     use super::*;
 
     /// The times in the list if two members report `event` at the given times.
-    fn listed(event: &Occurrence, first: &[u64], second: &[u64]) -> Vec<u64> {
+    fn listed(event: &TimelineEvent, first: &[u64], second: &[u64]) -> Vec<u64> {
         let member = |id: &str, times: &[u64]| {
-            let events = times.iter().map(|&at_ms| Occurrence { at_ms, ..event.clone() }).collect();
+            let events =
+                times.iter().map(|&at_ms| TimelineEvent { at_ms, ..event.clone() }).collect();
             let answer = Some(Timeline { events, ..Timeline::default() });
-            Part { id: id.into(), answer, ..Part::default() }
+            MemberResponse { id: id.into(), answer, ..MemberResponse::default() }
         };
         let members = vec![member("a", first), member("b", second)];
-        merged(&Gathered { members, ..Gathered::default() }).iter().map(|it| it.at_ms).collect()
+        merged(&MemberResponses { members, ..MemberResponses::default() })
+            .iter()
+            .map(|it| it.at_ms)
+            .collect()
     }
 
     #[test]
     fn an_event_that_several_members_report_is_listed_once() {
-        let mut event = Occurrence { kind: OccurrenceKind::Alarm, ..Occurrence::default() };
+        let mut event =
+            TimelineEvent { kind: TimelineEventKind::Alarm, ..TimelineEvent::default() };
         assert_eq!(listed(&event, &[1, 5], &[2, 6]), [5, 1]);
         assert_eq!(listed(&event, &[0], &[SAME_MS]), [SAME_MS, 0]);
-        event.kind = OccurrenceKind::Election;
+        event.kind = TimelineEventKind::Election;
         assert_eq!(listed(&event, &[0], &[SAME_MS]), [0]);
-        event.kind = OccurrenceKind::Deletion;
+        event.kind = TimelineEventKind::Deletion;
         event.deletion = Some(Deletion::default());
         assert_eq!(listed(&event, &[1], &[2]), [2, 1]);
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use coracle_api::console::{Clients, Gathered, Who};
+use coracle_api::console::{CallerId, Clients, MemberResponses};
 use yew::prelude::*;
 
 use super::{answers, name};
@@ -11,17 +11,17 @@ use crate::words::{self, activity as text};
 use crate::{escapes, parts};
 
 /// A link that adds the caller's names to the filter.
-pub(super) fn caller_link(place: &Place, who: &Who) -> Html {
+pub(super) fn caller_link(place: &Place, who: &CallerId) -> Html {
     let pick = |new: &String, old: &String| if new.is_empty() { old.clone() } else { new.clone() };
-    let filter = Who {
+    let filter = CallerId {
         user: pick(&who.user, &place.who.user),
         certificate: pick(&who.certificate, &place.who.certificate),
         address: pick(&who.address, &place.who.address),
     };
-    parts::link(&Place { who: filter, ..place.clone() }, words::caller(who))
+    parts::link(&Place { who: filter, ..place.clone() }, words::format_caller(who))
 }
 
-pub(super) fn watches(place: &Place, all: &Gathered<Clients>) -> Html {
+pub(super) fn watches(place: &Place, all: &MemberResponses<Clients>) -> Html {
     let mut held = with_members(all, |clients| &clients.watches);
     held.sort_by_key(|(_, watch)| Reverse((watch.behind_seconds, watch.sent_bytes)));
     let rows = held.iter().map(|(member, watch)| {
@@ -36,7 +36,7 @@ pub(super) fn watches(place: &Place, all: &Gathered<Clients>) -> Html {
                 </th>
                 { holder(place, &watch.who, watch.port, member) }
                 <td data-label={text::SENT}>
-                    { words::size(watch.sent_bytes) }
+                    { words::format_size(watch.sent_bytes) }
                     if watch.behind_seconds > 0 {
                         <small class="is-bad">{ text::behind(watch.behind_seconds) }</small>
                     }
@@ -50,7 +50,7 @@ pub(super) fn watches(place: &Place, all: &Gathered<Clients>) -> Html {
     parts::section("watches", text::WATCHES, list)
 }
 
-pub(super) fn leases(place: &Place, all: &Gathered<Clients>, search: Html) -> Html {
+pub(super) fn leases(place: &Place, all: &MemberResponses<Clients>, search: Html) -> Html {
     let mut held = with_members(all, |clients| &clients.leases);
     // A client that has moved to another member is known to both. The latest renewal counts.
     held.sort_by_key(|&(_, lease)| (&lease.id, Reverse(lease.at_ms)));
@@ -75,7 +75,10 @@ pub(super) fn leases(place: &Place, all: &Gathered<Clients>, search: Html) -> Ht
 }
 
 /// The items of all members, each with its member's name.
-fn with_members<T>(all: &Gathered<Clients>, items: fn(&Clients) -> &[T]) -> Vec<(String, &T)> {
+fn with_members<T>(
+    all: &MemberResponses<Clients>,
+    items: fn(&Clients) -> &[T],
+) -> Vec<(String, &T)> {
     let mut held = Vec::new();
     for member in &all.members {
         held.extend(member.answer.iter().flat_map(items).map(|item| (name(member), item)));
@@ -83,7 +86,7 @@ fn with_members<T>(all: &Gathered<Clients>, items: fn(&Clients) -> &[T]) -> Vec<
     held
 }
 
-fn holder(place: &Place, who: &Who, port: u16, member: &str) -> Html {
+fn holder(place: &Place, who: &CallerId, port: u16, member: &str) -> Html {
     html! {
         <td data-label={text::HOLDER}>
             { caller_link(place, who) }<small>{ text::through(port, member) }</small>

@@ -1,6 +1,6 @@
 //! The events above the charts, each with a line through all of them.
 
-use coracle_api::console::{Occurrence, OccurrenceKind};
+use coracle_api::console::{TimelineEvent, TimelineEventKind};
 use yew::prelude::*;
 
 use super::axis::{Axis, left};
@@ -15,25 +15,25 @@ const OVERHANG_PERCENT: (f64, f64) = (10.0, 3.0);
 
 struct Marker<'a> {
     /// The most important of its events.
-    event: &'a Occurrence,
+    event: &'a TimelineEvent,
     others: usize,
     percent: f64,
 }
 
 /// An election explains the lost connections and the starts around it, so it comes before them.
-fn rank(event: &Occurrence) -> u8 {
+fn rank(event: &TimelineEvent) -> u8 {
     match event.kind {
-        OccurrenceKind::Alarm => 0,
-        OccurrenceKind::Deletion => 1,
-        OccurrenceKind::Election => 2,
-        OccurrenceKind::Start | OccurrenceKind::Stop => 3,
-        OccurrenceKind::Connection | OccurrenceKind::Compaction => 4,
-        OccurrenceKind::Backup | OccurrenceKind::Other(_) => 5,
+        TimelineEventKind::Alarm => 0,
+        TimelineEventKind::Deletion => 1,
+        TimelineEventKind::Election => 2,
+        TimelineEventKind::Start | TimelineEventKind::Stop => 3,
+        TimelineEventKind::Connection | TimelineEventKind::Compaction => 4,
+        TimelineEventKind::Backup | TimelineEventKind::Other(_) => 5,
     }
 }
 
 /// From left to right.
-fn markers<'a>(axis: Axis, events: &[&'a Occurrence]) -> Vec<Marker<'a>> {
+fn markers<'a>(axis: Axis, events: &[&'a TimelineEvent]) -> Vec<Marker<'a>> {
     let mut events = events.to_vec();
     events.sort_by_key(|event| rank(event));
     let mut markers = Vec::<Marker>::new();
@@ -49,7 +49,7 @@ fn markers<'a>(axis: Axis, events: &[&'a Occurrence]) -> Vec<Marker<'a>> {
 }
 
 /// The middle of the widest stretch of the axis without a marker's line, in percent.
-pub(super) fn clearing(axis: Axis, events: &[&Occurrence]) -> f64 {
+pub(super) fn clearing(axis: Axis, events: &[&TimelineEvent]) -> f64 {
     let lines = markers(axis, events).into_iter().map(|marker| marker.percent);
     let edges: Vec<f64> = [0.0].into_iter().chain(lines).chain([100.0]).collect();
     let widest = edges.windows(2).max_by(|a, b| (a[1] - a[0]).total_cmp(&(b[1] - b[0])));
@@ -58,7 +58,7 @@ pub(super) fn clearing(axis: Axis, events: &[&Occurrence]) -> f64 {
 
 /// Each label has the room up to halfway to its neighbours, and shows as much as fits there. Screen
 /// readers get the list of events instead.
-pub(super) fn draw(axis: Axis, events: &[&Occurrence]) -> Html {
+pub(super) fn draw(axis: Axis, events: &[&TimelineEvent]) -> Html {
     let markers = markers(axis, events);
     let one = |(place, marker): (usize, &Marker)| {
         let Marker { event, others, percent } = *marker;
@@ -91,12 +91,12 @@ mod tests {
 
     #[test]
     fn close_events_share_the_marker_of_the_most_important_one() {
-        let event = |at_ms, kind| Occurrence { at_ms, kind, ..Occurrence::default() };
+        let event = |at_ms, kind| TimelineEvent { at_ms, kind, ..TimelineEvent::default() };
         let events = [
-            &event(900, OccurrenceKind::Compaction),
-            &event(520, OccurrenceKind::Start),
-            &event(510, OccurrenceKind::Election),
-            &event(500, OccurrenceKind::Connection),
+            &event(900, TimelineEventKind::Compaction),
+            &event(520, TimelineEventKind::Start),
+            &event(510, TimelineEventKind::Election),
+            &event(500, TimelineEventKind::Connection),
         ];
         let axis = Axis { from: 0, until: 1_000, step: 10 };
         assert_eq!(clearing(axis, &events), 25.5);

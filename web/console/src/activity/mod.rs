@@ -27,8 +27,8 @@ mod ranking;
 pub(crate) mod scale;
 pub(crate) mod series;
 
-use coracle_api::console::{Gathered, Part};
-use coracle_ctl::findings::words::part_name as name;
+use coracle_api::console::{MemberResponse, MemberResponses};
+use coracle_ctl::findings::display::responder_name as name;
 use yew::prelude::*;
 
 pub(crate) use self::archive::Archive;
@@ -68,13 +68,13 @@ fn frame<T>(polled: &Polled<T>, content: Option<Html>) -> Html {
     }
 }
 
-pub(crate) fn answers<T>(all: &Gathered<T>) -> impl Iterator<Item = &T> {
+pub(crate) fn answers<T>(all: &MemberResponses<T>) -> impl Iterator<Item = &T> {
     all.members.iter().filter_map(|member| member.answer.as_ref())
 }
 
 /// Says which members are missing from an answer.
-fn missing<T>(all: &Gathered<T>) -> Html {
-    let line = |member: &Part<T>| match member.error {
+fn missing<T>(all: &MemberResponses<T>) -> Html {
+    let line = |member: &MemberResponse<T>| match member.error {
         Some(_) if member.answer.is_some() => parts::faint(&text::kept(&name(member))),
         Some(_) => parts::faint(&text::silent(&name(member))),
         None => parts::faint(&text::records_nothing(&name(member))),

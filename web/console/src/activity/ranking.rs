@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use coracle_api::console::Counts;
+use coracle_api::console::RequestCounts;
 use yew::prelude::*;
 
 use crate::parts;
@@ -42,7 +42,7 @@ impl Column {
         }
     }
 
-    fn of(self, counts: &Counts) -> u64 {
+    fn of(self, counts: &RequestCounts) -> u64 {
         match self {
             Column::Writes => counts.writes,
             Column::WrittenBytes => counts.written_bytes,
@@ -59,10 +59,10 @@ pub(super) fn ranking<'a, K: Ord + 'a>(
     place: &Place,
     title: &str,
     columns: &[Column],
-    rows: impl Iterator<Item = &'a (K, Counts)>,
-    name: impl Fn(&K, &Counts) -> Html,
+    rows: impl Iterator<Item = &'a (K, RequestCounts)>,
+    name: impl Fn(&K, &RequestCounts) -> Html,
 ) -> Html {
-    let mut sums = BTreeMap::<&K, Counts>::new();
+    let mut sums = BTreeMap::<&K, RequestCounts>::new();
     for (key, counts) in rows {
         sums.entry(key).or_default().add(counts);
     }
@@ -89,10 +89,10 @@ pub(super) fn ranking<'a, K: Ord + 'a>(
     }
 }
 
-fn cell(column: Column, counts: &Counts) -> Html {
+fn cell(column: Column, counts: &RequestCounts) -> Html {
     let amount = match column {
-        Column::WrittenBytes | Column::ReadBytes => words::size(column.of(counts)),
-        _ => words::count(column.of(counts)),
+        Column::WrittenBytes | Column::ReadBytes => words::format_size(column.of(counts)),
+        _ => words::format_count(column.of(counts)),
     };
     html! {
         <td data-label={text::column(column)}>

@@ -1,7 +1,7 @@
 //! The units of charts, and the marks on their axis of values.
 
 use crate::words::activity::{bytes, number};
-use crate::words::millis;
+use crate::words::format_millis;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
@@ -18,7 +18,7 @@ impl Unit {
         match self {
             Unit::Count => number(value),
             Unit::PerSecond => format!("{}/s", number(value)),
-            Unit::Millis => millis(value),
+            Unit::Millis => format_millis(value),
             Unit::Bytes => bytes(value),
             Unit::BytesPerSecond => format!("{}/s", bytes(value)),
             Unit::Percent => format!("{} %", number(value)),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_api::console::{Part, Sample, Timeline, Timing};
+use coracle_api::console::{MemberResponse, Sample, Timeline, Timing};
 
 use super::name;
 use super::names::shortened;
@@ -11,7 +11,7 @@ use crate::place::Tab;
 use crate::words::charts as text;
 use crate::words::warnings::SLOW_SYNC_MS;
 
-type Member = Part<Timeline>;
+type Member = MemberResponse<Timeline>;
 
 /// Five members have ten links, which one chart cannot tell apart.
 const LINKS_MAX: usize = 5;
@@ -277,7 +277,7 @@ mod tests {
         let round_trips = vec![(peer.into(), puts)];
         let samples = vec![Sample { millis: 5_000, puts, round_trips, ..Sample::default() }];
         let answer = Some(Timeline { samples, ..Timeline::default() });
-        Part { id: id.into(), answer, ..Part::default() }
+        MemberResponse { id: id.into(), answer, ..MemberResponse::default() }
     }
 
     fn find(measure: Measure, members: &[Member], name: &str) -> Series {
@@ -296,7 +296,11 @@ mod tests {
 
     #[test]
     fn what_is_absent_has_a_reason_and_no_values_and_makes_sums_partial() {
-        let silent = Part { id: "b".into(), error: Some("timed out".into()), ..Part::default() };
+        let silent = MemberResponse {
+            id: "b".into(),
+            error: Some("timed out".into()),
+            ..MemberResponse::default()
+        };
         let members = [member("a", "b", 30_000), silent];
         for (measure, name, absence) in [
             (Measure::Requests, "b", Some(Absence::NoAnswer)),
@@ -316,7 +320,7 @@ mod tests {
 
     #[test]
     fn a_sum_includes_a_silent_member_for_as_long_as_its_past_was_kept() {
-        let mut kept = Part { error: Some("timed out".into()), ..member("b", "a", 1) };
+        let mut kept = MemberResponse { error: Some("timed out".into()), ..member("b", "a", 1) };
         kept.answer.as_mut().unwrap().step_ms = 5_000;
         let sum = plot(Measure::AllRequests, &[member("a", "b", 1), kept], None);
         assert_eq!(sum.lines[0].values, [(0, 4.0)].into());

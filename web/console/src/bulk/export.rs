@@ -51,7 +51,7 @@ async fn export(api: &Api, mut request: Export, report: &Callback<String>) -> Re
         }
         bytes += lines.len();
         if bytes > FILE_BYTES_MAX {
-            return Err(Error::InPage(text::TOO_LARGE.into()));
+            return Err(Error::ClientSide(text::TOO_LARGE.into()));
         }
         file.append(&lines)?;
         report.emit(text::read(keys));

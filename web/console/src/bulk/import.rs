@@ -34,10 +34,10 @@ pub(crate) fn Importer(props: &Props) -> Html {
 
 async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Html, Error> {
     if file.size() > FILE_BYTES_MAX as f64 {
-        return Err(Error::InPage(text::TOO_LARGE.into()));
+        return Err(Error::ClientSide(text::TOO_LARGE.into()));
     }
     let entries = parse(&browser::read(file).await?)
-        .map_err(|reason| Error::InPage(text::no_export(&file.name(), &reason)))?;
+        .map_err(|reason| Error::ClientSide(text::no_export(&file.name(), &reason)))?;
     let count = entries.len();
     let most = api.call(&GetSession {}).await?.max_put_bytes.unwrap_or(u64::MAX);
     let (entries, too_large): (Vec<_>, Vec<_>) =

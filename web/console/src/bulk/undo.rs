@@ -44,7 +44,7 @@ async fn compare(
         bytes += page.steps.iter().map(|step| step.key.len()).sum::<usize>();
         all.extend(page.steps);
         if all.len() > KEYS_MAX || bytes > NAME_BYTES_MAX {
-            return Err(Error::InPage(text::TOO_MANY.into()));
+            return Err(Error::ClientSide(text::TOO_MANY.into()));
         }
         report.emit(text::differences(all.len()));
         request.from = page.next;

@@ -1,7 +1,7 @@
 //! The keys and folders of a prefix, beside the open key.
 
-use coracle_api::console::{Data, Item, ListKeys};
-use coracle_web::dom::address;
+use coracle_api::console::{Data, KeyListItem, ListKeys};
+use coracle_web::dom::url;
 use yew::prelude::*;
 
 use super::REFRESH_MS;
@@ -39,7 +39,7 @@ pub(crate) fn Browser(props: &Props) -> Html {
         let is_creating = is_creating.setter();
         Callback::from(move |saved: Option<Data>| {
             is_creating.set(false);
-            saved.inspect(|key| address::go(&Place::of_key(key).fragment()));
+            saved.inspect(|key| url::set_fragment(&Place::of_key(key).fragment()));
         })
     };
     let is_open = *is_creating || !place.key.is_empty();
@@ -130,14 +130,14 @@ fn folders(prefix: &[u8]) -> Html {
     }
 }
 
-fn item(item: &Item, place: &Place) -> Html {
+fn item(item: &KeyListItem, place: &Place) -> Html {
     let (name, target, preview, amount) = match item {
-        Item::Folder { prefix, count } => {
+        KeyListItem::Folder { prefix, count } => {
             (prefix, Place::new(View::Keys, prefix), String::new(), text::keys(*count))
         }
-        Item::Key(kv) => {
+        KeyListItem::Key(kv) => {
             let target = Place { key: kv.key.clone(), ..place.clone() };
-            (&kv.key, target, escapes::preview(&kv.value), words::size(kv.size))
+            (&kv.key, target, escapes::preview(&kv.value), words::format_size(kv.size))
         }
     };
     let folder = Place::of_key(&place.prefix).prefix;
@@ -145,7 +145,7 @@ fn item(item: &Item, place: &Place) -> Html {
     html! {
         <li key={target.fragment()}>
             <a href={target.fragment()} aria-current={(target == *place).then_some("true")}
-                class={classes!(matches!(item, Item::Folder { .. }).then_some("is-folder"))}>
+                class={classes!(matches!(item, KeyListItem::Folder { .. }).then_some("is-folder"))}>
                 <span class="bytes">{ parts::key_name(short) }</span>
                 <span class="bytes preview">{ preview }</span>
                 <span class="faint">{ amount }</span>

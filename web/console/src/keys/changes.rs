@@ -76,7 +76,7 @@ fn Rows(props: &RowsProps) -> Html {
             let error = result.map(|changes| shared.borrow_mut().absorb(changes)).err();
             shared.borrow_mut().error = error;
             update.force_update();
-            dom::rest(PAUSE_MS).await;
+            dom::sleep(PAUSE_MS).await;
         }
     });
     let feed = feed.borrow();

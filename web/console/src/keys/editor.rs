@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use coracle_api::console::{Data, Edit, Edited, KeyValue};
+use coracle_api::console::{Data, Edit, EditResult, KeyValue};
 use coracle_web::dom;
 use serde::de::IgnoredAny;
 use yew::platform::spawn_local;
@@ -133,7 +133,7 @@ pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
     let input = |field: fn(&mut Draft) -> &mut String| {
         let (draft, update) = (draft.clone(), update.clone());
         Callback::from(move |event: InputEvent| {
-            *field(&mut draft.borrow_mut()) = dom::value(&event);
+            *field(&mut draft.borrow_mut()) = dom::input_value(&event);
             update.force_update();
         })
     };
@@ -154,13 +154,13 @@ pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
                 (api.clone(), draft.clone(), update.clone(), onend.clone());
             spawn_local(async move {
                 match api.call(&edit).await {
-                    Ok(Edited::Done { .. }) => return onend.emit(Some(edit.key)),
-                    Ok(Edited::Conflict(newer)) => {
+                    Ok(EditResult::Done { .. }) => return onend.emit(Some(edit.key)),
+                    Ok(EditResult::Conflict(newer)) => {
                         draft.borrow_mut().conflict = Some((edit.key, newer.map(Rc::new)));
                     }
                     Err(error) => {
                         draft.borrow_mut().problem =
-                            Some(text::failed_edit(&error.sentence(), error.is_uncertain()));
+                            Some(text::failed_edit(&error.message(), error.is_uncertain()));
                     }
                 }
                 draft.borrow_mut().is_saving = false;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_api::console::{Data, GetHistory, History, Version};
+use coracle_api::console::{Data, GetHistory, KeyHistory, Version};
 use yew::prelude::*;
 
 use crate::browser::local_time;
@@ -16,7 +16,7 @@ use crate::words::keys::{self as text, HISTORY_COLUMNS as COLUMNS};
 pub(super) struct Props {
     pub(super) name: Data,
     /// The first page. It has at least one version.
-    pub(super) latest: Rc<History>,
+    pub(super) latest: Rc<KeyHistory>,
 }
 
 #[component]

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_api::console::{Data, Edit, Edited, GetHistory, GetKey, KeyValue};
+use coracle_api::console::{Data, Edit, EditResult, GetHistory, GetKey, KeyValue};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
@@ -103,10 +103,11 @@ fn Deletion(DeletionProps { kv, onend }: &DeletionProps) -> Html {
                 (api.clone(), edit.clone(), problem.clone(), onend.clone());
             spawn_local(async move {
                 match api.call(&edit).await {
-                    Ok(Edited::Done { .. }) => onend.emit(None),
-                    Ok(Edited::Conflict(_)) => problem.set(Some(text::NOT_DELETED.into())),
-                    Err(error) => problem
-                        .set(Some(text::failed_edit(&error.sentence(), error.is_uncertain()))),
+                    Ok(EditResult::Done { .. }) => onend.emit(None),
+                    Ok(EditResult::Conflict(_)) => problem.set(Some(text::NOT_DELETED.into())),
+                    Err(error) => {
+                        problem.set(Some(text::failed_edit(&error.message(), error.is_uncertain())))
+                    }
                 }
             });
         }

@@ -1,6 +1,6 @@
 //! The form that grants a lease, and the buttons of each lease.
 
-use coracle_api::console::Manage;
+use coracle_api::console::AdminRequest;
 use yew::prelude::*;
 
 use crate::controls::{Button, Field, Form, job};
@@ -20,7 +20,7 @@ pub(super) fn NewLease() -> Html {
         let granted = granted.setter();
         job(async move |api| {
             let ttl = browser::number_of(&ttl).unwrap_or_default();
-            granted.set(api.call(&Manage::GrantLease { ttl }).await?);
+            granted.set(api.call(&AdminRequest::GrantLease { ttl }).await?);
             Ok(())
         })
     };
@@ -48,10 +48,10 @@ pub(super) struct Props {
 pub(super) fn LeaseActions(Props { lease, keys }: &Props) -> Html {
     let input = use_node_ref();
     let is_attaching = use_state_eq(|| false);
-    let renewal = Manage::RenewLease { lease: lease.clone() };
+    let renewal = AdminRequest::RenewLease { lease: lease.clone() };
     let renew = job(async move |api| api.call(&renewal).await.map(drop));
     let question = text::confirm_revocation(lease, *keys);
-    let revocation = Manage::RevokeLease { lease: lease.clone() };
+    let revocation = AdminRequest::RevokeLease { lease: lease.clone() };
     let revoke = job(async move |api| {
         if browser::confirm(&question) {
             api.call(&revocation).await?;
@@ -64,7 +64,7 @@ pub(super) fn LeaseActions(Props { lease, keys }: &Props) -> Html {
         let is_attaching = is_attaching.setter();
         job(async move |api| {
             let key = escapes::typed(&browser::text_of(&input));
-            api.call(&Manage::AttachKey { lease: lease.clone(), key }).await?;
+            api.call(&AdminRequest::AttachKey { lease: lease.clone(), key }).await?;
             is_attaching.set(false);
             Ok(())
         })

@@ -1,7 +1,7 @@
 //! The leases, with their remaining time and their keys.
 
 use coracle_api::console::{Lease, ListLeases};
-use coracle_web::words::and_more;
+use coracle_web::strings::and_more;
 use yew::prelude::*;
 
 use super::REFRESH_MS;

@@ -1,7 +1,7 @@
 //! The locks and elections, with their holders and waiters.
 
 use coracle_api::console::{Contender, Data, ListLocks, Lock};
-use coracle_web::words::and_more;
+use coracle_web::strings::and_more;
 use yew::prelude::*;
 
 use crate::controls::{Typed, use_typed};
@@ -64,7 +64,7 @@ fn contender(contender: &Contender) -> Html {
     let caller = match &contender.who {
         Some(who) => {
             let requests = Place { who: who.clone(), ..Place::new(View::Clients, b"") };
-            parts::link(&requests, words::caller(who))
+            parts::link(&requests, words::format_caller(who))
         }
         None if contender.lease.is_none() => parts::key_link(&contender.key),
         None => text::UNKNOWN_CALLER.into(),

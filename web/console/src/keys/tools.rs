@@ -50,7 +50,7 @@ pub(super) fn Tools(Props { prefix, can_write }: &Props) -> Html {
         parts::link(&Place { key, ..Place::new(View::Keys, prefix) }, name)
     });
     let search = Search { prefix: prefix.clone(), text: Data::clone(&sought), ..Search::default() };
-    let oninput = move |event: InputEvent| sought.set(escapes::typed(&dom::value(&event)));
+    let oninput = move |event: InputEvent| sought.set(escapes::typed(&dom::input_value(&event)));
     let label = if prefix.is_empty() { text::SEARCH_ALL } else { text::SEARCH_PREFIX };
     html! {
         <div class="region">

@@ -22,7 +22,7 @@ fn absent(reason: &str) -> Figure {
 
 /// The last ten seconds of each member that reports them.
 fn samples(seen: &Observation) -> impl Iterator<Item = (&Member, &Sample)> {
-    seen.recents().map(|(member, recent)| (member, &recent.sample))
+    seen.recent_activities().map(|(member, recent)| (member, &recent.sample))
 }
 
 /// Says that a figure is only that of `counted` members, unless these are all.
@@ -63,9 +63,9 @@ pub(crate) fn request_time(seen: &Observation) -> Figure {
     };
     let note = partial(seen, counted).unwrap_or_else(|| match counted {
         1 => text::LAST_SECONDS.to_owned(),
-        _ => text::slowest(&words::name(slowest)),
+        _ => text::slowest(&words::member_name(slowest)),
     });
-    Figure { value: Some(words::millis(millis)), note, is_bad: false }
+    Figure { value: Some(words::format_millis(millis)), note, is_bad: false }
 }
 
 /// The size at the member that is closest to its quota.
@@ -75,7 +75,7 @@ pub(crate) fn size(seen: &Observation) -> Figure {
         return absent(text::NO_REPORTS);
     };
     Figure {
-        value: Some(words::size(fullest.disk.size)),
+        value: Some(words::format_size(fullest.disk.size)),
         note: text::of_quota(percent_of_quota(fullest)),
         is_bad: is_nearly_full(fullest),
     }

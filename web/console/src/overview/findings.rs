@@ -11,14 +11,14 @@ use yew::prelude::*;
 use crate::parts;
 use crate::place::{Place, Show, Tab, View};
 use crate::words::health::Health;
-use crate::words::warnings::{Details, Layout, Severity, Warning, warnings};
+use crate::words::warnings::{AdviceLayout, DetailsView, Severity, Warning, warnings};
 use crate::words::{overview as text, rights};
 
 /// All findings. Their commands name `coracle`, because etcd's names may not be installed.
 pub(crate) fn all_findings(seen: &Observation) -> Vec<Warning> {
     let mut all = warnings(seen);
     for line in all.iter_mut().flat_map(|finding| &mut finding.commands) {
-        *line = Invocation::Coracle.in_command(line);
+        *line = Invocation::Coracle.rewrite_command(line);
     }
     all
 }
@@ -145,9 +145,9 @@ fn card(control: &ViewControl, Group { first, others }: &Group, is_worst: bool) 
 /// An error that it quotes begins a line of its own.
 fn advice(finding: &Warning) -> Html {
     match &finding.layout {
-        Layout::Whole => html! { <p>{ with_flags(&finding.advice) }</p> },
-        Layout::Brief(remedy) => html! { <p>{ with_flags(remedy) }</p> },
-        Layout::Quote { before, label, error, after } => html! {
+        AdviceLayout::Whole => html! { <p>{ with_flags(&finding.advice) }</p> },
+        AdviceLayout::Brief(remedy) => html! { <p>{ with_flags(remedy) }</p> },
+        AdviceLayout::Quote { before, label, error, after } => html! {
             <>
                 <p>{ with_flags(before) }</p>
                 <p>{ label }<samp>{ error }</samp>{ " " }{ with_flags(after) }</p>
@@ -183,9 +183,9 @@ fn details(finding: &Warning, class: &'static str) -> Html {
     };
     let (place, label) = match &finding.details {
         None => return Html::default(),
-        Some(Details::Charts) => (Place { tab, ..recent(View::Charts) }, text::SEE_CHARTS),
-        Some(Details::Clients) => (recent(View::Clients), text::SEE_CLIENTS),
-        Some(Details::Undo(prefix, revision)) => {
+        Some(DetailsView::Charts) => (Place { tab, ..recent(View::Charts) }, text::SEE_CHARTS),
+        Some(DetailsView::Clients) => (recent(View::Clients), text::SEE_CLIENTS),
+        Some(DetailsView::Undo(prefix, revision)) => {
             (Place::at_revision(prefix, *revision, Show::Undo), text::SEE_UNDO)
         }
     };
@@ -209,7 +209,7 @@ fn command(control: &ViewControl, line: &str, is_irreversible: bool) -> Html {
         let control = control.clone();
         let copied = copied.clone();
         spawn_local(async move {
-            let is_copied = dom::address::copy(&copied).await;
+            let is_copied = dom::url::copy_to_clipboard(&copied).await;
             control.notice(if is_copied { text::COPIED } else { text::NOT_COPIED });
         });
     };

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use coracle_api::console::{Member, SelfHealing, SlowRequest};
+use coracle_api::console::{Member, SelfHealingEvent, SlowRequest};
+use coracle_ctl::findings::display::{format_caller, format_phases};
 use coracle_ctl::findings::observation::Observation;
-use coracle_ctl::findings::words::{caller, phases};
 use yew::prelude::*;
 
 use crate::words::{self, overview as text, rights};
@@ -23,12 +23,12 @@ pub(super) fn slow_requests(seen: &Observation) -> Html {
     let row = |(member, request): &(&Member, &SlowRequest)| {
         let client = request.who.clone().map(|mut who| {
             who.address = request.client.clone().unwrap_or(who.address);
-            caller(&who)
+            format_caller(&who)
         });
         let client = client.or_else(|| request.client.clone());
         let outcome = match request.has_failed {
             true => text::FAILED.to_owned(),
-            false => words::size(request.response_bytes),
+            false => words::format_size(request.response_bytes),
         };
         html! {
             <tr>
@@ -39,10 +39,10 @@ pub(super) fn slow_requests(seen: &Observation) -> Html {
                         <span class="bytes">{ escapes::line(key) }</span>
                     }
                     if let Some(client) = client { <small>{ client }</small> }
-                    <small data-testid="phases">{ phases(&request.phases) }</small>
+                    <small data-testid="phases">{ format_phases(&request.phases) }</small>
                 </td>
-                <td>{ words::millis(request.took_ms as f64) }<small>{ outcome }</small></td>
-                <td>{ words::name(member) }</td>
+                <td>{ words::format_millis(request.took_ms as f64) }<small>{ outcome }</small></td>
+                <td>{ words::member_name(member) }</td>
             </tr>
         }
     };
@@ -64,11 +64,11 @@ pub(super) fn self_healing(seen: &Observation) -> Html {
         all.extend(report.self_healing.iter().map(|done| (member, done)));
     }
     all.sort_by_key(|(_, done)| Reverse((done.follows_damage, done.at_ms)));
-    let row = |(member, done): &(&Member, &SelfHealing)| {
+    let row = |(member, done): &(&Member, &SelfHealingEvent)| {
         html! {
             <tr>
                 <td>{ text::ago(seen.cluster.now_ms.saturating_sub(done.at_ms)) }</td>
-                <td>{ words::name(member) }{ " " }{ done.text.to_string() }</td>
+                <td>{ words::member_name(member) }{ " " }{ done.text.to_string() }</td>
             </tr>
         }
     };

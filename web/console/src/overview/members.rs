@@ -4,10 +4,10 @@ use coracle_api::console::{Member, Report};
 use coracle_core::trace::Role;
 use coracle_ctl::findings::observation::{Observation, Trend};
 use coracle_lab::protocol::Action;
-use coracle_web::cluster_view::Actions;
+use coracle_web::cluster_view::ActionSink;
 use coracle_web::cluster_view::components::ring::RingArea;
 use coracle_web::icon::{Icon, icon};
-use coracle_web::words::labels::faults::HEAL;
+use coracle_web::strings::labels::faults::HEAL;
 use yew::prelude::*;
 
 use crate::activity::series::{lacks_p99, request_rate};
@@ -16,7 +16,7 @@ use crate::words::activity::number;
 use crate::words::warnings::{STALLED_MS, has_slow_syncs, is_nearly_full};
 use crate::words::{self, overview as text};
 
-pub(super) fn members(seen: &Observation, actions: &Actions) -> Html {
+pub(super) fn members(seen: &Observation, actions: &ActionSink) -> Html {
     let rows = seen.members().zip(1..).map(|((member, trend), number)| row(number, member, trend));
     let heal = actions.on(Action::Heal(true));
     html! {
@@ -29,7 +29,7 @@ pub(super) fn members(seen: &Observation, actions: &Actions) -> Html {
                         { icon(Icon::Heal) }{ HEAL }
                     </button>
                 } else if let Some(own) = seen.member(seen.cluster.viewpoint) {
-                    <small>{ text::serves_page(&words::name(own)) }</small>
+                    <small>{ text::serves_page(&words::member_name(own)) }</small>
                 }
             </header>
             <div class="members-body">
@@ -47,7 +47,7 @@ fn row(number: usize, member: &Member, trend: Trend) -> Html {
     let leads = report.is_some_and(|report| report.role == Role::Leader);
     let class =
         classes!("seat", leads.then_some("is-leader"), report.is_none().then_some("is-away"));
-    let name = words::name(member);
+    let name = words::member_name(member);
     html! {
         <tr data-testid={format!("member-{number}")}>
             <th scope="row">
@@ -95,7 +95,7 @@ fn cells(report: &Report, trend: Trend, trouble: Option<String>) -> Html {
     let sample = report.recent.as_ref().map(|recent| &recent.sample);
     let rate = sample.and_then(request_rate).map(|rate| number(rate).into());
     let p99 = sample.filter(|it| !lacks_p99(it)).map(|sample| match sample.p99_ms() {
-        Some(millis) => words::millis(millis).into(),
+        Some(millis) => words::format_millis(millis).into(),
         None => absent(text::IDLE),
     });
     let (sync, period) = text::sync(disk, trend);
@@ -105,9 +105,9 @@ fn cells(report: &Report, trend: Trend, trouble: Option<String>) -> Html {
         rate,
         p99,
         Some(html! { <span title={period}>{ marked(sync, is_slow) }</span> }),
-        Some(marked(words::size(disk.size), is_nearly_full(report))),
-        disk.free.map(|free| words::size(free).into()),
-        Some(words::visible(&report.release).into()),
+        Some(marked(words::format_size(disk.size), is_nearly_full(report))),
+        disk.free.map(|free| words::format_size(free).into()),
+        Some(words::escape_hidden(&report.release).into()),
     ];
     let cell = |(label, value): (&&'static str, Option<Html>)| {
         html! { <td data-label={*label}>{ value.unwrap_or_else(|| absent(text::UNKNOWN)) }</td> }
@@ -116,7 +116,7 @@ fn cells(report: &Report, trend: Trend, trouble: Option<String>) -> Html {
 }
 
 fn totals(seen: &Observation) -> Html {
-    let Some(newest) = seen.newest() else { return html! {} };
+    let Some(newest) = seen.newest_report() else { return html! {} };
     let reports = || seen.reports().map(|(_, report)| report);
     let mut alarms: Vec<_> = seen.alarms().iter().map(|(_, name)| name.as_str()).collect();
     alarms.sort_unstable();
@@ -127,12 +127,12 @@ fn totals(seen: &Observation) -> Html {
     let reporting = reports().count();
     let counted = |number: u64, noun: &str| {
         let ending = if number == 1 { "" } else { "s" };
-        html! { <><b>{ words::count(number) }</b>{ format!(" {noun}{ending}") }</> }
+        html! { <><b>{ words::format_count(number) }</b>{ format!(" {noun}{ending}") }</> }
     };
     html! {
         <footer data-testid="totals">
             <span>{ counted(newest.keys, text::KEY) }</span>
-            <span>{ text::REVISION }<b>{ words::count(newest.revision.unsigned_abs()) }</b></span>
+            <span>{ text::REVISION }<b>{ words::format_count(newest.revision.unsigned_abs()) }</b></span>
             <span>{ counted(newest.leases, text::LEASE) }</span>
             <span>
                 { counted(reports().map(|report| report.watchers).sum(), text::WATCHER) }

@@ -19,11 +19,11 @@ mod usage;
 
 use std::rc::Rc;
 
-use coracle_api::console::{Gathered, GetTimeline, Session, Timeline};
+use coracle_api::console::{GetTimeline, MemberResponses, Session, Timeline};
 use coracle_ctl::findings::observation::Observation;
 use coracle_web::cluster_view::components::log_table::LogTable;
-use coracle_web::cluster_view::components::popover::{Placer, Popover};
-use coracle_web::cluster_view::{Popover as Extent, use_actions, use_view, use_view_control};
+use coracle_web::cluster_view::components::popover::{Popover, PopoverPlacer};
+use coracle_web::cluster_view::{PopoverMode as Extent, use_actions, use_view, use_view_control};
 use coracle_web::dom;
 use yew::prelude::*;
 
@@ -57,7 +57,7 @@ pub(super) struct Props {
 #[component]
 pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &Props) -> Html {
     let actions = use_actions();
-    let slowest = figures::slowest(seen).map(|(member, _)| words::name(member));
+    let slowest = figures::slowest(seen).map(|(member, _)| words::member_name(member));
     let recorded = use_recorded(archive, quota(seen), slowest);
     use_popover();
     let content = {
@@ -104,7 +104,7 @@ struct Recorded {
 }
 
 /// A response that is compared by its address, because it is large.
-struct Fetched(Option<Rc<Gathered<Timeline>>>);
+struct Fetched(Option<Rc<MemberResponses<Timeline>>>);
 
 impl PartialEq for Fetched {
     fn eq(&self, other: &Fetched) -> bool {
@@ -127,7 +127,7 @@ fn use_recorded(archive: &Archive, quota: Option<u64>, slowest: Option<String>) 
             Recorded { past, events: recent::list(&hour, day.as_ref()) }
         }
         None => {
-            let instead = error.as_ref().map_or_else(|| words::LOADING.to_owned(), Error::sentence);
+            let instead = error.as_ref().map_or_else(|| words::LOADING.to_owned(), Error::message);
             Recorded { past: Past::absent(&instead), events: parts::faint(&instead) }
         }
     })
@@ -140,17 +140,17 @@ fn use_popover() {
     let has_popover = use_view((), |state, ()| state.popover != Extent::Closed);
     use_effect_with(control.clone(), |control| {
         let (keyed, control) = (control.clone(), control.clone());
-        let keys = dom::on_key(move |key| keyed.live_key(key, &actions));
+        let keys = dom::on_key(move |key| keyed.handle_live_key(key, &actions));
         move || {
             drop(keys);
             control.select(None);
         }
     });
     use_effect_with((has_popover, control), |(has_popover, control)| {
-        let (control, mut placer) = (control.clone(), Placer::default());
+        let (control, mut placer) = (control.clone(), PopoverPlacer::default());
         // Nothing else in the console moves, so it needs no animation frames without a popover.
         let frames =
-            has_popover.then(|| dom::Frames::new(move || placer.place(&control.read(), None)));
+            has_popover.then(|| dom::FrameLoop::new(move || placer.update(&control.read(), None)));
         move || drop(frames)
     });
 }

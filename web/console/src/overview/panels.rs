@@ -1,14 +1,14 @@
 //! The content of the popover for a real member or link.
 
-use coracle_api::console::{Data, Edit, Edited, Member};
+use coracle_api::console::{Data, Edit, EditResult, Member};
+use coracle_ctl::findings::leadership::cannot_reach;
 use coracle_ctl::findings::observation::Observation;
-use coracle_ctl::findings::standing::misses;
 use coracle_lab::protocol::NodeNumber;
 use coracle_web::cluster_view::Selection;
 use coracle_web::cluster_view::components::link_panel::LinkPanel;
 use coracle_web::cluster_view::components::node_menu::NodeActions;
 use coracle_web::dom;
-use coracle_web::words::panels;
+use coracle_web::strings::panels;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
@@ -23,9 +23,9 @@ pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) 
                 if member.process.is_some() { <NodeActions {node} /> }
                 <div class="inspect" data-testid="member-panel">
                     if member.process.is_some() && can_write {
-                        <><TryWrite key={node} {node} name={words::name(member)} /></>
+                        <><TryWrite key={node} {node} name={words::member_name(member)} /></>
                     }
-                    <h2>{ words::name(member) }</h2>
+                    <h2>{ words::member_name(member) }</h2>
                     { facts(member) }
                 </div>
             </>
@@ -34,12 +34,14 @@ pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) 
         Selection::Link(a, b) if let Some((one, other)) = member(a).zip(member(b)) => {
             let ways = [(one, other), (other, one)].into_iter();
             let missing: Vec<_> = ways
-                .filter(|(from, to)| misses(&seen.cluster, from, to))
-                .map(|(from, to)| text::no_connection(&words::name(from), &words::name(to)))
+                .filter(|(from, to)| cannot_reach(&seen.cluster, from, to))
+                .map(|(from, to)| {
+                    text::no_connection(&words::member_name(from), &words::member_name(to))
+                })
                 .collect();
             html! {
                 <div class="inspect" data-testid="link-panel">
-                    <h2>{ panels::link(&panels::both(&words::name(one), &words::name(other))) }</h2>
+                    <h2>{ panels::link(&panels::both_ends(&words::member_name(one), &words::member_name(other))) }</h2>
                     <p>if missing.is_empty() { { text::CONNECTED } }{ missing.join(" ") }</p>
                     if let Some(trip) = seen.round_trip(one, other) {
                         <p>{ text::round_trip(trip.median_ms) }</p>
@@ -60,10 +62,10 @@ fn facts(member: &Member) -> Html {
         (text::PEER_URLS, Some(member.peer_urls.join(" "))),
         (text::RELEASE, report.map(|it| it.release.clone())),
         (text::LOG, report.map(|it| text::log(it.last_index, it.committed))),
-        (text::APPLIED, report.map(|it| words::count(it.applied))),
-        (text::QUOTA, report.and_then(|it| it.disk.quota).map(words::size)),
-        (text::IN_USE, report.map(|it| words::size(it.disk.size_in_use))),
-        (text::LEADER_CHANGES, report.map(|it| words::count(it.leader_changes))),
+        (text::APPLIED, report.map(|it| words::format_count(it.applied))),
+        (text::QUOTA, report.and_then(|it| it.disk.quota).map(words::format_size)),
+        (text::IN_USE, report.map(|it| words::format_size(it.disk.size_in_use))),
+        (text::LEADER_CHANGES, report.map(|it| words::format_count(it.leader_changes))),
     ];
     let fact = |(name, value): (&str, Option<String>)| {
         Some(html! { <><dt>{ name }</dt><dd data-fact={name.to_owned()}>{ value? }</dd></> })
@@ -98,11 +100,13 @@ fn TryWrite(props: &TryWriteProps) -> Html {
                 let result = api.call_member(Some(node), &edit).await;
                 let took_ms = dom::now() - began;
                 outcome.set(match result {
-                    Ok(Edited::Done { revision }) => {
+                    Ok(EditResult::Done { revision }) => {
                         ("done", text::written(&key, revision, took_ms))
                     }
-                    Ok(Edited::Conflict(_)) => ("failed", text::not_written(text::EXISTS, took_ms)),
-                    Err(error) => ("failed", text::not_written(&error.sentence(), took_ms)),
+                    Ok(EditResult::Conflict(_)) => {
+                        ("failed", text::not_written(text::EXISTS, took_ms))
+                    }
+                    Err(error) => ("failed", text::not_written(&error.message(), took_ms)),
                 });
             });
         })

@@ -1,6 +1,6 @@
 //! The latest events, beside the members.
 
-use coracle_api::console::{Gathered, Occurrence, Timeline};
+use coracle_api::console::{MemberResponses, Timeline, TimelineEvent};
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
@@ -16,7 +16,10 @@ use crate::{browser, parts};
 const LISTED_MAX: usize = 6;
 
 /// `day` is older than `hour`, and adds the events before it.
-pub(super) fn list(hour: &Gathered<Timeline>, day: Option<&Gathered<Timeline>>) -> Html {
+pub(super) fn list(
+    hour: &MemberResponses<Timeline>,
+    day: Option<&MemberResponses<Timeline>>,
+) -> Html {
     let mut all = events::merged(hour);
     let start_ms = hour.now_ms.saturating_sub(trends::SECONDS * 1_000);
     all.extend(day.into_iter().flat_map(events::merged).filter(|it| it.at_ms < start_ms));
@@ -33,7 +36,7 @@ pub(super) fn list(hour: &Gathered<Timeline>, day: Option<&Gathered<Timeline>>) 
     }
 }
 
-fn item(event: &Occurrence) -> Html {
+fn item(event: &TimelineEvent) -> Html {
     let heading = headline(event);
     let link = event.deletion.as_ref().map(|deletion| {
         let before = events::before(deletion);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_api::console::{Gathered, Timeline};
+use coracle_api::console::{MemberResponses, Timeline};
 use coracle_ctl::findings::observation::Observation;
 use yew::prelude::*;
 
@@ -97,7 +97,11 @@ impl Past {
         Past { requests: chart.clone(), time: chart.clone(), size: chart }
     }
 
-    pub(super) fn new(all: &Gathered<Timeline>, quota: Option<u64>, slowest: Option<&str>) -> Past {
+    pub(super) fn new(
+        all: &MemberResponses<Timeline>,
+        quota: Option<u64>,
+        slowest: Option<&str>,
+    ) -> Past {
         let Some(step) = answers(all).map(|it| it.step_ms).max().filter(|step| *step > 0) else {
             return Past::absent(text::NO_HISTORY);
         };

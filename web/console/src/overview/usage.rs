@@ -1,6 +1,6 @@
 //! The prefixes with the most bytes and writes.
 
-use coracle_api::console::{GetUsage, Prefix, Usage};
+use coracle_api::console::{GetUsage, PrefixStats, Usage};
 use yew::prelude::*;
 
 use crate::place::{Place, View};
@@ -57,12 +57,12 @@ fn lists(usage: &Usage) -> Html {
         return parts::faint(text::NO_KEYS);
     }
     let about = if usage.is_estimate { "≈ " } else { "" };
-    let bytes = usage
-        .by_bytes
-        .iter()
-        .map(|it| row(it, about.to_owned() + &words::size(it.bytes), it.bytes, usage.total.bytes));
+    let bytes = usage.by_bytes.iter().map(|it| {
+        row(it, about.to_owned() + &words::format_size(it.bytes), it.bytes, usage.total.bytes)
+    });
     let written = usage.by_writes.iter().filter(|it| it.writes > 0);
-    let writes = written.map(|it| row(it, words::count(it.writes), it.writes, usage.total.writes));
+    let writes =
+        written.map(|it| row(it, words::format_count(it.writes), it.writes, usage.total.writes));
     html! {
         <div class="rankings">
             <div><h3>{ text::MOST_BYTES }</h3><ol>{ for bytes.take(PREFIXES_MAX) }</ol></div>
@@ -71,7 +71,7 @@ fn lists(usage: &Usage) -> Html {
     }
 }
 
-fn row(prefix: &Prefix, amount: String, part: u64, whole: u64) -> Html {
+fn row(prefix: &PrefixStats, amount: String, part: u64, whole: u64) -> Html {
     let name = match prefix.prefix.is_empty() {
         true => text::NO_PREFIX.to_owned(),
         false => escapes::line(&prefix.prefix),

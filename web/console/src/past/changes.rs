@@ -1,6 +1,6 @@
 //! Lists the revisions around a moment. Each opens to the differences of its keys.
 
-use coracle_api::console::{Data, GetPast, PastChange};
+use coracle_api::console::{Data, GetPastChanges, PastChange};
 use yew::prelude::*;
 
 use crate::api::{Api, Error};
@@ -46,7 +46,7 @@ async fn load(api: &Api, prefix: &Data, position: Position) -> Result<Page, Erro
     let Position { revision, later } = position;
     let earlier = PAGE - later;
     // One more on each side tells whether there are further pages.
-    let request = GetPast {
+    let request = GetPastChanges {
         prefix: prefix.clone(),
         revision: Some(revision),
         time: None,

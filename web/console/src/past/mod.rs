@@ -14,7 +14,7 @@ mod deletions;
 mod keys;
 mod moment;
 
-use coracle_web::dom::{self, address};
+use coracle_web::dom::{self, url};
 use yew::prelude::*;
 
 pub(crate) use self::deletions::DeletedKeys;
@@ -35,7 +35,7 @@ pub(crate) fn PastView(Props { place, can_write }: &Props) -> Html {
     let repeats = use_state(|| 0_u32);
     // With another key, the content is replaced and its work ends.
     let key = format!("{} {}", *repeats, place.fragment());
-    let loses_focus = dom::is_at(".history .stack *");
+    let loses_focus = dom::focus_matches(".history .stack *");
     use_effect_with((key.clone(), view.clone()), move |(_, view)| {
         if loses_focus {
             browser::focus_within(view, "h2");
@@ -45,7 +45,7 @@ pub(crate) fn PastView(Props { place, can_write }: &Props) -> Html {
         let place = place.clone();
         move |next: Place| match next == place {
             true => repeats.set(*repeats + 1),
-            false => address::go(&next.fragment()),
+            false => url::set_fragment(&next.fragment()),
         }
     };
     let content = html! {

@@ -1,6 +1,6 @@
 //! Finds the revision of the chosen moment, and shows the chosen tab for it.
 
-use coracle_api::console::{GetPast, Past, PlanUndo};
+use coracle_api::console::{GetPastChanges, PastChanges, PlanUndo};
 use yew::prelude::*;
 
 use super::Props;
@@ -16,8 +16,12 @@ use crate::{browser, parts};
 #[component]
 pub(super) fn Moment(Props { place, can_write }: &Props) -> Html {
     let prefix = place.key_or_prefix().clone();
-    let request =
-        GetPast { prefix, revision: place.revision, time: place.time, ..GetPast::default() };
+    let request = GetPastChanges {
+        prefix,
+        revision: place.revision,
+        time: place.time,
+        ..GetPastChanges::default()
+    };
     let loaded = use_load(request, async |api, request| api.call(request).await);
     let is_past = place.time.is_some_and(|time| time <= browser::unix_seconds());
     let past = match &loaded.result {
@@ -51,7 +55,7 @@ pub(super) fn Moment(Props { place, can_write }: &Props) -> Html {
 
 /// Stands in for a time that the cluster cannot convert to a revision.
 fn oldest(place: &Place, error: &Error) -> Html {
-    let reason = if error.is_compacted() { text::COMPACTED.into() } else { error.sentence() };
+    let reason = if error.is_compacted() { text::COMPACTED.into() } else { error.message() };
     html! {
         <>
             <p class="warning">{ reason }</p>
@@ -61,7 +65,7 @@ fn oldest(place: &Place, error: &Error) -> Html {
     }
 }
 
-fn content(place: &Place, past: &Past, can_write: bool) -> Html {
+fn content(place: &Place, past: &PastChanges, can_write: bool) -> Html {
     let prefix = place.key_or_prefix().clone();
     let revision = past.revision;
     let moment = text::moment(past);

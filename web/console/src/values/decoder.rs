@@ -77,7 +77,7 @@ impl Lines {
     pub(super) fn read(self) -> impl Iterator<Item = Line> {
         self.unchecked_into::<js_sys::Iterator>().into_iter().map(|line| {
             let line = line.and_then(|line| Ok(serde_wasm_bindgen::from_value(line)?));
-            line.unwrap_or_else(|error| Line::plain(Error::from(error).sentence()))
+            line.unwrap_or_else(|error| Line::plain(Error::from(error).message()))
         })
     }
 }

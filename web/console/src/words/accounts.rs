@@ -4,7 +4,7 @@ use coracle_api::console::Grant;
 use coracle_ctl::prefix_range;
 use yew::{Html, html};
 
-use super::visible;
+use super::escape_hidden;
 use crate::parts;
 
 /// By the numbers of [`Grant::access`].
@@ -47,23 +47,23 @@ pub(crate) const PREFIX_OR_KEY: &str = "Prefix or key";
 pub(crate) const GRANTED_PERMISSION: &str = "Granted the permission.";
 
 pub(crate) fn user(user: &str) -> String {
-    visible(&format!("the user {user}"))
+    escape_hidden(&format!("the user {user}"))
 }
 
 pub(crate) fn role(role: &str) -> String {
-    visible(&format!("the role {role}"))
+    escape_hidden(&format!("the role {role}"))
 }
 
 pub(crate) fn role_of(role: &str, user: &str) -> String {
-    visible(&format!("the role {role} of {user}"))
+    escape_hidden(&format!("the role {role} of {user}"))
 }
 
 pub(crate) fn has_role(role: &str) -> String {
-    visible(&format!("has the role {role}"))
+    escape_hidden(&format!("has the role {role}"))
 }
 
 pub(crate) fn added(name: &str) -> String {
-    visible(&format!("Added {name}."))
+    escape_hidden(&format!("Added {name}."))
 }
 
 pub(crate) fn deleted(what: &str) -> String {
@@ -75,7 +75,10 @@ pub(crate) fn revoked(what: &str) -> String {
 }
 
 pub(crate) fn right_of(role: &str, grant: &Grant) -> String {
-    visible(&format!("the permission of {role} to {}", right(grant, parts::key_name).concat()))
+    escape_hidden(&format!(
+        "the permission of {role} to {}",
+        right(grant, parts::key_name).concat()
+    ))
 }
 
 pub(crate) fn may(grant: &Grant) -> Html {

@@ -1,8 +1,8 @@
 //! The texts of the view "Clients", and those that it shares with "Charts".
 
-use coracle_api::console::{Grouping, Who};
+use coracle_api::console::{CallerId, Grouping};
 
-use super::{caller, count, counted, size};
+use super::{counted, format_caller, format_count, format_size};
 use crate::activity::Column;
 use crate::browser::{local_time, unix_seconds};
 
@@ -40,12 +40,12 @@ pub(crate) const INCOMPLETE: &str =
 pub(crate) fn number(value: f64) -> String {
     match value < 10.0 {
         true => format!("{value:.1}").trim_end_matches(".0").to_owned(),
-        false => count(value.round() as u64),
+        false => format_count(value.round() as u64),
     }
 }
 
 pub(crate) fn bytes(value: f64) -> String {
-    size(value.round() as u64)
+    format_size(value.round() as u64)
 }
 
 /// A time in the browser's time zone, with its date unless that is today.
@@ -77,8 +77,8 @@ pub(crate) fn records_nothing(member: &str) -> String {
     format!("{member} records nothing: it runs an older release, or with --activity-history=false.")
 }
 
-pub(crate) fn only(who: &Who) -> String {
-    format!("Only {}", caller(who))
+pub(crate) fn only(who: &CallerId) -> String {
+    format!("Only {}", format_caller(who))
 }
 
 pub(crate) fn counted_period(from_ms: u64, until_ms: u64) -> String {
@@ -130,7 +130,7 @@ pub(crate) fn large_lists(number: u64) -> String {
 }
 
 pub(crate) fn behind(seconds: u64) -> String {
-    format!("behind for {} s", count(seconds))
+    format!("behind for {} s", format_count(seconds))
 }
 
 pub(crate) fn through(port: u16, member: &str) -> String {

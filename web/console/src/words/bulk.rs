@@ -1,6 +1,6 @@
 //! The texts of export, import and undo.
 
-use super::{count, counted, size};
+use super::{counted, format_count, format_size};
 
 pub(crate) const READING: &str = "Reading the keys…";
 pub(crate) const TOO_LARGE: &str =
@@ -59,7 +59,7 @@ pub(crate) fn about_file(file: &str, all: usize, equal: usize) -> String {
 }
 
 pub(crate) fn too_large(number: usize, most: u64) -> String {
-    format!("This skips {} larger than --max-request-bytes ({}):", keys(number), size(most))
+    format!("This skips {} larger than --max-request-bytes ({}):", keys(number), format_size(most))
 }
 
 pub(crate) fn lose_leases(number: usize) -> String {
@@ -81,7 +81,7 @@ pub(crate) fn would(effects: &[String]) -> String {
 }
 
 pub(crate) fn writing(done: usize, all: usize) -> String {
-    format!("Writing: {} of {}…", count(done as u64), keys(all))
+    format!("Writing: {} of {}…", format_count(done as u64), keys(all))
 }
 
 pub(crate) fn done(number: usize) -> String {

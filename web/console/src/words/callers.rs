@@ -1,10 +1,10 @@
 //! The texts about connected callers, and about locks.
 
-use coracle_api::console::{Callers, Contender, Part, Who};
-pub(crate) use coracle_ctl::findings::words::{disconnected, limited};
-use coracle_ctl::findings::words::{part_name, tenure, unanswered};
+use coracle_api::console::{CallerId, Callers, Contender, MemberResponse};
+pub(crate) use coracle_ctl::findings::display::{describe_disconnect, describe_limit};
+use coracle_ctl::findings::display::{describe_missing, format_tenure, responder_name};
 
-use super::{caller, count, counted};
+use super::{counted, format_caller, format_count};
 
 pub(crate) const CONNECTED: &str = "What callers currently hold";
 pub(crate) const FIGURES: [&str; 4] = ["Connections", "Watchers", "Leases", "Waiting calls"];
@@ -17,33 +17,33 @@ pub(crate) const MORE_LOCKS: &str = "There are more. Type a name prefix to see t
 pub(crate) const UNKNOWN_CALLER: &str = "unknown caller";
 
 /// How many connections a member has.
-pub(crate) fn places(part: &Part<Callers>) -> String {
-    let Some(list) = &part.answer else { return format!("{}.", unanswered(part)) };
-    let [open, places] = [list.connections, list.connection_places].map(count);
-    format!("{} has {open} of {places} possible connections.", part_name(part))
+pub(crate) fn places(part: &MemberResponse<Callers>) -> String {
+    let Some(list) = &part.answer else { return format!("{}.", describe_missing(part)) };
+    let [open, places] = [list.connections, list.connection_places].map(format_count);
+    format!("{} has {open} of {places} possible connections.", responder_name(part))
 }
 
 pub(crate) fn omitted(number: u64) -> String {
     format!("Omitted: {}. Choose a caller to see its row.", counted(number, "smaller row"))
 }
 
-pub(crate) fn disconnect(who: &Who) -> String {
-    format!("{DISCONNECT} {}", caller(who))
+pub(crate) fn disconnect(who: &CallerId) -> String {
+    format!("{DISCONNECT} {}", format_caller(who))
 }
 
-pub(crate) fn confirm_disconnect(who: &Who) -> String {
+pub(crate) fn confirm_disconnect(who: &CallerId) -> String {
     // The names that a caller lacks match every caller.
     let all = if who.user.is_empty() { ", for all of its users" } else { "" };
     format!(
         "Close the connections and watches of {} on all members{all}? It keeps its leases and can \
          reconnect.",
-        caller(who)
+        format_caller(who)
     )
 }
 
 pub(crate) fn time_and_lease(contender: &Contender) -> String {
     match &contender.lease {
-        Some(lease) => format!("for {}, lease {lease}", tenure(contender)),
-        None => format!("for {}, a key without a lease", tenure(contender)),
+        Some(lease) => format!("for {}, lease {lease}", format_tenure(contender)),
+        None => format!("for {}, a key without a lease", format_tenure(contender)),
     }
 }

@@ -1,9 +1,9 @@
 //! The texts of charts and events.
 
-use coracle_api::console::{Deletion, Occurrence, OccurrenceKind};
-use coracle_ctl::findings::words::list;
+use coracle_api::console::{Deletion, TimelineEvent, TimelineEventKind};
+use coracle_ctl::findings::display::join_list;
 
-use super::{caller, counted, visible};
+use super::{counted, escape_hidden, format_caller};
 use crate::activity::series::{Absence, Measure, Missing, Series};
 use crate::browser::local_minute;
 use crate::escapes;
@@ -107,7 +107,7 @@ pub(crate) fn without(members: &[Missing]) -> String {
         Some(since_ms) => format!("{name} since {}", local_minute(*since_ms)),
         None => name.clone(),
     };
-    format!("partial: without {}", list(&members.iter().map(one).collect::<Vec<_>>()))
+    format!("partial: without {}", join_list(&members.iter().map(one).collect::<Vec<_>>()))
 }
 
 pub(crate) fn latest_events(number: usize) -> String {
@@ -117,21 +117,21 @@ pub(crate) fn latest_events(number: usize) -> String {
 /// Follows the number of the keys and their prefix.
 pub(crate) fn were_deleted(Deletion { who, revision, .. }: &Deletion) -> String {
     match revision {
-        0 => format!(" were deleted by {}. ", caller(who)),
-        _ => format!(" were deleted in revision {revision} by {}. ", caller(who)),
+        0 => format!(" were deleted by {}. ", format_caller(who)),
+        _ => format!(" were deleted in revision {revision} by {}. ", format_caller(who)),
     }
 }
 
 /// Breaks an event's sentence before its first clause. A sentence without one stays whole.
-pub(crate) fn headline(event: &Occurrence) -> Heading {
+pub(crate) fn headline(event: &TimelineEvent) -> Heading {
     if let Some(Deletion { keys, prefix, who, .. }) = &event.deletion {
         let detail = match prefix.is_empty() {
-            true => format!("by {}", caller(who)),
+            true => format!("by {}", format_caller(who)),
             false => format!("under {}", escapes::line(prefix)),
         };
         return Heading { title: format!("{} deleted", counted(*keys, "key")), detail };
     }
-    let text = visible(&event.text.to_string());
+    let text = escape_hidden(&event.text.to_string());
     let breaks = [", ", ": ", " of term ", " of revision ", " to ", " because ", " at ", " in "];
     let end = breaks.iter().filter_map(|it| text.find(it)).min().unwrap_or(text.len());
     let detail = text[end..].trim_start_matches([',', ':', ' ']).to_owned();
@@ -139,9 +139,9 @@ pub(crate) fn headline(event: &Occurrence) -> Heading {
 }
 
 /// The label of an event above the charts.
-pub(crate) fn marker(event: &Occurrence) -> String {
+pub(crate) fn marker(event: &TimelineEvent) -> String {
     match event.kind {
-        OccurrenceKind::Compaction => "Compacted".to_owned(),
+        TimelineEventKind::Compaction => "Compacted".to_owned(),
         _ => headline(event).title,
     }
 }
@@ -150,7 +150,7 @@ pub(crate) fn more_events(count: usize) -> String {
     format!("and {count} more")
 }
 
-pub(crate) fn sentence(event: &Occurrence) -> String {
+pub(crate) fn sentence(event: &TimelineEvent) -> String {
     let Heading { title, detail } = headline(event);
     format!("{title} {detail}")
 }

@@ -2,7 +2,7 @@
 
 use coracle_api::console::{KeyValue, Lease};
 
-use super::{counted, duration, size};
+use super::{counted, format_seconds, format_size};
 
 pub(crate) const KEYS: &str = "Keys";
 pub(crate) const KEY: &str = "Key";
@@ -104,7 +104,7 @@ pub(crate) fn about_key(kv: &KeyValue) -> String {
     format!(
         "{} · version {version} · changed in revision {mod_revision} · created in revision \
          {create_revision}{lease}",
-        size(kv.size)
+        format_size(kv.size)
     )
 }
 
@@ -138,6 +138,6 @@ pub(crate) fn kept_changes(number: usize) -> String {
 }
 
 pub(crate) fn time_left(lease: &Lease) -> String {
-    let [left, granted] = [lease.ttl, lease.granted_ttl].map(|it| duration(it.max(0) as u64));
+    let [left, granted] = [lease.ttl, lease.granted_ttl].map(|it| format_seconds(it.max(0) as u64));
     format!("{left} of {granted}")
 }

@@ -23,13 +23,16 @@ pub(crate) mod past;
 pub(crate) mod rights;
 pub(crate) mod values;
 
-use coracle_api::console::{Member, Process};
-pub(crate) use coracle_api::hidden::visible;
+use coracle_api::console::{Member, ProcessState};
+pub(crate) use coracle_api::hidden::escape_hidden;
 use coracle_core::trace::Role;
+pub(crate) use coracle_ctl::findings::display::{
+    format_caller, format_count, format_millis, format_seconds, format_size, member_name,
+    member_names,
+};
 use coracle_ctl::findings::observation::Trend;
 pub(crate) use coracle_ctl::findings::warnings;
-pub(crate) use coracle_ctl::findings::words::{caller, count, duration, millis, name, names, size};
-use coracle_web::words::role;
+use coracle_web::strings::role;
 
 use crate::place::View;
 
@@ -67,7 +70,7 @@ pub(crate) fn view(view: View) -> &'static str {
 
 /// Such as `1 key` and `1,200 keys`.
 pub(crate) fn counted(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+    format!("{} {noun}{}", format_count(number), if number == 1 { "" } else { "s" })
 }
 
 pub(crate) fn browser_failed(reason: &str) -> String {
@@ -82,7 +85,7 @@ pub(crate) fn unexpected(status: u16) -> String {
 }
 
 pub(crate) fn old(seconds: u64) -> String {
-    format!("What you see is from {} ago.", duration(seconds))
+    format!("What you see is from {} ago.", format_seconds(seconds))
 }
 
 pub(crate) fn release_label(releases: usize) -> &'static str {
@@ -90,16 +93,16 @@ pub(crate) fn release_label(releases: usize) -> &'static str {
 }
 
 pub(crate) fn is_removed(member: &Member) -> bool {
-    member.process == Some(Process::Removed)
+    member.process == Some(ProcessState::Removed)
 }
 
 /// A member's role or problem in a few words, and whether it is a problem.
 pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
     let problem = match (&member.process, &member.report) {
-        (Some(Process::Removed), _) => return ("removed".into(), false),
-        (Some(Process::Killed), _) => "killed",
-        (Some(Process::Paused(_)), _) => "paused",
-        (Some(Process::Stopped(_)), _) => "stopped",
+        (Some(ProcessState::Removed), _) => return ("removed".into(), false),
+        (Some(ProcessState::Killed), _) => "killed",
+        (Some(ProcessState::Paused(_)), _) => "paused",
+        (Some(ProcessState::Stopped(_)), _) => "stopped",
         (_, None) if member.error.is_none() => return ("no report".into(), false),
         (_, None) if member.name.is_empty() => "not started",
         (_, None) => "no response",

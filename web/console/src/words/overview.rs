@@ -1,9 +1,9 @@
 //! The labels of the console's first screen.
 
-use coracle_api::console::{Disk, Process, Usage};
+use coracle_api::console::{Disk, ProcessState, Usage};
 use coracle_ctl::findings::observation::Trend;
 
-use super::{count, counted, duration, millis};
+use super::{counted, format_count, format_millis, format_seconds};
 
 pub(crate) const WARNINGS: &str = "Warnings";
 pub(crate) const NO_WARNINGS: &str = "No warnings";
@@ -106,7 +106,7 @@ pub(crate) fn later(seconds: u64) -> String {
 pub(crate) fn failed(requests: u64) -> String {
     match requests {
         0 => "none failed".into(),
-        _ => format!("{} failed in 10 s", count(requests)),
+        _ => format!("{} failed in 10 s", format_count(requests)),
     }
 }
 
@@ -119,14 +119,14 @@ pub(crate) fn age(lag_ms: u64) -> String {
     match lag_ms {
         0 => "None".into(),
         1..10_000 => format!("{:.1} s", lag_ms.max(100) as f64 / 1e3),
-        _ => duration(lag_ms / 1_000),
+        _ => format_seconds(lag_ms / 1_000),
     }
 }
 
 pub(crate) fn backed_up(revision: i64) -> String {
     match revision {
         0 => "no snapshot yet".into(),
-        _ => format!("saved to revision {}", count(revision.unsigned_abs())),
+        _ => format!("saved to revision {}", format_count(revision.unsigned_abs())),
     }
 }
 
@@ -139,18 +139,18 @@ pub(crate) fn alarms(names: &[&str]) -> String {
 }
 
 pub(crate) fn behind(entries: u64) -> String {
-    format!("{} behind", count(entries))
+    format!("{} behind", format_count(entries))
 }
 
 /// The duration of a sync, and the period for which it holds.
 pub(crate) fn sync(disk: &Disk, trend: Trend) -> (String, &'static str) {
     match disk.syncs {
         _ if disk.stalled_ms >= super::warnings::STALLED_MS => {
-            (millis(disk.stalled_ms as f64), "still waiting")
+            (format_millis(disk.stalled_ms as f64), "still waiting")
         }
-        _ if trend.syncs > 0 => (millis(trend.sync_ms), "last 10 s"),
+        _ if trend.syncs > 0 => (format_millis(trend.sync_ms), "last 10 s"),
         0 => ("–".into(), "no sync yet"),
-        syncs => (millis(disk.sync_seconds * 1e3 / syncs as f64), "since it started"),
+        syncs => (format_millis(disk.sync_seconds * 1e3 / syncs as f64), "since it started"),
     }
 }
 
@@ -167,12 +167,12 @@ pub(crate) fn expiry(seconds: Option<i64>) -> String {
     match seconds {
         None => "No certificates".into(),
         Some(..=0) => "A certificate has expired".into(),
-        Some(seconds) => format!("Certificates expire in {}", duration(seconds as u64)),
+        Some(seconds) => format!("Certificates expire in {}", format_seconds(seconds as u64)),
     }
 }
 
 pub(crate) fn ago(millis: u64) -> String {
-    format!("{} ago", duration(millis / 1_000))
+    format!("{} ago", format_seconds(millis / 1_000))
 }
 
 pub(crate) fn about_usage(usage: &Usage) -> String {
@@ -180,24 +180,24 @@ pub(crate) fn about_usage(usage: &Usage) -> String {
     let writes = match usage.revisions.unsigned_abs() {
         0 => "Writes are counted since the last compaction".to_owned(),
         1 => "Writes cover the last revision".to_owned(),
-        revisions => format!("Writes cover the last {} revisions", count(revisions)),
+        revisions => format!("Writes cover the last {} revisions", format_count(revisions)),
     };
     format!("{bytes} include the history. {writes}.")
 }
 
-pub(crate) fn process_id(process: &Process) -> Option<String> {
+pub(crate) fn process_id(process: &ProcessState) -> Option<String> {
     match process {
-        Process::Running(id) | Process::Paused(id) => Some(id.to_string()),
-        Process::Killed | Process::Stopped(_) | Process::Removed => None,
+        ProcessState::Running(id) | ProcessState::Paused(id) => Some(id.to_string()),
+        ProcessState::Killed | ProcessState::Stopped(_) | ProcessState::Removed => None,
     }
 }
 
 pub(crate) fn log(last: u64, committed: u64) -> String {
-    format!("{} entries, {} committed", count(last), count(committed))
+    format!("{} entries, {} committed", format_count(last), format_count(committed))
 }
 
 pub(crate) fn round_trip(took_ms: f64) -> String {
-    format!("A round trip takes {}.", millis(took_ms))
+    format!("A round trip takes {}.", format_millis(took_ms))
 }
 
 pub(crate) fn no_connection(from: &str, to: &str) -> String {
@@ -210,9 +210,9 @@ pub(crate) fn written_through(member: &str) -> String {
 }
 
 pub(crate) fn written(key: &str, revision: i64, took_ms: f64) -> String {
-    format!("Wrote {key} in {}, as revision {revision}.", millis(took_ms))
+    format!("Wrote {key} in {}, as revision {revision}.", format_millis(took_ms))
 }
 
 pub(crate) fn not_written(reason: &str, took_ms: f64) -> String {
-    format!("The write failed after {}: {reason}", millis(took_ms))
+    format!("The write failed after {}: {reason}", format_millis(took_ms))
 }

@@ -1,6 +1,6 @@
 //! The texts of the view "History".
 
-use coracle_api::console::{Past, PastChange, PlanUndo};
+use coracle_api::console::{PastChange, PastChanges, PlanUndo};
 use yew::{Html, html};
 
 use super::keys::keys;
@@ -42,7 +42,7 @@ pub(crate) fn not_yet(asked: i64, newest: i64) -> String {
     format!("This member has not reached revision {asked} yet. Its latest is {newest}.")
 }
 
-pub(crate) fn moment(Past { revision, time, .. }: &Past) -> String {
+pub(crate) fn moment(PastChanges { revision, time, .. }: &PastChanges) -> String {
     match time {
         Some(time) => format!("revision {revision} ({})", local_time(*time)),
         None => format!("revision {revision}"),

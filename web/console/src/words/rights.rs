@@ -1,8 +1,8 @@
 //! What a user without the role `root` may not see or do.
 
 use coracle_api::console::{
-    CompareKeys, Disconnect, Edit, EditKeys, Export, GetChanges, GetHistory, GetKey, ListAccounts,
-    ListKeys, ListLeases, Manage, PlanUndo, Route, Search, Undo,
+    AdminRequest, CompareKeys, Disconnect, Edit, EditKeys, Export, GetChanges, GetHistory, GetKey,
+    ListAccounts, ListKeys, ListLeases, PlanUndo, Route, Search, Undo,
 };
 
 pub(crate) const SLOW_REQUESTS: &str =
@@ -33,7 +33,7 @@ pub(crate) fn denied(route: &str) -> &'static str {
             "You cannot make this change: it requires both read and write permission on its keys. \
              “Users” lists your permissions."
         }
-        Manage::NAME => {
+        AdminRequest::NAME => {
             "You cannot make this change. Managing users and roles requires the root role, and \
              managing a lease requires write permission on all its keys."
         }
