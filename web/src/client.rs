@@ -1,109 +1,113 @@
-//! The engine for the page. Only this file knows that it runs in a worker.
+//! The site's client for the laboratory's engine. Only this file knows that the engine runs in a
+//! web worker.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use coracle_lab::looks::{Look, Seen};
-use coracle_lab::protocol::{Answer, End, Nanos, NodeNumber, Report, Request, Speed, Stream};
-use coracle_lessons::play::moment;
+use coracle_lab::protocol::{
+    FatalReason, LabResponse, Nanos, NodeNumber, OutputStream, Report, Request, Speed,
+};
+use coracle_lab::queries::{Query, QueryResult};
+use coracle_lessons::play::run_link;
 use futures_channel::oneshot::{self, Receiver};
 use js_sys::{Array, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::spawn_local;
 use web_sys::{ErrorEvent, Event, MessageEvent, Window, Worker};
 
-use crate::dom::{self, address};
-use crate::words::engine;
+use crate::dom::{self, url};
+use crate::strings::engine;
 
-/// The property of the window that contains the conductor's worker and its messages until now.
-/// `www/boot.js` starts the worker before the page.
-const STARTED: &str = "engine";
+/// The `window` property that holds the conductor's worker and the messages it has sent so far.
+/// `www/boot.js` starts the worker before the site's own code runs.
+const WORKER_PROPERTY: &str = "engine";
 
 /// The exit code, the standard output and the standard error.
-pub(crate) type Outcome = (i32, String, String);
-type Reply = Result<Answer, String>;
-/// The callers that wait for an answer, by the ids of their requests.
-type Callers = RefCell<BTreeMap<u64, oneshot::Sender<Reply>>>;
+pub(crate) type CommandOutput = (i32, String, String);
+type Reply = Result<LabResponse, String>;
+/// The requests that await a response, by request ID.
+type PendingRequests = RefCell<BTreeMap<u64, oneshot::Sender<Reply>>>;
 
 /// The laboratory's engine. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Engine(Rc<Inner>);
+pub(crate) struct Engine(Rc<EngineInner>);
 
-struct Inner {
+struct EngineInner {
     on_reports: Box<dyn Fn(Vec<Report>)>,
     worker: RefCell<Option<Worker>>,
-    /// Requests that are sent together, after the current scripts have ended. Before the page has
-    /// taken over the worker, requests wait for that.
+    /// Requests that are batched and sent together once the current task has finished. Requests
+    /// also queue here until the client has attached to the worker.
     outbox: RefCell<Vec<Request>>,
-    is_leaving: Cell<bool>,
+    is_flush_scheduled: Cell<bool>,
     last_id: Cell<u64>,
-    sent: Cell<u64>,
-    answers: Callers,
-    /// The same for requests whose callers handle errors themselves.
-    looks: Callers,
-    commands: RefCell<BTreeMap<u64, Command>>,
+    requests_sent: Cell<u64>,
+    responses: PendingRequests,
+    /// Pending requests whose callers handle errors themselves, so that the UI does not show them.
+    quiet_responses: PendingRequests,
+    commands: RefCell<BTreeMap<u64, CapturedCommand>>,
     readiness: RefCell<Readiness>,
-    /// Whether the run of a link has yet to be repeated. Frames before its end do not count.
+    /// Whether a linked run has yet to be replayed. Until then, frames do not make the engine
+    /// ready.
     awaits_replay: Cell<bool>,
-    /// The latest requested speed, until the conductor has answered the request with this id.
-    /// Frames that arrive before that were made with an earlier speed.
+    /// The latest requested speed, and the ID of the request whose response confirms it. Frames
+    /// that arrive before that response were produced at an earlier speed.
     pending_speed: Cell<Option<(u64, Speed)>>,
     is_scripted: Cell<bool>,
     has_typed: Cell<bool>,
 }
 
 /// A command whose output is collected.
-struct Command {
+struct CapturedCommand {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     /// After this many lines of output, the command is interrupted.
-    lines: Option<usize>,
-    ended: oneshot::Sender<Outcome>,
+    line_limit: Option<usize>,
+    on_exit: oneshot::Sender<CommandOutput>,
 }
 
-/// Whether the first frame has arrived, or the engine has ended before.
+/// Whether the first frame has arrived, or the engine has stopped before sending one.
 enum Readiness {
-    Awaited(Vec<oneshot::Sender<Result<(), String>>>),
-    Known(Result<(), String>),
+    Pending(Vec<oneshot::Sender<Result<(), String>>>),
+    Resolved(Result<(), String>),
 }
 
 impl Engine {
-    /// Takes over the conductor's worker. Calls `on_reports` with all reports except the answers to
-    /// requests of scripts and components.
+    /// Attaches to the conductor's worker. Calls `on_reports` with all reports except the responses
+    /// to requests from scripts and components.
     pub(crate) fn start(on_reports: impl Fn(Vec<Report>) + 'static) -> Engine {
-        let engine = Engine(Rc::new(Inner {
+        let engine = Engine(Rc::new(EngineInner {
             on_reports: Box::new(on_reports),
             worker: RefCell::new(None),
             outbox: RefCell::default(),
-            is_leaving: Cell::new(false),
+            is_flush_scheduled: Cell::new(false),
             last_id: Cell::new(0),
-            sent: Cell::new(0),
-            answers: RefCell::default(),
-            looks: RefCell::default(),
+            requests_sent: Cell::new(0),
+            responses: RefCell::default(),
+            quiet_responses: RefCell::default(),
             commands: RefCell::default(),
-            readiness: RefCell::new(Readiness::Awaited(Vec::new())),
-            awaits_replay: Cell::new(moment::is_run(&address::fragment())),
+            readiness: RefCell::new(Readiness::Pending(Vec::new())),
+            awaits_replay: Cell::new(run_link::is_run(&url::fragment())),
             pending_speed: Cell::new(None),
             is_scripted: Cell::new(false),
             has_typed: Cell::new(false),
         }));
         let started = engine.clone();
-        // Runs after the page has been created, which then receives the reports.
+        // Deferred until the app has been created, so that it can receive the reports.
         spawn_local(async move {
-            if let Err(error) = started.take_over() {
+            if let Err(error) = started.attach_worker() {
                 let reason = error.as_string().unwrap_or_default();
-                started.take(vec![Report::Fatal(End::NotStarted(reason))]);
+                started.dispatch_reports(vec![Report::Fatal(FatalReason::NotStarted(reason))]);
             }
         });
         engine
     }
 
     pub(crate) fn send(&self, request: Request) {
-        self.0.sent.update(|sent| sent + 1);
+        self.0.requests_sent.update(|sent| sent + 1);
         match request {
             Request::Start { .. } | Request::Load { .. } => self.0.has_typed.set(false),
-            // The conductor is replaced, and answers no earlier request.
+            // The conductor is being replaced, and will not respond to earlier requests.
             Request::TakeOver => self.0.pending_speed.set(None),
             _ => {}
         }
@@ -115,18 +119,18 @@ impl Engine {
         let confirmation = speed.map(|speed| {
             let id = self.next_id();
             self.0.pending_speed.set(Some((id, speed)));
-            Request::Look { id, look: Look::Clients }
+            Request::Look { id, look: Query::Clients }
         });
         self.0.outbox.borrow_mut().extend([request].into_iter().chain(confirmation));
-        if !self.0.is_leaving.replace(true) {
+        if !self.0.is_flush_scheduled.replace(true) {
             let engine = self.clone();
-            spawn_local(async move { engine.post() });
+            spawn_local(async move { engine.flush_outbox() });
         }
     }
 
     /// Sends the requests in the outbox, if there is a worker.
-    fn post(&self) {
-        self.0.is_leaving.set(false);
+    fn flush_outbox(&self) {
+        self.0.is_flush_scheduled.set(false);
         let worker = self.0.worker.borrow();
         let Some(worker) = &*worker else { return };
         // Encoding our own types cannot fail.
@@ -136,9 +140,9 @@ impl Engine {
         }
     }
 
-    /// The number of requests so far.
-    pub(crate) fn sent(&self) -> u64 {
-        self.0.sent.get()
+    /// The number of requests sent so far.
+    pub(crate) fn requests_sent(&self) -> u64 {
+        self.0.requests_sent.get()
     }
 
     /// A fresh id for a request.
@@ -147,23 +151,32 @@ impl Engine {
         self.0.last_id.get()
     }
 
-    /// Sends a request and waits for its answer.
-    pub(crate) async fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
-        self.check()?;
-        self.request(&self.0.answers, make).await.unwrap_or_else(|_| Err(self.end()))
+    /// Sends a request and waits for its response.
+    pub(crate) async fn request(
+        &self,
+        make: impl FnOnce(u64) -> Request,
+    ) -> Result<LabResponse, String> {
+        self.check_running()?;
+        self.send_pending(&self.0.responses, make).await.unwrap_or_else(|_| Err(self.stop_reason()))
     }
 
-    /// The same, but the page does not show an error.
-    pub(crate) async fn ask_quietly(&self, make: impl FnOnce(u64) -> Request) -> Reply {
-        self.check()?;
-        self.request(&self.0.looks, make).await.unwrap_or_else(|_| Err(self.end()))
+    /// Sends a request and waits for its response, without showing errors in the UI.
+    pub(crate) async fn request_quietly(&self, make: impl FnOnce(u64) -> Request) -> Reply {
+        self.check_running()?;
+        self.send_pending(&self.0.quiet_responses, make)
+            .await
+            .unwrap_or_else(|_| Err(self.stop_reason()))
     }
 
-    fn request(&self, callers: &Callers, make: impl FnOnce(u64) -> Request) -> Receiver<Reply> {
-        let (id, (sender, answer)) = (self.next_id(), oneshot::channel());
-        callers.borrow_mut().insert(id, sender);
+    fn send_pending(
+        &self,
+        pending: &PendingRequests,
+        make: impl FnOnce(u64) -> Request,
+    ) -> Receiver<Reply> {
+        let (id, (sender, response)) = (self.next_id(), oneshot::channel());
+        pending.borrow_mut().insert(id, sender);
         self.send(make(id));
-        answer
+        response
     }
 
     /// Whether a script has used `window.coracle` to read or change the cluster.
@@ -175,8 +188,8 @@ impl Engine {
         self.0.is_scripted.set(true);
     }
 
-    /// Whether the terminal has run a command in the present experiment. Commands of a script or
-    /// of a replay do not count.
+    /// Whether the terminal has run a command in the current experiment. Commands of a script or of
+    /// a replay do not count.
     pub(crate) fn has_typed(&self) -> bool {
         self.0.has_typed.get()
     }
@@ -189,112 +202,113 @@ impl Engine {
     pub(crate) fn begin_replay(&self) {
         self.0.awaits_replay.set(true);
         let mut readiness = self.0.readiness.borrow_mut();
-        if matches!(*readiness, Readiness::Known(Ok(()))) {
-            *readiness = Readiness::Awaited(Vec::new());
+        if matches!(*readiness, Readiness::Resolved(Ok(()))) {
+            *readiness = Readiness::Pending(Vec::new());
         }
     }
 
-    /// Makes the next frame count for [`Engine::ready`].
+    /// Ends the replay of a linked run, so that the next frame resolves [`Engine::ready`].
     pub(crate) fn end_replay(&self) {
         if self.0.awaits_replay.replace(false) {
             self.send(Request::Frame { id: self.next_id() });
         }
     }
 
-    /// Answers several queries at the same moment.
-    pub(crate) async fn looks(&self, looks: &[Look]) -> Vec<Result<Seen, String>> {
-        if let Err(sentence) = self.check() {
+    /// Runs several queries at the same virtual time.
+    pub(crate) async fn query_all(&self, looks: &[Query]) -> Vec<Result<QueryResult, String>> {
+        if let Err(sentence) = self.check_running() {
             return looks.iter().map(|_| Err(sentence.clone())).collect();
         }
-        let ask =
-            |it: &Look| self.request(&self.0.looks, |id| Request::Look { id, look: it.clone() });
-        let asked: Vec<_> = looks.iter().map(ask).collect();
-        let mut seen = Vec::new();
-        for answer in asked {
-            seen.push(match answer.await {
-                Ok(Ok(Answer::Seen(seen))) => Ok(*seen),
+        let ask = |it: &Query| {
+            self.send_pending(&self.0.quiet_responses, |id| Request::Look { id, look: it.clone() })
+        };
+        let pending: Vec<_> = looks.iter().map(ask).collect();
+        let mut results = Vec::new();
+        for response in pending {
+            results.push(match response.await {
+                Ok(Ok(LabResponse::Seen(results))) => Ok(*results),
                 Ok(Err(sentence)) => Err(sentence),
-                Ok(Ok(_)) | Err(_) => Err(self.end()),
+                Ok(Ok(_)) | Err(_) => Err(self.stop_reason()),
             });
         }
-        seen
+        results
     }
 
-    /// The address of this page with the run up to now, or up to an earlier moment. A link from a
-    /// lesson also opens its step.
+    /// The site's URL with the run encoded in it, up to now or up to `until`. A link from a lesson
+    /// also opens its step.
     pub(crate) async fn link(&self, until: Option<Nanos>) -> Result<String, String> {
-        match self.ask(|id| Request::Link { id, until }).await? {
-            Answer::Text(run) => {
-                let fragment = address::fragment();
+        match self.request(|id| Request::Link { id, until }).await? {
+            LabResponse::Text(run) => {
+                let fragment = url::fragment();
                 let is_lesson =
                     |part: &&str| part.starts_with("lesson=") || part.starts_with("step=");
                 let lesson =
                     fragment.split(['#', '&']).filter(is_lesson).map(|it| format!("&{it}"));
-                Ok(address::with_fragment(&moment::to_fragment(&run)) + &lesson.collect::<String>())
+                Ok(url::with_fragment(&run_link::to_fragment(&run)) + &lesson.collect::<String>())
             }
-            _ => Err(self.end()),
+            _ => Err(self.stop_reason()),
         }
     }
 
-    /// Runs a command until its end, while paused time advances. Returns its exit code, standard
-    /// output and standard error. The command gets `input`, and is interrupted after this many
-    /// lines of output.
+    /// Runs a command to completion, advancing virtual time even if it is paused. Returns its exit
+    /// code, standard output and standard error. The command reads `input`, and is interrupted
+    /// after `lines` lines of output.
     pub(crate) async fn exec_with(
         &self,
         line: &str,
         node: Option<NodeNumber>,
         input: &str,
-        lines: Option<usize>,
-    ) -> Result<Outcome, String> {
-        self.check()?;
+        line_limit: Option<usize>,
+    ) -> Result<CommandOutput, String> {
+        self.check_running()?;
         let id = self.next_id();
-        let (ended, outcome) = oneshot::channel();
-        let command = Command { stdout: Vec::new(), stderr: Vec::new(), lines, ended };
+        let (on_exit, outcome) = oneshot::channel();
+        let command =
+            CapturedCommand { stdout: Vec::new(), stderr: Vec::new(), line_limit, on_exit };
         self.0.commands.borrow_mut().insert(id, command);
-        // The input is sent as a whole, because the run must not depend on when a later message
-        // arrives.
+        // Send all input up front: the run must not depend on when a later message arrives.
         let input = Some(input.lines().map(str::to_owned).collect());
         self.send(Request::Exec { id, line: line.to_owned(), node, input, advance: true });
-        outcome.await.map_err(|_| self.end())
+        outcome.await.map_err(|_| self.stop_reason())
     }
 
-    /// Waits until the page shows the cluster. Fails if the engine has ended.
+    /// Waits until the site shows the cluster. Fails if the engine has stopped.
     pub(crate) async fn ready(&self) -> Result<(), String> {
         let known = match &mut *self.0.readiness.borrow_mut() {
-            Readiness::Known(result) => return result.clone(),
-            Readiness::Awaited(waiting) => {
+            Readiness::Resolved(result) => return result.clone(),
+            Readiness::Pending(waiting) => {
                 let (sender, known) = oneshot::channel();
                 waiting.push(sender);
                 known
             }
         };
-        known.await.unwrap_or_else(|_| Err(self.end()))
+        known.await.unwrap_or_else(|_| Err(self.stop_reason()))
     }
 
-    /// Returns an error if the engine has ended.
-    fn check(&self) -> Result<(), String> {
+    /// Returns an error if the engine has stopped.
+    fn check_running(&self) -> Result<(), String> {
         match &*self.0.readiness.borrow() {
-            Readiness::Known(result) => result.clone(),
-            Readiness::Awaited(_) => Ok(()),
+            Readiness::Resolved(result) => result.clone(),
+            Readiness::Pending(_) => Ok(()),
         }
     }
 
-    /// Why the engine has ended.
-    fn end(&self) -> String {
-        self.check().err().unwrap_or_else(|| engine::STOPPED.to_owned())
+    /// Why the engine has stopped.
+    fn stop_reason(&self) -> String {
+        self.check_running().err().unwrap_or_else(|| engine::STOPPED.to_owned())
     }
 
-    fn take_over(&self) -> Result<(), JsValue> {
+    fn attach_worker(&self) -> Result<(), JsValue> {
         let window = web_sys::window().ok_or("there is no window")?;
-        let started = Reflect::get(&window, &STARTED.into())?;
+        let started = Reflect::get(&window, &WORKER_PROPERTY.into())?;
         let worker = Reflect::get(&started, &"worker".into())?.dyn_into::<Worker>().ok();
         if let Some(worker) = &worker {
             self.listen(worker);
         }
         self.0.worker.replace(worker);
-        self.post();
+        self.flush_outbox();
         for message in Array::from(&Reflect::get(&started, &"early".into())?) {
-            self.hear(&message);
+            self.handle_message(&message);
         }
         self.watch_visibility(&window);
         Ok(())
@@ -303,7 +317,7 @@ impl Engine {
     fn listen(&self, worker: &Worker) {
         let engine = self.clone();
         let on_message = Closure::<dyn FnMut(_)>::new(move |event: MessageEvent| {
-            engine.hear(&event.data());
+            engine.handle_message(&event.data());
         });
         let engine = self.clone();
         let on_error = Closure::<dyn FnMut(_)>::new(move |event: Event| {
@@ -311,23 +325,25 @@ impl Engine {
             // without module workers.
             let message = event.dyn_ref::<ErrorEvent>().map(ErrorEvent::message);
             let message = message.unwrap_or_else(|| "its script failed to run".into());
-            engine.hear(&message.into());
+            engine.handle_message(&message.into());
         });
         worker.set_onmessage(Some(on_message.as_ref().unchecked_ref()));
         worker.set_onerror(Some(on_error.as_ref().unchecked_ref()));
-        // The page needs the engine until its end.
+        // Leak the closures: the site needs the engine until the tab is closed.
         on_message.forget();
         on_error.forget();
     }
 
-    /// Handles a message of the worker: reports, or a text if the worker has failed.
-    fn hear(&self, message: &JsValue) {
+    /// Handles a message from the worker: encoded reports, or an error string if the worker has
+    /// failed.
+    fn handle_message(&self, message: &JsValue) {
         let Some(reason) = message.as_string() else {
-            return self.take(reports(&Uint8Array::new(message)));
+            return self.dispatch_reports(reports(&Uint8Array::new(message)));
         };
-        let has_begun = matches!(*self.0.readiness.borrow(), Readiness::Known(_));
-        let end = if has_begun { End::Broken(reason) } else { End::NotStarted(reason) };
-        self.take(vec![Report::Fatal(end)]);
+        let has_begun = matches!(*self.0.readiness.borrow(), Readiness::Resolved(_));
+        let end =
+            if has_begun { FatalReason::Broken(reason) } else { FatalReason::NotStarted(reason) };
+        self.dispatch_reports(vec![Report::Fatal(end)]);
     }
 
     /// Pauses time while the tab is hidden, because browsers slow down its timers.
@@ -336,38 +352,38 @@ impl Engine {
             return;
         };
         let engine = self.clone();
-        let tell = move || engine.send(Request::Visible(!dom::is_out_of_sight()));
+        let report_visibility = move || engine.send(Request::Visible(!dom::is_out_of_sight()));
         if dom::is_hidden() {
-            tell();
+            report_visibility();
         }
-        let on_change = Closure::<dyn FnMut()>::new(tell);
+        let on_change = Closure::<dyn FnMut()>::new(report_visibility);
         let listener = on_change.as_ref().unchecked_ref();
         // If this fails, time continues slowly in a hidden tab.
         let _ = document.add_event_listener_with_callback("visibilitychange", listener);
         on_change.forget();
     }
 
-    /// Passes each answer to its caller, and the other reports to the page.
-    fn take(&self, mut reports: Vec<Report>) {
+    /// Routes each response to its caller, and passes the other reports to `on_reports`.
+    fn dispatch_reports(&self, mut reports: Vec<Report>) {
         reports.retain_mut(|report| match report {
-            Report::Done { id, result } => self.answered(*id, result),
-            Report::Output { id, stream, data } => !self.printed(*id, *stream, data),
+            Report::Done { id, result } => self.handle_response(*id, result),
+            Report::Output { id, stream, data } => !self.handle_output(*id, *stream, data),
             Report::Packet { id, .. } => !self.0.commands.borrow().contains_key(id),
-            Report::Exit { id, code } => !self.ended(*id, *code),
+            Report::Exit { id, code } => !self.handle_exit(*id, *code),
             Report::Frame(frame) => {
                 if let Some((_, speed)) = self.0.pending_speed.get() {
                     frame.lab.speed = speed;
                 }
                 if !self.0.awaits_replay.get() {
-                    self.know(Ok(()));
+                    self.set_readiness(Ok(()));
                 }
                 true
             }
             Report::Fatal(end) => {
-                self.know(Err(engine::ending(end)));
-                // There will be no more answers. Dropping the senders ends all waiting calls.
-                self.0.answers.borrow_mut().clear();
-                self.0.looks.borrow_mut().clear();
+                self.set_readiness(Err(engine::stop_reason(end)));
+                // No more responses will arrive. Dropping the senders cancels all pending calls.
+                self.0.responses.borrow_mut().clear();
+                self.0.quiet_responses.borrow_mut().clear();
                 self.0.commands.borrow_mut().clear();
                 true
             }
@@ -381,49 +397,49 @@ impl Engine {
         }
     }
 
-    /// Passes an answer to its caller. Returns whether the page must show it too, because it is an
-    /// error or because an experiment took another course.
-    fn answered(&self, id: u64, result: &Result<Answer, String>) -> bool {
+    /// Delivers a response to its caller. Returns whether the UI must show it too, because it is an
+    /// error or because a replayed experiment has diverged.
+    fn handle_response(&self, id: u64, result: &Result<LabResponse, String>) -> bool {
         self.0.pending_speed.update(|pending| pending.filter(|(awaited, _)| *awaited != id));
-        if let Some(sender) = self.0.looks.borrow_mut().remove(&id) {
+        if let Some(sender) = self.0.quiet_responses.borrow_mut().remove(&id) {
             let _ = sender.send(result.clone());
             return false;
         }
-        if let Some(sender) = self.0.answers.borrow_mut().remove(&id) {
+        if let Some(sender) = self.0.responses.borrow_mut().remove(&id) {
             let _ = sender.send(result.clone());
         }
-        matches!(result, Err(_) | Ok(Answer::OtherCourse(_)))
+        matches!(result, Err(_) | Ok(LabResponse::OtherCourse(_)))
     }
 
     /// Stores the output of a command that [`Engine::exec_with`] has started. Returns false for
     /// other commands.
-    fn printed(&self, id: u64, stream: Stream, data: &[u8]) -> bool {
+    fn handle_output(&self, id: u64, stream: OutputStream, data: &[u8]) -> bool {
         let mut commands = self.0.commands.borrow_mut();
         let Some(command) = commands.get_mut(&id) else { return false };
         match stream {
-            Stream::Stdout => command.stdout.extend_from_slice(data),
-            Stream::Stderr => command.stderr.extend_from_slice(data),
+            OutputStream::Stdout => command.stdout.extend_from_slice(data),
+            OutputStream::Stderr => command.stderr.extend_from_slice(data),
         }
-        let Some(lines) = command.lines else { return true };
+        let Some(lines) = command.line_limit else { return true };
         if command.stdout.iter().filter(|byte| **byte == b'\n').count() >= lines {
-            command.lines = None;
+            command.line_limit = None;
             self.send(Request::Interrupt { id });
         }
         true
     }
 
-    /// Passes the collected output of a command to its caller.
-    fn ended(&self, id: u64, code: i32) -> bool {
+    /// Delivers the exit code and the collected output of a command to its caller.
+    fn handle_exit(&self, id: u64, code: i32) -> bool {
         let Some(command) = self.0.commands.borrow_mut().remove(&id) else { return false };
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         let outcome = (code, text(command.stdout), text(command.stderr));
-        let _ = command.ended.send(outcome);
+        let _ = command.on_exit.send(outcome);
         true
     }
 
-    fn know(&self, result: Result<(), String>) {
-        let before = self.0.readiness.replace(Readiness::Known(result.clone()));
-        if let Readiness::Awaited(waiting) = before {
+    fn set_readiness(&self, result: Result<(), String>) {
+        let before = self.0.readiness.replace(Readiness::Resolved(result.clone()));
+        if let Readiness::Pending(waiting) = before {
             for sender in waiting {
                 let _ = sender.send(result.clone());
             }
@@ -433,5 +449,5 @@ impl Engine {
 
 fn reports(message: &Uint8Array) -> Vec<Report> {
     let read = coracle_lab::decode(&message.to_vec());
-    read.unwrap_or_else(|error| vec![Report::Fatal(End::OtherBuild(error))])
+    read.unwrap_or_else(|error| vec![Report::Fatal(FatalReason::OtherBuild(error))])
 }

@@ -9,7 +9,7 @@ pub enum Icon {
     StepBack,
     StepEvent,
     StepMessage,
-    Again,
+    Restart,
     Save,
     Open,
     Share,
@@ -51,7 +51,7 @@ impl Icon {
             Icon::StepBack => "M19 5l-9 7 9 7zM5 5v14",
             Icon::StepEvent => "M5 5l9 7-9 7zM19 5v14",
             Icon::StepMessage => "M3 6h18v12H3zM3 7l9 7 9-7",
-            Icon::Again => "M4.2 12a7.8 7.8 0 1 0 2.6-5.7L4.2 8.7M4.2 3.7v5h5",
+            Icon::Restart => "M4.2 12a7.8 7.8 0 1 0 2.6-5.7L4.2 8.7M4.2 3.7v5h5",
             Icon::Share => "M12 15V3.5M7.5 8L12 3.5 16.5 8M4.5 12.5v8h15v-8",
             Icon::Minus => "M5 12h14",
             Icon::Expand => "M14 4h6v6M20 4l-6 6M10 20H4v-6M4 20l6-6",
@@ -104,7 +104,7 @@ impl Icon {
     }
 }
 
-/// The icon as it is drawn.
+/// Renders an icon as inline SVG.
 pub fn icon(icon: Icon) -> Html {
     html! {
         <svg class="icon" viewBox="0 0 24 24" aria-hidden="true"><path d={icon.path()} /></svg>

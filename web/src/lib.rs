@@ -3,24 +3,24 @@
 //! `web/laboratory` calls [`app::start`]. `web/console` uses [`cluster_view`] and the layers below
 //! it, and so links neither the engine's client nor the lesson engine.
 //!
-//! A module imports only from later rows, and has all methods of its types. No type has more than
-//! 40 methods. `xtask/tests/source/layers.rs` enforces this.
+//! A module imports only from later rows, and defines all methods of its own types. No type has
+//! more than 40 methods. `xtask/tests/source/layers.rs` enforces this.
 //!
 //! | modules | hold |
 //! |---|---|
-//! | [`app`], [`class`] | the structure of the page; what `web/class` uses for homework |
+//! | [`app`], [`class`] | the site's root component; what `web/class` uses for homework |
 //! | [`api`] | `window.coracle` |
 //! | [`classroom`], [`laboratory`] | the front page and lessons; panels, menus and scenarios |
-//! | [`pictures`], [`paint`], [`exercise`] | keys, leases and the like; what moves; the editor |
+//! | [`pictures`], [`paint`], [`exercise`] | diagrams of keys, leases etc.; animation; editor |
 //! | [`components`] | the parts that the classroom and the laboratory share |
 //! | [`control`] | actions on the state and the engine, and the hooks for components |
 //! | [`state`] | the site's state: the view, playback, the classroom and the laboratory |
 //! | [`client`], [`library`] | the engine in its workers; lesson files and stored progress |
-//! | [`cluster_view`] | one moment of a cluster, and the ring and the logs that draw it |
-//! | [`widgets`] | dialogs, menus and tables without state |
-//! | [`dom`] | the browser |
-//! | [`words`] | labels and sentences |
-//! | [`model`], [`icon`], [`shapes`] | plain data; icons; the signs in the ring |
+//! | [`cluster_view`] | a cluster's state at one time, drawn as a ring and a log table |
+//! | [`widgets`] | stateless dialogs, menus and tables |
+//! | [`dom`] | wrappers for browser APIs |
+//! | [`strings`] | UI strings |
+//! | [`model`], [`icon`], [`shapes`] | plain data; icons; SVG shapes for the ring |
 
 mod api;
 pub mod app;
@@ -40,7 +40,7 @@ mod paint;
 mod pictures;
 mod shapes;
 mod state;
+pub mod strings;
 pub mod widgets;
-pub mod words;
 
-pub use classroom::discover::work;
+pub use classroom::discover::run_trial;

@@ -1,11 +1,11 @@
-//! The signs in the picture of the cluster as SVG paths with radius 1, and the names of messages.
+//! SVG paths with radius 1 for the symbols in the cluster picture, and the IDs of message kinds.
 
 use coracle_lab::protocol::MessageKind;
 
-/// A message without a label.
+/// The dot for a message without a label.
 pub(crate) const DOT: &str = "M1 0A1 1 0 1 1 -1 0A1 1 0 1 1 1 0Z";
 
-/// The name for tests.
+/// The ID of a message kind, used by tests.
 pub(crate) fn kind_id(kind: MessageKind) -> &'static str {
     match kind {
         MessageKind::Heartbeat => "heartbeat",
@@ -21,7 +21,7 @@ pub(crate) fn kind_id(kind: MessageKind) -> &'static str {
     }
 }
 
-/// The cross of lost messages and crashed nodes.
+/// The cross that marks lost messages and crashed nodes.
 pub(crate) const CROSS: &str = "M-.8 -.8L.8 .8M.8 -.8L-.8 .8";
 
 /// The crown of a leader.

@@ -1,4 +1,4 @@
-// Loads all files of the exercises, and exports what web/src/exercise/tools.rs calls.
+// Loads all files of the exercises, and exports what web/src/exercise/bindings.rs calls.
 export { draw } from "./diagram.js";
 export { edit } from "./editor.js";
 

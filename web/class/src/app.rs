@@ -1,48 +1,50 @@
-//! The header, and the view that the address selects.
+//! The header, and the view that the URL fragment selects.
 
 use coracle_lessons::homework::link::Homework;
-use coracle_web::class::{Way, ways};
-use coracle_web::dom::address;
+use coracle_web::class::{NavItem, nav_links};
+use coracle_web::dom::url;
+use coracle_web::strings::{decide, homework as strings};
 use coracle_web::widgets::logo;
-use coracle_web::words::{decide, homework as words};
 use yew::prelude::*;
 
-use crate::decide::{Decide, round_of};
-use crate::sheet::Sheet;
+use crate::decide::{Quiz, parse_round};
+use crate::sheet::TaskSheet;
 use crate::teacher::Teacher;
 
-/// The beginnings of the teacher's addresses. The fields of a link to homework can follow. Both
-/// show the same view, but on a phone the second has the results first.
-pub(crate) const SET: &str = "#set";
-pub(crate) const GRADE: &str = "#grade";
-pub(crate) const NODE: &str = "#node";
+/// The URL fragment prefixes of the teacher's view, which the fields of a homework link can follow.
+/// `#set` and `#grade` show the same view, but on a phone `#grade` puts the results first.
+pub(crate) const SET_FRAGMENT: &str = "#set";
+pub(crate) const GRADE_FRAGMENT: &str = "#grade";
+pub(crate) const QUIZ_FRAGMENT: &str = "#node";
 
 #[component]
 pub(crate) fn App() -> Html {
     let update = use_force_update();
     use_effect_with((), |()| {
-        let listener = address::on_fragment(move || update.force_update());
+        let listener = url::on_fragment(move || update.force_update());
         move || drop(listener)
     });
-    let fragment = Some(address::fragment()).filter(|it| !it.is_empty()).unwrap_or(SET.into());
+    let fragment = Some(url::fragment()).filter(|it| !it.is_empty()).unwrap_or(SET_FRAGMENT.into());
     let view = fragment.split(['&', '=']).next().unwrap_or_default();
     let sheet = |content: Html| html! { <main class="sheet">{ content }</main> };
-    let content = match (view, Homework::read(&fragment)) {
-        (NODE, _) => sheet(html! { <Decide round={round_of(&fragment)} /> }),
-        (SET | GRADE, _) => html! { <Teacher is_grading={view == GRADE} /> },
-        (_, Ok(homework)) => sheet(html! { <Sheet key={&*fragment} {homework} /> }),
-        (_, Err(link)) => sheet(html! { <p role="alert">{ words::bad_link(link) }</p> }),
+    let content = match (view, Homework::from_link(&fragment)) {
+        (QUIZ_FRAGMENT, _) => sheet(html! { <Quiz round={parse_round(&fragment)} /> }),
+        (SET_FRAGMENT | GRADE_FRAGMENT, _) => {
+            html! { <Teacher is_grading={view == GRADE_FRAGMENT} /> }
+        }
+        (_, Ok(homework)) => sheet(html! { <TaskSheet key={&*fragment} {homework} /> }),
+        (_, Err(link)) => sheet(html! { <p role="alert">{ strings::bad_link(link) }</p> }),
     };
-    let is_teacher = [SET, GRADE].contains(&view);
+    let is_teacher = [SET_FRAGMENT, GRADE_FRAGMENT].contains(&view);
     html! {
         <>
             <header class="header">
                 { logo() }
                 <h1>{ "Coracle" }</h1>
-                { ways("./", Some(if is_teacher { Way::Teach } else { Way::Learn })) }
+                { nav_links("./", Some(if is_teacher { NavItem::Teach } else { NavItem::Learn })) }
                 if is_teacher {
-                    <a class="button quiet" href="./#teach">{ words::LECTURE_PLAN }</a>
-                    <a class="button quiet" href={NODE} title={decide::TITLE}>{ words::QUIZ }</a>
+                    <a class="button quiet" href="./#teach">{ strings::LECTURE_PLAN }</a>
+                    <a class="button quiet" href={QUIZ_FRAGMENT} title={decide::TITLE}>{ strings::QUIZ }</a>
                 }
             </header>
             { content }

@@ -1,8 +1,8 @@
-//! The picture of a message and its receiver. It has only what the receiver knows, so the other
-//! nodes and the later fate of entries cannot give the answer away.
+//! The quiz's picture of a message and its receiver. It shows only what the receiver knows, so that
+//! neither the other nodes nor the later fate of entries gives the answer away.
 
-use coracle_lessons::decide::{Case, Entry, Message, Situation};
-use coracle_web::words::decide::{self as words, Field};
+use coracle_lessons::decide::{Entry, Message, QuizCase, Situation};
+use coracle_web::strings::decide::{self as strings, Field};
 use yew::prelude::*;
 
 /// The number of colours for terms in `base.css`.
@@ -17,28 +17,30 @@ pub(crate) fn cards(situation: &Situation) -> Html {
     html! {
         <div class="arrival">
             <section class={classes!(is_vote.then_some("is-vote"))}>
-                <h3>{ words::message(situation) }</h3>
-                { list(words::fields(situation)) }
+                <h3>{ strings::message(situation) }</h3>
+                { list(strings::fields(situation)) }
             </section>
             <span aria-hidden="true">{ "→" }</span>
             <section class="is-you">
-                <h3>{ words::you(situation) }</h3>
-                { list(words::variables(situation)) }
+                <h3>{ strings::own_role(situation) }</h3>
+                { list(strings::variables(situation)) }
             </section>
         </div>
     }
 }
 
-/// `is_named` marks an entry that a message refers to, but does not carry.
+/// Renders a log entry as a table cell. `is_named` marks an entry that the message refers to but
+/// does not carry.
 fn entry(term: Option<u64>, is_named: bool) -> Html {
     let colour = term.map(|term| classes!("has-entry", format!("term-{}", term % COLOURS)));
     html! { <td class={classes!(colour, is_named.then_some("is-named"))}>{ term }</td> }
 }
 
-/// The receiver's log and the message's entries, by index. `answered` adds the log afterwards.
-pub(crate) fn logs(situation: &Situation, answered: Option<&Case>) -> Html {
+/// Renders the receiver's log and the message's entries, aligned by index. If `answered` is set,
+/// adds the resulting log.
+pub(crate) fn logs(situation: &Situation, answered: Option<&QuizCase>) -> Html {
     let row = |label: &str, cell: &dyn Fn(u64) -> Html| {
-        html! { <tr><th scope="row">{ label }</th>{ for situation.columns().map(cell) }</tr> }
+        html! { <tr><th scope="row">{ label }</th>{ for situation.visible_indexes().map(cell) }</tr> }
     };
     let sent = |label: &str, named: &Entry, entries: &[Entry]| {
         row(label, &|index| {
@@ -48,23 +50,23 @@ pub(crate) fn logs(situation: &Situation, answered: Option<&Case>) -> Html {
     };
     let copy = |is_stored: bool| html! { <td class="copy">{ is_stored.then_some("●") }</td> };
     let others = match &situation.message {
-        Message::RequestVote { last } => sent(words::LAST_ENTRY, last, &[]),
-        Message::AppendEntries { previous, entries } => sent(words::SENT, previous, entries),
+        Message::RequestVote { last } => sent(strings::LAST_ENTRY, last, &[]),
+        Message::AppendEntries { previous, entries } => sent(strings::SENT, previous, entries),
         Message::Stored { .. } => {
             let followers = situation.node.followers.iter();
-            followers.map(|it| row(&words::follower(it), &|at| copy(at <= it.matched))).collect()
+            followers.map(|it| row(&strings::follower(it), &|at| copy(at <= it.matched))).collect()
         }
     };
     let own = &situation.node.log;
     let after = answered.map(|case| &case.after.log).filter(|after| after.terms != own.terms);
     html! {
         <table class="log-rows">
-            <caption class="faint">{ words::caption(&situation.message) }</caption>
-            { row(words::INDEX, &|index| html! { <th scope="col">{ index }</th> }) }
-            { row(words::OWN_LOG, &|index| entry(own.term(index), false)) }
+            <caption class="faint">{ strings::caption(&situation.message) }</caption>
+            { row(strings::INDEX, &|index| html! { <th scope="col">{ index }</th> }) }
+            { row(strings::OWN_LOG, &|index| entry(own.term(index), false)) }
             { others }
             if let Some(log) = after {
-                { row(words::LOG_AFTER, &|index| entry(log.term(index), false)) }
+                { row(strings::LOG_AFTER, &|index| entry(log.term(index), false)) }
             }
         </table>
     }

@@ -1,16 +1,16 @@
 //! "You are the node": the question, the learner's decision, and the real node's answer.
 
-use coracle_lessons::decide::{Case, Decision, Question, Round};
-use coracle_web::dom::{self, address};
-use coracle_web::words::decide as words;
+use coracle_lessons::decide::{Decision, Question, QuizCase, QuizRound};
+use coracle_web::dom::{self, url};
+use coracle_web::strings::decide as strings;
 use yew::prelude::*;
 
-use crate::app::NODE;
+use crate::app::QUIZ_FRAGMENT;
 use crate::{arrival, jobs};
 
-/// The question, and then the answer.
-const FOCUS: &str = "decide-focus";
-const PAPER: &str = "https://raft.github.io/raft.pdf";
+/// The ID of the element that receives focus: first the question, then the answer.
+const FOCUS_ID: &str = "decide-focus";
+const RAFT_PAPER_URL: &str = "https://raft.github.io/raft.pdf";
 
 fn link(question: Question) -> String {
     let name = match question {
@@ -18,21 +18,21 @@ fn link(question: Question) -> String {
         Question::Append => "append",
         Question::Commit => "commit",
     };
-    format!("{NODE}={name}")
+    format!("{QUIZ_FRAGMENT}={name}")
 }
 
-/// Reads `#node=vote&seed=7&after=2`. An address without a seed gets a random one.
-pub(crate) fn round_of(fragment: &str) -> Round {
+/// Parses a fragment such as `#node=vote&seed=7&after=2`. A missing seed is chosen at random.
+pub(crate) fn parse_round(fragment: &str) -> QuizRound {
     let question = Question::ALL.into_iter().find(|it| fragment.starts_with(&link(*it)));
     let field = |name| fragment.split('&').find_map(|part| part.strip_prefix(name)?.parse().ok());
-    Round {
+    QuizRound {
         question: question.unwrap_or(Question::Vote),
         seed: field("seed=").unwrap_or_else(dom::random_seed),
         number: field("after=").unwrap_or(0),
     }
 }
 
-fn address_of(Round { question, seed, number }: Round) -> String {
+fn round_fragment(QuizRound { question, seed, number }: QuizRound) -> String {
     let after = if number == 0 { String::new() } else { format!("&after={number}") };
     format!("{}&seed={seed}{after}", link(question))
 }
@@ -45,11 +45,11 @@ struct Score {
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    pub(crate) round: Round,
+    pub(crate) round: QuizRound,
 }
 
 #[component]
-pub(crate) fn Decide(&Props { round }: &Props) -> Html {
+pub(crate) fn Quiz(&Props { round }: &Props) -> Html {
     let score = use_state(Score::default);
     let Score { right, answered } = *score;
     let on_answer = move |is_right: bool| {
@@ -57,46 +57,46 @@ pub(crate) fn Decide(&Props { round }: &Props) -> Html {
     };
     let tab = |question: Question| {
         let current = (question == round.question).then_some("page");
-        html! { <a href={link(question)} aria-current={current}>{ words::subject(question) }</a> }
+        html! { <a href={link(question)} aria-current={current}>{ strings::subject(question) }</a> }
     };
     html! {
         <>
             <div class="decide-head">
-                <h2>{ words::TITLE }</h2>
-                <nav class="ways" aria-label={words::QUESTIONS}>{ for Question::ALL.map(tab) }</nav>
-                if answered > 0 { <p data-testid="score">{ words::score(right, answered) }</p> }
+                <h2>{ strings::TITLE }</h2>
+                <nav class="ways" aria-label={strings::QUESTIONS}>{ for Question::ALL.map(tab) }</nav>
+                if answered > 0 { <p data-testid="score">{ strings::score(right, answered) }</p> }
             </div>
-            <Ask key={address_of(round)} {round} {on_answer} />
+            <QuizQuestion key={round_fragment(round)} {round} {on_answer} />
         </>
     }
 }
 
 #[derive(Properties, PartialEq)]
-struct AskProps {
-    round: Round,
-    /// Receives whether the learner was right.
+struct QuizQuestionProps {
+    round: QuizRound,
+    /// Called with whether the learner's answer was right.
     on_answer: Callback<bool>,
 }
 
 #[component]
-fn Ask(props: &AskProps) -> Html {
+fn QuizQuestion(props: &QuizQuestionProps) -> Html {
     let round = props.round;
     let question = round.question;
     let found = use_state(|| None);
     let chosen = use_state(|| None);
     let setter = found.setter();
     use_effect_with(round, move |_| {
-        address::replace(&address_of(round));
+        url::replace(&round_fragment(round));
         jobs::spawn(async move { setter.set(Some(jobs::find(round).await)) })
     });
-    use_effect_with((found.is_some(), *chosen), |_| dom::focus(FOCUS));
-    let following = Round { number: round.number.wrapping_add(1), ..round };
-    let onclick = move |_| address::go(&address_of(following));
-    let next = html! { <button class="primary" {onclick}>{ words::NEXT }</button> };
+    use_effect_with((found.is_some(), *chosen), |_| dom::focus(FOCUS_ID));
+    let following = QuizRound { number: round.number.wrapping_add(1), ..round };
+    let onclick = move |_| url::set_fragment(&round_fragment(following));
+    let next = html! { <button class="primary" {onclick}>{ strings::NEXT }</button> };
     let case = match &*found {
-        None => return html! { <p role="status">{ words::SEARCHING }</p> },
+        None => return html! { <p role="status">{ strings::SEARCHING }</p> },
         Some(Err(reason)) => {
-            return html! { <p role="alert">{ words::not_found(reason) }{ " " }{ next }</p> };
+            return html! { <p role="alert">{ strings::not_found(reason) }{ " " }{ next }</p> };
         }
         Some(Ok(case)) => case,
     };
@@ -110,11 +110,11 @@ fn Ask(props: &AskProps) -> Html {
                 on_answer.emit(is_right);
             }
         };
-        html! { <button {onclick}>{ words::choice(question, decision) }</button> }
+        html! { <button {onclick}>{ strings::choice(question, decision) }</button> }
     };
     html! {
         <>
-            <p class="faint">{ words::STOPPED }</p>
+            <p class="faint">{ strings::STOPPED }</p>
             { arrival::cards(&case.situation) }
             { arrival::logs(&case.situation, chosen.map(|_| case)) }
             if let Some(chosen) = *chosen {
@@ -122,12 +122,12 @@ fn Ask(props: &AskProps) -> Html {
                 <p class="actions">
                     { next }
                     <a class="button" href={format!("./{}", case.run)} target="_blank">
-                        { words::WATCH }
+                        { strings::OPEN_IN_LABORATORY }
                     </a>
-                    <a class="button" href={PAPER} target="_blank">{ words::PAPER }</a>
+                    <a class="button" href={RAFT_PAPER_URL} target="_blank">{ strings::PAPER }</a>
                 </p>
             } else {
-                <h3 id={FOCUS} tabindex="-1">{ words::question(question) }</h3>
+                <h3 id={FOCUS_ID} tabindex="-1">{ strings::question(question) }</h3>
                 <p class="actions decisions">
                     { for case.situation.choices().into_iter().map(choice) }
                 </p>
@@ -136,21 +136,22 @@ fn Ask(props: &AskProps) -> Html {
     }
 }
 
-/// The tests cannot try every seed, so the page never explains an answer by a rule that denies it.
-fn follows_paper(case: &Case) -> bool {
-    case.decision == case.situation.by_the_paper()
+/// Whether the node decided as the Raft paper prescribes. The tests cannot try every seed, so this
+/// guards against explaining a decision with a rule that contradicts it.
+fn follows_paper(case: &QuizCase) -> bool {
+    case.decision == case.situation.paper_decision()
 }
 
-fn answer(question: Question, case: &Case, chosen: Decision) -> Html {
+fn answer(question: Question, case: &QuizCase, chosen: Decision) -> Html {
     let situation = &case.situation;
     html! {
-        <div id={FOCUS} class="node-answer" tabindex="-1"
+        <div id={FOCUS_ID} class="node-answer" tabindex="-1"
             data-right={(chosen == case.decision).to_string()}>
-            <h3>{ words::verdict(question, case, chosen) }</h3>
+            <h3>{ strings::verdict(question, case, chosen) }</h3>
             if follows_paper(case) {
-                <p><b>{ words::source(situation.rule()) }</b>{ " " }{ words::reason(situation) }</p>
+                <p><b>{ strings::paper_reference(situation.rule()) }</b>{ " " }{ strings::reason(situation) }</p>
             } else {
-                <p>{ words::DIFFERS }</p>
+                <p>{ strings::DEVIATES_FROM_PAPER }</p>
             }
         </div>
     }

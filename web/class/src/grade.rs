@@ -1,55 +1,56 @@
-//! A teacher's view of a class: its files, and the buttons that start and end the checks.
+//! The teacher's grading view: the submitted files, and the buttons that start and cancel the
+//! checks.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use coracle_lessons::homework::csv;
 use coracle_lessons::homework::link::Homework;
-use coracle_lessons::homework::table::{File, Remark, Table};
-use coracle_web::dom::{self, address};
+use coracle_lessons::homework::table::{Remark, SubmittedFile, Table};
+use coracle_web::dom::{self, url};
 use coracle_web::icon::{Icon, icon};
-use coracle_web::words::{grading as words, homework};
+use coracle_web::strings::{grading as strings, homework};
 use yew::prelude::*;
 
-use crate::app::GRADE;
+use crate::app::GRADE_FRAGMENT;
 use crate::archive::ENTRIES_MAX;
-use crate::checks::{Checks, Permit, Places, use_checks, use_columns};
-use crate::inputs::{Ask, Chosen, FILES_MAX, Skipped, file_button, on_drop};
-use crate::marks::{self, Selected};
+use crate::checks::{CheckProgress, CheckScope, TaskList, use_checks, use_columns};
+use crate::inputs::{ChosenFiles, FILES_MAX, SkippedFile, TextForm, file_button, on_drop};
+use crate::marks::{self, SelectedCell};
 use crate::teacher;
 
-const STATUS: &str = "grade-status";
+const STATUS_ID: &str = "grade-status";
 
 #[derive(Clone)]
-struct Class {
-    files: Rc<Vec<File>>,
-    skipped: Rc<Vec<Skipped>>,
-    permit: Permit,
-    selected: Option<Selected>,
+struct GradingState {
+    files: Rc<Vec<SubmittedFile>>,
+    skipped_list: Rc<Vec<SkippedFile>>,
+    scope: CheckScope,
+    selected: Option<SelectedCell>,
     problems: Vec<String>,
 }
 
 #[derive(Clone)]
-enum Change {
-    Add(Chosen),
+enum GradingAction {
+    AddFiles(ChosenFiles),
     Clear,
-    Permit(Permit),
-    Select(Option<Selected>),
-    Problem(Option<&'static str>),
+    SetScope(CheckScope),
+    Select(Option<SelectedCell>),
+    SetProblem(Option<&'static str>),
 }
 
-impl Class {
-    fn new() -> Class {
-        Class {
+impl GradingState {
+    fn new() -> GradingState {
+        GradingState {
             files: Rc::default(),
-            skipped: Rc::default(),
-            permit: Permit::Replays,
+            skipped_list: Rc::default(),
+            scope: CheckScope::Replays,
             selected: None,
             problems: Vec::new(),
         }
     }
 
-    fn add(&mut self, more: Chosen) {
+    fn add(&mut self, more: ChosenFiles) {
         let files = Rc::make_mut(&mut self.files);
         for file in more.files {
             if !files.contains(&file) {
@@ -57,9 +58,9 @@ impl Class {
             }
         }
         self.problems = more.problems;
-        self.problems.extend((files.len() > FILES_MAX).then(|| words::too_many(FILES_MAX)));
+        self.problems.extend((files.len() > FILES_MAX).then(|| strings::too_many(FILES_MAX)));
         files.truncate(FILES_MAX);
-        let skipped = Rc::make_mut(&mut self.skipped);
+        let skipped = Rc::make_mut(&mut self.skipped_list);
         skipped.extend(more.skipped);
         skipped.sort_by(|one, other| one.path.cmp(&other.path));
         skipped.dedup();
@@ -67,25 +68,27 @@ impl Class {
         self.selected = None;
     }
 
-    /// The steps in the progress files.
-    fn places(&self) -> Places {
+    /// The steps named in the progress files.
+    fn task_list(&self) -> TaskList {
         let read = self.files.iter().flat_map(|file| &file.content);
         let tasks = read.filter(|it| it.homework.is_none()).flat_map(|it| it.tasks.keys());
-        Places::OfFiles(tasks.cloned().collect())
+        TaskList::FromFiles(tasks.cloned().collect())
     }
 }
 
-impl Reducible for Class {
-    type Action = Change;
+impl Reducible for GradingState {
+    type Action = GradingAction;
 
-    fn reduce(self: Rc<Self>, change: Change) -> Rc<Self> {
+    fn reduce(self: Rc<Self>, change: GradingAction) -> Rc<Self> {
         let mut class = Rc::unwrap_or_clone(self);
         match change {
-            Change::Add(files) => class.add(files),
-            Change::Clear => class = Class::new(),
-            Change::Permit(permit) => class.permit = permit,
-            Change::Select(selected) => class.selected = selected,
-            Change::Problem(problem) => class.problems = Vec::from_iter(problem.map(String::from)),
+            GradingAction::AddFiles(files) => class.add(files),
+            GradingAction::Clear => class = GradingState::new(),
+            GradingAction::SetScope(scope) => class.scope = scope,
+            GradingAction::Select(selected) => class.selected = selected,
+            GradingAction::SetProblem(problem) => {
+                class.problems = Vec::from_iter(problem.map(String::from))
+            }
         }
         class.into()
     }
@@ -98,173 +101,192 @@ pub(crate) struct Props {
 
 #[component]
 pub(crate) fn Grade(props: &Props) -> Html {
-    let class = use_reducer(Class::new);
+    let class = use_reducer(GradingState::new);
     let dispatcher = class.dispatcher();
     let change = Callback::from(move |change| dispatcher.dispatch(change));
-    let add = change.reform(Change::Add);
+    let add = change.reform(GradingAction::AddFiles);
     use_effect_with((), move |()| {
         let listeners = on_drop(add);
         move || drop(listeners)
     });
-    let set = props.homework.as_ref();
-    let places = set.map_or_else(|| class.places(), |set| Places::OfLink(set.tasks.clone()));
-    let columns = use_columns(places);
+    let assignment = props.homework.as_ref();
+    let step_keys = assignment.map_or_else(
+        || class.task_list(),
+        |assignment| TaskList::FromLink(assignment.tasks.clone()),
+    );
+    let columns = use_columns(step_keys);
     let is_loading = columns.is_none();
-    let table = use_memo((set.cloned(), columns, class.files.clone()), |(set, columns, files)| {
-        let columns = columns.as_deref().cloned().unwrap_or_default();
-        Table::new(set.as_ref(), columns, files, &dom::release())
-    });
-    let checks = use_checks(&table, &class.permit);
+    let table = use_memo(
+        (assignment.cloned(), columns, class.files.clone()),
+        |(assignment, columns, files)| {
+            let columns = columns.as_deref().cloned().unwrap_or_default();
+            Table::new(assignment.as_ref(), columns, files, &dom::release())
+        },
+    );
+    let checks = use_checks(&table, &class.scope);
     let outcomes = checks.outcomes.borrow();
-    let status = words::status(&table, table.open(&outcomes).count(), checks.is_running);
-    let select = change.reform(Change::Select);
-    let label = html! { <>{ icon(Icon::Plus) }{ words::CHOOSE }</> };
-    let choose = file_button(label, true, change.reform(Change::Add));
+    let status =
+        strings::status(&table, table.pending_checks(&outcomes).count(), checks.is_running);
+    let select = change.reform(GradingAction::Select);
+    let label = html! { <>{ icon(Icon::Plus) }{ strings::CHOOSE }</> };
+    let choose = file_button(label, true, change.reform(GradingAction::AddFiles));
     let clear = change.reform(|_: MouseEvent| {
-        dom::focus(STATUS);
-        Change::Clear
+        dom::focus(STATUS_ID);
+        GradingAction::Clear
     });
     let has_files = !table.rows.is_empty();
     html! {
-        <section class="results" aria-label={words::RESULTS}>
+        <section class="results" aria-label={strings::RESULTS}>
             <header>
                 <div>
-                    <h2>{ words::RESULTS }</h2>
-                    <p id={STATUS} role="status" tabindex="-1">
+                    <h2>{ strings::RESULTS }</h2>
+                    <p id={STATUS_ID} role="status" tabindex="-1">
                         { if is_loading && has_files { homework::LOADING } else { &status } }
                     </p>
                 </div>
                 if has_files { { buttons(&table, &checks, &change, choose.clone()) } }
             </header>
-            { link_form(set, &table, &change) }
+            { link_form(assignment, &table, &change) }
             <>{ for class.problems.iter().map(|it| html! { <p role="alert">{ it }</p> }) }</>
             if has_files {
-                { permits(&table, &checks, &change) }
+                { check_buttons(&table, &checks, &change) }
                 { marks::table(&table, &outcomes, &select) }
-                <p><button onclick={clear}>{ words::CLEAR }</button></p>
+                <p><button onclick={clear}>{ strings::CLEAR }</button></p>
                 { marks::dialog(&table, &outcomes, class.selected, &select) }
             } else {
-                if let Some(set) = set { { chosen(set, &table) } }
-                <div class="drop"><p>{ words::DROP }</p>{ choose }</div>
+                if let Some(assignment) = assignment { { homework_summary(assignment, &table) } }
+                <div class="drop"><p>{ strings::DROP }</p>{ choose }</div>
             }
-            if !class.skipped.is_empty() { { skipped(&class.skipped) } }
+            if !class.skipped_list.is_empty() { { skipped_list(&class.skipped_list) } }
             <div class="results-notes">
-                { list(words::MARKS, &words::MEANINGS) }
-                { list(words::LIMITS, &words::NOT_PREVENTED) }
+                { list(strings::MARKS, &strings::MEANINGS) }
+                { list(strings::LIMITS, &strings::NOT_PREVENTED) }
             </div>
         </section>
     }
 }
 
-/// The homework's tasks and its link, until the first files arrive.
-fn chosen(set: &Homework, table: &Table) -> Html {
+/// Shows the homework's tasks and link until the first files are added.
+fn homework_summary(assignment: &Homework, table: &Table) -> Html {
     let task = |column| html! { <li>{ marks::task_link(column) }</li> };
     html! {
         <section class="card picked">
-            <h3>{ homework::chosen(set.tasks.len()) }</h3>
+            <h3>{ homework::chosen(assignment.tasks.len()) }</h3>
             <ol>{ for table.columns.iter().map(task) }</ol>
             <label class="text-field">
-                { homework::LINK }<input readonly=true value={teacher::link(set)} />
+                { homework::LINK }<input readonly=true value={teacher::link(assignment)} />
             </label>
             <p class="faint">{ homework::KEEP_LINK }</p>
         </section>
     }
 }
 
-/// Asks for the homework's link if there is none, or if files were made with another one.
-fn link_form(set: Option<&Homework>, table: &Table, change: &Callback<Change>) -> Html {
+/// Prompts for the homework link if there is none, or if some files were made with a different
+/// link.
+fn link_form(
+    assignment: Option<&Homework>,
+    table: &Table,
+    change: &Callback<GradingAction>,
+) -> Html {
     let has = |remark| table.rows.iter().any(|row| row.remarks.contains(&remark));
-    let warning = match set {
-        None => has(Remark::NeedsLink).then_some(words::NEEDS_LINK),
-        Some(_) if has(Remark::OtherHomework) => Some(words::OTHER_LINK),
+    let warning = match assignment {
+        None => has(Remark::NeedsLink).then_some(strings::NEEDS_LINK),
+        Some(_) if has(Remark::OtherHomework) => Some(strings::OTHER_LINK),
         Some(_) => return html! {},
     };
     html! {
         <section class={classes!("card", "link-form", warning.map(|_| "is-needed"))}>
             if let Some(warning) = warning { <b>{ warning }</b> }
-            <Ask label={words::LINK} button={words::USE_LINK} onsubmit={change.reform(open_link)} />
-            <p class="faint">{ words::LINK_ABOUT }</p>
+            <TextForm label={strings::LINK} button={strings::USE_LINK} onsubmit={change.reform(open_link)} />
+            <p class="faint">{ strings::LINK_ABOUT }</p>
         </section>
     }
 }
 
-fn open_link(link: String) -> Change {
-    let read = Homework::read(&link).map(|set| address::go(&format!("{GRADE}&{}", set.write())));
-    Change::Problem(read.err().map(homework::bad_link))
+fn open_link(link: String) -> GradingAction {
+    let read = Homework::from_link(&link).map(|assignment| {
+        url::set_fragment(&format!("{GRADE_FRAGMENT}&{}", assignment.to_fragment()))
+    });
+    GradingAction::SetProblem(read.err().map(homework::bad_link))
 }
 
-fn buttons(table: &Rc<Table>, checks: &Checks, change: &Callback<Change>, choose: Html) -> Html {
+fn buttons(
+    table: &Rc<Table>,
+    checks: &CheckProgress,
+    change: &Callback<GradingAction>,
+    choose: Html,
+) -> Html {
     let save = change.reform({
         let table = table.clone();
         let outcomes = checks.outcomes.clone();
         move |_| {
-            let text = csv::write(&words::spreadsheet(&table, &outcomes.borrow()));
+            let text = csv::write(&strings::spreadsheet(&table, &outcomes.borrow()));
             let saved = dom::download("homework.csv", text.as_bytes());
-            Change::Problem(saved.is_err().then_some(homework::NO_DOWNLOAD))
+            GradingAction::SetProblem(saved.is_err().then_some(homework::NO_DOWNLOAD))
         }
     });
-    let is_checked = table.open(&checks.outcomes.borrow()).next().is_none();
+    let is_checked = table.pending_checks(&checks.outcomes.borrow()).next().is_none();
     html! {
         <p class="actions">
             { choose }
             <button class={classes!(is_checked.then_some("primary"))} onclick={save}
                 disabled={!table.rows.iter().any(|row| row.is_graded())}>
-                { icon(Icon::Save) }{ words::CSV }
+                { icon(Icon::Save) }{ strings::CSV }
             </button>
         </p>
     }
 }
 
 /// The buttons that start and cancel the checks.
-fn permits(table: &Table, checks: &Checks, change: &Callback<Change>) -> Html {
+fn check_buttons(table: &Table, checks: &CheckProgress, change: &Callback<GradingAction>) -> Html {
     let outcomes = checks.outcomes.borrow();
-    let open = || table.open(&outcomes).map(|(_, check)| check);
+    let open = || table.pending_checks(&outcomes).map(|(_, check)| check);
     let code: BTreeSet<_> = open().filter(|check| check.is_code()).cloned().collect();
-    // Each of these buttons disappears, so the status takes its focus.
-    let permit = |permit: Permit| {
+    // Each of these buttons disappears when clicked, so move the focus to the status line.
+    let scope = |scope: CheckScope| {
         change.reform(move |_: MouseEvent| {
-            dom::focus(STATUS);
-            Change::Permit(permit.clone())
+            dom::focus(STATUS_ID);
+            GradingAction::SetScope(scope.clone())
         })
     };
     html! {
         <p class="actions permits">
             if checks.is_running {
-                <button onclick={permit(Permit::Nothing)}>{ words::CANCEL }</button>
+                <button onclick={scope(CheckScope::Nothing)}>{ strings::CANCEL }</button>
             } else {
                 if open().any(|check| !check.is_code()) {
-                    <button onclick={permit(Permit::Replays)}>{ words::CONTINUE }</button>
+                    <button onclick={scope(CheckScope::Replays)}>{ strings::CONTINUE }</button>
                 }
                 if !code.is_empty() {
-                    <button class="primary" onclick={permit(Permit::Code(code.into()))}>
-                        { words::RUN_CODE }
+                    <button class="primary" onclick={scope(CheckScope::Code(code.into()))}>
+                        { strings::RUN_CODE }
                     </button>
-                    <span class="faint">{ words::CODE_ABOUT }</span>
+                    <span class="faint">{ strings::CODE_ABOUT }</span>
                 }
             }
         </p>
     }
 }
 
-fn skipped(files: &[Skipped]) -> Html {
-    /// A longer list begins folded.
+fn skipped_list(files: &[SkippedFile]) -> Html {
+    /// Longer lists start collapsed.
     const OPEN_MAX: usize = 20;
-    let item = |Skipped { path, reason }: &Skipped| {
-        html! { <li><bdi>{ path }</bdi>{ ": " }{ words::skip(*reason) }</li> }
+    let item = |SkippedFile { path, reason }: &SkippedFile| {
+        html! { <li><bdi>{ path }</bdi>{ ": " }{ strings::skip(*reason) }</li> }
     };
     html! {
         <details open={files.len() <= OPEN_MAX} data-testid="skipped">
-            <summary>{ words::skipped(files.len()) }</summary>
+            <summary>{ strings::skipped(files.len()) }</summary>
             <ul class="bullets faint">{ for files.iter().map(item) }</ul>
         </details>
     }
 }
 
-fn list(heading: &str, sentences: &[&str]) -> Html {
+fn list(heading: &str, items: &[&str]) -> Html {
     html! {
         <section>
             <h3>{ heading }</h3>
-            <ul class="bullets">{ for sentences.iter().map(|it| html! { <li>{ *it }</li> }) }</ul>
+            <ul class="bullets">{ for items.iter().map(|it| html! { <li>{ *it }</li> }) }</ul>
         </section>
     }
 }

@@ -1,11 +1,13 @@
 //! A form with one text field, and files that the user chooses or drops.
 
-use coracle_lessons::homework::file::{BadArchive, BadFile, FILE_BYTES_MAX, HandIn, Skip};
-use coracle_lessons::homework::table::File;
-use coracle_lessons::homework::tidy_path;
+use coracle_lessons::homework::file::{
+    BadArchive, BadFile, FILE_BYTES_MAX, SkipReason, Submission,
+};
+use coracle_lessons::homework::sanitize_path;
+use coracle_lessons::homework::table::SubmittedFile;
 use coracle_web::class;
 use coracle_web::dom::{self, Listener};
-use coracle_web::words::grading;
+use coracle_web::strings::grading;
 use js_sys::{Reflect, Uint8Array};
 use wasm_bindgen::JsCast;
 use wasm_bindgen_futures::{JsFuture, spawn_local};
@@ -24,7 +26,7 @@ pub(crate) struct Props {
 }
 
 #[component]
-pub(crate) fn Ask(props: &Props) -> Html {
+pub(crate) fn TextForm(props: &Props) -> Html {
     let field = use_node_ref();
     let onsubmit = props.onsubmit.reform({
         let field = field.clone();
@@ -42,55 +44,58 @@ pub(crate) fn Ask(props: &Props) -> Html {
     }
 }
 
-/// What the user has chosen or dropped at once.
+/// The files that the user has chosen or dropped in one go.
 #[derive(Clone, Default)]
-pub(crate) struct Chosen {
-    pub(crate) files: Vec<File>,
-    pub(crate) skipped: Vec<Skipped>,
-    /// A sentence for each ZIP that is refused.
+pub(crate) struct ChosenFiles {
+    pub(crate) files: Vec<SubmittedFile>,
+    pub(crate) skipped: Vec<SkippedFile>,
+    /// An error message for each rejected ZIP.
     pub(crate) problems: Vec<String>,
 }
 
-/// A file in a ZIP that gets no row.
+/// A file in a ZIP that is left out of the table.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Skipped {
+pub(crate) struct SkippedFile {
     pub(crate) path: String,
-    pub(crate) reason: Skip,
+    pub(crate) reason: SkipReason,
 }
 
-/// Reads homework, or a progress file.
-pub(crate) fn parse(name: &str, text: &str) -> Result<HandIn, BadFile> {
-    match HandIn::read(text) {
-        Err(BadFile::Other) => class::as_homework(name, text),
+/// Parses a homework submission or a progress file.
+pub(crate) fn parse(name: &str, text: &str) -> Result<Submission, BadFile> {
+    match Submission::from_json(text) {
+        Err(BadFile::NotHomework) => class::as_homework(name, text),
         read => read,
     }
 }
 
-async fn content(file: &web_sys::File, name: &str) -> Result<HandIn, BadFile> {
+async fn read_submission(file: &web_sys::File, name: &str) -> Result<Submission, BadFile> {
     if file.size() > FILE_BYTES_MAX as f64 {
         return Err(BadFile::TooLarge);
     }
     let text = JsFuture::from(file.text()).await.ok().and_then(|text| text.as_string());
-    parse(name, &text.ok_or(BadFile::Other)?)
+    parse(name, &text.ok_or(BadFile::NotHomework)?)
 }
 
-async fn unpack(file: &web_sys::File) -> Result<Chosen, BadArchive> {
+async fn unpack(file: &web_sys::File) -> Result<ChosenFiles, BadArchive> {
     if file.size() > ARCHIVE_BYTES_MAX as f64 {
         return Err(BadArchive::TooLarge);
     }
-    let buffer = JsFuture::from(file.array_buffer()).await.map_err(|_| BadArchive::Damaged)?;
+    let buffer = JsFuture::from(file.array_buffer()).await.map_err(|_| BadArchive::Corrupt)?;
     archive::unpack(&Uint8Array::new(&buffer).to_vec())
 }
 
-/// Stops when it has more than [`FILES_MAX`] files, so that the receiver notices too many.
-fn read(list: &FileList, on_files: Callback<Chosen>) {
+/// Reads the files and passes them to `on_files`. Stops only after exceeding [`FILES_MAX`], so that
+/// the receiver can detect the overflow.
+fn read(list: &FileList, on_files: Callback<ChosenFiles>) {
     let given: Vec<_> = (0..=FILES_MAX as u32).map_while(|index| list.get(index)).collect();
     spawn_local(async move {
-        let mut chosen = Chosen::default();
+        let mut chosen = ChosenFiles::default();
         for file in given {
-            let name = tidy_path(&file.name());
+            let name = sanitize_path(&file.name());
             if !archive::is_archive(&name) {
-                chosen.files.push(File { content: content(&file, &name).await, name });
+                chosen
+                    .files
+                    .push(SubmittedFile { content: read_submission(&file, &name).await, name });
             } else {
                 match unpack(&file).await {
                     Ok(inner) => {
@@ -98,7 +103,7 @@ fn read(list: &FileList, on_files: Callback<Chosen>) {
                         chosen.skipped.extend(inner.skipped);
                         chosen.skipped.truncate(ENTRIES_MAX);
                     }
-                    Err(reason) => chosen.problems.push(grading::refused(&name, reason)),
+                    Err(reason) => chosen.problems.push(grading::rejected_archive(&name, reason)),
                 }
             }
             if chosen.files.len() > FILES_MAX {
@@ -109,11 +114,11 @@ fn read(list: &FileList, on_files: Callback<Chosen>) {
     });
 }
 
-pub(crate) fn file_button(label: Html, multiple: bool, on_files: Callback<Chosen>) -> Html {
+pub(crate) fn file_button(label: Html, multiple: bool, on_files: Callback<ChosenFiles>) -> Html {
     let onchange = move |event: Event| {
         let field: HtmlInputElement = event.target_unchecked_into();
         field.files().inspect(|list| read(list, on_files.clone()));
-        // So that the same file can be chosen again.
+        // Reset the input, so that the same file can be chosen again.
         field.set_value("");
     };
     html! {
@@ -124,8 +129,8 @@ pub(crate) fn file_button(label: Html, multiple: bool, on_files: Callback<Chosen
     }
 }
 
-/// Takes the files that are dropped anywhere in the window.
-pub(crate) fn on_drop(on_files: Callback<Chosen>) -> [Listener; 2] {
+/// Listens for files dropped anywhere in the window.
+pub(crate) fn on_drop(on_files: Callback<ChosenFiles>) -> [Listener; 2] {
     let dropped = move |event: Event| {
         let transfer = Reflect::get(&event, &"dataTransfer".into());
         let list = transfer.and_then(|it| Reflect::get(&it, &"files".into())?.dyn_into());

@@ -1,9 +1,9 @@
-//! Runs nodes in a worker, so that the page stays usable and can end them at any time.
+//! Runs nodes in a web worker, so that the UI stays responsive and can terminate them at any time.
 
-use coracle_lessons::decide::{self, Case, Round};
-use coracle_lessons::homework::file::Evidence;
-use coracle_lessons::homework::replay::{self, Outcome};
-use coracle_lessons::homework::table::Check;
+use coracle_lessons::decide::{self, QuizCase, QuizRound};
+use coracle_lessons::homework::file::StudentAnswer;
+use coracle_lessons::homework::replay::{self, ReplayOutcome};
+use coracle_lessons::homework::table::AnswerCheck;
 use coracle_lessons::lesson::Task;
 use futures_util::FutureExt;
 use futures_util::future::abortable;
@@ -26,37 +26,37 @@ extern "C" {
 
 #[derive(Serialize, Deserialize)]
 enum Job {
-    Replay { task: Box<Task>, variant: Option<u64>, answer: Evidence },
-    Find(Round),
+    Replay { task: Box<Task>, variant: Option<u64>, answer: StudentAnswer },
+    Find(QuizRound),
 }
 
-struct Running(Started);
+struct JobGuard(Started);
 
-impl Drop for Running {
+impl Drop for JobGuard {
     fn drop(&mut self) {
         self.0.end();
     }
 }
 
-/// Dropping the future ends the worker.
+/// Runs a job in a worker. Dropping the future terminates the worker.
 async fn run<T: DeserializeOwned>(job: Job) -> Result<T, String> {
     let reason = |error: JsValue| error.as_string().unwrap_or_else(|| format!("{error:?}"));
     let job = serde_json::to_string(&job).map_err(|error| error.to_string())?;
-    let running = Running(start_job(&job).map_err(reason)?);
+    let running = JobGuard(start_job(&job).map_err(reason)?);
     let result = running.0.result().await.map_err(reason)?;
     serde_json::from_str(&result.as_string().unwrap_or_default()).map_err(|it| it.to_string())
 }
 
-pub(crate) async fn replay(task: &Task, check: &Check) -> Result<Outcome, String> {
-    let Check { variant, answer, .. } = check.clone();
+pub(crate) async fn replay(task: &Task, check: &AnswerCheck) -> Result<ReplayOutcome, String> {
+    let AnswerCheck { variant, answer, .. } = check.clone();
     run(Job::Replay { task: task.clone().into(), variant, answer }).await
 }
 
-pub(crate) async fn find(round: Round) -> Result<Case, String> {
+pub(crate) async fn find(round: QuizRound) -> Result<QuizCase, String> {
     run(Job::Find(round)).await?
 }
 
-/// The worker's side.
+/// Executes a job. This runs inside the worker.
 pub(crate) fn work(job: &str) -> serde_json::Result<String> {
     match serde_json::from_str(job)? {
         Job::Replay { task, variant, answer } => {
@@ -66,7 +66,8 @@ pub(crate) fn work(job: &str) -> serde_json::Result<String> {
     }
 }
 
-/// Starts a future in an effect. Returns the effect's end, which drops the future.
+/// Spawns a future from a Yew effect. Returns the effect's cleanup function, which aborts the
+/// future.
 pub(crate) fn spawn(work: impl Future<Output = ()> + 'static) -> Box<dyn FnOnce()> {
     let (work, handle) = abortable(work.boxed_local());
     wasm_bindgen_futures::spawn_local(work.map(drop));

@@ -1,20 +1,20 @@
-//! A student's name, tasks and file. It replays the student's runs as the teacher's page will, so
-//! that one which fails there can be repeated before it is handed in.
+//! The student's view: name, task list and submission file. It replays the student's runs just as
+//! grading will, so that the student can redo a failing one before submitting.
 
-use coracle_lessons::homework::file::{BadFile, Evidence, HandIn, Work};
+use coracle_lessons::homework::file::{BadFile, StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::link::Homework;
-use coracle_lessons::homework::table::{Cell, Column, File, Mark, Outcomes, Table};
-use coracle_lessons::homework::{lesson_and_step, tidy};
+use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, SubmittedFile, Table};
+use coracle_lessons::homework::{sanitize_name, split_step_key};
 use coracle_web::class;
 use coracle_web::dom::{self, Listener};
-use coracle_web::words::{grading, homework as words};
+use coracle_web::strings::{grading, homework as strings};
 use yew::prelude::*;
 
-use crate::app::GRADE;
-use crate::checks::{Permit, Places, use_checks, use_columns};
-use crate::inputs::{Ask, Chosen, file_button};
+use crate::app::GRADE_FRAGMENT;
+use crate::checks::{CheckScope, TaskList, use_checks, use_columns};
+use crate::inputs::{ChosenFiles, TextForm, file_button};
 
-const HEADING: &str = "sheet-heading";
+const HEADING_ID: &str = "sheet-heading";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -22,95 +22,100 @@ pub(crate) struct Props {
 }
 
 #[component]
-pub(crate) fn Sheet(Props { homework }: &Props) -> Html {
+pub(crate) fn TaskSheet(Props { homework }: &Props) -> Html {
     let key = class::name_key(homework);
     let name = use_state(|| dom::stored(&key).unwrap_or_default());
     let problem = use_state(|| None);
     let rename = {
         let setter = name.setter();
         Callback::from(move |name: String| {
-            dom::store(&key, &tidy(&name));
-            setter.set(tidy(&name));
-            dom::focus(HEADING);
+            dom::store(&key, &sanitize_name(&name));
+            setter.set(sanitize_name(&name));
+            dom::focus(HEADING_ID);
         })
     };
     let on_problem = Callback::from({
         let problem = problem.setter();
-        move |sentence| problem.set(sentence)
+        move |message| problem.set(message)
     });
     let on_files = on_problem.reform({
         let homework = homework.clone();
         let rename = rename.clone();
-        move |mut chosen: Chosen| {
-            let file = chosen.files.pop().ok_or(grading::unreadable(BadFile::Other));
+        move |mut chosen: ChosenFiles| {
+            let file = chosen.files.pop().ok_or(grading::unreadable(BadFile::NotHomework));
             file.and_then(|file| resume(&homework, file)).map(|name| rename.emit(name)).err()
         }
     });
     html! {
         <>
-            <h2 id={HEADING} tabindex="-1">{ words::title(homework) }</h2>
+            <h2 id={HEADING_ID} tabindex="-1">{ strings::title(homework) }</h2>
             if name.is_empty() {
-                <p>{ words::NAME_ABOUT }</p>
-                <Ask label={words::NAME} button={words::BEGIN} onsubmit={&rename} />
+                <p>{ strings::NAME_ABOUT }</p>
+                <TextForm label={strings::NAME} button={strings::BEGIN} onsubmit={&rename} />
             } else {
                 <Tasks homework={homework.clone()} name={(*name).clone()} {on_problem} />
             }
             <p class="actions">
-                { file_button(words::RESUME.into(), false, on_files) }
+                { file_button(strings::RESUME.into(), false, on_files) }
                 if !name.is_empty() {
                     <button onclick={rename.reform(|_| String::new())}>
-                        { words::OTHER_NAME }
+                        { strings::OTHER_NAME }
                     </button>
                 }
             </p>
             if let Some(problem) = *problem { <p role="alert">{ problem }</p> }
-            <p><a href={format!("{GRADE}&{}", homework.write())}>{ words::FOR_TEACHER }</a></p>
+            <p><a href={format!("{GRADE_FRAGMENT}&{}", homework.to_fragment())}>{ strings::FOR_TEACHER }</a></p>
         </>
     }
 }
 
-/// Stores the work of a file, except where this browser has a solution. Returns its name.
-fn resume(homework: &Homework, file: File) -> Result<String, &'static str> {
+/// Restores the work from a saved file, except for tasks already solved in this browser. Returns
+/// the student's name.
+fn resume(homework: &Homework, file: SubmittedFile) -> Result<String, &'static str> {
     let saved = file.content.map_err(grading::unreadable)?;
-    let link = Homework::read(&saved.homework.unwrap_or_default());
+    let link = Homework::from_link(&saved.homework.unwrap_or_default());
     if !link.is_ok_and(|link| link.seed == homework.seed) {
-        return Err(words::OTHER_FILE);
+        return Err(strings::OTHER_FILE);
     }
     let student = homework.student(&saved.name);
-    for (place, work) in saved.tasks.iter().filter(|(place, _)| homework.tasks.contains(place)) {
-        let is_solved = class::stored_work(student, place).is_some_and(|own| own.solved);
-        let draft = class::code_place(student, place);
+    for (step_key, work) in
+        saved.tasks.iter().filter(|(step_key, _)| homework.tasks.contains(step_key))
+    {
+        let is_solved = class::stored_work(student, step_key).is_some_and(|own| own.solved);
+        let draft = class::code_key(student, step_key);
         let code = work.code().filter(|code| match class::stored_code(&draft) {
-            // Only the student knows which of two drafts is newer.
-            Some(own) => !is_solved && own != *code && confirms(&words::replace_code(place)),
+            // Ask, because only the student knows which of the two drafts is newer.
+            Some(own) => !is_solved && own != *code && confirm(&strings::replace_code(step_key)),
             None => true,
         });
-        let is_stored = is_solved || class::store_work(student, place, work);
+        let is_stored = is_solved || class::store_work(student, step_key, work);
         if !is_stored || code.is_some_and(|code| !class::store_code(&draft, code)) {
-            return Err(words::NOT_STORED);
+            return Err(strings::NOT_STORED);
         }
     }
     Ok(saved.name)
 }
 
-fn confirms(question: &str) -> bool {
+fn confirm(question: &str) -> bool {
     dom::window().confirm_with_message(question).unwrap_or(false)
 }
 
-/// The stored work. An exercise that has not passed is handed in with its latest code.
-fn collect(homework: &Homework, name: &str) -> HandIn {
-    let task = |place: &String| {
-        let stored = class::stored_work(homework.student(name), place);
+/// Builds a submission from the stored work. An exercise that has not passed is submitted with its
+/// latest code.
+fn build_submission(homework: &Homework, name: &str) -> Submission {
+    let task = |step_key: &String| {
+        let stored = class::stored_work(homework.student(name), step_key);
         let is_solved = stored.as_ref().is_some_and(|work| work.solved);
-        let draft = class::code_place(homework.student(name), place);
-        let work = match class::stored_code(&draft).filter(|_| !is_solved).map(Evidence::Code) {
+        let draft = class::code_key(homework.student(name), step_key);
+        let work = match class::stored_code(&draft).filter(|_| !is_solved).map(StudentAnswer::Code)
+        {
             None => stored?,
-            answer => Work { answer, release: dom::release(), ..Work::default() },
+            answer => TaskWork { answer, release: dom::release(), ..TaskWork::default() },
         };
-        Some((place.clone(), work))
+        Some((step_key.clone(), work))
     };
     let tasks = homework.tasks.iter().filter_map(task).collect();
-    HandIn { name: name.to_owned(), homework: Some(homework.write()), tasks }
+    Submission { name: name.to_owned(), homework: Some(homework.to_fragment()), tasks }
 }
 
 #[derive(Properties, PartialEq)]
@@ -124,7 +129,8 @@ struct TasksProps {
 fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     let student = homework.student(name);
     let can_store = *use_memo(student, |student| class::enrol(*student, homework));
-    // The student solves tasks in other tabs, or returns with the browser's Back button.
+    // Re-render when the student solves a task in another tab, or returns with the browser's Back
+    // button.
     let update = use_force_update();
     use_effect_with((), move |()| {
         let listeners = ["storage", "pageshow"].map(|event| {
@@ -133,45 +139,47 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
         });
         move || drop(listeners)
     });
-    let columns = use_columns(Places::OfLink(homework.tasks.clone())).unwrap_or_default();
-    let work = collect(homework, name);
-    let own = [File { name: String::new(), content: Ok(work.clone()) }];
+    let columns = use_columns(TaskList::FromLink(homework.tasks.clone())).unwrap_or_default();
+    let work = build_submission(homework, name);
+    let own = [SubmittedFile { name: String::new(), content: Ok(work.clone()) }];
     let table = Table::new(Some(homework), columns.to_vec(), &own, &dom::release());
-    let checks = use_checks(&table, &Permit::Replays);
+    let checks = use_checks(&table, &CheckScope::Replays);
     if columns.is_empty() {
-        return html! { <p role="status">{ words::LOADING }</p> };
+        return html! { <p role="status">{ strings::LOADING }</p> };
     }
     let outcomes = checks.outcomes.borrow();
     let cells = &table.rows[0].cells;
-    let solved = cells.iter().filter(|cell| own_mark(cell, &outcomes) == Mark::Checked).count();
-    let laboratory = class::laboratory(homework, student);
+    let solved = cells.iter().filter(|cell| student_mark(cell, &outcomes) == Mark::Checked).count();
+    let laboratory = class::laboratory_url(homework, student);
     let tasks =
         columns.iter().zip(cells).map(|(column, it)| task(&laboratory, column, it, &outcomes));
     let save = on_problem.reform(move |_| {
-        let saved = dom::download(&file_name(&work.name), work.write().as_bytes());
-        saved.is_err().then_some(words::NO_DOWNLOAD)
+        let saved = dom::download(&file_name(&work.name), work.to_json().as_bytes());
+        saved.is_err().then_some(strings::NO_DOWNLOAD)
     });
     html! {
         <>
-            if !can_store { <p role="alert">{ words::NOT_STORED }</p> }
-            <p class="verdict-of" role="status">{ words::solved(name, solved, cells.len()) }</p>
-            <p>{ words::SHEET_ABOUT }</p>
+            if !can_store { <p role="alert">{ strings::NOT_STORED }</p> }
+            <p class="verdict-of" role="status">{ strings::solved(name, solved, cells.len()) }</p>
+            <p>{ strings::SHEET_ABOUT }</p>
             <ol class="tasks" aria-busy={checks.is_running.to_string()}>{ for tasks }</ol>
-            <p><button class="primary" onclick={save}>{ words::SAVE }</button></p>
-            <p class="faint">{ words::SAVE_ABOUT }</p>
+            <p><button class="primary" onclick={save}>{ strings::SAVE }</button></p>
+            <p class="faint">{ strings::SAVE_ABOUT }</p>
         </>
     }
 }
 
-/// Whether the code has passed only the runs of another release, which may have had fewer.
-fn needs_test(cell: &Cell) -> bool {
+/// Whether the code must be tested again because it passed under a different release, which may
+/// have had fewer test runs.
+fn needs_retest(cell: &Cell) -> bool {
     cell.work.solved && cell.work.code().is_some() && cell.is_other_release
 }
 
-/// Code is not run here: it has passed in its exercise.
-fn own_mark(cell: &Cell, outcomes: &Outcomes) -> Mark {
+/// The mark shown to the student. Code is not run again here, because it already passed in its
+/// exercise.
+fn student_mark(cell: &Cell, outcomes: &Outcomes) -> Mark {
     match cell.mark(outcomes) {
-        Mark::Claimed if needs_test(cell) => Mark::Failed,
+        Mark::Claimed if needs_retest(cell) => Mark::Failed,
         Mark::Claimed if cell.work.code().is_some() => Mark::Checked,
         Mark::Claimed if cell.check.is_none() || cell.outcome(outcomes).is_some() => Mark::Failed,
         Mark::NotCheckable => Mark::Failed,
@@ -181,25 +189,25 @@ fn own_mark(cell: &Cell, outcomes: &Outcomes) -> Mark {
 
 fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> Html {
     let Some(task) = &column.task else {
-        return html! { <li>{ &column.title }<p role="alert">{ words::NO_TASK }</p></li> };
+        return html! { <li>{ &column.title }<p role="alert">{ strings::NO_TASK }</p></li> };
     };
-    let (lesson, step) = lesson_and_step(&column.place);
-    let mark = own_mark(cell, outcomes);
+    let (lesson, step) = split_step_key(&column.step_key);
+    let mark = student_mark(cell, outcomes);
     let label = match mark {
-        _ if needs_test(cell) => words::TEST_AGAIN,
-        Mark::Checked => words::SOLVED,
-        Mark::Claimed => words::CHECKING,
-        Mark::NotDone => words::OPEN,
-        Mark::Failed if cell.work.is_failed_attempt() => words::UNFINISHED,
-        Mark::Failed | Mark::NotCheckable => words::AGAIN,
+        _ if needs_retest(cell) => strings::TEST_AGAIN,
+        Mark::Checked => strings::SOLVED,
+        Mark::Claimed => strings::CHECKING,
+        Mark::NotDone => strings::OPEN,
+        Mark::Failed if cell.work.is_failed_attempt() => strings::UNFINISHED,
+        Mark::Failed | Mark::NotCheckable => strings::AGAIN,
     };
     html! {
         <li>
             <a href={laboratory.to_owned() + &class::link(lesson, step)}>{ &column.title }</a>
             <span class="task-state" data-mark={grading::mark(mark)}>{ label }</span>
-            <p class="faint">{ words::kind(task) }</p>
-            if needs_test(cell) {
-                <p>{ words::OTHER_RELEASE }</p>
+            <p class="faint">{ strings::kind(task) }</p>
+            if needs_retest(cell) {
+                <p>{ strings::OTHER_RELEASE }</p>
             } else if mark == Mark::Failed {
                 <p>{ grading::reason(cell, outcomes) }</p>
             }
@@ -207,7 +215,10 @@ fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
     }
 }
 
-/// The name of the file that a student hands in.
+/// The file name of a student's submission.
 pub(crate) fn file_name(student: &str) -> String {
-    format!("homework-{}.json", student.replace(|sign: char| !sign.is_alphanumeric(), "-"))
+    format!(
+        "homework-{}.json",
+        student.replace(|character: char| !character.is_alphanumeric(), "-")
+    )
 }

@@ -1,46 +1,51 @@
-//! The teacher's view: the homework's tasks next to its results. The address keeps the homework.
+//! The teacher's view: the homework's tasks next to its results. The homework is stored in the URL
+//! fragment.
 
 use coracle_lessons::homework::link::Homework;
-use coracle_web::dom::{self, address};
+use coracle_web::dom::{self, url};
 use yew::prelude::*;
 
-use crate::app::{GRADE, SET};
+use crate::app::{GRADE_FRAGMENT, SET_FRAGMENT};
 use crate::grade::Grade;
-use crate::set::Set;
+use crate::task_picker::TaskPicker;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) is_grading: bool,
 }
 
-/// The homework in the address, or else a new one without tasks.
-fn from_address() -> Homework {
+/// The homework in the URL fragment, or else a new one without tasks.
+fn homework_from_url() -> Homework {
     let new = |_| Homework { seed: dom::random_seed(), ..Homework::default() };
-    Homework::read(&address::fragment()).unwrap_or_else(new)
+    Homework::from_link(&url::fragment()).unwrap_or_else(new)
 }
 
 /// The link that students get.
 pub(crate) fn link(homework: &Homework) -> String {
-    address::with_fragment(&format!("#{}", homework.write()))
+    url::with_fragment(&format!("#{}", homework.to_fragment()))
 }
 
 #[component]
 pub(crate) fn Teacher(&Props { is_grading }: &Props) -> Html {
-    let homework = use_state(from_address);
+    let homework = use_state(homework_from_url);
     let setter = homework.setter();
     use_effect_with((), |()| {
-        let listener = address::on_fragment(move || setter.set(from_address()));
+        let listener = url::on_fragment(move || setter.set(homework_from_url()));
         move || drop(listener)
     });
     let setter = homework.setter();
     let onchange = Callback::from(move |changed: Homework| {
-        address::replace(&format!("{}&{}", if is_grading { GRADE } else { SET }, changed.write()));
+        url::replace(&format!(
+            "{}&{}",
+            if is_grading { GRADE_FRAGMENT } else { SET_FRAGMENT },
+            changed.to_fragment()
+        ));
         setter.set(changed);
     });
     let given = Some((*homework).clone()).filter(|it| !it.tasks.is_empty());
     html! {
         <main class={classes!("teacher", is_grading.then_some("is-grading"))}>
-            <Set homework={(*homework).clone()} {onchange} />
+            <TaskPicker homework={(*homework).clone()} {onchange} />
             <Grade homework={given} />
         </main>
     }

@@ -5,7 +5,7 @@
 fn main() {
     #[cfg(any(target_arch = "wasm32", clippy))]
     if web_sys::window().is_none() {
-        return coracle_worker::main(coracle_web::work);
+        return coracle_worker::main(coracle_web::run_trial);
     }
     coracle_web::app::start();
 }

@@ -1,4 +1,4 @@
-//! Parses the argument of `act`, which has one property for each action, and describes mistakes.
+//! Parses the argument of `act`, which has one property per action, and builds the error messages.
 
 use coracle_lab::protocol::Action;
 use serde_json::Value;
@@ -48,9 +48,9 @@ pub(super) fn parse(name: &str, value: Value) -> Result<Action, String> {
     let Some((_, example)) = ACTIONS.iter().find(|(known, _)| *known == name) else {
         return Err(format!("there is no action {name}: {}", usage()));
     };
-    let refusal = format!("{name} does not take {value}; for example: {{{name}: {example}}}");
+    let rejection = format!("{name} does not take {value}; for example: {{{name}: {example}}}");
     let action = Value::Object([(name.to_owned(), value)].into_iter().collect());
-    serde_json::from_value(action).map_err(|_| refusal)
+    serde_json::from_value(action).map_err(|_| rejection)
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_for_a_wrong_argument_describes_the_right_one() {
+    fn an_invalid_argument_is_rejected_with_an_example() {
         let unknown = parse("explode", json!(2)).unwrap_err();
         assert!(unknown.starts_with("there is no action explode: act takes"), "{unknown}");
         assert!(unknown.contains("crash, restart, pause"), "{unknown}");

@@ -4,70 +4,67 @@
 //! | module | holds |
 //! |---|---|
 //! | [`actions`] | the argument of `act` |
-//! | [`looks`] | the calls that read the state, and those that wait for a condition |
-//! | [`mod@settled`] | waits until the page shows all effects |
-//! | [`values`] | converts between values of Rust and JavaScript |
+//! | [`queries`] | the calls that read the state, and those that wait for a condition |
+//! | [`mod@settled`] | waits until the UI shows all effects |
+//! | [`values`] | converts between Rust and JavaScript values |
 
 mod actions;
-mod looks;
+mod queries;
 pub(crate) mod settled;
 mod values;
 
 use std::future::Future;
 use std::pin::Pin;
 
-use coracle_lab::looks::State;
-use coracle_lab::protocol::{Answer, NodeNumber, Request, Settings, Speed};
+use coracle_lab::protocol::{LabResponse, NodeNumber, Request, Settings, Speed};
+use coracle_lab::queries::ClusterState;
 use js_sys::{Function, Object, Promise, Reflect};
 use serde::{Deserialize, Serialize};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::future_to_promise;
 
-use self::values::{options, read, to_js};
+use self::values::{from_js, options, to_js};
 use crate::client::Engine;
 use crate::control::Controller;
 
 type Reply = Result<JsValue, String>;
 
-/// The calls that change nothing, besides those of [`looks::CALLS`].
-const READS: [&str; 6] = ["state", "diagram", "holds", "trace_hash", "save", "link"];
+/// The read-only calls, in addition to those in [`queries::QUERY_NAMES`].
+const READ_ONLY_CALLS: [&str; 6] = ["state", "diagram", "holds", "trace_hash", "save", "link"];
 
-/// Makes the engine available to scripts of this page.
+/// Installs `window.coracle`, which exposes the engine to JavaScript.
 pub(crate) fn install(control: &Controller) {
     let api = Object::new();
     set_ready(&api, &control.engine);
     let own = control.clone();
-    method(&api, "settled", control, move |_, _, _| settled(own.clone()));
-    method(&api, "state", control, |engine, _, _| state(engine));
-    for name in looks::CALLS {
-        method(&api, name, control, move |engine, of, _| looks::look(engine, name, of));
+    define_method(&api, "settled", control, move |_, _, _| settled(own.clone()));
+    define_method(&api, "state", control, |engine, _, _| state(engine));
+    for name in queries::QUERY_NAMES {
+        define_method(&api, name, control, move |engine, of, _| queries::query(engine, name, of));
     }
-    method(&api, "diagram", control, looks::diagram);
-    method(&api, "holds", control, |engine, condition, _| looks::holds(engine, condition));
-    method(&api, "until", control, looks::until);
-    method(&api, "act", control, |engine, action, _| act(engine, action));
-    method(&api, "exec", control, exec);
-    method(&api, "run", control, |engine, millis, _| run(engine, millis));
-    method(&api, "trace_hash", control, |engine, _, _| {
+    define_method(&api, "diagram", control, queries::diagram);
+    define_method(&api, "holds", control, |engine, condition, _| queries::holds(engine, condition));
+    define_method(&api, "until", control, queries::until);
+    define_method(&api, "act", control, |engine, action, _| act(engine, action));
+    define_method(&api, "exec", control, exec);
+    define_method(&api, "run", control, |engine, millis, _| run(engine, millis));
+    define_method(&api, "trace_hash", control, |engine, _, _| {
         text(engine, |id| Request::TraceHash { id })
     });
-    method(&api, "save", control, |engine, _, _| text(engine, |id| Request::Save { id }));
-    method(
-        &api,
-        "link",
-        control,
-        |engine, _, _| async move { Ok(engine.link(None).await?.into()) },
-    );
-    method(&api, "load", control, |engine, experiment, _| load(engine, experiment));
-    method(&api, "start", control, |engine, settings, _| start(engine, settings));
+    define_method(&api, "save", control, |engine, _, _| text(engine, |id| Request::Save { id }));
+    define_method(&api, "link", control, |engine, _, _| async move {
+        Ok(engine.link(None).await?.into())
+    });
+    define_method(&api, "load", control, |engine, experiment, _| load(engine, experiment));
+    define_method(&api, "start", control, |engine, settings, _| start(engine, settings));
     let at = |wanted: fn(&JsValue) -> Result<Speed, String>| {
         let control = control.clone();
         move |_: Engine, rate: JsValue, _: JsValue| set_speed(control.clone(), wanted(&rate))
     };
-    method(&api, "speed", control, at(speed_of));
-    method(&api, "pause", control, at(|_| Ok(Speed::Paused)));
-    method(&api, "play", control, at(|_| Ok(Speed::Rate(1.0))));
-    method(&api, "take_over", control, |engine, _, _| take_over(engine));
+    define_method(&api, "speed", control, at(parse_speed));
+    define_method(&api, "pause", control, at(|_| Ok(Speed::Paused)));
+    define_method(&api, "play", control, at(|_| Ok(Speed::Rate(1.0))));
+    define_method(&api, "take_over", control, |engine, _, _| take_over(engine));
     if let Some(window) = web_sys::window() {
         set(&window, "coracle", &api);
     }
@@ -79,7 +76,8 @@ fn set_ready(api: &Object, engine: &Engine) {
     set(api, "ready", &promise(Box::pin(ready)));
 }
 
-/// Makes `coracle.ready` wait for the end of a link's run, also if the page was ready before.
+/// Makes `coracle.ready` wait until a linked run has been replayed, even if it has already resolved
+/// once.
 pub(crate) fn await_replay(engine: &Engine) {
     engine.begin_replay();
     let api = web_sys::window().and_then(|window| Reflect::get(&window, &"coracle".into()).ok());
@@ -93,12 +91,12 @@ fn set(object: &Object, name: &str, value: &JsValue) {
     let _ = Reflect::set(object, &name.into(), value);
 }
 
-/// A promise that is rejected with an `Error`.
+/// Converts a future to a promise. An error string becomes a rejection with an `Error`.
 fn promise(work: Pin<Box<dyn Future<Output = Reply>>>) -> Promise {
     future_to_promise(async { work.await.map_err(|text| js_sys::Error::new(&text).into()) })
 }
 
-fn method<F: Future<Output = Reply> + 'static>(
+fn define_method<F: Future<Output = Reply> + 'static>(
     api: &Object,
     name: &str,
     control: &Controller,
@@ -106,23 +104,23 @@ fn method<F: Future<Output = Reply> + 'static>(
 ) {
     let control = control.clone();
     let uses_cluster = name != "settled";
-    let only_reads = looks::CALLS.contains(&name) || READS.contains(&name);
+    let is_read_only = queries::QUERY_NAMES.contains(&name) || READ_ONLY_CALLS.contains(&name);
     let function = Closure::<dyn Fn(JsValue, JsValue) -> Promise>::new(move |first, second| {
         let work = Box::pin(call(control.engine.clone(), first, second));
-        if uses_cluster { with_cluster(control.clone(), only_reads, work) } else { promise(work) }
+        if uses_cluster { with_cluster(control.clone(), is_read_only, work) } else { promise(work) }
     });
     set(api, name, function.into_js_value().unchecked_ref::<Function>());
 }
 
-/// Runs `work` when the nodes are those of the open step.
+/// Runs `work` once the nodes have caught up with the open step.
 fn with_cluster(
     control: Controller,
-    only_reads: bool,
+    is_read_only: bool,
     work: Pin<Box<dyn Future<Output = Reply>>>,
 ) -> Promise {
     control.engine.mark_scripted();
     promise(Box::pin(async move {
-        control.director.catch_up_for_script(only_reads).await;
+        control.director.catch_up_for_script(is_read_only).await;
         work.await
     }))
 }
@@ -132,9 +130,9 @@ async fn settled(control: Controller) -> Reply {
 }
 
 async fn state(engine: Engine) -> Reply {
-    match engine.ask(|id| Request::State { id }).await? {
-        Answer::State(lab) => to_js(&State::of(&lab)),
-        _ => Err(OUT_OF_TURN.to_owned()),
+    match engine.request(|id| Request::State { id }).await? {
+        LabResponse::State(lab) => to_js(&ClusterState::from_lab(&lab)),
+        _ => Err(UNEXPECTED_RESPONSE.to_owned()),
     }
 }
 
@@ -142,19 +140,19 @@ async fn act(engine: Engine, argument: JsValue) -> Reply {
     let Some(object) = argument.dyn_ref::<Object>().filter(|_| !argument.is_function()) else {
         return Err(actions::usage());
     };
-    // Keeps the order in which the actions are written. A parsed JSON object does not.
+    // Preserve the order in which the actions are written, which a parsed JSON object would lose.
     let mut wanted = Vec::new();
     for entry in Object::entries(object).iter() {
         let name = Reflect::get_u32(&entry, 0).ok().and_then(|name| name.as_string());
         let value = Reflect::get_u32(&entry, 1).unwrap_or_default();
         let name = name.ok_or_else(actions::usage)?;
-        wanted.push(actions::parse(&name, read(value)?)?);
+        wanted.push(actions::parse(&name, from_js(value)?)?);
     }
     if wanted.is_empty() {
         return Err(actions::usage());
     }
     for action in wanted {
-        engine.ask(|id| Request::Act { id, action }).await?;
+        engine.request(|id| Request::Act { id, action }).await?;
     }
     Ok(JsValue::UNDEFINED)
 }
@@ -192,21 +190,21 @@ async fn run(engine: Engine, millis: JsValue) -> Reply {
         .as_f64()
         .filter(|millis| *millis >= 0.0 && millis.is_finite())
         .ok_or("run takes the milliseconds of virtual time to advance, for example run(1000)")?;
-    engine.ask(|id| Request::Run { id, millis }).await?;
+    engine.request(|id| Request::Run { id, millis }).await?;
     Ok(JsValue::UNDEFINED)
 }
 
 async fn text(engine: Engine, make: impl FnOnce(u64) -> Request) -> Reply {
-    match engine.ask(make).await? {
-        Answer::Text(text) => Ok(text.into()),
-        _ => Err(OUT_OF_TURN.to_owned()),
+    match engine.request(make).await? {
+        LabResponse::Text(text) => Ok(text.into()),
+        _ => Err(UNEXPECTED_RESPONSE.to_owned()),
     }
 }
 
 async fn load(engine: Engine, experiment: JsValue) -> Reply {
     let experiment = experiment.as_string().ok_or("load takes the string that save returned")?;
-    match engine.ask(|id| Request::Load { id, experiment }).await? {
-        Answer::OtherCourse(course) => Ok(course.to_string().into()),
+    match engine.request(|id| Request::Load { id, experiment }).await? {
+        LabResponse::OtherCourse(course) => Ok(course.to_string().into()),
         _ => Ok(JsValue::UNDEFINED),
     }
 }
@@ -221,18 +219,18 @@ async fn start(engine: Engine, settings: JsValue) -> Reply {
         )
     })?;
     engine.send(Request::Start { settings });
-    // The answer shows that the new experiment has begun.
-    engine.ask(|id| Request::State { id }).await?;
+    // Once this request returns, the new experiment has started.
+    engine.request(|id| Request::State { id }).await?;
     Ok(JsValue::UNDEFINED)
 }
 
 async fn take_over(engine: Engine) -> Reply {
     engine.send(Request::TakeOver);
-    engine.ask(|id| Request::State { id }).await?;
+    engine.request(|id| Request::State { id }).await?;
     Ok(JsValue::UNDEFINED)
 }
 
-fn speed_of(rate: &JsValue) -> Result<Speed, String> {
+fn parse_speed(rate: &JsValue) -> Result<Speed, String> {
     match (rate.as_f64(), rate.as_string().as_deref()) {
         (Some(0.0), _) => Ok(Speed::Paused),
         (Some(rate), _) if (0.001..=4.0).contains(&rate) => Ok(Speed::Rate(rate)),
@@ -244,14 +242,14 @@ fn speed_of(rate: &JsValue) -> Result<Speed, String> {
 }
 
 async fn set_speed(control: Controller, speed: Result<Speed, String>) -> Reply {
-    // On the way to a scenario's stop, the page does not take its speed from the engine's frames.
-    match control.store.get(|it| it.is_guided()) {
+    // While a scenario plays to its next stop, the UI ignores the speed in the engine's frames.
+    match control.store.get(|it| it.is_scenario_playing()) {
         true => control.driver.set_speed(speed?),
         false => control.engine.send(Request::Speed(speed?)),
     }
-    // Requests are answered in order, so the speed has changed when this one is answered.
-    control.engine.ask(|id| Request::State { id }).await?;
+    // Requests are handled in order, so the speed has changed when this one returns.
+    control.engine.request(|id| Request::State { id }).await?;
     Ok(JsValue::UNDEFINED)
 }
 
-const OUT_OF_TURN: &str = "the engine sent an unexpected answer";
+const UNEXPECTED_RESPONSE: &str = "the engine sent an unexpected answer";

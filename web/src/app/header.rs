@@ -1,20 +1,20 @@
-//! The head of the page: its name, the other views or the place in a lesson, and the settings.
+//! The site's header: its name, the navigation links or a lesson's breadcrumbs, and the settings.
 
 use coracle_lab::protocol::{StorageKind, StorageReason};
 use yew::prelude::*;
 
-use crate::classroom::crumbs::Crumbs;
-use crate::components::ways::Ways;
+use crate::classroom::breadcrumbs::Breadcrumbs;
+use crate::components::nav_links::NavLinks;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::laboratory::menus::Menus;
-use crate::state::classroom::View;
+use crate::state::classroom::ClassroomView;
 use crate::state::{Msg, State};
+use crate::strings::engine;
+use crate::strings::labels::header as text;
 use crate::widgets::dropdown::Dropdown;
 use crate::widgets::logo;
-use crate::words::engine;
-use crate::words::labels::header as text;
 
 #[component]
 pub(crate) fn Header() -> Html {
@@ -22,26 +22,29 @@ pub(crate) fn Header() -> Html {
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     let is_small = use_slice((), |state, ()| state.is_laboratory() && state.is_compact());
     let is_lesson = use_slice((), |state, ()| {
-        matches!(state.classroom.view, View::Lesson(_) | View::Ending(_) | View::Loading)
+        matches!(
+            state.classroom.view,
+            ClassroomView::Lesson(_) | ClassroomView::Ending(_) | ClassroomView::Loading
+        )
     });
     let can_switch = use_slice((), |state, ()| state.classroom.offers_laboratory());
     let lacks_cluster = use_slice((), |state, ()| {
-        matches!(state.classroom.view, View::Ending(_)) || state.classroom.is_discovery()
+        matches!(state.classroom.view, ClassroomView::Ending(_)) || state.classroom.is_discovery()
     });
-    let unsaved = use_slice((), |state, ()| unsaved(state));
+    let unsaved = use_slice((), |state, ()| unsaved_reason(state));
     let theme = use_slice((), |state, ()| state.view.theme);
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     html! {
         <header class="header">
             { logo() }
             <h1>{ if is_small { text::LABORATORY } else { "Coracle" } }</h1>
-            if is_lesson { <Crumbs /> } else if !is_small { <Ways /> }
+            if is_lesson { <Breadcrumbs /> } else if !is_small { <NavLinks /> }
             if let Some(reason) = unsaved {
                 <Dropdown id="unsaved" class="storage" label={html! { { text::UNSAVED } }}>
                     <p class="options-note">{ engine::storage(&reason) }</p>
                 </Dropdown>
             }
-            if can_switch { { switch(&control, is_laboratory) } }
+            if can_switch { { laboratory_toggle(&control, is_laboratory) } }
             if lacks_cluster && !dom::is_embedded() {
                 <a class="button quiet switch" href="./#laboratory" target="_blank"
                     title={text::OWN_LABORATORY_ABOUT} data-testid="own-laboratory">
@@ -53,16 +56,17 @@ pub(crate) fn Header() -> Html {
     }
 }
 
-/// The reason why the visitor's own cluster is not saved, unless the visitor has chosen that.
-fn unsaved(state: &State) -> Option<StorageReason> {
-    let is_own = matches!(state.classroom.view, View::Closed | View::Tour);
+/// Why the visitor's own cluster is not persisted, unless the visitor has chosen in-memory storage.
+fn unsaved_reason(state: &State) -> Option<StorageReason> {
+    let is_own = matches!(state.classroom.view, ClassroomView::Closed | ClassroomView::Tour);
     let is_unwanted =
         |it: &StorageReason| it.kind() == StorageKind::Memory && *it != StorageReason::Asked;
     state.storage.clone().filter(|reason| is_own && is_unwanted(reason))
 }
 
-/// Switches between a lesson and the laboratory. It is one element, so that it keeps the focus.
-fn switch(control: &Controller, is_laboratory: bool) -> Html {
+/// The button that switches between a lesson and the laboratory. It is the same element in both, so
+/// that it keeps the focus.
+fn laboratory_toggle(control: &Controller, is_laboratory: bool) -> Html {
     let (id, sign, label) = match is_laboratory {
         true => ("back-to-lesson", Icon::Back, text::BACK_TO_LESSON),
         false => ("open-laboratory", Icon::Tools, text::OPEN_LABORATORY),

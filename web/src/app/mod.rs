@@ -1,4 +1,4 @@
-//! The structure of the page, and the listeners of the whole window.
+//! The site's root component, and the window's event listeners.
 
 mod header;
 mod links;
@@ -12,33 +12,33 @@ use self::stage::{SelectionPopover, Stage};
 use crate::classroom::Classroom;
 use crate::classroom::actions::ClassroomControl;
 use crate::classroom::goals::GoalBar;
-use crate::classroom::homework::Recording;
-use crate::cluster_view::{Actions, ViewControl};
+use crate::classroom::homework::RecordingBanner;
+use crate::cluster_view::{ActionSink, ViewControl};
 use crate::components::banners::Banners;
-use crate::components::consent::Consent;
-use crate::components::explained::Explanation;
+use crate::components::consent::ConfirmResetDialog;
 use crate::components::help::Help;
-use crate::components::replaying::Replaying;
+use crate::components::replaying::ReplayBanner;
 use crate::components::terminal::Terminal;
+use crate::components::tooltips::GlossaryTooltip;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::laboratory::NeedsCluster;
 use crate::laboratory::client::{ActionBar, ClientBar};
-use crate::laboratory::figure::FigureCalls;
+use crate::laboratory::figure::FigureOutput;
 use crate::laboratory::guide::GuidePanel;
 use crate::laboratory::side_panel::SidePanel;
 use crate::laboratory::time_bar::TimeBar;
 use crate::laboratory::views::Views;
 use crate::state::{Msg, State, workspace};
+use crate::strings::labels;
 use crate::widgets::render;
-use crate::words::labels;
 use crate::{api, paint, pictures};
 
-const PAGE: &str = "page";
-/// On this event of the window, the site discards all its state except the cluster and the stored
-/// preferences, and shows its address anew. Browser tests share one loaded page that way.
-const RESET: &str = "coracle-reset";
-/// Shows the laboratory.
+const PAGE_ID: &str = "page";
+/// A window event that makes the site discard all its state except the cluster and the stored
+/// preferences, and reopen the current URL. It lets browser tests share one loaded page.
+const RESET_EVENT: &str = "coracle-reset";
+/// Renders the site.
 pub fn start() {
     render::<App>();
 }
@@ -55,7 +55,7 @@ fn App() -> Html {
     use_effect_with(*resets, {
         let (control, resets) = ((*control).clone(), resets.clone());
         move |&count| {
-            let listener = dom::Listener::new(dom::window().into(), RESET, move |_| {
+            let listener = dom::Listener::new(dom::window().into(), RESET_EVENT, move |_| {
                 control.reset();
                 ClassroomControl::new(control.clone()).choose_first_view();
                 resets.set(count + 1);
@@ -67,46 +67,46 @@ fn App() -> Html {
         let control = (*control).clone();
         move |()| {
             let classroom = ClassroomControl::new(control.clone());
-            paint::start(control.clone(), move || classroom.react());
-            pictures::contents::follow(control.clone());
+            paint::start(control.clone(), move || classroom.poll());
+            pictures::contents::start_polling(control.clone());
             open_link(&control, true);
             let addressed = control.clone();
-            let moments = dom::address::on_change(move || open_link(&addressed, false));
-            let keys = dom::on_key(move |key| control.key(key));
+            let moments = dom::url::on_popstate(move || open_link(&addressed, false));
+            let keys = dom::on_key(move |key| control.handle_key(key));
             move || drop((keys, moments))
         }
     });
     let cluster = control.cluster.clone();
-    let actions = Actions(use_callback((), move |action, ()| cluster.act(action)));
+    let actions = ActionSink(use_callback((), move |action, ()| cluster.act(action)));
     html! {
         <ContextProvider<Controller> context={(*control).clone()}>
             <ContextProvider<ViewControl> context={control.view.clone()}>
-                <ContextProvider<Actions> context={actions}>
+                <ContextProvider<ActionSink> context={actions}>
                     <Page key={*resets} />
-                </ContextProvider<Actions>>
+                </ContextProvider<ActionSink>>
             </ContextProvider<ViewControl>>
         </ContextProvider<Controller>>
     }
 }
 
-/// A lesson and the laboratory share this structure, so that the terminal keeps its history and its
+/// The layout that lessons and the laboratory share, so that the terminal keeps its history and its
 /// queue when the learner switches between them.
 #[component]
 fn Page() -> Html {
     let control = use_controller();
     let class = use_slice((), |state, ()| layout_classes(state));
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
-    // With each step of a lesson, the terminal forgets its input.
+    // Used as the terminal's key, so that its input is reset for each step of a lesson.
     let attempt = use_slice((), |state, ()| state.classroom.attempt);
     let rows = use_slice((), |state, ()| state.view.ring().len());
     use_window_size();
     html! {
-        <div id={PAGE} {class} style={format!("--rows:{rows}")}>
+        <div id={PAGE_ID} {class} style={format!("--rows:{rows}")}>
             if is_laboratory { { skip_link(&control) } }
             <Header />
             <Banners />
-            <Recording />
-            <Replaying />
+            <RecordingBanner />
+            <ReplayBanner />
             if is_laboratory { <GoalBar /> }
             <main class="bench">
                 <Classroom />
@@ -115,7 +115,7 @@ fn Page() -> Html {
                     aria-label={labels::stage::ACTIONS}>
                     <SelectionPopover />
                 </section>
-                if is_laboratory { <Views /><GuidePanel /><FigureCalls /> }
+                if is_laboratory { <Views /><GuidePanel /><FigureOutput /> }
                 <section key={attempt} class="panel panel-terminal"
                     aria-label={labels::terminal::TITLE}>
                     <NeedsCluster>
@@ -124,11 +124,11 @@ fn Page() -> Html {
                     </NeedsCluster>
                 </section>
                 if is_laboratory { <SidePanel /> }
-                <Explanation />
+                <GlossaryTooltip />
             </main>
             if is_laboratory { <TimeBar /><ActionBar /> }
             <Help />
-            <Consent />
+            <ConfirmResetDialog />
         </div>
     }
 }
@@ -138,7 +138,7 @@ fn layout_classes(state: &State) -> Vec<&'static str> {
         return workspace::layout_classes(state);
     }
     let terminal = state.controls().terminal.then_some("has-terminal");
-    let view = state.classroom.layout().iter().copied();
+    let view = state.classroom.layout_classes().iter().copied();
     ["page", "is-focused"].into_iter().chain(view).chain(terminal).collect()
 }
 
@@ -146,15 +146,15 @@ fn layout_classes(state: &State) -> Vec<&'static str> {
 #[hook]
 fn use_window_size() {
     let control = use_controller();
-    // A projector changes the size of the text.
-    let is_projected = use_slice((), |state, ()| state.is_projected);
+    // Projector mode changes the font size.
+    let is_projected = use_slice((), |state, ()| state.is_projector_mode);
     use_effect_with(is_projected, move |is_projected| {
-        dom::project(*is_projected);
-        let watch = dom::SizeWatch::new(PAGE, move |_, _| {
-            let (before, now) = (control.store.read().window, layout::window_room());
+        dom::set_projector_mode(*is_projected);
+        let watch = dom::SizeObserver::new(PAGE_ID, move |_, _| {
+            let (before, now) = (control.store.read().window, layout::window_viewport());
             // An on-screen keyboard must not hide the field that has opened it.
             let is_keyboard = now.width == before.width && now.height < before.height;
-            if now != before && !(is_keyboard && dom::is_at("textarea, input")) {
+            if now != before && !(is_keyboard && dom::focus_matches("textarea, input")) {
                 control.dispatch(Msg::WindowResized(now));
             }
         });

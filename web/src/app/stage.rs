@@ -1,44 +1,46 @@
-//! The stage: the chosen pictures, the caption of the cluster, and the controls below them.
+//! The stage, the site's main drawing area: the selected pictures, the cluster's caption, and the
+//! controls below them.
 
-use coracle_lab::outlook::{Outlook, outlook};
+use coracle_lab::outlook::{WriteOutlook, write_outlook};
 use coracle_lab::protocol::{Action, NetworkChange, Request};
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
-use crate::classroom::incident::{Applications, Reveal};
-use crate::classroom::moves::MovesOf;
+use crate::classroom::incident::{Applications, CauseToggle};
+use crate::classroom::moves::SelectionMoves;
 use crate::cluster_view::components::link_panel::LinkPanel;
 use crate::cluster_view::components::node_menu::NodeActions;
 use crate::cluster_view::components::popover::Popover;
-use crate::cluster_view::components::ring::{Click, RingArea};
-use crate::cluster_view::{Popover as Extent, Selection};
+use crate::cluster_view::components::ring::{RingArea, StageClick};
+use crate::cluster_view::{PopoverMode as Extent, Selection};
 use crate::components::banners::Violations;
 use crate::components::clients::ClientDetails;
-use crate::components::explained::explained;
 use crate::components::logs::Logs;
 use crate::components::message_panel::MessagePanel;
 use crate::components::node_panel::NodePanel;
 use crate::components::slider::Slider;
-use crate::components::symbol_key::SymbolKey;
+use crate::components::symbol_key::SymbolLegend;
 use crate::components::time_bar::SmallTimeBar;
+use crate::components::tooltips::with_tooltips;
 use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::laboratory::network::NetworkBar;
 use crate::model::logs;
-use crate::pictures::{Ideas, is_idea, wide};
+use crate::pictures::{ConceptDiagrams, full_width_picture, is_concept_diagram};
 use crate::state::State;
 use crate::state::playback::flights;
-use crate::words::labels::{faults, stage as text};
-use crate::words::{raft, situation};
+use crate::strings::labels::{faults, stage as text};
+use crate::strings::{raft, situation};
 
 #[component]
 pub(crate) fn Stage() -> Html {
     let control = use_controller();
     let (pictures, is_focused, nodes) =
         use_slice((), |state, ()| (state.pictures(), state.is_focused(), state.view.ring().len()));
-    // Taking over the disks from another tab creates a new engine, which must be told again.
+    // Taking over the disks from another tab creates a new engine, which needs these settings
+    // again.
     let slow_motion = use_slice((), |state, ()| (state.slow_motion(), state.attempt));
     let lesson = use_slice((), |state, ()| state.classroom.mode());
     use_effect_with((slow_motion, lesson), move |((mode, _), lesson)| {
@@ -47,10 +49,10 @@ pub(crate) fn Stage() -> Html {
     });
     let has_logs = use_slice((), |state, ()| has_logs(state));
     let is_compact = use_slice((), |state, ()| state.is_compact());
-    let is_racing = use_slice((), |state, ()| state.playback.is_racing);
-    let is_set_up = use_slice((), |state, ()| state.shows_set_up());
-    let is_revealed = use_slice((), |state, ()| state.classroom.found.is_some());
-    let is_concealed = use_slice((), |state, ()| state.classroom.is_concealed());
+    let is_racing = use_slice((), |state, ()| state.playback.is_fast_forward);
+    let is_set_up = use_slice((), |state, ()| state.shows_preparation());
+    let is_revealed = use_slice((), |state, ()| state.classroom.incident_start.is_some());
+    let is_concealed = use_slice((), |state, ()| state.classroom.is_incident_hidden());
     if is_concealed {
         return html! {
             <section class="stage is-concealed" aria-label={text::TITLE}>
@@ -69,7 +71,7 @@ pub(crate) fn Stage() -> Html {
         };
     }
     let has_ring = pictures.contains(&Picture::Cluster);
-    let has_ideas = pictures.iter().any(is_idea);
+    let has_ideas = pictures.iter().any(is_concept_diagram);
     let form = if has_ring { "is-ring" } else { "is-row" };
     let class = classes!("cluster", form, has_logs.then_some("has-logs"));
     html! {
@@ -77,20 +79,20 @@ pub(crate) fn Stage() -> Html {
             <div class="pictures" data-testid="pictures" style={format!("--nodes:{nodes}")}>
                 <Violations is_in_picture=true />
                 <div class={classes!("pictures-above", has_ring.then_some("has-ring"))}>
-                    if has_ideas { <Ideas /> }
+                    if has_ideas { <ConceptDiagrams /> }
                     <div {class}>
                         <div class="cluster-parts">
                             <Caption />
                             <Ring />
                             if has_logs && has_ring { <Logs /> }
-                            <SymbolKey />
+                            <SymbolLegend />
                         </div>
                     </div>
                 </div>
                 if has_logs && !has_ring { <Logs /> }
-                { wide(&pictures) }
+                { full_width_picture(&pictures) }
             </div>
-            if is_revealed { <Reveal /> } else { <StepControls /> }
+            if is_revealed { <CauseToggle /> } else { <StepControls /> }
         </section>
     }
 }
@@ -102,14 +104,14 @@ fn caption(state: &State) -> String {
     if let Some(node) = state.view.lab.nodes.iter().find(|node| node.is_joining) {
         return raft::joining(node.id);
     }
-    // At normal speed, a sentence about an entry would be gone before it is read.
+    // At normal speed, a caption about an entry would disappear before it can be read.
     let is_slow = state.now(0.0).rate < 0.1 && !state.view.geometry.plan.is_row;
-    let tells_entry = is_slow && state.is_focused() && state.view.shows(Symbol::Commits);
+    let describes_entry = is_slow && state.is_focused() && state.view.shows(Symbol::Commits);
     let is_drawn = |entry: &logs::Replication| {
         state.view.shows(Symbol::Indexes) || !raft::is_internal(&entry.label)
     };
-    match logs::replication(&state.view.lab).filter(|entry| tells_entry && is_drawn(entry)) {
-        _ if state.shows_set_up() => situation::STARTING.to_owned(),
+    match logs::replication(&state.view.lab).filter(|entry| describes_entry && is_drawn(entry)) {
+        _ if state.shows_preparation() => situation::STARTING.to_owned(),
         Some(entry) => raft::replication(&entry),
         None if state.is_laboratory() => situation::brief(&state.view.lab),
         None if !state.view.shows(Symbol::Roles) => situation::without_roles(&state.view.lab),
@@ -118,25 +120,28 @@ fn caption(state: &State) -> String {
     }
 }
 
-/// Whether writes work, for the sign before the caption.
-fn tone(state: &State) -> &'static str {
-    match outlook(&state.view.lab) {
+/// The status indicator before the caption, which shows whether writes succeed.
+fn caption_status(state: &State) -> &'static str {
+    match write_outlook(&state.view.lab) {
         _ if state.fatal.is_some() => "bad",
-        _ if state.shows_set_up() || situation::is_starting(&state.view.lab) => "waiting",
-        Outlook::Commits { .. } => "good",
-        Outlook::Waits => "waiting",
-        Outlook::Uncertain { .. } | Outlook::Refused { .. } | Outlook::Blocked { .. } => "bad",
+        _ if state.shows_preparation() || situation::is_starting(&state.view.lab) => "waiting",
+        WriteOutlook::Commits { .. } => "good",
+        WriteOutlook::AwaitsElection => "waiting",
+        WriteOutlook::Uncertain { .. }
+        | WriteOutlook::Rejected { .. }
+        | WriteOutlook::NoQuorum { .. } => "bad",
     }
 }
 
 #[component]
 fn Caption() -> Html {
-    let (caption, invited) = use_slice((), |state, ()| (caption(state), state.view.invited()));
-    let tone = use_slice((), |state, ()| tone(state));
+    let (caption, invited) =
+        use_slice((), |state, ()| (caption(state), state.view.prompted_node()));
+    let tone = use_slice((), |state, ()| caption_status(state));
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
-    let (verdict, reason) = situation::split(&caption);
-    // A lesson explains the words in its own text.
-    let words = |text: &str| if is_laboratory { explained(text) } else { text.into() };
+    let (verdict, reason) = situation::split_verdict(&caption);
+    // Only the laboratory gets glossary tooltips. A lesson explains the terms in its own text.
+    let words = |text: &str| if is_laboratory { with_tooltips(text) } else { text.into() };
     html! {
         <p class="situation" data-testid="situation" data-tone={tone} aria-live="polite">
             <span>
@@ -180,7 +185,8 @@ fn StepControls() -> Html {
     }
 }
 
-/// Whether the stage has the table of logs. It keeps its room while a step is prepared.
+/// Whether the stage includes the log table. Its space stays reserved while a step is being
+/// prepared.
 fn has_logs(state: &State) -> bool {
     let pictures = state.pictures();
     let open = state.classroom.lesson();
@@ -192,15 +198,23 @@ fn has_logs(state: &State) -> bool {
 #[component]
 fn Ring() -> Html {
     let control = use_controller();
-    let intercept = use_callback((), move |Click { event, at, reach }, ()| {
-        let tagged = dom::marked(&event, "data-message").and_then(|id| id.parse().ok());
+    let intercept = use_callback((), move |StageClick { event, at, hit_radius }, ()| {
+        let tagged = dom::closest_attribute(&event, "data-message").and_then(|id| id.parse().ok());
         let message = tagged.or_else(|| {
             let state = control.store.read();
-            flights::nearest(&state.dots(), at, reach, state.now(dom::now()), &state.view.geometry)
+            flights::nearest(
+                &state.dots(),
+                at,
+                hit_radius,
+                state.now(dom::now()),
+                &state.view.geometry,
+            )
         });
         match message {
             Some(message) => control.playback.select_message(message),
-            None if dom::marked(&event, "data-terminal").is_some() => control.focus_terminal(),
+            None if dom::closest_attribute(&event, "data-terminal").is_some() => {
+                control.focus_terminal()
+            }
             None => return false,
         }
         true
@@ -208,20 +222,20 @@ fn Ring() -> Html {
     html! { <RingArea {intercept} /> }
 }
 
-/// The popover with the actions of what is selected.
+/// The popover with the actions for the selected node, link, client or message.
 #[component]
 pub(super) fn SelectionPopover() -> Html {
     let (disabled, has_moves, has_details) = use_slice((), |state, ()| {
         (
             state.fatal.is_some(),
-            state.classroom.takes_moves(),
+            state.classroom.only_accepts_moves(),
             state.view.popover == Extent::Details,
         )
     });
     let content = move |selection| match selection {
         Selection::Message(flight) => html! { <MessagePanel {flight} /> },
         Selection::Command(_) => html! {},
-        selection if has_moves => html! { <MovesOf {selection} /> },
+        selection if has_moves => html! { <SelectionMoves {selection} /> },
         Selection::Node(node) => html! {
             <><NodeActions {node} />if has_details { <NodePanel {node} /> }</>
         },

@@ -3,15 +3,15 @@
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
-use super::actions::{ClassroomControl, PANE, use_classroom};
+use super::actions::{ClassroomControl, PANE_ID, use_classroom};
 use crate::control::use_slice;
 use crate::dom::layout;
 use crate::icon::{Icon, icon};
-use crate::words::classroom as words;
+use crate::strings::classroom as strings;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    /// The labels, each with its script.
+    /// The buttons: each label with its script.
     pub(super) buttons: Vec<(String, Vec<Instruction>)>,
 }
 
@@ -33,12 +33,12 @@ fn button(
     let onclick = {
         let (control, instructions) = (control.clone(), instructions.to_vec());
         Callback::from(move |event: MouseEvent| {
-            control.carry_out(instructions.clone());
+            control.run_script(instructions.clone());
             reveal_next(&event);
         })
     };
     let fill = |name: &str| match control.store.read().classroom.lesson() {
-        Some(open) => open.player.details.fill(name),
+        Some(open) => open.player.placeholders.expand(name),
         None => name.to_owned(),
     };
     let (node, input) = match instructions {
@@ -53,19 +53,19 @@ fn button(
             <button class="run-button" data-testid="run-button" {onclick} {disabled}>
                 { icon(Icon::Play) }
                 if is_command { <code>{ label }</code> } else { { label } }
-                if let Some(node) = node { <span class="faint">{ words::at(&node) }</span> }
+                if let Some(node) = node { <span class="faint">{ strings::at_node(&node) }</span> }
             </button>
             if !input.is_empty() { <pre class="run-input">{ input.trim_end() }</pre> }
         </li>
     }
 }
 
-/// Scrolls the button after the pressed one into view. A phone has room for only a few.
+/// Scrolls the button after the pressed one into view, because only a few fit on a phone.
 fn reveal_next(event: &MouseEvent) {
-    let buttons = layout::all("run-button");
+    let buttons = layout::by_class("run-button");
     let pressed = event.target_dyn_into::<web_sys::Node>();
     let mut later = buttons.iter().skip_while(|button| !button.contains(pressed.as_ref())).skip(1);
     if let Some(next) = later.next() {
-        layout::reveal(PANE, next);
+        layout::scroll_into_view(PANE_ID, next);
     }
 }

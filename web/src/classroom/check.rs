@@ -1,6 +1,6 @@
 //! "Check this lesson": plays the solution and the mistake of each step, and lists the problems.
 //!
-//! No step is open during a check, so it cannot add to the progress.
+//! No step is open during a check, so a check never changes the learner's progress.
 
 use std::rc::Rc;
 
@@ -10,31 +10,31 @@ use coracle_lessons::{Lesson, play};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::actions::{ClassroomControl, HEADING, use_classroom};
-use crate::control::{Bench, Script};
+use super::actions::{ClassroomControl, HEADING_ID, use_classroom};
+use crate::control::{ScriptCluster, ScriptKind};
 use crate::dom;
 use crate::library::load::link;
-use crate::state::classroom::{Change, Check, View};
-use crate::words::teachers as words;
+use crate::state::classroom::{ClassroomMsg, ClassroomView, LessonCheck};
+use crate::strings::teachers as strings;
 
-/// The step in the address of a check. No step of a lesson can have this name.
-pub(super) const CHECK: &str = "_check";
-/// The virtual time that a learner needs before each line of a solution.
+/// The reserved step ID that selects the check in a URL. No step of a lesson can have this ID.
+pub(super) const CHECK_STEP: &str = "_check";
+/// The virtual time before each line of a solution, which simulates a learner's typing.
 const PAUSE_MS: u32 = 1_000;
 
 impl ClassroomControl {
     pub(super) fn check_lesson(&self, name: String, lesson: Rc<Lesson>) {
-        self.store.dispatch(Change::Borrowed);
-        self.store.dispatch(Change::Left);
-        let bench = Bench::new(&self.director, Script::Directed);
+        self.store.dispatch(ClassroomMsg::LessonOwnsCluster);
+        self.store.dispatch(ClassroomMsg::AbandonCluster);
+        let cluster = ScriptCluster::new(&self.director, ScriptKind::Directed);
         let mut state =
-            Check { name, lesson: lesson.clone(), problems: Vec::new(), is_running: true };
+            LessonCheck { name, lesson: lesson.clone(), problems: Vec::new(), is_running: true };
         self.show_check(state.clone());
         let control = self.clone();
         spawn_local(async move {
             for step in 0..lesson.steps.len() {
-                let problems = problems(&bench, &lesson.steps[..=step]).await;
-                if !bench.is_current() {
+                let problems = problems(&cluster, &lesson.steps[..=step]).await;
+                if !cluster.is_current() {
                     return;
                 }
                 state.problems.push(problems);
@@ -44,48 +44,48 @@ impl ClassroomControl {
         });
     }
 
-    fn end_check(&self, check: Check) {
+    fn end_check(&self, check: LessonCheck) {
         self.leave_lesson();
-        self.show_check(Check { is_running: false, ..check });
+        self.show_check(LessonCheck { is_running: false, ..check });
     }
 
-    fn show_check(&self, check: Check) {
-        self.store.dispatch(Change::View(View::Check(check.into())));
+    fn show_check(&self, check: LessonCheck) {
+        self.store.dispatch(ClassroomMsg::View(ClassroomView::LessonCheck(check.into())));
     }
 }
 
-/// The problems of the last one of these steps.
-async fn problems(bench: &Bench, steps: &[Step]) -> Vec<String> {
+/// Checks the last of `steps`, and returns its problems.
+async fn problems(cluster: &ScriptCluster, steps: &[Step]) -> Vec<String> {
     let task = &steps[steps.len() - 1].task;
     let reason = match () {
-        () if task.stop.is_some() => play::story::check(bench, steps).await.err(),
-        () if task.goals.is_empty() => play::prepare(bench, task).await.err(),
-        () => return check(bench, task, PAUSE_MS).await,
+        () if task.stop.is_some() => play::story::check(cluster, steps).await.err(),
+        () if task.goals.is_empty() => play::prepare(cluster, task).await.err(),
+        () => return check(cluster, task, PAUSE_MS).await,
     };
-    reason.iter().map(|it| crate::words::classroom::not_prepared(it)).collect()
+    reason.iter().map(|it| crate::strings::classroom::not_prepared(it)).collect()
 }
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    pub(super) check: Check,
+    pub(super) check: LessonCheck,
 }
 
 #[component]
-pub(super) fn Results(props: &Props) -> Html {
+pub(super) fn CheckResults(props: &Props) -> Html {
     let control = use_classroom();
-    let Check { name, lesson, problems, is_running } = &props.check;
-    // At the end, the heading gets the focus of the button that cancels.
-    use_effect_with(*is_running, |_| dom::focus(HEADING));
+    let LessonCheck { name, lesson, problems, is_running } = &props.check;
+    // The Cancel button disappears when the check ends, so move the focus to the heading.
+    use_effect_with(*is_running, |_| dom::focus(HEADING_ID));
     let check = props.check.clone();
     let cancel = Callback::from(move |_| control.end_check(check.clone()));
     let step = |(index, step): (usize, &Step)| {
         let result = match problems.get(index).map(Vec::as_slice) {
-            None => html! { <p class="faint">{ words::NOT_CHECKED }</p> },
+            None => html! { <p class="faint">{ strings::NOT_CHECKED }</p> },
             Some([]) if step.task.exercise.is_some() => {
-                html! { <p>{ crate::words::exercise::NOT_CHECKED }</p> }
+                html! { <p>{ crate::strings::exercise::NOT_CHECKED }</p> }
             }
-            Some([]) if step.task.goals.is_empty() => html! { <p>{ words::PREPARED }</p> },
-            Some([]) => html! { <p>{ words::PASSED }</p> },
+            Some([]) if step.task.goals.is_empty() => html! { <p>{ strings::PREPARED }</p> },
+            Some([]) => html! { <p>{ strings::PASSED }</p> },
             Some(found) => {
                 found.iter().map(|it| html! { <p class="err">{ "✗ " }{ it }</p> }).collect()
             }
@@ -101,14 +101,14 @@ pub(super) fn Results(props: &Props) -> Html {
     html! {
         <article data-testid="check" data-state={if *is_running { "running" } else { "ended" }}>
             <p class="lesson-nav"><a href={link(name, "")}>{ "← " }{ &lesson.title }</a></p>
-            <h2 id={HEADING} tabindex="-1">{ words::CHECK }</h2>
-            <p>{ words::CHECK_ABOUT }</p>
+            <h2 id={HEADING_ID} tabindex="-1">{ strings::CHECK }</h2>
+            <p>{ strings::CHECK_ABOUT }</p>
             <p class="verdict-of" role="status">
-                { words::checked(problems.len(), faulty, lesson.steps.len(), *is_running) }
+                { strings::check_status(problems.len(), faulty, lesson.steps.len(), *is_running) }
             </p>
             if *is_running {
                 <p class="actions">
-                    <button onclick={cancel} data-testid="cancel-check">{ words::CANCEL }</button>
+                    <button onclick={cancel} data-testid="cancel-check">{ strings::CANCEL }</button>
                 </p>
             }
             <ol class="commands">{ for lesson.steps.iter().enumerate().map(step) }</ol>

@@ -4,15 +4,15 @@
 use coracle_lessons::lesson::Step;
 use yew::prelude::*;
 
-use super::actions::HEADING;
+use super::actions::HEADING_ID;
 use super::text::texts;
 use crate::library::load::link;
-use crate::state::classroom::Open;
-use crate::words::classroom as words;
+use crate::state::classroom::OpenLesson;
+use crate::strings::classroom as strings;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    pub(super) open: Open,
+    pub(super) open: OpenLesson,
 }
 
 #[component]
@@ -23,10 +23,10 @@ pub(super) fn Comparison(props: &Props) -> Html {
     };
     html! {
         <article data-testid="comparison">
-            <nav class="lesson-links" aria-label={words::STEPS}>
-                <a href="#course">{ "← " }{ words::ALL_LESSONS }</a>
+            <nav class="lesson-links" aria-label={strings::STEPS}>
+                <a href="#course">{ "← " }{ strings::ALL_LESSONS }</a>
             </nav>
-            <h2 id={HEADING} tabindex="-1">{ words::COMPARISON }</h2>
+            <h2 id={HEADING_ID} tabindex="-1">{ strings::COMPARISON }</h2>
             <div class="lesson-text">
                 { texts(&open.lesson.intro, open) }
                 <ul>{ for open.lesson.steps.iter().map(step) }</ul>

@@ -3,33 +3,36 @@
 use coracle_lessons::lesson::{Entry, Prediction, Step, Text};
 use yew::prelude::*;
 
-use super::actions::HEADING;
+use super::actions::HEADING_ID;
 use super::course::{cards, in_order};
 use super::lesson::Props;
 use super::prediction::mark;
 use super::predictions::Predictions;
 use super::sketches::sketch;
 use super::text::texts;
-use crate::components::progress::{self, Progress};
+use crate::components::progress::{self, StepProgress};
 use crate::control::use_slice;
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::library::load::link;
-use crate::library::record::Solved;
-use crate::state::classroom::Open;
-use crate::words::{classroom, ending as words};
+use crate::library::record::SolvedStep;
+use crate::state::classroom::OpenLesson;
+use crate::strings::{classroom, ending as strings};
 
-/// The step in the address of an ending. No step of a lesson can have this name.
-pub(super) const END: &str = "_end";
+/// The reserved step ID that selects a lesson's ending in a URL. No step of a lesson can have this
+/// ID.
+pub(super) const ENDING_STEP: &str = "_end";
 
 #[component]
 pub(super) fn Ending(Props { open }: &Props) -> Html {
-    let (course, done) =
-        use_slice((), |state, ()| (state.classroom.course.clone(), state.classroom.done.clone()));
+    let (course, done) = use_slice((), |state, ()| {
+        (state.classroom.course.clone(), state.classroom.solved_steps.clone())
+    });
     let lesson = &open.lesson;
     let is_complete = !open.solved(&done).contains(&false);
     let has_predictions = lesson.steps.iter().any(|step| step.task.predict.is_some());
-    // A lesson in a frame belongs to a course with its own order, which also keeps the score.
+    // An embedded lesson belongs to an external course, which has its own order and keeps the
+    // score.
     let has_course = !dom::is_embedded();
     let lessons = in_order(&course);
     let next = lessons.iter().skip_while(|entry| entry.id != open.name).nth(1);
@@ -38,10 +41,10 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
             <div class="wide-body">
                 <div class="lesson-pane">
                     <p class="ending-state">
-                        if is_complete { { progress::mark(Progress::Reached) } }
-                        { if is_complete { words::COMPLETE } else { words::INCOMPLETE } }
+                        if is_complete { { progress::mark(StepProgress::Reached) } }
+                        { if is_complete { strings::COMPLETE } else { strings::INCOMPLETE } }
                     </p>
-                    <h2 id={HEADING} tabindex="-1">{ &lesson.title }</h2>
+                    <h2 id={HEADING_ID} tabindex="-1">{ &lesson.title }</h2>
                     { takeaways(open) }
                 </div>
                 <div class="wide-scene">
@@ -54,7 +57,7 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
                     { icon(Icon::Back) }{ classroom::BACK }
                 </a>
                 <a class="button quiet" href={link(&open.name, &lesson.steps[0].id)}>
-                    { icon(Icon::Again) }{ words::AGAIN }
+                    { icon(Icon::Restart) }{ strings::AGAIN }
                 </a>
                 if has_course {
                     <a class="button quiet next" href="#course">{ classroom::ALL_LESSONS }</a>
@@ -64,7 +67,7 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
     }
 }
 
-fn takeaways(open: &Open) -> Html {
+fn takeaways(open: &OpenLesson) -> Html {
     let lesson = &open.lesson;
     if lesson.takeaways.is_empty() {
         return html! { <p class="lead">{ cards::with_code(&lesson.about) }</p> };
@@ -81,7 +84,7 @@ fn takeaways(open: &Open) -> Html {
     };
     html! {
         <>
-            <h3>{ words::LEARNED }</h3>
+            <h3>{ strings::LEARNED }</h3>
             <ol class="takeaways" data-testid="takeaways">
                 { for lesson.takeaways.iter().enumerate().map(item) }
             </ol>
@@ -102,42 +105,42 @@ fn split_sentence(text: &[Text]) -> (Vec<Text>, Vec<Text>) {
     (text.to_vec(), Vec::new())
 }
 
-/// What the ending may show of one prediction.
+/// The learner's prediction for one step, as far as the ending may reveal it.
 #[derive(Clone, Copy, PartialEq)]
-enum Answer {
+enum PredictionAnswer {
     /// The step is not solved, so its outcome stays hidden.
     Unsolved,
     Skipped,
     Chosen(usize),
 }
 
-fn predictions(open: &Open, done: &[Solved]) -> Html {
+fn predictions(open: &OpenLesson, done: &[SolvedStep]) -> Html {
     let stored = Predictions::stored().choices;
     let (mut rows, mut made, mut right) = (Vec::new(), 0, 0);
     for step in &open.lesson.steps {
         let Some(prediction) = &step.task.predict else { continue };
-        let seen = stored.get(&open.place_of(step));
+        let seen = stored.get(&open.step_key_of(step));
         let is_solved =
-            if step.task.counts() { open.has_solved(step, done) } else { seen.is_some() };
+            if step.task.is_solvable() { open.has_solved(step, done) } else { seen.is_some() };
         // The lesson may have been edited since the choice was stored.
         let answer = match seen.copied().flatten().filter(|it| *it < prediction.choices.len()) {
-            _ if !is_solved => Answer::Unsolved,
-            Some(choice) => Answer::Chosen(choice),
-            None => Answer::Skipped,
+            _ if !is_solved => PredictionAnswer::Unsolved,
+            Some(choice) => PredictionAnswer::Chosen(choice),
+            None => PredictionAnswer::Skipped,
         };
-        made += usize::from(matches!(answer, Answer::Chosen(_)));
-        right += usize::from(answer == Answer::Chosen(prediction.right));
+        made += usize::from(matches!(answer, PredictionAnswer::Chosen(_)));
+        right += usize::from(answer == PredictionAnswer::Chosen(prediction.right));
         rows.push(row(open, step, prediction, answer));
     }
     html! {
         <section class="card recap" data-testid="predictions">
             <header>
-                <h3>{ words::PREDICTIONS }</h3>
-                if made > 0 { <span>{ words::score(right, made) }</span> }
+                <h3>{ strings::PREDICTIONS }</h3>
+                if made > 0 { <span>{ strings::score(right, made) }</span> }
             </header>
             <table>
                 <thead>
-                    <tr>{ for words::COLUMNS.map(|it| html! { <th scope="col">{ it }</th> }) }</tr>
+                    <tr>{ for strings::COLUMNS.map(|it| html! { <th scope="col">{ it }</th> }) }</tr>
                 </thead>
                 <tbody>{ for rows }</tbody>
             </table>
@@ -145,47 +148,47 @@ fn predictions(open: &Open, done: &[Solved]) -> Html {
     }
 }
 
-fn row(open: &Open, step: &Step, prediction: &Prediction, answer: Answer) -> Html {
+fn row(open: &OpenLesson, step: &Step, prediction: &Prediction, answer: PredictionAnswer) -> Html {
     let Prediction { question, choices, right, why } = prediction;
-    let is_right = answer == Answer::Chosen(*right);
+    let is_right = answer == PredictionAnswer::Chosen(*right);
     let to_step = |label: &str| html! { <a href={link(&open.name, &step.id)}>{ label }</a> };
-    let [_, predicted, happened] = words::COLUMNS;
+    let [_, predicted, happened] = strings::COLUMNS;
     html! {
         <tr>
             <th scope="row">{ texts(question, open) }</th>
-            if answer == Answer::Unsolved {
+            if answer == PredictionAnswer::Unsolved {
                 <td colspan="2" class="is-absent">
-                    { words::UNSOLVED }{ " " }{ to_step(words::TRY) }
+                    { strings::UNSOLVED }{ " " }{ to_step(strings::TRY) }
                 </td>
             } else {
-                if let Answer::Chosen(choice) = answer {
+                if let PredictionAnswer::Chosen(choice) = answer {
                     <td data-label={predicted}>
                         <span class="outcome-row">
                             { mark(choice == *right) }<span>{ texts(&choices[choice], open) }</span>
                         </span>
                     </td>
                 } else {
-                    <td class="is-absent">{ words::SKIPPED }</td>
+                    <td class="is-absent">{ strings::SKIPPED }</td>
                 }
                 <td data-label={happened}>
-                    // A right answer already stands in the previous column.
+                    // A correct prediction is already shown in the previous column.
                     if !is_right || why.is_empty() { <b>{ texts(&choices[*right], open) }</b> }
                     { texts(why, open) }
-                    if !is_right { { " " }{ to_step(words::REVISIT) } }
+                    if !is_right { { " " }{ to_step(strings::REVISIT) } }
                 </td>
             }
         </tr>
     }
 }
 
-/// Stands in for the predictions in a lesson that has none.
-fn steps(open: &Open, done: &[Solved]) -> Html {
+/// The list of steps, shown instead of the predictions in a lesson that has none.
+fn steps(open: &OpenLesson, done: &[SolvedStep]) -> Html {
     let item = |step: &Step| {
         let is_solved = open.has_solved(step, done);
         html! {
             <li>
-                if step.task.counts() {
-                    { progress::mark(if is_solved { Progress::Reached } else { Progress::Open }) }
+                if step.task.is_solvable() {
+                    { progress::mark(if is_solved { StepProgress::Reached } else { StepProgress::Pending }) }
                 }
                 <a href={link(&open.name, &step.id)}>{ &step.title }</a>
             </li>
@@ -193,7 +196,7 @@ fn steps(open: &Open, done: &[Solved]) -> Html {
     };
     html! {
         <section class="card recap">
-            <header><h3>{ words::STEPS }</h3></header>
+            <header><h3>{ strings::STEPS }</h3></header>
             <ol>{ for open.lesson.steps.iter().map(item) }</ol>
         </section>
     }
@@ -203,12 +206,12 @@ fn next_lesson(entry: &Entry) -> Html {
     html! {
         <section class="next-lesson" data-testid="next-lesson">
             <div>
-                <p class="label">{ words::next(entry.minutes) }</p>
+                <p class="label">{ strings::next(entry.minutes) }</p>
                 <h3>{ &entry.title }</h3>
                 <p>{ cards::with_code(&entry.about) }</p>
             </div>
             <a class="button primary" href={link(&entry.id, "")}>
-                { words::START_NEXT }{ icon(Icon::Forward) }
+                { strings::START_NEXT }{ icon(Icon::Forward) }
             </a>
         </section>
     }

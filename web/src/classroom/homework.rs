@@ -1,12 +1,13 @@
 //! Stores a student's answers for the homework page (`web/class`), which opens each task with
-//! `?homework=LINK` in its address, and says on a task's page whether they are stored.
+//! `?homework=LINK` in its URL. A banner on the task's page says whether the answers are being
+//! stored.
 //!
-//! The student is the one who has entered a name in this browser, so students can share addresses.
+//! The student is identified by the name entered in this browser, so students can share URLs.
 
 use std::cell::Cell;
 
-use coracle_lessons::homework::file::{Evidence, Work};
-use coracle_lessons::homework::link::{Homework, Student};
+use coracle_lessons::homework::file::{StudentAnswer, TaskWork};
+use coracle_lessons::homework::link::{Homework, StudentId};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
@@ -14,59 +15,60 @@ use super::actions::ClassroomControl;
 use crate::control::use_slice;
 use crate::dom;
 use crate::state::State;
-use crate::state::classroom::Open;
-use crate::words::homework as words;
+use crate::state::classroom::OpenLesson;
+use crate::strings::homework as strings;
 
 /// The page for homework and for "You are the node".
-pub(super) const PAGE: &str = "class.html";
-const PARAMETER: &str = "homework";
+pub(super) const CLASS_PAGE: &str = "class.html";
+const URL_PARAMETER: &str = "homework";
 const KEY_PREFIX: &str = "coracle-homework ";
-/// Web servers refuse long addresses.
+/// The maximum length of a homework link in a URL. Web servers reject long URLs.
 const LINK_BYTES_MAX: usize = 4_000;
 
-/// The homework that has opened this page.
+/// The homework from which this page was opened, if any.
 #[derive(Clone)]
-enum Origin {
+enum HomeworkOrigin {
     None,
-    /// The address is damaged, or has the number of a student of another browser.
+    /// The URL is malformed, or contains the number of a student from another browser.
     Unknown,
-    Unnamed(Homework),
-    Named {
+    NoStudent(Homework),
+    WithStudent {
         homework: Homework,
         name: String,
     },
 }
 
 thread_local! {
-    /// It is read once, so that the work goes to the name that the page shows, also if another tab
-    /// changes the name.
-    static ORIGIN: Origin = Origin::read();
-    /// The stage that was stored last.
-    static STAGE: Cell<Option<Stage>> = const { Cell::new(None) };
+    /// Read only once, so that work is stored under the name that this tab shows, even if another
+    /// tab changes the name.
+    static ORIGIN: HomeworkOrigin = HomeworkOrigin::read();
+    /// The attempt's progress when it was last stored.
+    static STORED_PROGRESS: Cell<Option<AttemptProgress>> = const { Cell::new(None) };
 }
 
-impl Origin {
-    fn read() -> Origin {
-        let Some(value) = dom::address::parameter(PARAMETER) else { return Origin::None };
+impl HomeworkOrigin {
+    fn read() -> HomeworkOrigin {
+        let Some(value) = dom::url::parameter(URL_PARAMETER) else { return HomeworkOrigin::None };
         let link = match value.parse() {
-            Ok(number) => dom::stored(&key(Student(number), "")).unwrap_or_default(),
+            Ok(number) => dom::stored(&storage_key(StudentId(number), "")).unwrap_or_default(),
             Err(_) => value,
         };
-        let Ok(homework) = Homework::read(&link) else { return Origin::Unknown };
+        let Ok(homework) = Homework::from_link(&link) else { return HomeworkOrigin::Unknown };
         match stored_name(&homework) {
-            Some(name) => Origin::Named { homework, name },
-            None => Origin::Unnamed(homework),
+            Some(name) => HomeworkOrigin::WithStudent { homework, name },
+            None => HomeworkOrigin::NoStudent(homework),
         }
     }
 
-    fn get() -> Origin {
-        ORIGIN.with(Origin::clone)
+    fn get() -> HomeworkOrigin {
+        ORIGIN.with(HomeworkOrigin::clone)
     }
 }
 
-/// Without a `place`, the key has the link of the homework.
-fn key(student: Student, place: &str) -> String {
-    format!("{KEY_PREFIX}{} {place}", student.0)
+/// The storage key for a student's work on a step. With an empty `step_key`, the key under which
+/// the homework's link is stored.
+fn storage_key(student: StudentId, step_key: &str) -> String {
+    format!("{KEY_PREFIX}{} {step_key}", student.0)
 }
 
 /// The key under which the browser stores the name that was entered for this homework.
@@ -78,93 +80,103 @@ fn stored_name(homework: &Homework) -> Option<String> {
     dom::stored(&name_key(homework)).filter(|name| !name.is_empty())
 }
 
-/// Notes that a student has begun the homework. Returns whether the browser permits that.
-pub fn enrol(student: Student, homework: &Homework) -> bool {
-    dom::store(&key(student, ""), &homework.write())
+/// Records that a student has started the homework. Returns whether the browser stored it.
+pub fn enrol(student: StudentId, homework: &Homework) -> bool {
+    dom::store(&storage_key(student, ""), &homework.to_fragment())
 }
 
-/// A homework with this task that was begun in this browser, and still lacks its solution.
-fn begun_with(place: &str) -> Option<Homework> {
-    let names = dom::stored_names().into_iter();
+/// Finds a homework that was started in this browser and in which this task is still unsolved.
+fn started_homework(step_key: &str) -> Option<Homework> {
+    let names = dom::stored_keys().into_iter();
     let links = names.filter(|name| name.starts_with(KEY_PREFIX) && name.ends_with(' '));
-    let mut begun = links.filter_map(|name| Homework::read(&dom::stored(&name)?).ok());
-    begun.find(|homework| {
-        let is_open = |name: String| !has_solved(homework.student(&name), place);
-        homework.tasks.iter().any(|it| it == place) && stored_name(homework).is_some_and(is_open)
+    let mut started = links.filter_map(|name| Homework::from_link(&dom::stored(&name)?).ok());
+    started.find(|homework| {
+        let is_open = |name: String| !has_solved(homework.student(&name), step_key);
+        homework.tasks.iter().any(|it| it == step_key) && stored_name(homework).is_some_and(is_open)
     })
 }
 
-/// The address of the laboratory for this homework, up to its `#`. In place of a long link, it has
-/// the student's number, as all addresses of 0.4.0 do. Only this browser knows that number.
-pub fn laboratory(homework: &Homework, student: Student) -> String {
-    let link = String::from(js_sys::encode_uri_component(&homework.write()));
+/// The laboratory's URL for this homework, without a fragment. If the homework's link is too long,
+/// the URL contains the student's number instead, as all URLs of release 0.4.0 do. Only this
+/// browser can resolve that number.
+pub fn laboratory_url(homework: &Homework, student: StudentId) -> String {
+    let link = String::from(js_sys::encode_uri_component(&homework.to_fragment()));
     let value = if link.len() <= LINK_BYTES_MAX { link } else { student.0.to_string() };
-    format!("./?{PARAMETER}={value}")
+    format!("./?{URL_PARAMETER}={value}")
 }
 
-/// The place under which the editor stores this student's code.
-pub fn code_place(student: Student, place: &str) -> String {
-    format!("{} {place}", student.0)
+/// The key under which the editor stores this student's code for a step.
+pub fn code_key(student: StudentId, step_key: &str) -> String {
+    format!("{} {step_key}", student.0)
 }
 
-pub fn stored_work(student: Student, place: &str) -> Option<Work> {
-    serde_json::from_str(&dom::stored(&key(student, place))?).ok()
+pub fn stored_work(student: StudentId, step_key: &str) -> Option<TaskWork> {
+    serde_json::from_str(&dom::stored(&storage_key(student, step_key))?).ok()
 }
 
-/// Returns whether it was stored.
-pub fn store_work(student: Student, place: &str, work: &Work) -> bool {
-    serde_json::to_string(work).is_ok_and(|text| dom::store(&key(student, place), &text))
+/// Stores a student's work on a step. Returns whether it was stored.
+pub fn store_work(student: StudentId, step_key: &str, work: &TaskWork) -> bool {
+    serde_json::to_string(work).is_ok_and(|text| dom::store(&storage_key(student, step_key), &text))
 }
 
-/// Code that has passed in another release must be tested again.
-pub(super) fn has_solved(student: Student, place: &str) -> bool {
-    let is_current = |work: &Work| work.code().is_none() || work.release == dom::release();
-    stored_work(student, place).is_some_and(|work| work.solved && is_current(&work))
+/// Whether the student has solved this step. Code that passed in another release must be tested
+/// again.
+pub(super) fn has_solved(student: StudentId, step_key: &str) -> bool {
+    let is_current = |work: &TaskWork| work.code().is_none() || work.release == dom::release();
+    stored_work(student, step_key).is_some_and(|work| work.solved && is_current(&work))
 }
 
-/// The student for whom this page records.
-pub(super) fn student() -> Option<Student> {
-    match Origin::get() {
-        Origin::Named { homework, name } => Some(homework.student(&name)),
-        Origin::None | Origin::Unknown | Origin::Unnamed(_) => None,
+/// The student whose work is being recorded, if any.
+pub(super) fn student() -> Option<StudentId> {
+    match HomeworkOrigin::get() {
+        HomeworkOrigin::WithStudent { homework, name } => Some(homework.student(&name)),
+        HomeworkOrigin::None | HomeworkOrigin::Unknown | HomeworkOrigin::NoStudent(_) => None,
     }
 }
 
-fn list_of(homework: &Homework) -> String {
-    format!("{PAGE}#{}", homework.write())
+fn task_list_url(homework: &Homework) -> String {
+    format!("{CLASS_PAGE}#{}", homework.to_fragment())
 }
 
-/// The address of the homework that has opened this page.
-pub(crate) fn address() -> Option<String> {
-    match Origin::get() {
-        Origin::Named { homework, .. } | Origin::Unnamed(homework) => Some(list_of(&homework)),
-        Origin::None | Origin::Unknown => None,
+/// The URL of the homework from which this page was opened.
+pub(crate) fn homework_url() -> Option<String> {
+    match HomeworkOrigin::get() {
+        HomeworkOrigin::WithStudent { homework, .. } | HomeworkOrigin::NoStudent(homework) => {
+            Some(task_list_url(&homework))
+        }
+        HomeworkOrigin::None | HomeworkOrigin::Unknown => None,
     }
 }
 
-/// Says for whom the work on the open task is recorded, or how to have it recorded.
+/// A banner that says for whom the work on the open task is recorded, or how to have it recorded.
 #[component]
-pub(crate) fn Recording() -> Html {
-    let place = use_slice((), |state, ()| {
-        state.classroom.lesson().filter(|open| open.task().counts()).map(Open::place)
+pub(crate) fn RecordingBanner() -> Html {
+    let step_key = use_slice((), |state, ()| {
+        state.classroom.lesson().filter(|open| open.task().is_solvable()).map(OpenLesson::step_key)
     });
-    let Some(place) = place else { return html! {} };
+    let Some(step_key) = step_key else { return html! {} };
     let warning = |sentence: String, homework: &Homework, advice: &str| {
-        html! { <>{ sentence }{ " " }<a href={list_of(homework)}>{ advice }</a></> }
+        html! { <>{ sentence }{ " " }<a href={task_list_url(homework)}>{ advice }</a></> }
     };
     let mut is_recorded = false;
-    let text = match (Origin::get(), begun_with(&place)) {
-        (Origin::Named { homework, name }, _) if homework.tasks.contains(&place) => {
+    let text = match (HomeworkOrigin::get(), started_homework(&step_key)) {
+        (HomeworkOrigin::WithStudent { homework, name }, _)
+            if homework.tasks.contains(&step_key) =>
+        {
             is_recorded = true;
-            words::recorded(&homework, &name).into()
+            strings::recorded(&homework, &name).into()
         }
-        (Origin::Unnamed(homework), _) => {
-            warning(words::not_recorded(&homework), &homework, words::ENTER_NAME)
+        (HomeworkOrigin::NoStudent(homework), _) => {
+            warning(strings::not_recorded(&homework), &homework, strings::ENTER_NAME)
         }
-        (_, Some(begun)) => warning(words::not_recorded(&begun), &begun, words::FROM_LIST),
-        (Origin::Named { homework, .. }, None) => words::no_task_of(&homework).into(),
-        (Origin::Unknown, None) => words::UNKNOWN_ADDRESS.into(),
-        (Origin::None, None) => return html! {},
+        (_, Some(started)) => {
+            warning(strings::not_recorded(&started), &started, strings::FROM_LIST)
+        }
+        (HomeworkOrigin::WithStudent { homework, .. }, None) => {
+            strings::not_in_homework(&homework).into()
+        }
+        (HomeworkOrigin::Unknown, None) => strings::UNKNOWN_ADDRESS.into(),
+        (HomeworkOrigin::None, None) => return html! {},
     };
     let tone = if is_recorded { "is-good" } else { "is-warning" };
     html! {
@@ -174,18 +186,18 @@ pub(crate) fn Recording() -> Html {
     }
 }
 
-/// What is handed in for a step, whose run is in `link`.
-pub(super) fn answer(open: &Open, link: &str) -> Option<Evidence> {
+/// The answer to submit for a step: the moves of a challenge, or else the run in `link`.
+pub(super) fn submission(open: &OpenLesson, link: &str) -> Option<StudentAnswer> {
     if open.task().challenge.is_some() {
-        let moves = open.direction.moves.iter().take(open.direction.played);
-        return Some(Evidence::Moves(moves.cloned().collect()));
+        let moves = open.script_state.moves.iter().take(open.script_state.played);
+        return Some(StudentAnswer::Moves(moves.cloned().collect()));
     }
-    Some(Evidence::Run(link[link.find('#')?..].split('&').next()?.to_owned()))
+    Some(StudentAnswer::Run(link[link.find('#')?..].split('&').next()?.to_owned()))
 }
 
-/// How far an attempt has come. It is stored again whenever this changes.
+/// The progress of an attempt. The attempt is stored again whenever this changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Stage {
+struct AttemptProgress {
     attempt: u32,
     actions: usize,
     has_moves: bool,
@@ -194,46 +206,50 @@ struct Stage {
     choice: Option<usize>,
 }
 
-impl Stage {
+impl AttemptProgress {
     /// `None` unless the student is working on a step with goals.
-    fn of(state: &State) -> Option<Stage> {
+    fn from_state(state: &State) -> Option<AttemptProgress> {
         let open = state.classroom.lesson().filter(|it| it.has_goals() && !it.is_done())?;
-        let moves = open.direction.played;
-        state.is_step_prepared().then(|| Stage {
+        let moves = open.script_state.played;
+        state.is_step_prepared().then(|| AttemptProgress {
             attempt: state.classroom.attempt,
-            actions: state.actions,
+            actions: state.action_count,
             has_moves: if open.task().challenge.is_some() { moves > 0 } else { state.has_acted() },
             moves,
-            open_goals: open.progress.open(open.task()).len(),
+            open_goals: open.progress.open_goals(open.task()).len(),
             choice: open.choice,
         })
     }
 }
 
 impl ClassroomControl {
-    /// Is called when a step ends, with the answer if the attempt counts. The prediction is final
-    /// from then on, because the page shows the right one.
-    pub(super) fn note_homework(&self, open: &Open, answer: Option<Evidence>) {
-        self.change_work(open, |work| {
-            work.predict(open.choice, true);
-            if let Some(answer) = answer {
-                work.solve(answer, dom::release());
+    /// Records the end of a step, with the answer if the attempt counts. The prediction is final
+    /// from then on, because the correct one is now shown.
+    pub(super) fn record_homework(&self, open: &OpenLesson, submission: Option<StudentAnswer>) {
+        self.update_work(open, |work| {
+            work.record_prediction(open.choice, true);
+            if let Some(submission) = submission {
+                work.record_solution(submission, dom::release());
             }
         });
     }
 
-    /// Stores an unfinished attempt after each action, because the engine cannot be asked for the
-    /// run when the student leaves the page. It is called before each repaint.
-    pub(super) fn note_attempt(&self) {
-        let is_recorded = ORIGIN.with(|origin| matches!(origin, Origin::Named { .. }));
-        let stage = is_recorded.then(|| Stage::of(&self.store.read())).flatten();
-        let Some(stage) = stage.filter(|it| Some(*it) != STAGE.get()) else { return };
-        STAGE.set(Some(stage));
+    /// Stores an unfinished attempt after each action, because the run cannot be requested from the
+    /// engine while the page unloads. Called before each repaint.
+    pub(super) fn record_attempt(&self) {
+        let is_recorded =
+            ORIGIN.with(|origin| matches!(origin, HomeworkOrigin::WithStudent { .. }));
+        let progress =
+            is_recorded.then(|| AttemptProgress::from_state(&self.store.read())).flatten();
+        let Some(progress) = progress.filter(|it| Some(*it) != STORED_PROGRESS.get()) else {
+            return;
+        };
+        STORED_PROGRESS.set(Some(progress));
         let Some(open) = self.store.read().classroom.lesson().cloned() else { return };
         if open.choice.is_some() {
-            self.change_work(&open, |work| work.predict(open.choice, false));
+            self.update_work(&open, |work| work.record_prediction(open.choice, false));
         }
-        if !stage.has_moves {
+        if !progress.has_moves {
             return;
         }
         let control = self.clone();
@@ -241,22 +257,22 @@ impl ClassroomControl {
             let Ok(link) = control.engine.link(None).await else { return };
             // Moves that follow a shown solution or a link are not the student's own.
             let is_own = control.store.get(|state| {
-                state.classroom.attempt == stage.attempt
-                    && state.classroom.lesson().is_some_and(Open::earns_credit)
+                state.classroom.attempt == progress.attempt
+                    && state.classroom.lesson().is_some_and(OpenLesson::earns_credit)
             });
-            let Some(answer) = answer(&open, &link).filter(|_| is_own) else { return };
-            control.change_work(&open, |work| work.attempt(answer, dom::release()));
+            let Some(answer) = submission(&open, &link).filter(|_| is_own) else { return };
+            control.update_work(&open, |work| work.record_attempt(answer, dom::release()));
         });
     }
 
-    fn change_work(&self, open: &Open, change: impl FnOnce(&mut Work)) {
+    fn update_work(&self, open: &OpenLesson, change: impl FnOnce(&mut TaskWork)) {
         let Some(student) = student() else { return };
-        let place = open.place();
-        let first = Work { is_prediction_open: true, ..Work::default() };
-        let mut work = stored_work(student, &place).unwrap_or(first);
+        let step_key = open.step_key();
+        let first = TaskWork { is_prediction_open: true, ..TaskWork::default() };
+        let mut work = stored_work(student, &step_key).unwrap_or(first);
         change(&mut work);
-        if !store_work(student, &place, &work) {
-            self.store.notice(words::NOT_STORED);
+        if !store_work(student, &step_key, &work) {
+            self.store.notice(strings::NOT_STORED);
         }
     }
 }

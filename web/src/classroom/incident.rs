@@ -1,5 +1,5 @@
-//! A step whose cause is hidden: the applications in place of the cluster, the seed of the attempt,
-//! and afterwards the cluster as the learner found it.
+//! Incident steps, whose cause is hidden: the applications shown instead of the cluster, the
+//! attempt's seed, and afterwards the cluster as the learner found it.
 
 use std::rc::Rc;
 
@@ -11,25 +11,25 @@ use super::actions::use_classroom;
 use crate::control::use_slice;
 use crate::dom;
 use crate::library::load::link;
-use crate::state::classroom::Open;
+use crate::state::classroom::OpenLesson;
 use crate::state::{Msg, PlaybackMsg};
-use crate::words::{classroom, incident as words, pictures};
+use crate::strings::{classroom, incident as strings, pictures};
 
-/// The number of an application's latest lines that are shown, and of their characters.
-const LINES: usize = 3;
+/// How many of an application's latest lines are shown, and their maximum length.
+const LINES_SHOWN: usize = 3;
 const LINE_MAX: usize = 120;
 
-/// The seed of an attempt: that of a linked run, the student's in homework, that in the address,
-/// or a random one.
-pub(super) fn seed(open: &Open, run: Option<&str>) -> u64 {
+/// The seed for an attempt. In order of preference: the linked run's, the student's homework
+/// variant, the one in the URL, or a random one.
+pub(super) fn seed(open: &OpenLesson, run: Option<&str>) -> u64 {
     if let Some(run) = run {
         let run: serde_json::Value = serde_json::from_str(run).unwrap_or_default();
         // A link omits the default seed.
         return run["settings"]["seed"].as_str().and_then(|seed| seed.parse().ok()).unwrap_or(1);
     }
-    let fragment = dom::address::fragment();
+    let fragment = dom::url::fragment();
     let given = fragment.split('&').find_map(|part| part.strip_prefix("seed=")?.parse().ok());
-    let given = super::homework::student().map(|it| it.variant(&open.place())).or(given);
+    let given = super::homework::student().map(|it| it.variant(&open.step_key())).or(given);
     given.unwrap_or_else(|| 1 + (js_sys::Math::random() * VARIANTS as f64) as u64)
 }
 
@@ -43,14 +43,14 @@ pub(crate) fn Applications() -> Html {
     });
     let card = |client: &ClientView| {
         let is_good = client.status == ClientStatus::Served && client.condition == Condition::Up;
-        let lines = client.lines.iter().skip(client.lines.len().saturating_sub(LINES));
+        let lines = client.lines.iter().skip(client.lines.len().saturating_sub(LINES_SHOWN));
         let lines = lines.map(|line| pictures::clipped(line, LINE_MAX));
         html! {
             <div class={classes!("card", "application", (!is_good).then_some("is-bad"))}
                 data-testid="application">
                 <p aria-live="polite">
                     <b>{ pictures::short(client.name.as_bytes()) }</b>
-                    { " " }{ classroom::doing(client) }
+                    { " " }{ classroom::client_status(client) }
                 </p>
                 { for lines.map(|line| html! { <code>{ line }</code> }) }
             </div>
@@ -59,46 +59,48 @@ pub(crate) fn Applications() -> Html {
     html! {
         <div class="applications">
             { for clients.iter().map(card) }
-            <p class="faint">{ words::HIDDEN }</p>
+            <p class="faint">{ strings::CLUSTER_HIDDEN }</p>
         </div>
     }
 }
 
 /// A link to the open incident with its seed.
 #[component]
-pub(super) fn Variant() -> Html {
+pub(super) fn VariantLink() -> Html {
     let place = use_slice((), |state, ()| {
-        let (open, found) = state.classroom.lesson().zip(state.classroom.found.as_ref())?;
+        let (open, found) =
+            state.classroom.lesson().zip(state.classroom.incident_start.as_ref())?;
         Some((link(&open.name, &open.step().id), found.seed))
     });
     let Some((address, seed)) = place else { return html! {} };
     html! {
-        <a href={format!("{address}&seed={seed}")} title={words::VARIANT_HINT}
-            data-testid="variant">{ words::variant(seed) }</a>
+        <a href={format!("{address}&seed={seed}")} title={strings::VARIANT_HINT}
+            data-testid="variant">{ strings::variant(seed) }</a>
     }
 }
 
-/// Prepares the state at the beginning of an incident for the picture.
-pub(super) fn as_found(mut lab: Lab) -> Rc<Lab> {
+/// Adjusts an incident's initial state for display: a stopped node with an empty log is shown as
+/// having lost its disk.
+pub(super) fn initial_view(mut lab: Lab) -> Rc<Lab> {
     for node in lab.nodes.iter_mut().filter(|node| node.condition != Condition::Up) {
-        node.disk_lost |= node.log.next() == 0;
+        node.disk_lost |= node.log.next_index() == 0;
     }
     Rc::new(lab)
 }
 
-/// After the repair: switches between the cluster as the learner found it and the present one.
+/// After the repair, toggles between the cluster as the learner found it and its current state.
 #[component]
-pub(crate) fn Reveal() -> Html {
+pub(crate) fn CauseToggle() -> Html {
     let control = use_classroom();
-    let is_past = use_slice((), |state, ()| state.playback.is_looking_back());
+    let is_past = use_slice((), |state, ()| state.playback.is_rewound());
     let onclick = Callback::from(move |_| {
         control.store.dispatch(if is_past {
-            PlaybackMsg::LookBack(None).into()
+            PlaybackMsg::Rewind(None).into()
         } else {
-            Msg::Reveal
+            Msg::RevealIncident
         });
     });
-    let (sentence, label) = if is_past { words::FOUND } else { words::REPAIRED };
+    let (sentence, label) = if is_past { strings::INITIAL_STATE } else { strings::REPAIRED };
     html! {
         <p class="reveal" data-testid="reveal">
             { sentence }<button {onclick}>{ label }</button>

@@ -5,180 +5,189 @@ use coracle_lessons::lesson::Text;
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
-use super::actions::{COMPARED, ClassroomControl, HEADING, PANE, use_classroom};
+use super::actions::{COMPARISON_LESSON, ClassroomControl, HEADING_ID, PANE_ID, use_classroom};
 use super::buttons::{Buttons, Props as ButtonsProps};
-use super::check::CHECK;
-use super::ending::END;
+use super::check::CHECK_STEP;
+use super::ending::ENDING_STEP;
 use super::goals::goals;
-use super::incident::Variant;
-use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
-use super::reading::use_note_of_end;
-use super::terms::Terms;
-use super::text::{explained, texts};
+use super::incident::VariantLink;
+use super::pane::{COMPACT_CLASSES, ScrollHint, use_compactness, use_pane_width};
+use super::reading::use_mark_as_read;
+use super::terms::GlossaryTerms;
+use super::text::{texts, with_glossary};
 use super::{moves, prediction};
 use crate::components::clients::Clients;
-use crate::components::symbol_key::SymbolKey;
+use crate::components::symbol_key::SymbolLegend;
 use crate::control::use_slice;
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
-use crate::library::load::{is_foreign, link};
-use crate::state::classroom::{Change, Cluster, Open, Phase};
-use crate::words::{classroom as words, teachers};
+use crate::library::load::{is_external, link};
+use crate::state::classroom::{ClassroomMsg, ClusterStatus, OpenLesson, ScriptPhase};
+use crate::strings::{classroom as strings, teachers};
 
-const SOLUTION: &str = "classroom-solution";
+const SOLUTION_ID: &str = "classroom-solution";
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    pub(super) open: Open,
+    pub(super) open: OpenLesson,
 }
 
 #[component]
 pub(super) fn Lesson(props: &Props) -> Html {
     let control = use_classroom();
     let open = &props.open;
-    use_note_of_end(open);
+    use_mark_as_read(open);
     let (lesson, step) = (&open.lesson, open.step());
-    let is_done = open.is_done() && open.cluster == Cluster::Ready;
-    // The learner must predict before the buttons show the answer.
+    let is_done = open.is_done() && open.cluster == ClusterStatus::Ready;
+    // Split the text, so that the prediction comes before the buttons that reveal the answer.
     let is_button = |text: &Text| matches!(text, Text::Buttons(_));
     let buttons = step.text.iter().position(is_button).unwrap_or(step.text.len());
     let (question, experiment) = step.text.split_at(buttons);
-    // The newest hint, the solution or the explanation comes into view, also when a phone turns.
+    // Scroll the newest hint, the solution or the explanation into view, also when a phone is
+    // rotated.
     let width = use_pane_width();
-    let savings = use_savings(open.cluster == Cluster::Ready && !is_done && open.hints == 0, width);
+    let compactness = use_compactness(
+        open.cluster == ClusterStatus::Ready && !is_done && open.hints_shown == 0,
+        width,
+    );
     use_effect_with(
-        (open.hints, is_done, width, open.direction.has_rule.then_some(open.direction.phase)),
+        (
+            open.hints_shown,
+            is_done,
+            width,
+            open.script_state.is_rule_enabled.then_some(open.script_state.phase),
+        ),
         |_| {
-            if let Some(newest) = layout::all("is-revealed").last() {
-                layout::reveal(PANE, newest);
+            if let Some(newest) = layout::by_class("is-revealed").last() {
+                layout::scroll_into_view(PANE_ID, newest);
             }
         },
     );
-    // The laboratory has the goals and the moves in a bar of its own.
+    // The laboratory shows the goals and the moves in its own bar.
     let is_shown = use_slice((), |state, ()| state.is_focused());
-    let terms = Terms::default();
+    let terms = GlossaryTerms::default();
     let has_intro = open.step == 0 && !lesson.intro.is_empty();
-    let intro = has_intro.then(|| intro(open, savings > 0, &terms));
+    let intro = has_intro.then(|| intro(open, compactness > 0, &terms));
     let [question_text, experiment_text] =
-        [question, experiment].map(|it| explained(it, open, &terms));
+        [question, experiment].map(|it| with_glossary(it, open, &terms));
     let end = match is_done || !open.has_goals() {
-        true => after(&control, open, &terms),
-        false => html! { <>{ hints(open) }{ no_credit(&control, open) }</> },
+        true => explanation(&control, open, &terms),
+        false => html! { <>{ hints(open) }{ no_credit_notice(&control, open) }</> },
     };
-    // A pane without controls must take the focus itself, to be scrolled with the keyboard.
+    // A pane without controls must be focusable itself, so that the keyboard can scroll it.
     let has_controls = !experiment.is_empty() || open.task().predict.is_some() && !is_done;
     html! {
-        <article class={classes!("lesson", &SAVINGS[..savings])} data-testid="lesson"
+        <article class={classes!("lesson", &COMPACT_CLASSES[..compactness])} data-testid="lesson"
             data-step={step.id.clone()}
             data-state={if is_done { "done" } else { state(open) }}>
-            <div id={PANE} class="lesson-pane" tabindex={(!has_controls).then_some("0")}>
-                <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
-                <p class="lesson-links">{ check_link(open) }<Variant /></p>
+            <div id={PANE_ID} class="lesson-pane" tabindex={(!has_controls).then_some("0")}>
+                <h2 id={HEADING_ID} tabindex="-1">{ &step.title }</h2>
+                <p class="lesson-links">{ check_link(open) }<VariantLink /></p>
                 { intro }
                 <div class="lesson-text">{ question_text }</div>
                 if !is_done { { prediction::question(&control, open) } }
                 <div class="lesson-text">{ experiment_text }</div>
                 if is_shown { { moves::buttons(&control, open) } }
-                // Lessons that choose no pictures may refer to this list.
-                if open.cluster == Cluster::Ready && open.task().show.is_empty() { <Clients /> }
+                // The text of a step without explicit pictures may refer to this list of clients.
+                if open.cluster == ClusterStatus::Ready && open.task().show.is_empty() { <Clients /> }
                 { end }
-                <SymbolKey />
-                { terms.key() }
+                <SymbolLegend />
+                { terms.keyboard_hint() }
             </div>
-            <MoreBelow />
+            <ScrollHint />
             { cluster(&control, open) }
             if open.has_goals() && is_shown { { goals(&control, open) } }
-            <End open={open.clone()} {is_done} />
+            <StepFooter open={open.clone()} {is_done} />
         </article>
     }
 }
 
-pub(super) fn check_link(open: &Open) -> Html {
+pub(super) fn check_link(open: &OpenLesson) -> Html {
     html! {
-        if is_foreign(&open.name) && !dom::is_embedded() {
-            <a href={link(&open.name, CHECK)}>{ teachers::CHECK }</a>
+        if is_external(&open.name) && !dom::is_embedded() {
+            <a href={link(&open.name, CHECK_STEP)}>{ teachers::CHECK }</a>
         }
     }
 }
 
-fn intro(open: &Open, is_folded: bool, terms: &Terms) -> Html {
+fn intro(open: &OpenLesson, is_folded: bool, terms: &GlossaryTerms) -> Html {
     let frame = |text: Html| html! { <div class="lesson-text lesson-intro">{ text }</div> };
     let intro = &open.lesson.intro;
     html! {
-        if open.name == COMPARED && !dom::is_embedded() {
-            <p><a href="#compare">{ words::TABLE }</a></p>
+        if open.name == COMPARISON_LESSON && !dom::is_embedded() {
+            <p><a href="#compare">{ strings::COMPARISON_LINK }</a></p>
         } else if is_folded {
-            <details><summary>{ words::INTRO }</summary>{ frame(texts(intro, open)) }</details>
+            <details><summary>{ strings::INTRO }</summary>{ frame(texts(intro, open)) }</details>
         } else {
-            { frame(explained(intro, open, terms)) }
+            { frame(with_glossary(intro, open, terms)) }
         }
     }
 }
 
-/// The explanation, after the result of the prediction.
-fn after(control: &ClassroomControl, open: &Open, terms: &Terms) -> Html {
-    let text = explained(&open.step().after, open, terms);
+/// The result of the prediction, followed by the step's explanation.
+fn explanation(control: &ClassroomControl, open: &OpenLesson, terms: &GlossaryTerms) -> Html {
+    let text = with_glossary(&open.step().after, open, terms);
     if !open.has_goals() {
         return html! { <div class="lesson-text">{ text }</div> };
     }
     html! {
         <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
-            { prediction::result(open, no_credit(control, open)) }
+            { prediction::result(open, no_credit_notice(control, open)) }
             { text }
         </div>
     }
 }
 
-/// If this attempt does not count, says why and offers another one.
-fn no_credit(control: &ClassroomControl, open: &Open) -> Html {
+/// If this attempt earns no credit, says why and offers a restart.
+fn no_credit_notice(control: &ClassroomControl, open: &OpenLesson) -> Html {
     if open.earns_credit() {
         return html! {};
     }
-    // In the explanation, the heading above this text must come into view.
+    // Within the explanation, scroll to the heading above this text instead.
     let class = classes!("hint", (!open.is_done()).then_some("is-revealed"));
     let onclick = control.on_begin(open.step);
     html! {
         <p {class} data-testid="no-credit">
-            { if open.is_linked { teachers::LINKED } else { teachers::SHOWN } }{ " " }
-            <button class="link-button" data-testid="alone" {onclick}>{ teachers::ALONE }</button>
+            { if open.is_linked { teachers::RUN_FROM_LINK } else { teachers::SOLUTION_SHOWN } }{ " " }
+            <button class="link-button" data-testid="alone" {onclick}>{ teachers::TRY_UNAIDED }</button>
         </p>
     }
 }
 
-pub(super) fn state(open: &Open) -> &'static str {
+pub(super) fn state(open: &OpenLesson) -> &'static str {
     match open.cluster {
-        Cluster::Ready if open.direction.phase == Phase::Moving => "moving",
-        Cluster::Preparing => "preparing",
-        Cluster::Ready => "ready",
-        Cluster::Failed(_) => "failed",
+        ClusterStatus::Ready if open.script_state.phase == ScriptPhase::Playing => "moving",
+        ClusterStatus::Preparing => "preparing",
+        ClusterStatus::Ready => "ready",
+        ClusterStatus::Failed(_) => "failed",
     }
 }
 
-pub(super) fn cluster(control: &ClassroomControl, open: &Open) -> Html {
+pub(super) fn cluster(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let text = match &open.cluster {
-        Cluster::Ready => return html! {},
-        Cluster::Preparing => {
-            return html! { <p class="faint" role="status">{ words::PREPARING }</p> };
+        ClusterStatus::Ready => return html! {},
+        ClusterStatus::Preparing => {
+            return html! { <p class="faint" role="status">{ strings::PREPARING }</p> };
         }
-        Cluster::Failed(reason) => words::not_prepared(reason),
+        ClusterStatus::Failed(reason) => strings::not_prepared(reason),
     };
     let onclick = control.on_begin(open.step);
     html! {
-        <p role="alert">{ text }{ " " }<button {onclick}>{ words::AGAIN }</button></p>
+        <p role="alert">{ text }{ " " }<button {onclick}>{ strings::RESTART_STEP }</button></p>
     }
 }
 
-/// The hints that the learner has asked for, and then the solution.
-pub(super) fn hints(open: &Open) -> Html {
+/// The hints that the learner has requested, followed by the solution.
+pub(super) fn hints(open: &OpenLesson) -> Html {
     let task = open.task();
     let hint = |hint: &Vec<_>| html! { <p class="hint is-revealed">{ texts(hint, open) }</p> };
-    let label = |it| open.player.details.fill(&words::instruction(it));
+    let label = |it| open.player.placeholders.expand(&strings::instruction(it));
     let lines = task.solution.iter().map(|it| (label(it), vec![it.clone()]));
     // An instruction that only waits needs no button.
     let lines = lines.filter(|(_, it)| !matches!(it[..], [Instruction::Until(_)]));
     html! {
         <div class="hints" role="status">
-            { for task.hints.iter().take(open.hints).map(hint) }
+            { for task.hints.iter().take(open.hints_shown).map(hint) }
             if open.is_solution_shown() && task.challenge.is_none() {
                 <Solution buttons={lines.collect::<Vec<_>>()} />
             }
@@ -186,83 +195,84 @@ pub(super) fn hints(open: &Open) -> Html {
     }
 }
 
-/// The solution as buttons. It replaces the button that showed it, and gets its focus.
+/// The solution as buttons. It replaces the "Show me how" button, and takes over its focus.
 #[component]
 fn Solution(props: &ButtonsProps) -> Html {
-    use_effect_with((), |()| dom::focus(SOLUTION));
-    // The picture shows the names of clients, and not their numbers.
+    use_effect_with((), |()| dom::focus(SOLUTION_ID));
+    // Replace client numbers with the names that the picture shows.
     let buttons = use_slice(props.buttons.clone(), |state, buttons| {
         let mut buttons = buttons.clone();
         for (label, _) in &mut buttons {
             for client in &state.view.lab.clients {
-                *label = label.replace(&crate::words::node(client.id), &client.name);
+                *label = label.replace(&crate::strings::node(client.id), &client.name);
             }
         }
         buttons
     });
     html! {
-        <div id={SOLUTION} class="is-revealed" tabindex="-1" data-testid="solution">
+        <div id={SOLUTION_ID} class="is-revealed" tabindex="-1" data-testid="solution">
             <Buttons {buttons} />
         </div>
     }
 }
 
 #[derive(Properties, PartialEq)]
-pub(super) struct EndProps {
-    pub(super) open: Open,
+pub(super) struct StepFooterProps {
+    pub(super) open: OpenLesson,
     pub(super) is_done: bool,
-    /// Further buttons, before the last one.
+    /// Extra buttons, inserted before the last button.
     #[prop_or_default]
     pub(super) children: Html,
 }
 
-/// The buttons below a step: the step before, the same one again, a hint, and the next step or the
-/// lesson's ending.
+/// The navigation below a step: back, restart, hint, and on to the next step or the lesson's
+/// ending.
 #[component]
-pub(super) fn End(props: &EndProps) -> Html {
+pub(super) fn StepFooter(props: &StepFooterProps) -> Html {
     let control = use_classroom();
-    let EndProps { ref open, is_done, ref children } = *props;
+    let StepFooterProps { ref open, is_done, ref children } = *props;
     let has_acted = use_slice((), |state, ()| state.has_acted());
     let go = |step: usize| {
-        let address = link(&open.name, open.lesson.steps.get(step).map_or(END, |step| &step.id));
-        Callback::from(move |_| dom::address::go(&address))
+        let address =
+            link(&open.name, open.lesson.steps.get(step).map_or(ENDING_STEP, |step| &step.id));
+        Callback::from(move |_| dom::url::set_fragment(&address))
     };
     let again = control.on_begin(open.step);
-    let is_over = is_done || !open.task().counts() && open.task().discovery.is_none();
+    let is_over = is_done || !open.task().is_solvable() && open.task().discovery.is_none();
     let has_cluster = open.task().exercise.is_none() && open.task().discovery.is_none();
-    let hint = Callback::from(move |_| control.store.dispatch(Change::Hint));
+    let hint = Callback::from(move |_| control.store.dispatch(ClassroomMsg::Hint));
     let (hints, is_last) = (open.task().hints.len(), open.step + 1 == open.lesson.steps.len());
     html! {
-        <nav class="lesson-end" aria-label={words::STEPS}>
+        <nav class="lesson-end" aria-label={strings::STEPS}>
             if open.step > 0 {
                 <button class="back" onclick={go(open.step - 1)} data-testid="back">
-                    { icon(Icon::Back) }<span>{ words::BACK }</span>
+                    { icon(Icon::Back) }<span>{ strings::BACK }</span>
                 </button>
             }
             // Only a step with goals has a solution after its last hint.
-            if !is_done && open.hints < hints + usize::from(open.has_goals()) {
+            if !is_done && open.hints_shown < hints + usize::from(open.has_goals()) {
                 <button class="quiet help" data-testid="hint" onclick={hint}
-                    title={(open.hints == hints).then_some(teachers::NO_CREDIT)}>
-                    { icon(if open.hints < hints { Icon::Hint } else { Icon::Read }) }
-                    <span>{ if open.hints < hints { words::HINT } else { words::SOLUTION } }</span>
+                    title={(open.hints_shown == hints).then_some(teachers::NO_CREDIT)}>
+                    { icon(if open.hints_shown < hints { Icon::Hint } else { Icon::Read }) }
+                    <span>{ if open.hints_shown < hints { strings::HINT } else { strings::SOLUTION } }</span>
                 </button>
             }
             if (open.step > 0 || has_acted || is_done) && has_cluster {
                 <button class="quiet again" onclick={again} data-testid="again"
-                    title={words::AGAIN}>
-                    { icon(Icon::Again) }<span>{ words::RESET }</span>
+                    title={strings::RESTART_STEP}>
+                    { icon(Icon::Restart) }<span>{ strings::RESET }</span>
                 </button>
             }
             { children.clone() }
-            if let Some(address) = super::homework::address() {
+            if let Some(address) = super::homework::homework_url() {
                 <button class={classes!("next", is_over.then_some("primary"))}
-                    onclick={move |_| dom::address::open(&address)} data-testid="to-homework">
-                    { crate::words::homework::BACK }
+                    onclick={move |_| dom::url::navigate(&address)} data-testid="to-homework">
+                    { crate::strings::homework::BACK }
                 </button>
             } else {
                 <button class={classes!("next", is_over.then_some("primary"))}
                     onclick={go(open.step + 1)} data-testid="next">
-                    <span>{ if is_last { words::FINISH } else { words::NEXT } }</span>
+                    <span>{ if is_last { strings::FINISH } else { strings::NEXT } }</span>
                     { icon(if is_last { Icon::Check } else { Icon::Forward }) }
                 </button>
             }

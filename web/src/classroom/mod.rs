@@ -1,13 +1,14 @@
-//! The classroom: the front page, the list of lessons, and an open lesson, beside the cluster.
+//! The classroom: the front page, the list of lessons, and an open lesson, shown next to the
+//! cluster.
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`actions`] | the learner's actions |
-//! | [`report`] | the progress as a file |
+//! | [`report`] | export and import of progress |
 //! | [`reading`] | the lessons without tasks that the visitor has finished |
 //! | [`homework`] | stores a student's answers for the homework page |
 //! | [`check`] | plays an author's solutions and mistakes |
-//! | [`crumbs`] | the open lesson in the head of the page |
+//! | [`breadcrumbs`] | the open lesson's position, in the header |
 //! | [`story`], [`moves`] | a stop of a story; the buttons of a challenge |
 //! | [`incident`] | steps whose cause is hidden |
 //! | [`exercise`] | steps in which the learner writes code |
@@ -18,17 +19,17 @@
 //! | [`course`] | the list of lessons, and the view for teachers |
 //! | [`comparison`] | compares etcd with ZooKeeper and Consul |
 //! | [`server`] | how to run the native server |
-//! | [`lesson`], [`pane`] | an open lesson, and the room for its text |
-//! | [`goals`] | the goals of a step, and the answer to an attempt |
+//! | [`lesson`], [`pane`] | an open lesson, and the scrolling pane for its text |
+//! | [`goals`] | the goals of a step, and feedback on an attempt |
 //! | [`text`], [`buttons`] | a lesson's text, and its buttons |
-//! | [`terms`] | the glossary in a step's text |
+//! | [`terms`] | glossary terms in a step's text |
 
 pub(crate) mod actions;
+pub(crate) mod breadcrumbs;
 mod buttons;
 pub(crate) mod check;
 mod comparison;
 pub(crate) mod course;
-pub(crate) mod crumbs;
 pub(crate) mod discover;
 mod ending;
 mod exercise;
@@ -52,62 +53,63 @@ pub(crate) mod tour;
 use yew::prelude::*;
 
 use self::actions::use_classroom;
-use self::check::Results;
+use self::check::CheckResults;
 use self::comparison::Comparison;
 use self::course::Course;
 use self::lesson::Lesson;
-use self::server::Server;
+use self::server::ServerInstructions;
 use self::tour::TourPanel;
 use crate::control::use_slice;
-use crate::state::classroom::View;
-use crate::words::classroom as words;
+use crate::state::classroom::ClassroomView;
+use crate::strings::classroom as strings;
 
 #[component]
 pub(crate) fn Classroom() -> Html {
     let control = use_classroom();
     use_effect_with((), move |()| {
-        let listener = control.follow_address();
+        let listener = control.follow_url();
         move || drop(listener)
     });
     let (view, attempt) =
         use_slice((), |state, ()| (state.classroom.view.clone(), state.classroom.attempt));
     let content = match &view {
-        View::Closed => return html! {},
-        View::Tour => html! { <TourPanel /> },
-        View::Course => html! { <Course /> },
-        View::Teach => html! { <course::teach::Teach /> },
-        View::Comparison(open) => html! { <Comparison open={(**open).clone()} /> },
-        View::Server => html! { <Server /> },
-        View::Loading => html! { <p class="faint" role="status">{ words::LOADING }</p> },
-        View::Lesson(open) if open.task().stop.is_some() => {
+        ClassroomView::Closed => return html! {},
+        ClassroomView::Tour => html! { <TourPanel /> },
+        ClassroomView::Course => html! { <Course /> },
+        ClassroomView::Teach => html! { <course::teach::Teach /> },
+        ClassroomView::Comparison(open) => html! { <Comparison open={(**open).clone()} /> },
+        ClassroomView::Server => html! { <ServerInstructions /> },
+        ClassroomView::Loading => html! { <p class="faint" role="status">{ strings::LOADING }</p> },
+        ClassroomView::Lesson(open) if open.task().stop.is_some() => {
             html! { <story::Story open={(**open).clone()} /> }
         }
-        View::Lesson(open) if open.task().exercise.is_some() => {
+        ClassroomView::Lesson(open) if open.task().exercise.is_some() => {
             html! { <exercise::ExerciseStep key={attempt} open={(**open).clone()} /> }
         }
-        View::Lesson(open) if open.task().discovery.is_some() => {
+        ClassroomView::Lesson(open) if open.task().discovery.is_some() => {
             html! { <discover::DiscoveryStep key={attempt} open={(**open).clone()} /> }
         }
-        View::Ending(open) => html! { <ending::Ending open={(**open).clone()} /> },
-        View::Lesson(open) => {
-            // Undoing a move is a new attempt, in which its button keeps the focus.
+        ClassroomView::Ending(open) => html! { <ending::Ending open={(**open).clone()} /> },
+        ClassroomView::Lesson(open) => {
+            // Undo starts a new attempt. Keep the key stable, so that the Undo button keeps the
+            // focus.
             let key =
-                if open.task().challenge.is_some() { open.place() } else { attempt.to_string() };
+                if open.task().challenge.is_some() { open.step_key() } else { attempt.to_string() };
             html! { <Lesson {key} open={(**open).clone()} /> }
         }
-        View::Check(check) => html! { <Results check={(**check).clone()} /> },
-        View::Trouble(problems) => trouble(problems),
+        ClassroomView::LessonCheck(check) => html! { <CheckResults check={(**check).clone()} /> },
+        ClassroomView::LoadFailed(problems) => load_errors(problems),
     };
-    html! { <section class="classroom" aria-label={words::TITLE}>{ content }</section> }
+    html! { <section class="classroom" aria-label={strings::TITLE}>{ content }</section> }
 }
 
-/// Shows why a lesson cannot be shown.
-fn trouble(problems: &[String]) -> Html {
+/// Lists the errors that prevent a lesson from being shown.
+fn load_errors(problems: &[String]) -> Html {
     html! {
         <div role="alert" data-testid="lesson-trouble">
-            <h2>{ words::TROUBLE }</h2>
+            <h2>{ strings::LOAD_FAILED }</h2>
             <ul class="bullets">{ for problems.iter().map(|it| html! { <li>{ it }</li> }) }</ul>
-            <p><a href="#course">{ words::ALL_LESSONS }</a></p>
+            <p><a href="#course">{ strings::ALL_LESSONS }</a></p>
         </div>
     }
 }

@@ -1,9 +1,8 @@
-//! The moves of a challenge as buttons, the count of those that were made, and the ways on from a
-//! solution.
+//! A challenge's moves as buttons, the count of moves made, and the options after solving it.
 
 use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::lesson::Move;
-use coracle_lessons::play::challenge::names;
+use coracle_lessons::play::challenge::move_names;
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
@@ -12,8 +11,8 @@ use super::text::texts;
 use crate::cluster_view::Selection;
 use crate::control::use_slice;
 use crate::library::load::link;
-use crate::state::classroom::{Cluster, Direction, Open, Phase};
-use crate::words::directed as words;
+use crate::state::classroom::{ClusterStatus, OpenLesson, ScriptPhase, ScriptState};
+use crate::strings::directed as strings;
 
 fn label(it: &Move) -> String {
     format!("{} {}", it.say, it.choice).trim().to_owned()
@@ -23,7 +22,7 @@ fn label(it: &Move) -> String {
 fn targets(it: &Move) -> Vec<NodeNumber> {
     let of = |instruction: &Instruction| match instruction {
         Instruction::Exec(command) => command.node.clone().unwrap_or_default(),
-        // Scripts have nodes as texts, and other numbers without quotes.
+        // In scripts, node numbers are quoted strings, and other numbers are not.
         Instruction::Act(action) => action.clone(),
         Instruction::Acts(actions) => actions.concat(),
         _ => String::new(),
@@ -37,9 +36,9 @@ pub(crate) struct Props {
     pub(crate) selection: Selection,
 }
 
-/// The moves of a node, link or client, for its popover.
+/// The moves that apply to the selected node, link or client, for its popover.
 #[component]
-pub(crate) fn MovesOf(props: &Props) -> Html {
+pub(crate) fn SelectionMoves(props: &Props) -> Html {
     let control = use_classroom();
     let moves = use_slice(props.selection.clone(), |state, selection| {
         let rules = state.classroom.lesson().and_then(|open| open.task().challenge.as_ref());
@@ -62,17 +61,17 @@ pub(crate) fn MovesOf(props: &Props) -> Html {
     html! {
         <div class="picks">
             { for moves.iter().map(button) }
-            if moves.is_empty() { <p>{ words::NO_MOVES }</p> }
+            if moves.is_empty() { <p>{ strings::NO_MOVES }</p> }
         </div>
     }
 }
 
-pub(super) fn buttons(control: &ClassroomControl, open: &Open) -> Html {
+pub(super) fn buttons(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
     let button = |it: &Move| {
         let (control, name) = (control.clone(), it.name.clone());
         let onclick = Callback::from(move |_| control.director.make_move(&name));
-        // A disabled button would lose the focus.
+        // Use `aria-disabled`, because a disabled button would lose the focus.
         html! {
             <button data-testid={format!("move-{}", it.name)} aria-label={label(it)} {onclick}
                 aria-disabled={open.is_over().to_string()}>
@@ -91,7 +90,7 @@ pub(super) fn buttons(control: &ClassroomControl, open: &Open) -> Html {
     let rows =
         rules.moves.chunk_by(|a, b| a.say == b.say || a.choice.is_empty() && b.choice.is_empty());
     let made = open
-        .direction
+        .script_state
         .moves
         .iter()
         .filter_map(|name| rules.moves.iter().find(|it| it.name == *name));
@@ -100,47 +99,49 @@ pub(super) fn buttons(control: &ClassroomControl, open: &Open) -> Html {
         <>
             <ul class="moves">{ for rows.map(row) }</ul>
             <p class="faint" data-testid="moves-made">
-                { if made.is_empty() { words::turn(rules.turn_ms) } else { made.join(" → ") } }
+                { if made.is_empty() { strings::move_instructions(rules.turn_ms) } else { made.join(" → ") } }
             </p>
-            if open.direction.has_rule && open.direction.phase == Phase::Stopped
+            if open.script_state.is_rule_enabled && open.script_state.phase == ScriptPhase::Stopped
                 && !open.is_done() {
                 <p class="hint is-revealed" data-testid="rule-why" role="status">
-                    <strong>{ words::FAILS_WITH_RULE }</strong>{ texts(&rules.rule_on, open) }
+                    <strong>{ strings::FAILS_WITH_RULE }</strong>{ texts(&rules.rule_on, open) }
                 </p>
             }
         </>
     }
 }
 
-pub(super) fn score(control: &ClassroomControl, open: &Open) -> Html {
+pub(super) fn score(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
-    let Direction { ref moves, has_rule, .. } = open.direction;
-    let replay = |id: &'static str, label: &'static str, moves: &[String], has_rule, is_shown| {
-        let (control, moves) = (control.clone(), moves.to_vec());
-        let onclick =
-            Callback::from(move |_| control.director.replay(moves.clone(), has_rule, is_shown));
-        html! { <button data-testid={id} {onclick}>{ label }</button> }
-    };
-    let best = names(&open.task().solution);
+    let ScriptState { ref moves, is_rule_enabled, .. } = open.script_state;
+    let replay =
+        |id: &'static str, label: &'static str, moves: &[String], is_rule_enabled, is_shown| {
+            let (control, moves) = (control.clone(), moves.to_vec());
+            let onclick = Callback::from(move |_| {
+                control.director.replay(moves.clone(), is_rule_enabled, is_shown)
+            });
+            html! { <button data-testid={id} {onclick}>{ label }</button> }
+        };
+    let best = move_names(&open.task().solution);
     let href = format!("{}&moves={}", link(&open.name, &open.step().id), moves.join(","));
-    let switch = if has_rule { words::RULE_OFF } else { words::RULE_ON };
-    let begun = open.direction.played + usize::from(open.cluster == Cluster::Ready);
+    let switch = if is_rule_enabled { strings::RULE_OFF } else { strings::RULE_ON };
+    let begun = open.script_state.played + usize::from(open.cluster == ClusterStatus::Ready);
     let waiting = moves.len().saturating_sub(begun);
     let undo = control.on(move |it| it.director.undo());
     html! {
         <p class="score">
             <b data-testid="score">
-                { words::score(moves.len(), best.len(), open.is_done()) }
-                if waiting > 0 { <strong>{ words::waiting(waiting) }</strong> }
+                { strings::score(moves.len(), best.len(), open.is_done()) }
+                if waiting > 0 { <strong>{ strings::queued_moves(waiting) }</strong> }
             </b>
-            <button data-testid="undo" onclick={undo}>{ words::UNDO }</button>
-            if open.is_done() { <a {href} data-testid="solution-link">{ words::LINK }</a> }
-            if has_rule { <span>{ words::HAS_RULE }</span> }
-            if has_rule || open.is_done() && !rules.rule_off.is_empty() {
-                { replay("rule", switch, moves, !has_rule, !has_rule) }
+            <button data-testid="undo" onclick={undo}>{ strings::UNDO }</button>
+            if open.is_done() { <a {href} data-testid="solution-link">{ strings::LINK }</a> }
+            if is_rule_enabled { <span>{ strings::HAS_RULE }</span> }
+            if is_rule_enabled || open.is_done() && !rules.rule_off.is_empty() {
+                { replay("rule", switch, moves, !is_rule_enabled, !is_rule_enabled) }
             }
             if open.is_solution_shown() {
-                { replay("play-solution", words::PLAY_SOLUTION, &best, false, true) }
+                { replay("play-solution", strings::PLAY_SOLUTION, &best, false, true) }
             }
         </p>
     }

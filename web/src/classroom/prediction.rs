@@ -6,13 +6,13 @@ use yew::prelude::*;
 use super::actions::ClassroomControl;
 use super::text::texts;
 use crate::icon::{Icon, icon};
-use crate::state::classroom::{Change, Open};
-use crate::words::classroom as words;
+use crate::state::classroom::{ClassroomMsg, OpenLesson};
+use crate::strings::classroom as strings;
 
-pub(super) fn question(control: &ClassroomControl, open: &Open) -> Html {
+pub(super) fn question(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let Some(Prediction { question, choices, .. }) = &open.task().predict else { return html! {} };
     let choice = |(number, text): (usize, &Vec<_>)| {
-        let onchange = control.on(move |it| it.store.dispatch(Change::Predict(number)));
+        let onchange = control.on(move |it| it.store.dispatch(ClassroomMsg::Predict(number)));
         html! {
             <label class="choice">
                 <input type="radio" name="prediction" checked={open.choice == Some(number)}
@@ -23,20 +23,21 @@ pub(super) fn question(control: &ClassroomControl, open: &Open) -> Html {
     };
     html! {
         <fieldset class="prediction">
-            <legend><span class="label">{ words::PREDICT }</span>{ texts(question, open) }</legend>
+            <legend><span class="label">{ strings::PREDICT }</span>{ texts(question, open) }</legend>
             { for choices.iter().enumerate().map(choice) }
         </fieldset>
     }
 }
 
-/// Replaces the question once the learner has committed to an answer, until the outcome is known.
-pub(super) fn reminder(open: &Open) -> Html {
+/// Shows the learner's prediction instead of the question, from when it is final until the outcome
+/// is known.
+pub(super) fn reminder(open: &OpenLesson) -> Html {
     let Some((prediction, choice)) = open.task().predict.as_ref().zip(open.choice) else {
         return html! {};
     };
     html! {
         <div class="outcome" data-testid="predicted">
-            <p class="label">{ words::PREDICTED }</p>
+            <p class="label">{ strings::PREDICTED }</p>
             <p>
                 { texts(&prediction.question, open) }{ " " }
                 <b>{ texts(&prediction.choices[choice], open) }</b>
@@ -46,17 +47,17 @@ pub(super) fn reminder(open: &Open) -> Html {
 }
 
 /// The outcome and a `remark` on it, followed by the heading of the explanation.
-pub(super) fn result(open: &Open, remark: Html) -> Html {
+pub(super) fn result(open: &OpenLesson, remark: Html) -> Html {
     match open.task().predict {
         Some(_) => html! {
-            <><h3>{ words::SEEN }</h3>{ outcome(open) }{ remark }<h3>{ words::WHY }</h3></>
+            <><h3>{ strings::WHAT_YOU_SAW }</h3>{ outcome(open) }{ remark }<h3>{ strings::WHY }</h3></>
         },
-        None => html! { <><h3>{ words::SEEN_AND_WHY }</h3>{ remark }</> },
+        None => html! { <><h3>{ strings::WHAT_YOU_SAW_AND_WHY }</h3>{ remark }</> },
     }
 }
 
-/// The learner's answer next to the right one. It replaces the question.
-fn outcome(open: &Open) -> Html {
+/// Shows the learner's answer next to the correct one, instead of the question.
+fn outcome(open: &OpenLesson) -> Html {
     let Some(Prediction { question, choices, right, .. }) = &open.task().predict else {
         return html! {};
     };
@@ -72,9 +73,9 @@ fn outcome(open: &Open) -> Html {
         <div class="outcome" data-testid="outcome">
             <p class="outcome-question">{ texts(question, open) }</p>
             if let Some(choice) = open.choice {
-                { row(words::predicted(choice == *right), choice) }
+                { row(strings::predicted(choice == *right), choice) }
             }
-            if open.choice != Some(*right) { { row(words::HAPPENED, *right) } }
+            if open.choice != Some(*right) { { row(strings::HAPPENED, *right) } }
         </div>
     }
 }
@@ -82,7 +83,7 @@ fn outcome(open: &Open) -> Html {
 pub(super) fn mark(is_right: bool) -> Html {
     html! {
         <span class={classes!("mark", if is_right { "is-reached" } else { "is-missed" })} role="img"
-            aria-label={if is_right { words::RIGHT } else { words::WRONG }}>
+            aria-label={if is_right { strings::RIGHT } else { strings::WRONG }}>
             { icon(if is_right { Icon::Check } else { Icon::Close }) }
         </span>
     }

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::dom;
-use crate::state::classroom::Open;
+use crate::state::classroom::OpenLesson;
 
-const KEY: &str = "coracle-predictions";
+const STORAGE_KEY: &str = "coracle-predictions";
 const FORMAT: u32 = 1;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Predictions {
     format: u32,
-    /// By `LESSON/STEP`, for each step whose outcome the learner has seen: the index of the latest
-    /// choice, if there was one.
+    /// The index of the learner's latest choice, if any, for each step whose outcome has been
+    /// shown. Keyed by `LESSON/STEP`.
     pub(super) choices: BTreeMap<String, Option<usize>>,
 }
 
 impl Predictions {
     pub(super) fn stored() -> Predictions {
-        Predictions::read(&dom::stored(KEY).unwrap_or_default())
+        Predictions::read(&dom::stored(STORAGE_KEY).unwrap_or_default())
     }
 
     fn read(text: &str) -> Predictions {
@@ -28,21 +28,22 @@ impl Predictions {
         known.unwrap_or(Predictions { format: FORMAT, choices: BTreeMap::new() })
     }
 
-    fn add(&mut self, place: String, choice: Option<usize>) {
-        let known = self.choices.entry(place).or_default();
+    fn add(&mut self, step_key: String, choice: Option<usize>) {
+        let known = self.choices.entry(step_key).or_default();
         *known = choice.or(*known);
     }
 }
 
-/// Call this when a step reveals its outcome. If the storage is full, the prediction is dropped.
-pub(super) fn note(open: &Open) {
+/// Stores the prediction when a step reveals its outcome. If the storage is full, the prediction is
+/// dropped.
+pub(super) fn record(open: &OpenLesson) {
     if open.task().predict.is_none() {
         return;
     }
     let mut all = Predictions::stored();
-    all.add(open.place(), open.choice);
+    all.add(open.step_key(), open.choice);
     if let Ok(text) = serde_json::to_string(&all) {
-        dom::store(KEY, &text);
+        dom::store(STORAGE_KEY, &text);
     }
 }
 

@@ -1,29 +1,29 @@
-//! The lessons without tasks that the visitor has read to their end. They are separate from the
-//! record of solved steps, which a teacher can ask for.
+//! Tracks which lessons without tasks the visitor has read to the end. They are stored separately
+//! from the solved steps, which a teacher may collect.
 
 use yew::prelude::*;
 
 use crate::dom;
-use crate::library::load::is_foreign;
-use crate::state::classroom::Open;
+use crate::library::load::is_external;
+use crate::state::classroom::OpenLesson;
 
-/// The names of the lessons, one in each line.
-const READ: &str = "coracle-read";
+/// The storage key for the names of these lessons, one per line.
+const READ_LESSONS_KEY: &str = "coracle-read";
 
-pub(super) fn finished() -> Vec<String> {
-    dom::stored(READ).unwrap_or_default().lines().map(str::to_owned).collect()
+pub(super) fn read_lessons() -> Vec<String> {
+    dom::stored(READ_LESSONS_KEY).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-/// Notes a lesson of the course that has no tasks when its last step is open.
+/// Marks a built-in lesson without tasks as read once its last step is open.
 #[hook]
-pub(super) fn use_note_of_end(open: &Open) {
+pub(super) fn use_mark_as_read(open: &OpenLesson) {
     let steps = &open.lesson.steps;
-    let is_read = open.step + 1 == steps.len() && !steps.iter().any(|step| step.task.counts());
+    let is_read = open.step + 1 == steps.len() && !steps.iter().any(|step| step.task.is_solvable());
     use_effect_with((open.name.clone(), is_read), |(name, is_read)| {
-        let mut names = finished();
-        if *is_read && !is_foreign(name) && !names.contains(name) {
+        let mut names = read_lessons();
+        if *is_read && !is_external(name) && !names.contains(name) {
             names.push(name.clone());
-            dom::store(READ, &names.join("\n"));
+            dom::store(READ_LESSONS_KEY, &names.join("\n"));
         }
     });
 }

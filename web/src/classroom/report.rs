@@ -1,44 +1,44 @@
-//! Exports the progress as a file, and adds such a file to the visitor's own progress.
+//! Exports the visitor's progress as a file, and imports such files.
 
 use coracle_lessons::homework::file::{BadFile, FILE_BYTES_MAX};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::actions::{ClassroomControl, use_classroom};
-use super::homework::PAGE;
+use super::homework::CLASS_PAGE;
 use crate::control::use_slice;
 use crate::dom;
-use crate::library::record::{self, Solved};
-use crate::state::classroom::{Change, Report};
-use crate::words::labels::experiment::NO_DOWNLOAD;
-use crate::words::teachers as words;
+use crate::library::record::{self, SolvedStep};
+use crate::state::classroom::{ClassroomMsg, ProgressFile};
+use crate::strings::labels::experiment::NO_DOWNLOAD;
+use crate::strings::teachers as strings;
 
 const HEADING: &str = "report-heading";
 
 impl ClassroomControl {
     /// Adds steps to the visitor's own progress, and stores it.
-    pub(super) fn keep(&self, solved: Vec<Solved>) {
-        let mut own = self.own_record();
+    pub(super) fn save_solved(&self, solved: Vec<SolvedStep>) {
+        let mut own = self.own_progress();
         record::merge(&mut own, solved);
         if !record::store(&own) {
-            self.store.notice(words::NOT_STORED);
+            self.store.notice(strings::NOT_STORED);
         }
-        self.store.dispatch(Change::Done(own));
+        self.store.dispatch(ClassroomMsg::SolvedSteps(own));
     }
 
-    /// Includes the steps that another tab has stored.
-    fn own_record(&self) -> Vec<Solved> {
-        let mut own = self.store.read().classroom.done.to_vec();
+    /// The visitor's progress, including steps that another tab has stored.
+    fn own_progress(&self) -> Vec<SolvedStep> {
+        let mut own = self.store.read().classroom.solved_steps.to_vec();
         record::merge(&mut own, record::stored());
         own
     }
 
-    fn report(&self, report: Option<Report>) {
-        self.store.dispatch(Change::Report(report));
+    fn show_report(&self, report: Option<ProgressFile>) {
+        self.store.dispatch(ClassroomMsg::ProgressFile(report));
     }
 
     fn export(&self) {
-        let file = record::to_file(&self.own_record(), &dom::address::with_fragment(""));
+        let file = record::to_file(&self.own_progress(), &dom::url::with_fragment(""));
         if dom::download("coracle-progress.json", file.as_bytes()).is_err() {
             self.store.notice(NO_DOWNLOAD);
         }
@@ -50,7 +50,7 @@ impl ClassroomControl {
             true => Err(BadFile::TooLarge),
             false => record::from_file(&dom::chosen_file(event).await.unwrap_or_default()),
         };
-        self.report(Some(Report { file, steps }));
+        self.show_report(Some(ProgressFile { file, steps }));
     }
 }
 
@@ -62,10 +62,10 @@ pub(super) fn buttons(control: &ClassroomControl, has_progress: bool) -> Html {
     html! {
         <>
             if has_progress {
-                <button onclick={export} data-testid="export-progress">{ words::EXPORT }</button>
+                <button onclick={export} data-testid="export-progress">{ strings::EXPORT }</button>
             }
             <label class="button">
-                { words::IMPORT }
+                { strings::IMPORT }
                 <input class="hidden" type="file" accept=".json,application/json" onchange={import}
                     data-testid="progress-file" />
             </label>
@@ -74,33 +74,33 @@ pub(super) fn buttons(control: &ClassroomControl, has_progress: bool) -> Html {
 }
 
 #[component]
-pub(super) fn OpenedReport() -> Html {
+pub(super) fn ProgressFilePanel() -> Html {
     let control = use_classroom();
-    let report = use_slice((), |state, ()| state.classroom.report.clone());
+    let report = use_slice((), |state, ()| state.classroom.progress_file.clone());
     use_effect_with(report.clone(), |_| dom::focus(HEADING));
     let Some(report) = report else { return html! {} };
     let adopt = {
         let (control, report) = (control.clone(), report.clone());
         Callback::from(move |_| {
-            control.report(None);
-            control.store.notice(words::ADOPTED);
-            control.keep(report.steps.clone().unwrap_or_default());
+            control.show_report(None);
+            control.store.notice(strings::ADDED_TO_PROGRESS);
+            control.save_solved(report.steps.clone().unwrap_or_default());
         })
     };
-    let close = Callback::from(move |_| control.report(None));
+    let close = Callback::from(move |_| control.show_report(None));
     html! {
         <section class="report" data-testid="report" aria-labelledby={HEADING}>
             <h3 id={HEADING} tabindex="-1">{ &report.file }</h3>
             { match &report.steps {
-                Ok(steps) => html! { <p>{ words::solved_steps(steps.len()) }</p> },
-                Err(reason) => html! { <p role="alert">{ words::unreadable(*reason) }</p> },
+                Ok(steps) => html! { <p>{ strings::solved_steps(steps.len()) }</p> },
+                Err(reason) => html! { <p role="alert">{ strings::unreadable(*reason) }</p> },
             } }
             <p class="actions">
                 if report.steps.is_ok() {
-                    <button onclick={adopt} data-testid="adopt">{ words::ADOPT }</button>
+                    <button onclick={adopt} data-testid="adopt">{ strings::ADD_TO_PROGRESS }</button>
                 }
-                <a class="button" href={format!("{PAGE}#grade")}>{ words::TO_TABLE }</a>
-                <button onclick={close} data-testid="close-report">{ words::CLOSE }</button>
+                <a class="button" href={format!("{CLASS_PAGE}#grade")}>{ strings::TO_GRADING }</a>
+                <button onclick={close} data-testid="close-report">{ strings::CLOSE }</button>
             </p>
         </section>
     }

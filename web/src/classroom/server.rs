@@ -2,23 +2,23 @@
 
 use yew::prelude::*;
 
-use super::actions::HEADING;
-use crate::words::classroom::server as words;
+use super::actions::HEADING_ID;
+use crate::strings::classroom::server as strings;
 
 #[component]
-pub(super) fn Server() -> Html {
+pub(super) fn ServerInstructions() -> Html {
     let step = |(text, command): &(&'static str, &'static str)| {
         html! { <li><p>{ *text }</p><pre tabindex="0">{ *command }</pre></li> }
     };
     html! {
         <>
-            <h2 id={HEADING} tabindex="-1">{ words::TITLE }</h2>
-            <p>{ words::ABOUT }</p>
-            <ol class="commands">{ for words::STEPS.iter().map(step) }</ol>
-            if let Some(href) = crate::dom::manual("index.html") {
-                <p>{ words::MORE }<a {href}>{ words::MANUAL }</a>{ "." }</p>
+            <h2 id={HEADING_ID} tabindex="-1">{ strings::TITLE }</h2>
+            <p>{ strings::ABOUT }</p>
+            <ol class="commands">{ for strings::STEPS.iter().map(step) }</ol>
+            if let Some(href) = crate::dom::manual_url("index.html") {
+                <p>{ strings::MORE }<a {href}>{ strings::MANUAL }</a>{ "." }</p>
             } else {
-                <p>{ words::MORE }{ words::MANUAL_IN_SOURCE }</p>
+                <p>{ strings::MORE }{ strings::MANUAL_IN_SOURCE }</p>
             }
         </>
     }

@@ -1,5 +1,5 @@
-//! Draws the sketches beside a lesson's takeaways, on a canvas of 96 by 84. They use the classes of
-//! the course's drawings.
+//! Draws the sketches next to a lesson's takeaways, in a 96 by 84 view box. They share the CSS
+//! classes of the course's drawings.
 
 use coracle_lessons::sketch::Sketch;
 use yew::prelude::*;
@@ -48,13 +48,13 @@ pub(super) fn sketch(sketch: Sketch) -> Html {
             "sketch-solid",
             "M28 26v32c0 10 40 10 40 0V26c0-10-40-10-40 0s40 10 40 0M28 42c0 10 40 10 40 0",
         )],
-        _ => etcd(sketch),
+        _ => api_sketch(sketch),
     };
     html! { <svg class="course-drawing" viewBox="0 0 96 84">{ for parts }</svg> }
 }
 
 /// The sketches of etcd's API.
-fn etcd(sketch: Sketch) -> Vec<Html> {
+fn api_sketch(sketch: Sketch) -> Vec<Html> {
     match sketch {
         Sketch::Revisions => vec![
             bar("drawn-key", 14, 22, 30),
@@ -107,7 +107,7 @@ const INK: &str = "sketch-ink";
 const SOFT: &str = "sketch-soft";
 const ACCENT: &str = "sketch-accent";
 
-fn at(x: u32, y: u32) -> String {
+fn translate(x: u32, y: u32) -> String {
     format!("translate({x} {y})")
 }
 
@@ -116,12 +116,12 @@ fn path(class: &'static str, d: &'static str) -> Html {
 }
 
 fn node(x: u32, y: u32, radius: u32) -> Html {
-    html! { <circle class="drawn-node" transform={at(x, y)} r={radius.to_string()} /> }
+    html! { <circle class="drawn-node" transform={translate(x, y)} r={radius.to_string()} /> }
 }
 
 fn leader(x: u32, y: u32) -> Html {
     html! {
-        <g class="drawn-leader" transform={at(x, y)}>
+        <g class="drawn-leader" transform={translate(x, y)}>
             <circle r="10" /><path d={CROWN} transform="scale(4.5)" />
         </g>
     }
@@ -129,29 +129,30 @@ fn leader(x: u32, y: u32) -> Html {
 
 fn cross(x: u32, y: u32) -> Html {
     html! {
-        <g class="node-badge" transform={at(x, y)}>
+        <g class="node-badge" transform={translate(x, y)}>
             <circle r="9" /><path d={CROSS} transform="scale(3.6)" />
         </g>
     }
 }
 
 fn label(x: u32, y: u32, text: &'static str) -> Html {
-    html! { <text transform={at(x, y)}>{ text }</text> }
+    html! { <text transform={translate(x, y)}>{ text }</text> }
 }
 
 fn term(x: u32, class: &'static str, text: &'static str) -> Html {
     html! {
-        <g class={classes!("sketch-term", class)} transform={at(x, 42)}>
+        <g class={classes!("sketch-term", class)} transform={translate(x, 42)}>
             <rect x="-13" y="-10" width="26" height="20" rx="10" /><text>{ text }</text>
         </g>
     }
 }
 
 fn bar(class: &'static str, x: u32, y: u32, width: u32) -> Html {
-    html! { <rect {class} transform={at(x, y)} width={width.to_string()} height="12" rx="3" /> }
+    html! { <rect {class} transform={translate(x, y)} width={width.to_string()} height="12" rx="3" /> }
 }
 
-/// Each character is an entry: `3` and `0` are terms, and `o` and `x` are their pending forms.
+/// Draws three logs. Each character is an entry: `3` and `0` select term colours, and `o` and `x`
+/// are uncommitted entries.
 fn logs(rows: [&str; 3]) -> Html {
     let row = |(row, entries): (u32, &str)| {
         let entry = |(column, kind): (u32, char)| {

@@ -1,36 +1,36 @@
-//! The glossary's terms in the text of a step. The first occurrence of each explains itself.
+//! Glossary terms in the text of a step. The first occurrence of each gets a tooltip.
 
 use std::cell::RefCell;
 
 use yew::prelude::*;
 
-use crate::components::explained::mark;
-use crate::words::glossary::{self, Piece};
-use crate::words::teachers as words;
+use crate::components::tooltips::mark;
+use crate::strings::glossary::{self, TextSegment};
+use crate::strings::teachers as strings;
 
-/// The terms that the text of a step has contained so far, in their first forms.
+/// The glossary terms that have occurred in a step's text so far, in canonical form.
 #[derive(Default)]
-pub(super) struct Terms(RefCell<Vec<&'static str>>);
+pub(super) struct GlossaryTerms(RefCell<Vec<&'static str>>);
 
-impl Terms {
-    /// Marks the terms that no earlier text has contained.
-    pub(super) fn marked(&self, text: &str) -> Html {
+impl GlossaryTerms {
+    /// Renders `text`, and highlights the glossary terms that have not occurred before.
+    pub(super) fn highlight(&self, text: &str) -> Html {
         let is_new = |term: &str| !self.0.borrow().contains(&term);
         let piece = |piece| match piece {
-            Piece::Plain(text) => html! { { text } },
-            Piece::Word(word) => {
+            TextSegment::Plain(text) => html! { { text } },
+            TextSegment::Term(word) => {
                 self.0.borrow_mut().extend(glossary::entry(word).map(|(term, _)| term));
                 mark(word)
             }
         };
-        glossary::split_at(text, &is_new).into_iter().map(piece).collect()
+        glossary::split_filtered(text, &is_new).into_iter().map(piece).collect()
     }
 
-    /// Tells users of a keyboard where the meanings are. The terms are no stops for the Tab key,
-    /// because each would stand between the learner and the step's buttons.
-    pub(super) fn key(&self) -> Html {
+    /// Tells keyboard users where to find the definitions. The terms are not tab stops, because the
+    /// learner would have to tab through all of them to reach the step's buttons.
+    pub(super) fn keyboard_hint(&self) -> Html {
         html! {
-            if !self.0.borrow().is_empty() { <p class="faint lesson-terms">{ words::MEANINGS }</p> }
+            if !self.0.borrow().is_empty() { <p class="faint lesson-terms">{ strings::GLOSSARY_HINT }</p> }
         }
     }
 }

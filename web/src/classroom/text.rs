@@ -1,35 +1,35 @@
-//! Converts a lesson's text to HTML elements. Only the elements in this file are possible;
-//! everything else is text.
+//! Renders a lesson's text as HTML. Only the elements listed in this file are allowed; everything
+//! else becomes plain text.
 
-use coracle_lessons::lesson::{ELEMENTS, Text};
+use coracle_lessons::lesson::{ALLOWED_ELEMENTS, Text};
 use yew::prelude::*;
 
 use super::buttons::Buttons;
-use super::terms::Terms;
+use super::terms::GlossaryTerms;
 use crate::cluster_view::components::node::term_class;
-use crate::components::command::with_whole_flags;
+use crate::components::command::with_unbroken_flags;
 use crate::library::load;
-use crate::state::classroom::Open;
-use crate::words::teachers as words;
+use crate::state::classroom::OpenLesson;
+use crate::strings::teachers as strings;
 
-/// Converts formatted text. Names of nodes in braces are replaced by their numbers.
-pub(super) fn texts(texts: &[Text], open: &Open) -> Html {
+/// Renders formatted text. Node names in braces are replaced with node numbers.
+pub(super) fn texts(texts: &[Text], open: &OpenLesson) -> Html {
     convert(texts, open, None)
 }
 
-/// The same, and marks the first occurrence of each term of the glossary.
-pub(super) fn explained(texts: &[Text], open: &Open, terms: &Terms) -> Html {
+/// Renders formatted text, and highlights the first occurrence of each glossary term.
+pub(super) fn with_glossary(texts: &[Text], open: &OpenLesson, terms: &GlossaryTerms) -> Html {
     convert(texts, open, Some(terms))
 }
 
-fn convert(texts: &[Text], open: &Open, terms: Option<&Terms>) -> Html {
+fn convert(texts: &[Text], open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
     texts.iter().map(|it| text(it, open, terms)).collect()
 }
 
-fn text(text: &Text, open: &Open, terms: Option<&Terms>) -> Html {
+fn text(text: &Text, open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
     match text {
-        Text::Plain(text) => match (with_numbers(text, open), terms) {
-            (text, Some(terms)) => terms.marked(&text),
+        Text::Plain(text) => match (expand_placeholders(text, open), terms) {
+            (text, Some(terms)) => terms.highlight(&text),
             (text, None) => text.into(),
         },
         Text::Element(name, children) => {
@@ -39,11 +39,14 @@ fn text(text: &Text, open: &Open, terms: Option<&Terms>) -> Html {
                 let class = classes!("term-name", term_class(term, true));
                 return html! { <strong {class}>{ words }</strong> };
             }
-            let known = ELEMENTS.iter().find(|known| *known == name).copied().unwrap_or("span");
+            let known =
+                ALLOWED_ELEMENTS.iter().find(|known| *known == name).copied().unwrap_or("span");
             let is_empty = children.is_empty();
             let terms = terms.filter(|_| !matches!(known, "code" | "pre"));
             let children = match (known, children.as_slice()) {
-                ("code", [Text::Plain(code)]) => with_whole_flags(&with_numbers(code, open)),
+                ("code", [Text::Plain(code)]) => {
+                    with_unbroken_flags(&expand_placeholders(code, open))
+                }
                 _ => convert(children, open, terms),
             };
             match known {
@@ -65,22 +68,22 @@ fn text(text: &Text, open: &Open, terms: Option<&Terms>) -> Html {
             let rel = (!is_here).then_some("noopener noreferrer");
             html! { <a href={address.clone()} {target} {rel}>{ texts(children, open) }</a> }
         }
-        // An `img` runs no script, not even one in an SVG.
-        Text::Image(address, description) => match load::image(&open.name, address) {
+        // Safe: an `img` never runs scripts, not even those in an SVG.
+        Text::Image(address, description) => match load::image_url(&open.name, address) {
             Some(src) => {
                 html! { <img {src} alt={description.clone()} referrerpolicy="no-referrer" /> }
             }
-            None => html! { <em>{ words::image_of_file(description) }</em> },
+            None => html! { <em>{ strings::image_placeholder(description) }</em> },
         },
         Text::Buttons(buttons) => html! { <Buttons buttons={buttons.clone()} /> },
     }
 }
 
-/// Replaces `{old-leader}` by the number of the node, and the details of an incident. Other names
-/// can refer to different nodes during a step.
-fn with_numbers(text: &str, open: &Open) -> String {
-    let text = open.player.details.fill(text);
-    match open.player.beginning.leader {
+/// Expands `{old-leader}` and an incident's placeholders. Other node names are not expanded,
+/// because they can refer to different nodes during a step.
+fn expand_placeholders(text: &str, open: &OpenLesson) -> String {
+    let text = open.player.placeholders.expand(text);
+    match open.player.step_start.leader {
         Some(leader) => text.replace("{old-leader}", &leader.to_string()),
         None => text.replace("{old-leader}", "…"),
     }

@@ -6,7 +6,8 @@ use coracle_lab::protocol::{Condition, Lab, LinkView, NodeNumber, NodeView};
 use super::layout::groups;
 use super::{ClusterView, Selection};
 
-/// The role as which a node is drawn. One that does not run has none, unless it is a learner.
+/// The role with which a node is drawn. A node that is not running is drawn as a plain follower,
+/// unless it is a learner.
 pub(crate) fn drawn_role(view: &NodeView, has_roles: bool) -> Role {
     let is_running = matches!(view.condition, Condition::Up | Condition::Paused);
     let is_known = is_running || view.role == Role::Learner;
@@ -26,9 +27,9 @@ impl ClusterView {
     }
 
     /// The node that is selected with the keyboard.
-    pub(crate) fn keyed_node(&self) -> Option<&NodeView> {
+    pub(crate) fn keyboard_node(&self) -> Option<&NodeView> {
         match self.selection {
-            Some(Selection::Node(node)) if self.is_keyed => self.node(node),
+            Some(Selection::Node(node)) if self.is_keyboard_selection => self.node(node),
             _ => None,
         }
     }
@@ -44,14 +45,14 @@ impl ClusterView {
         present.map(|node| node.id).collect()
     }
 
-    /// The groups of a divided network.
+    /// The groups of nodes in a network partition.
     pub(crate) fn groups(&self) -> Vec<Vec<NodeNumber>> {
-        // A member does not know whether those that it cannot reach still reach each other.
+        // A real member cannot know whether its unreachable peers still reach each other.
         if self.is_read_only() { Vec::new() } else { groups::groups(&self.ring(), &self.lab.links) }
     }
 
-    /// One direction of a link.
-    pub(crate) fn way(&self, from: NodeNumber, to: NodeNumber) -> LinkView {
+    /// The state of the link from one node to another, in that direction only.
+    pub(crate) fn directed_link(&self, from: NodeNumber, to: NodeNumber) -> LinkView {
         let found = self.lab.links.iter().find(|link| link.from == from && link.to == to);
         found.copied().unwrap_or(LinkView { from, to, cut: false, own: None })
     }

@@ -1,4 +1,4 @@
-//! How components read and change the view, and pass on actions for its cluster.
+//! How components read and change the view, and send actions to its cluster.
 
 use std::cell::Ref;
 use std::rc::Rc;
@@ -7,17 +7,17 @@ use coracle_lab::protocol::Action;
 use yew::prelude::*;
 
 use super::components::popover::{self, POPOVER};
-use super::keys::Command;
+use super::shortcuts::Shortcut;
 use super::subscribers::{Subscribers, use_subscription};
-use super::{ClusterView, Popover, Selection, ViewMsg};
+use super::{ClusterView, PopoverMode, Selection, ViewMsg};
 use crate::dom::{self, layout};
 
-/// How long a notice stays.
+/// How long a notice stays on screen.
 const NOTICE_MS: u32 = 7_000;
 /// The element that gets the focus when the keyboard opens details that have no popover.
 pub(crate) const DETAILS: &str = "details";
 
-/// Holds the view: alone in the console, and as a part of the state in the site.
+/// Holds the view: on its own in the console, and as part of the whole state on the site.
 pub(crate) trait ViewStore {
     fn view(&self) -> Ref<'_, ClusterView>;
     /// Applies the message, and notifies the subscribers.
@@ -54,24 +54,26 @@ impl ViewControl {
         self.expire_notice();
     }
 
-    /// Removes the latest notice after some time, unless it is a warning.
+    /// Schedules the removal of the latest notice, unless it is a warning.
     pub(crate) fn expire_notice(&self) {
         if let Some(notice) = self.read().notices.last().filter(|it| it.expires) {
-            let remove = self.on(ViewMsg::Unnotice(notice.number));
-            dom::after(NOTICE_MS, move || remove.emit(()));
+            let remove = self.on(ViewMsg::DismissNotice(notice.number));
+            dom::set_timeout(NOTICE_MS, move || remove.emit(()));
         }
     }
 
-    /// Closes the popover. If it has the focus, the selected element gets it.
+    /// Closes the popover. If it has the focus, the focus returns to the selected element.
     pub fn close_popover(&self) {
         self.return_focus(&format!("#{POPOVER} *, #panel-inspect"));
-        self.dispatch(ViewMsg::Popover(Popover::Closed));
+        self.dispatch(ViewMsg::Popover(PopoverMode::Closed));
     }
 
-    /// Moves the focus from an element that matches to the selected element, if both exist.
+    /// If the focused element matches the selector `from`, moves the focus to the selected element.
+    /// Returns whether it did.
     pub(crate) fn return_focus(&self, from: &str) -> bool {
         let selector = self.read().selection.as_ref().and_then(popover::selector);
-        let element = selector.filter(|_| dom::is_at(from)).and_then(|it| layout::find(&it));
+        let element =
+            selector.filter(|_| dom::focus_matches(from)).and_then(|it| layout::find(&it));
         element.inspect(dom::focus_element).is_some()
     }
 
@@ -79,38 +81,42 @@ impl ViewControl {
         self.dispatch(ViewMsg::Select(selection));
     }
 
-    /// Selects an element for a visitor who uses the keyboard, whose next Tab reaches its actions.
+    /// Selects an element and focuses its actions, so that a keyboard user reaches them with the
+    /// next Tab.
     pub(crate) fn open_actions(&self, selection: Selection) {
         self.dispatch(ViewMsg::SelectByKey(selection));
         self.focus_actions();
     }
 
     fn focus_actions(&self) {
-        let has_popover = self.read().popover != Popover::Closed;
+        let has_popover = self.read().popover != PopoverMode::Closed;
         dom::after_rendering(move || {
             dom::focus(if has_popover { "panel-inspect" } else { DETAILS })
         });
     }
 
     /// Takes the focus out of the popover and the details, and closes the menus.
-    pub(crate) fn leave_actions(&self) {
+    pub(crate) fn blur_actions(&self) {
         if !self.return_focus(&format!("#{POPOVER} *, #panel-inspect, #{DETAILS}, #{DETAILS} *")) {
             dom::blur();
         }
         dom::close_details();
     }
 
-    /// Executes a key's command that changes only the selection. Returns whether it is one.
-    pub(crate) fn select_by_key(&self, command: &Command) -> bool {
+    /// Executes a keyboard shortcut if it only changes the selection. Returns whether it was
+    /// handled.
+    pub(crate) fn select_by_key(&self, command: &Shortcut) -> bool {
         let selection = self.read().selection.clone();
         match *command {
-            Command::Escape => {
-                self.leave_actions();
+            Shortcut::Escape => {
+                self.blur_actions();
                 self.select(None);
             }
-            Command::Panel => selection.into_iter().for_each(|it| self.open_actions(it)),
-            Command::SelectNode(node) if self.read().node(node).is_none() => {}
-            Command::SelectNode(node) => self.dispatch(ViewMsg::SelectByKey(Selection::Node(node))),
+            Shortcut::OpenActions => selection.into_iter().for_each(|it| self.open_actions(it)),
+            Shortcut::SelectNode(node) if self.read().node(node).is_none() => {}
+            Shortcut::SelectNode(node) => {
+                self.dispatch(ViewMsg::SelectByKey(Selection::Node(node)))
+            }
             _ => return false,
         }
         true
@@ -119,9 +125,9 @@ impl ViewControl {
 
 /// Receives the actions that the visitor chooses in the view.
 #[derive(Clone, PartialEq)]
-pub struct Actions(pub Callback<Action>);
+pub struct ActionSink(pub Callback<Action>);
 
-impl Actions {
+impl ActionSink {
     pub fn act(&self, action: Action) {
         self.0.emit(action);
     }
@@ -138,11 +144,12 @@ pub fn use_view_control() -> ViewControl {
 }
 
 #[hook]
-pub fn use_actions() -> Actions {
+pub fn use_actions() -> ActionSink {
     use_context().expect("the app provides the actions")
 }
 
-/// Returns what `select` finds in the view for `key`, and follows its changes.
+/// Returns the part of the view that `select` picks for `key`, and re-renders the component when it
+/// changes.
 #[hook]
 pub fn use_view<K, T>(key: K, select: fn(&ClusterView, &K) -> T) -> T
 where

@@ -1,4 +1,5 @@
-//! What the picture needs besides a `Lab` to show a real cluster, and its actions there.
+//! The data that the view needs, in addition to a `Lab`, to show a real cluster in the console, and
+//! the actions available there.
 
 use std::cell::{Ref, RefCell};
 use std::rc::Rc;
@@ -6,34 +7,35 @@ use std::rc::Rc;
 use coracle_api::console::Fault;
 use coracle_lab::protocol::{Action, Lab, NodeNumber};
 
-use super::keys::{self, Command};
 use super::presentation::Presentation;
+use super::shortcuts::{self, Shortcut};
 use super::subscribers::Subscribers;
-use super::{Actions, ClusterView, ViewControl, ViewMsg, ViewStore};
-use crate::{dom, words};
+use super::{ActionSink, ClusterView, ViewControl, ViewMsg, ViewStore};
+use crate::{dom, strings};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Live {
-    /// Whether actions cause faults.
+pub struct LiveCluster {
+    /// Whether this is the demo's cluster, in which actions inject faults.
     pub is_demo: bool,
-    /// In the order of the nodes.
-    pub labels: Vec<Label>,
-    /// For two nodes, the smaller number first: their round trip, and whether it is slow.
+    /// One label per member, in the order of the nodes.
+    pub labels: Vec<MemberLabel>,
+    /// For each pair of nodes, smaller number first: the formatted round-trip time, and whether it
+    /// is slow.
     pub round_trips: Vec<((NodeNumber, NodeNumber), (String, bool))>,
 }
 
-/// The texts at the node of a member.
+/// The labels drawn at a real member's node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Label {
+pub struct MemberLabel {
     pub name: String,
-    /// The name as far as it fits beside a node. It differs from those of the other members.
+    /// The name, shortened to fit next to a node, but still unique among the members.
     pub short_name: String,
-    /// Its role, or what is wrong with it.
+    /// The member's role, or what is wrong with it.
     pub status: String,
-    pub is_trouble: bool,
-    /// Whether the node gets a sign although it runs.
+    pub is_unhealthy: bool,
+    /// Whether the node gets a warning badge although it is running.
     pub has_warning: bool,
-    /// Whether it has no report, although its process may be running.
+    /// Whether the member has not reported its status, although its process may be running.
     pub is_unknown: bool,
 }
 
@@ -54,20 +56,20 @@ pub fn fault(action: &Action) -> Option<Fault> {
 }
 
 impl ClusterView {
-    /// Whether the picture shows a real cluster that has no actions.
+    /// Whether the view shows a real cluster, other than the demo's, and so offers no actions.
     pub(crate) fn is_read_only(&self) -> bool {
         self.live.as_ref().is_some_and(|live| !live.is_demo)
     }
 
-    pub(crate) fn label(&self, node: NodeNumber) -> Option<&Label> {
+    pub(crate) fn label(&self, node: NodeNumber) -> Option<&MemberLabel> {
         self.live.as_ref()?.labels.get(usize::from(node).checked_sub(1)?)
     }
 
     /// The two ends of a link, by their names in a real cluster and otherwise by their numbers.
     pub(crate) fn link_ends(&self, a: NodeNumber, b: NodeNumber) -> String {
         match self.label(a).zip(self.label(b)) {
-            Some((one, other)) => words::panels::both(&one.name, &other.name),
-            None => words::nodes(&[a, b]),
+            Some((one, other)) => strings::panels::both_ends(&one.name, &other.name),
+            None => strings::nodes(&[a, b]),
         }
     }
 
@@ -86,7 +88,7 @@ impl ClusterView {
     }
 }
 
-/// The console's whole state for the picture.
+/// The console's store, which holds only the cluster view.
 #[derive(Default)]
 struct LiveStore {
     view: RefCell<ClusterView>,
@@ -100,7 +102,7 @@ impl ViewStore for LiveStore {
 
     fn change_view(&self, msg: ViewMsg) {
         self.view.borrow_mut().change(msg);
-        self.view.borrow_mut().present(Presentation::default());
+        self.view.borrow_mut().set_presentation(Presentation::default());
         self.subscribers.notify();
     }
 
@@ -117,15 +119,16 @@ impl ViewControl {
         control
     }
 
-    pub fn show_live(&self, lab: Lab, live: Live) {
+    pub fn show_live(&self, lab: Lab, live: LiveCluster) {
         self.dispatch(ViewMsg::Live(Box::new((lab, live))));
     }
 
-    /// Handles a key in the console, where only the demo has actions. Returns whether it is used.
-    pub fn live_key(&self, key: &str, actions: &Actions) -> bool {
-        let command = keys::command(key, self.read().keyed_node());
+    /// Handles a key press in the console, where only the demo has actions. Returns whether the key
+    /// was handled.
+    pub fn handle_live_key(&self, key: &str, actions: &ActionSink) -> bool {
+        let command = shortcuts::shortcut(key, self.read().keyboard_node());
         match command {
-            Some(Command::Act(action)) if !self.read().is_read_only() => {
+            Some(Shortcut::Act(action)) if !self.read().is_read_only() => {
                 fault(&action).map(|_| actions.act(action)).is_some()
             }
             command => command.is_some_and(|command| self.select_by_key(&command)),

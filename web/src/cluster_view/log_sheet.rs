@@ -1,71 +1,72 @@
-//! Selects what the table of logs shows: its columns, and each node's entries in them.
+//! Computes the content of the log table: its columns, and each node's entries in them.
 
 use std::ops::Range;
 
 use coracle_core::trace::Role;
-use coracle_lab::protocol::{Condition, FollowerView, NodeNumber, NodeView, TAIL};
+use coracle_lab::protocol::{Condition, FollowerView, LOG_TAIL_ENTRIES, NodeNumber, NodeView};
 use coracle_lessons::symbol::Symbol;
 
 use super::cluster::drawn_role;
 use super::{ClusterView, Selection};
-use crate::model::logs::{self, Pending, Slot};
-use crate::words::{self, raft};
+use crate::model::logs::{self, LogSlot, PendingEntry};
+use crate::strings::{self, raft};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sheet {
-    /// The indexes that the table can show. With little room, it drops the oldest ones.
+pub(crate) struct LogSheet {
+    /// The log indexes that the table can show. A narrow table drops the oldest ones.
     pub(crate) indexes: Range<u64>,
-    /// The index of the first entry that is worth showing, also if it is too old for the table.
-    pub(crate) beginning: u64,
-    /// Whether the entries before `beginning` are folded into one column.
-    pub(crate) has_set_up: bool,
+    /// The index of the first entry worth showing, even if it is too old to be in the table.
+    pub(crate) first_relevant: u64,
+    /// Whether the bootstrap entries, those before `first_relevant`, are collapsed into one column.
+    pub(crate) has_bootstrap: bool,
     /// The highest commit index that a node has reached.
     pub(crate) commit: u64,
-    /// The entry of the newest leader that waits for a majority.
-    pub(crate) pending: Option<Pending>,
-    pub(crate) rows: Vec<Row>,
+    /// The newest leader's oldest uncommitted entry.
+    pub(crate) pending: Option<PendingEntry>,
+    pub(crate) rows: Vec<LogRow>,
     pub(crate) symbols: Vec<Symbol>,
-    /// Whether a row names the index of each column.
+    /// Whether a header row shows each column's log index.
     pub(crate) has_indexes: bool,
-    /// Whether it has columns for the variables of the Raft paper.
+    /// Whether the table has columns for the Raft paper's variables.
     pub(crate) has_variables: bool,
-    /// Whether it scrolls through all `indexes`, and explains the entry that is selected.
+    /// Whether the table scrolls through all `indexes`, and explains the selected entry.
     pub(crate) is_selectable: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+pub(crate) struct LogRow {
     pub(crate) node: NodeNumber,
     pub(crate) role: Role,
     pub(crate) condition: Condition,
-    /// The word for its role or its condition.
+    /// The node's role or condition, as one word.
     pub(crate) status: String,
     /// The name of a real member, which replaces the number and the status.
     pub(crate) name: Option<String>,
-    /// One for each of the sheet's indexes.
-    pub(crate) slots: Vec<Slot>,
+    /// One slot for each index in the table.
+    pub(crate) slots: Vec<LogSlot>,
     /// A snapshot replaces the entries before this index.
     pub(crate) snapshot: u64,
-    /// The index after its last entry. It is unknown for a real member that does not report.
+    /// The index after the node's last entry. `None` for a real member that has not reported its
+    /// status.
     pub(crate) end: Option<u64>,
     pub(crate) commit: u64,
-    /// What the leader of the newest term knows about it.
+    /// The node's replication progress, according to the leader of the newest term.
     pub(crate) progress: Option<FollowerView>,
-    /// Whether the step is about other nodes.
-    pub(crate) is_receded: bool,
-    /// Whether it is selected, or the text is about it.
+    /// Whether the row is dimmed because the step focuses on other nodes.
+    pub(crate) is_dimmed: bool,
+    /// Whether the node is selected, or the text focuses on it.
     pub(crate) is_highlighted: bool,
 }
 
-impl Sheet {
+impl LogSheet {
     pub(crate) fn shows(&self, symbol: Symbol) -> bool {
         self.symbols.contains(&symbol)
     }
 }
 
 impl ClusterView {
-    /// The entries for which leaders show their counts of copies.
-    pub(crate) fn pending(&self) -> Vec<Pending> {
+    /// The uncommitted entries for which leaders show their replica counts.
+    pub(crate) fn pending(&self) -> Vec<PendingEntry> {
         if self.live.is_some() || !self.shows(Symbol::Commits) {
             return Vec::new();
         }
@@ -74,15 +75,16 @@ impl ClusterView {
         pending
     }
 
-    pub(crate) fn log_sheet(&self) -> Sheet {
+    pub(crate) fn log_sheet(&self) -> LogSheet {
         let lab = &self.lab;
         let is_selectable = self.is_laboratory();
         let all = logs::columns(lab);
-        let oldest = if is_selectable { all.start } else { all.end.saturating_sub(TAIL) };
+        let oldest =
+            if is_selectable { all.start } else { all.end.saturating_sub(LOG_TAIL_ENTRIES) };
         let mut first = oldest.max(all.start).max(lab.set_up).min(all.end);
-        let mut beginning = lab.set_up;
+        let mut first_relevant = lab.set_up;
         if !self.shows(Symbol::Indexes) {
-            // The reader knows only the entries of clients, so the table begins with one of them.
+            // The reader knows only about client writes, so start the table at one of those.
             let is_write = |index: &u64| {
                 lab.nodes.iter().any(|node| !raft::is_internal(&logs::label(node, *index)))
             };
@@ -91,17 +93,18 @@ impl ClusterView {
                 None if !self.has_data() => first = all.end,
                 None => {}
             }
-            beginning = if first > oldest { first } else { beginning };
+            first_relevant = if first > oldest { first } else { first_relevant };
         }
         let members = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
-        // A story introduces the indexes together with the set-up.
-        let is_told = [Symbol::Terms, Symbol::Commits].into_iter().any(|it| self.shows(it));
-        let has_indexes = self.shows(Symbol::Indexes) || self.presentation.is_narrated && is_told;
+        // A story introduces the indexes together with the bootstrap entries.
+        let is_introduced = [Symbol::Terms, Symbol::Commits].into_iter().any(|it| self.shows(it));
+        let has_indexes =
+            self.shows(Symbol::Indexes) || self.presentation.is_narrated && is_introduced;
         let commits = lab.nodes.iter().filter(|_| self.live.is_some()).map(|node| node.commit);
-        Sheet {
+        LogSheet {
             indexes: first..all.end,
-            beginning,
-            has_set_up: has_indexes && beginning > 0 && first <= beginning,
+            first_relevant,
+            has_bootstrap: has_indexes && first_relevant > 0 && first <= first_relevant,
             commit: commits.max().unwrap_or(lab.highest_commit),
             pending: self.pending().into_iter().next(),
             rows: members.map(|node| self.log_row(node, first..all.end)).collect(),
@@ -112,28 +115,28 @@ impl ClusterView {
         }
     }
 
-    fn log_row(&self, node: &NodeView, indexes: Range<u64>) -> Row {
+    fn log_row(&self, node: &NodeView, indexes: Range<u64>) -> LogRow {
         let leaders = self.lab.nodes.iter().filter(|it| !it.followers.is_empty());
         let leader = leaders.max_by_key(|it| it.term);
         let followers = leader.map_or(&[][..], |leader| &leader.followers);
         let is_live = self.live.is_some();
         let focus = &self.presentation.focus.nodes;
-        Row {
+        LogRow {
             node: node.id,
             role: drawn_role(node, self.shows(Symbol::Roles)),
             condition: node.condition.clone(),
             status: match node.condition {
                 Condition::Up if !self.shows(Symbol::Roles) => String::new(),
-                _ => words::role_or_condition(node).to_owned(),
+                _ => strings::role_or_condition(node).to_owned(),
             },
             name: self.label(node.id).map(|label| label.short_name.clone()),
             slots: logs::slots(&self.lab, node, indexes),
             // A real member reports only the end of its log.
             snapshot: if is_live { 0 } else { node.log.first },
-            end: (!is_live || node.condition == Condition::Up).then(|| node.log.next()),
+            end: (!is_live || node.condition == Condition::Up).then(|| node.log.next_index()),
             commit: node.commit,
             progress: followers.iter().find(|it| it.node == node.id).copied(),
-            is_receded: self.is_focused() && !focus.is_empty() && !focus.contains(&node.id),
+            is_dimmed: self.is_focused() && !focus.is_empty() && !focus.contains(&node.id),
             is_highlighted: self.is_laboratory()
                 && (focus.contains(&node.id) || self.selection == Some(Selection::Node(node.id))),
         }
@@ -146,7 +149,8 @@ mod tests {
 
     use super::*;
 
-    /// Two nodes whose logs have ten entries of the set-up, and then these.
+    /// A view of two nodes with ten bootstrap entries each. The first node also has entries with
+    /// `labels`.
     fn view(symbols: &[Symbol], labels: &[&str]) -> ClusterView {
         let node = |id, labels: &[&str]| NodeView {
             id,
@@ -161,15 +165,15 @@ mod tests {
     }
 
     #[test]
-    fn the_set_up_is_folded_and_all_rows_have_the_same_columns() {
+    fn bootstrap_entries_are_collapsed_and_all_rows_have_the_same_columns() {
         let sheet = view(&Symbol::ALL, &["new leader", "a=1"]).log_sheet();
-        assert_eq!((sheet.indexes, sheet.has_set_up), (10..12, true));
+        assert_eq!((sheet.indexes, sheet.has_bootstrap), (10..12, true));
         assert_eq!(sheet.rows[0].slots[1].label, "a=1");
         assert!(sheet.rows[1].slots.iter().map(|slot| slot.entry).eq([None, None]));
     }
 
     #[test]
-    fn without_indexes_it_begins_with_a_write_and_keeps_later_empty_entries() {
+    fn without_indexes_the_table_starts_at_a_write_and_keeps_later_no_op_entries() {
         let indexes = |labels| view(&[Symbol::Logs], labels).log_sheet().indexes;
         assert!(indexes(&["new leader"]).is_empty());
         assert_eq!(indexes(&["new leader", "a=1", "new leader", "a=2"]), 11..14);

@@ -1,57 +1,59 @@
-//! The cluster view: a cluster at one moment, what is selected in it, and the components that draw
-//! it. The site and the console share it, so it knows no engine, lesson or playback.
+//! The cluster view: a cluster's state at one point in time, the selection, and the components that
+//! draw it. The site and the console share it, so it does not depend on the engine, lessons or
+//! playback.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`presentation`], [`live`] | how the site shows its cluster; what a real one adds |
-//! | [`cluster`], [`log_sheet`] | looks up nodes and links; what the table of logs shows |
-//! | [`notices`], [`keys`] | the latest notices; the functions of keys |
+//! | [`presentation`], [`live`] | display options; extra data for a real cluster |
+//! | [`cluster`], [`log_sheet`] | looks up nodes and links; the log table's content |
+//! | [`notices`], [`shortcuts`] | the latest notices; keyboard shortcuts |
 //! | [`layout`], [`components`] | positions; the ring, the logs and the popover |
 //! | [`control`], [`subscribers`] | how components change and read the view |
 
 pub(crate) mod cluster;
 pub mod components;
 mod control;
-pub(crate) mod keys;
 pub(crate) mod layout;
 pub mod live;
 pub(crate) mod log_sheet;
 pub(crate) mod notices;
 pub(crate) mod presentation;
+pub(crate) mod shortcuts;
 pub(crate) mod subscribers;
 
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Flight, Lab, NodeNumber};
 
-pub use self::control::{Actions, ViewControl, use_actions, use_view, use_view_control};
+pub use self::control::{ActionSink, ViewControl, use_actions, use_view, use_view_control};
 pub(crate) use self::control::{DETAILS, ViewStore};
-use self::layout::geometry::{Geometry, Plan};
-use self::live::Live;
+use self::layout::geometry::{Geometry, LayoutPlan};
+use self::live::LiveCluster;
 use self::notices::Notice;
 use self::presentation::Presentation;
 use crate::dom::Theme;
-use crate::model::Room;
+use crate::model::Viewport;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterView {
-    /// The visible moment: the present, or an earlier one.
+    /// The cluster state on screen: the current one, or an earlier one while rewound.
     pub(crate) lab: Lab,
-    /// Set in the console, where `lab` describes a real cluster.
-    pub(crate) live: Option<Live>,
+    /// Extra data about a real cluster. Set only in the console, where `lab` describes one.
+    pub(crate) live: Option<LiveCluster>,
     pub(crate) presentation: Presentation,
     pub(crate) selection: Option<Selection>,
-    /// Whether it was selected with the keyboard.
-    pub(crate) is_keyed: bool,
+    /// Whether the selection was made with the keyboard.
+    pub(crate) is_keyboard_selection: bool,
     /// Whether the visitor has already selected a node, so that the hint is not needed any more.
-    pub(crate) is_greeted: bool,
-    pub popover: Popover,
-    /// The room for the ring.
-    pub(crate) room: Room,
-    /// It follows from the other fields, and is stored because the layout is costly to compute.
+    pub(crate) has_selected_node: bool,
+    pub popover: PopoverMode,
+    /// The space available for the ring.
+    pub(crate) viewport: Viewport,
+    /// The ring's layout. It is derived from the other fields, and cached because it is expensive
+    /// to compute.
     pub(crate) geometry: Rc<Geometry>,
     pub(crate) notices: Vec<Notice>,
-    pub(crate) notice_number: u64,
+    pub(crate) last_notice_id: u64,
     pub theme: Theme,
 }
 
@@ -60,38 +62,38 @@ pub enum Selection {
     Node(NodeNumber),
     /// A client in the picture, except the terminal.
     Client(NodeNumber),
-    /// The smaller number is first.
+    /// The link between two nodes, with the smaller node number first.
     Link(NodeNumber, NodeNumber),
-    /// A command in the terminal, by its number.
+    /// A command in the terminal, by its ID.
     Command(u64),
-    /// The whole message, because it may arrive while the visitor reads it.
+    /// A copy of the message, because it may be delivered while the visitor is inspecting it.
     Message(Flight),
 }
 
-/// How much the popover beside the selected element shows.
+/// How much the selected element's popover shows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Popover {
+pub enum PopoverMode {
     #[default]
     Closed,
     Actions,
-    /// Also the state and the rare actions of a node.
+    /// The actions, plus a node's state and its less common actions.
     Details,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ViewMsg {
-    /// The console has a new state of its cluster.
-    Live(Box<(Lab, Live)>),
+    /// The console has received a new state of its cluster.
+    Live(Box<(Lab, LiveCluster)>),
     Select(Option<Selection>),
-    /// The same with the keyboard.
+    /// Selects an element with the keyboard.
     SelectByKey(Selection),
-    Popover(Popover),
-    Resized(Room),
+    Popover(PopoverMode),
+    Resized(Viewport),
     Theme(Theme),
     Notice(String),
     /// A notice that stays until the visitor closes it.
     Warning(String),
-    Unnotice(u64),
+    DismissNotice(u64),
 }
 
 impl ClusterView {
@@ -101,28 +103,29 @@ impl ClusterView {
             ViewMsg::Select(selection) => self.select(selection, false),
             ViewMsg::SelectByKey(selection) => self.select(Some(selection), true),
             ViewMsg::Popover(extent) => self.popover = extent,
-            ViewMsg::Resized(room) => self.room = room,
+            ViewMsg::Resized(room) => self.viewport = room,
             ViewMsg::Theme(theme) => self.theme = theme,
             ViewMsg::Notice(text) => self.notice(text, true),
             ViewMsg::Warning(text) => self.notice(text, false),
-            ViewMsg::Unnotice(number) => self.notices.retain(|notice| notice.number != number),
+            ViewMsg::DismissNotice(number) => self.notices.retain(|notice| notice.number != number),
         }
     }
 
-    fn select(&mut self, selection: Option<Selection>, is_keyed: bool) {
-        self.is_greeted |= matches!(selection, Some(Selection::Node(_)));
-        self.popover = if selection.is_some() { Popover::Actions } else { Popover::Closed };
-        (self.selection, self.is_keyed) = (selection, is_keyed);
+    fn select(&mut self, selection: Option<Selection>, is_keyboard_selection: bool) {
+        self.has_selected_node |= matches!(selection, Some(Selection::Node(_)));
+        self.popover = if selection.is_some() { PopoverMode::Actions } else { PopoverMode::Closed };
+        (self.selection, self.is_keyboard_selection) = (selection, is_keyboard_selection);
     }
 
-    /// Is called after each change, and lays the ring out again if necessary.
-    pub(crate) fn present(&mut self, presentation: Presentation) {
-        let plan = Plan {
-            room: self.room,
+    /// Sets the presentation, and recomputes the ring's layout if necessary. Called after each
+    /// change.
+    pub(crate) fn set_presentation(&mut self, presentation: Presentation) {
+        let plan = LayoutPlan {
+            viewport: self.viewport,
             nodes: self.ring(),
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: presentation.is_row,
-            call: presentation.call_room,
+            call_space: presentation.call_space,
             groups: self.groups(),
             is_live: self.live.is_some(),
         };

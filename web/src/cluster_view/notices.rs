@@ -1,4 +1,4 @@
-//! The latest messages to the visitor, which the page shows as banners.
+//! The latest notices to the visitor, which are shown as banners.
 
 use super::ClusterView;
 
@@ -9,15 +9,15 @@ const NOTICES_MAX: usize = 3;
 pub(crate) struct Notice {
     pub(crate) number: u64,
     pub(crate) text: String,
-    /// Whether it disappears after some time.
+    /// Whether the notice is dismissed automatically after a while.
     pub(crate) expires: bool,
 }
 
 impl ClusterView {
     pub(crate) fn notice(&mut self, text: String, expires: bool) {
-        self.notice_number += 1;
+        self.last_notice_id += 1;
         self.notices.retain(|notice| notice.text != text);
-        self.notices.push(Notice { number: self.notice_number, text, expires });
+        self.notices.push(Notice { number: self.last_notice_id, text, expires });
         if self.notices.len() > NOTICES_MAX {
             self.notices.remove(0);
         }

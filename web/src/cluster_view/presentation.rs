@@ -1,8 +1,8 @@
-//! What the page around the view decides. The site derives it from its state after each change; the
-//! console uses the default.
+//! The display options of the cluster view. The site derives them from its state after each change;
+//! the console uses the defaults.
 
-use coracle_lab::looks::activity::Call;
 use coracle_lab::protocol::NodeNumber;
+use coracle_lab::queries::activity::Call;
 use coracle_lessons::symbol::{Focus, Symbol};
 
 use super::ClusterView;
@@ -11,35 +11,35 @@ use super::layout::geometry;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Presentation {
-    pub(crate) setting: Setting,
-    /// `None` stands for all of them.
+    pub(crate) context: ViewContext,
+    /// The symbols to draw. `None` means all of them.
     pub(crate) symbols: Option<Vec<Symbol>>,
     pub(crate) focus: Focus,
-    pub(crate) invitation: Invitation,
+    pub(crate) click_prompt: ClickPrompt,
     /// Whether the nodes are only a small row below other pictures.
     pub(crate) is_row: bool,
-    pub(crate) call_room: geometry::Call,
+    pub(crate) call_space: geometry::CallSpace,
     /// Whether a text introduces the symbols one by one, so that unexplained details are omitted.
     pub(crate) is_narrated: bool,
-    /// Whether the table of logs has columns for the variables of the Raft paper.
+    /// Whether the log table has columns for the Raft paper's variables.
     pub(crate) has_variables: bool,
-    /// The ids of the rare actions that a node's menu offers at once.
-    pub(crate) offered: Vec<&'static str>,
-    pub(crate) terminal: Terminal,
+    /// The IDs of the less common actions that a node's menu shows without "More".
+    pub(crate) featured_actions: Vec<&'static str>,
+    pub(crate) terminal: TerminalDisplay,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Setting {
+pub(crate) enum ViewContext {
     #[default]
     Console,
     Laboratory,
-    /// Beside a text, with only the controls that it needs.
+    /// Next to a lesson's text, with only the controls that the text needs.
     Focused,
 }
 
-/// The node that the page asks the visitor to click.
+/// The node that the visitor is prompted to click.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Invitation {
+pub(crate) enum ClickPrompt {
     /// The leader, until the visitor has selected any node.
     #[default]
     FirstClick,
@@ -49,22 +49,22 @@ pub(crate) enum Invitation {
 
 /// The terminal as a client in the picture.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Terminal {
+pub(crate) struct TerminalDisplay {
     pub(crate) is_shown: bool,
-    /// Whether it names the node that has responded, and the latency.
-    pub(crate) has_source: bool,
-    /// Its latest call at the visible moment.
+    /// Whether to show the node that responded, and the latency.
+    pub(crate) shows_responder: bool,
+    /// The terminal's latest call at the displayed time.
     pub(crate) call: Option<Call>,
     pub(crate) is_running: bool,
 }
 
 impl ClusterView {
     pub(crate) fn is_focused(&self) -> bool {
-        self.presentation.setting == Setting::Focused
+        self.presentation.context == ViewContext::Focused
     }
 
     pub(crate) fn is_laboratory(&self) -> bool {
-        self.presentation.setting == Setting::Laboratory
+        self.presentation.context == ViewContext::Laboratory
     }
 
     pub(crate) fn symbols(&self) -> &[Symbol] {
@@ -75,10 +75,12 @@ impl ClusterView {
         self.symbols().contains(&symbol)
     }
 
-    pub(crate) fn invited(&self) -> Option<NodeNumber> {
-        match self.presentation.invitation {
-            Invitation::FirstClick if !self.is_greeted && !self.is_read_only() => leader(&self.lab),
-            Invitation::Node(node) => Some(node),
+    pub(crate) fn prompted_node(&self) -> Option<NodeNumber> {
+        match self.presentation.click_prompt {
+            ClickPrompt::FirstClick if !self.has_selected_node && !self.is_read_only() => {
+                leader(&self.lab)
+            }
+            ClickPrompt::Node(node) => Some(node),
             _ => None,
         }
     }

@@ -1,7 +1,7 @@
-//! The components that follow a state.
+//! Subscriptions of components to state changes.
 //!
-//! Frames arrive sixty times a second. If all components were rendered each time, the page would be
-//! slow. Each component therefore selects a slice of the state, and is rendered only when that has
+//! Frames arrive sixty times a second, and re-rendering every component each time would be slow.
+//! Each component therefore selects a slice of the state, and re-renders only when that slice has
 //! changed.
 
 use std::cell::RefCell;
@@ -10,8 +10,8 @@ use std::rc::{Rc, Weak};
 use yew::prelude::*;
 
 type Subscriber = dyn Fn();
-/// The function that ends an effect.
-type End = Box<dyn FnOnce()>;
+/// The cleanup function of an effect.
+type Cleanup = Box<dyn FnOnce()>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Subscribers(Rc<RefCell<Vec<Weak<Subscriber>>>>);
@@ -24,8 +24,8 @@ impl Subscribers {
         all.iter().for_each(|subscriber| subscriber());
     }
 
-    fn add(&self, subscriber: Rc<Subscriber>) -> End {
-        // On a busy page, the state can change between a rendering and its effects.
+    fn add(&self, subscriber: Rc<Subscriber>) -> Cleanup {
+        // Notify once now: under load, the state can change between a render and its effects.
         subscriber();
         self.0.borrow_mut().push(Rc::downgrade(&subscriber));
         Box::new(move || drop(subscriber))
@@ -38,7 +38,7 @@ impl PartialEq for Subscribers {
     }
 }
 
-/// Returns the result of `select` for `key`, and renders the component again when that changes.
+/// Returns the result of `select` for `key`, and re-renders the component when that changes.
 #[hook]
 pub(crate) fn use_subscription<K, T, F>(subscribers: Subscribers, key: K, select: F) -> T
 where
@@ -51,7 +51,7 @@ where
     let current = select(&key);
     *shown.borrow_mut() = Some(current.clone());
     // Boxed, because Yew's code for an effect would otherwise be compiled for every `T`.
-    let subscribe: Box<dyn FnOnce(&K) -> End> = Box::new(move |key| {
+    let subscribe: Box<dyn FnOnce(&K) -> Cleanup> = Box::new(move |key| {
         let key = key.clone();
         subscribers.add(Rc::new(move || {
             let current = select(&key);

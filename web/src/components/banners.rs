@@ -1,4 +1,4 @@
-//! Important messages: violated guarantees, a stopped engine, the place of the disks, and failed
+//! Banners for violated guarantees, a stopped engine, disks in use by another tab, and failed
 //! actions.
 
 use coracle_lab::protocol::StorageReason;
@@ -6,8 +6,8 @@ use yew::prelude::*;
 
 use crate::cluster_view::components::chrome::Notices;
 use crate::control::{Controller, use_controller, use_slice};
-use crate::words::labels::banners as text;
-use crate::words::{classroom, engine};
+use crate::strings::labels::banners as text;
+use crate::strings::{classroom, engine};
 
 #[component]
 pub(crate) fn Banners() -> Html {
@@ -34,8 +34,9 @@ pub(crate) struct ViolationsProps {
     pub(crate) is_in_picture: bool,
 }
 
-/// The violated guarantees. Some lessons break the rules that they depend on, and show them as a
-/// part of the picture. A violation is a bug only while all those rules hold.
+/// Lists the violated guarantees. Some lessons deliberately break the rules on which they depend,
+/// and show the violations as part of the picture. A violation is a bug only while all those rules
+/// hold.
 #[component]
 pub(crate) fn Violations(props: &ViolationsProps) -> Html {
     let (violations, is_expected, is_in_picture) = use_slice((), |state, ()| {
@@ -58,7 +59,7 @@ pub(crate) fn Violations(props: &ViolationsProps) -> Html {
 
 /// Offers to take over the disks from another tab.
 fn take_over(control: &Controller) -> Html {
-    let onclick = control.on(move |it| it.cluster.take_over());
+    let onclick = control.on(move |it| it.cluster.take_over_disks());
     html! {
         <div class="banner" data-testid="take-over-banner">
             <p>{ engine::storage(&StorageReason::OtherTab) }</p>

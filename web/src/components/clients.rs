@@ -1,19 +1,19 @@
-//! The clients beside the nodes, which a lesson or a script has added: what each does and has
-//! printed, and buttons to pause, crash and disconnect it.
+//! The simulated clients that a lesson or a script has added: each one's status and output, and
+//! buttons to pause, crash and disconnect it.
 
 use coracle_lab::protocol::{Action, ClientView, Condition, NodeNumber};
 use yew::prelude::*;
 
 use crate::control::{use_controller, use_slice};
 use crate::state::State;
-use crate::words::classroom as words;
-use crate::words::labels::client::{MEND, REMOVE};
-use crate::words::labels::node::{CRASH, ISOLATE, PAUSE, RESTART, RESUME};
+use crate::strings::classroom as strings;
+use crate::strings::labels::client::{REMOVE, REPAIR};
+use crate::strings::labels::node::{CRASH, ISOLATE, PAUSE, RESTART, RESUME};
 
 /// How many of a client's latest lines are shown.
-const LINES: usize = 4;
+const LINES_SHOWN: usize = 4;
 
-/// All clients.
+/// The list of all clients.
 #[component]
 pub(crate) fn Clients() -> Html {
     let clients = use_slice((), |state, ()| state.view.lab.clients.clone());
@@ -21,30 +21,30 @@ pub(crate) fn Clients() -> Html {
         return html! {};
     }
     html! {
-        <ul class="programs" aria-label={words::PROGRAMS}>
+        <ul class="programs" aria-label={strings::CLIENTS}>
             { for clients.iter().map(|client| html! {
-                <Item key={client.id} client={client.clone()} is_selected=false />
+                <ClientItem key={client.id} client={client.clone()} is_selected=false />
             }) }
         </ul>
     }
 }
 
 #[derive(Properties, PartialEq)]
-pub(crate) struct Selected {
+pub(crate) struct ClientDetailsProps {
     pub(crate) id: NodeNumber,
 }
 
 /// The panel of a client that was selected in the picture.
 #[component]
-pub(crate) fn ClientDetails(props: &Selected) -> Html {
+pub(crate) fn ClientDetails(props: &ClientDetailsProps) -> Html {
     let client = use_slice(props.id, |state, id| {
         state.view.lab.clients.iter().find(|it| it.id == *id).cloned()
     });
     let Some(client) = client else { return html! {} };
     html! {
         <div class="inspect" data-testid="client-details">
-            <ul class="programs" aria-label={words::PROGRAMS}>
-                <Item {client} is_selected=true />
+            <ul class="programs" aria-label={strings::CLIENTS}>
+                <ClientItem {client} is_selected=true />
             </ul>
         </div>
     }
@@ -53,12 +53,12 @@ pub(crate) fn ClientDetails(props: &Selected) -> Html {
 #[derive(Properties, PartialEq)]
 struct Props {
     client: ClientView,
-    /// Whether it was selected. Its panel has room for more buttons.
+    /// Whether this is the selected client's panel, which has space for more buttons.
     is_selected: bool,
 }
 
 #[component]
-fn Item(Props { client, is_selected }: &Props) -> Html {
+fn ClientItem(Props { client, is_selected }: &Props) -> Html {
     let control = use_controller();
     let id = client.id;
     let cut = use_slice(id, |state, id| cut_links(state, *id));
@@ -73,7 +73,7 @@ fn Item(Props { client, is_selected }: &Props) -> Html {
     if *is_selected {
         buttons.push(match cut.is_empty() {
             true => (ISOLATE.0, vec![Action::Isolate(id)]),
-            false => (MEND, cut.iter().map(|node| Action::Mend(id, *node)).collect()),
+            false => (REPAIR, cut.iter().map(|node| Action::Mend(id, *node)).collect()),
         });
         buttons.push((REMOVE, vec![Action::RemoveClient(id)]));
     }
@@ -82,12 +82,12 @@ fn Item(Props { client, is_selected }: &Props) -> Html {
         let name = format!("{label} {}", client.name);
         html! { <button {onclick} aria-label={name}>{ label }</button> }
     };
-    let lines = client.lines.iter().skip(client.lines.len().saturating_sub(LINES));
+    let lines = client.lines.iter().skip(client.lines.len().saturating_sub(LINES_SHOWN));
     html! {
         <li data-testid={format!("program-{id}")}>
             <div class="program-head">
                 <b>{ &client.name }</b>
-                <span class="faint">{ words::doing(client) }</span>
+                <span class="faint">{ strings::client_status(client) }</span>
                 { for buttons.into_iter().map(button) }
             </div>
             <ul class="program-lines">{ for lines.map(|line| html! { <li>{ line }</li> }) }</ul>
@@ -98,6 +98,8 @@ fn Item(Props { client, is_selected }: &Props) -> Html {
 /// The nodes to which the client's link is cut.
 fn cut_links(state: &State, client: NodeNumber) -> Vec<NodeNumber> {
     let mut nodes = state.view.ring();
-    nodes.retain(|node| state.view.way(client, *node).cut || state.view.way(*node, client).cut);
+    nodes.retain(|node| {
+        state.view.directed_link(client, *node).cut || state.view.directed_link(*node, client).cut
+    });
     nodes
 }

@@ -2,11 +2,12 @@
 
 use yew::prelude::*;
 
-/// A longer flag may not fit into one line on a phone.
+/// The longest flag that is kept on one line. A longer one may not fit on a phone.
 const FLAG_MAX: usize = 32;
 
-/// Browsers break lines after hyphens, which would split `--rev` into `--` and `rev`.
-pub(crate) fn with_whole_flags(command: &str) -> Html {
+/// Renders a command without line breaks inside its flags. Browsers break lines after hyphens,
+/// which would split `--rev` into `--` and `rev`.
+pub(crate) fn with_unbroken_flags(command: &str) -> Html {
     if !command.contains('-') {
         return command.into();
     }

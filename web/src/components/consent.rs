@@ -1,21 +1,21 @@
-//! Asks whether the cluster's data may be deleted, before an experiment begins anew.
+//! The dialog that asks for confirmation before a new experiment deletes the cluster's data.
 
 use yew::prelude::*;
 
 use crate::control::{use_controller, use_slice};
 use crate::state::Msg;
+use crate::strings::labels::consent as text;
 use crate::widgets::dialog::Dialog;
-use crate::words::labels::consent as text;
 
 #[component]
-pub(crate) fn Consent() -> Html {
+pub(crate) fn ConfirmResetDialog() -> Html {
     let control = use_controller();
-    let is_open = use_slice((), |state, ()| state.asked.is_some());
-    let onclose = control.on(move |it| it.dispatch(Msg::Ask(None)));
+    let is_open = use_slice((), |state, ()| state.pending_start.is_some());
+    let onclose = control.on(move |it| it.dispatch(Msg::ConfirmStart(None)));
     let onclick = Callback::from(move |_| {
-        let asked = control.store.read().asked.clone();
-        if let Some(beginning) = asked {
-            control.cluster.begin(beginning);
+        let pending = control.store.read().pending_start.clone();
+        if let Some(experiment) = pending {
+            control.cluster.start_experiment(experiment);
         }
     });
     html! {

@@ -4,9 +4,9 @@ use yew::prelude::*;
 
 use crate::control::{use_controller, use_slice};
 use crate::state::Msg;
+use crate::strings::glossary;
+use crate::strings::labels::{keys as text, legend};
 use crate::widgets::dialog::Dialog;
-use crate::words::glossary;
-use crate::words::labels::{keys as text, legend};
 
 #[component]
 pub(crate) fn Help() -> Html {
@@ -25,8 +25,8 @@ pub(crate) fn Help() -> Html {
             <ul class="bullets">{ for legend::SENTENCES.map(item) }</ul>
             <h3>{ text::SHORTCUTS }</h3>
             <dl class="keys">{ for text::ALL.iter().map(row) }</dl>
-            <p class="faint">{ text::POINTER }</p>
-            <h3>{ text::WORDS }</h3>
+            <p class="faint">{ text::SHORTCUTS_NOTE }</p>
+            <h3>{ text::GLOSSARY }</h3>
             <dl class="glossary">
                 { for glossary::all().map(|(word, meaning)| html! {
                     <><dt>{ word }</dt><dd>{ meaning }</dd></>

@@ -1,43 +1,47 @@
-//! The table of logs, with what only the site's engine and lessons know.
+//! The log table, extended with data that only the site's engine and lessons have.
 
-use coracle_lab::looks::{LogOf, Look, Seen};
+use coracle_lab::queries::{LogQuery, Query, QueryResult};
 use yew::prelude::*;
 
-use crate::cluster_view::components::log_table::{Commands, LogTable};
-use crate::cluster_view::log_sheet::Sheet;
-use crate::control::{Answers, use_controller, use_looks, use_slice};
-use crate::state::classroom::Change;
+use crate::cluster_view::components::log_table::{EntryCommands, LogTable};
+use crate::cluster_view::log_sheet::LogSheet;
+use crate::control::{QueryResults, use_controller, use_queries, use_slice};
+use crate::state::classroom::ClassroomMsg;
 
 #[component]
 pub(crate) fn Logs() -> Html {
     let control = use_controller();
-    // The nodes are asked for their older entries only after the visitor has turned to the table.
+    // Query the nodes for older entries only once the visitor interacts with the table.
     let is_explored = use_state_eq(|| false);
     let looks = use_slice(*is_explored, |state, is_explored| {
         if *is_explored && state.is_laboratory() {
-            looks(&state.view.log_sheet())
+            queries(&state.view.log_sheet())
         } else {
             Vec::new()
         }
     });
-    let commands = commands(&use_looks(looks.clone(), !looks.is_empty()));
+    let commands = commands(&use_queries(looks.clone(), !looks.is_empty()));
     let explains = use_slice((), |state, ()| {
-        state.is_focused() && state.classroom.explains_empty_entry() && !state.shows_set_up()
+        state.is_focused() && state.classroom.explains_no_op() && !state.shows_preparation()
     });
-    let onexplain = explains.then(|| control.on(|it| it.dispatch(Change::EmptyEntryExplained)));
+    let onexplain = explains.then(|| control.on(|it| it.dispatch(ClassroomMsg::NoOpExplained)));
     html! { <LogTable {commands} {onexplain} onexplore={move |()| is_explored.set(true)} /> }
 }
 
 /// The queries for the entries of all columns.
-fn looks(sheet: &Sheet) -> Vec<Look> {
+fn queries(sheet: &LogSheet) -> Vec<Query> {
     let from = sheet.indexes.start.max(1);
     let limit = sheet.indexes.end.saturating_sub(from).max(1) as u32;
-    sheet.rows.iter().map(|row| Look::Log(LogOf { node: Some(row.node), from, limit })).collect()
+    sheet
+        .rows
+        .iter()
+        .map(|row| Query::Log(LogQuery { node: Some(row.node), from, limit }))
+        .collect()
 }
 
-fn commands(answers: &Answers) -> Commands {
-    let logs = answers.iter().filter_map(|(_, seen)| match seen {
-        Ok(Seen::Log(log)) => Some(log),
+fn commands(results: &QueryResults) -> EntryCommands {
+    let logs = results.iter().filter_map(|(_, result)| match result {
+        Ok(QueryResult::Log(log)) => Some(log),
         _ => None,
     });
     let entries = logs.flat_map(|log| &log.entries);

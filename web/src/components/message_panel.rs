@@ -1,37 +1,38 @@
-//! The actions of a message that has not arrived, and its fields.
+//! The panel for a message in flight: its actions and its fields.
 
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Flight, MILLISECOND, PacketId};
+use coracle_lab::queries::{Query, QueryResult};
 use yew::prelude::*;
 
 use crate::cluster_view::{DETAILS, Selection};
-use crate::control::{use_controller, use_looks, use_slice};
+use crate::control::{use_controller, use_queries, use_slice};
 use crate::dom;
 use crate::state::State;
-use crate::state::workspace::{Change, Details};
+use crate::state::workspace::{SidePanelContent, WorkspaceMsg};
+use crate::strings::labels::message as text;
+use crate::strings::{self, MemberNames, messages, panels};
 use crate::widgets::dropdown::{option, row};
-use crate::words::labels::message as text;
-use crate::words::{self, Names, messages, panels};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) flight: Flight,
 }
 
-/// The remaining time in hundredths of a millisecond, or `None` if the message has arrived or was
-/// lost.
-fn left(state: &State, id: &PacketId) -> Option<u64> {
-    let flights = state.playback.flights.under_way(state.view.lab.time, true);
+/// The time until the message arrives, in hundredths of a millisecond, or `None` if it has arrived
+/// or was lost.
+fn time_left(state: &State, id: &PacketId) -> Option<u64> {
+    let flights = state.playback.flights.in_flight(state.view.lab.time, true);
     let flight = flights.into_iter().find(|flight| flight.id == *id)?;
     Some((flight.arrives - state.view.lab.time) / (MILLISECOND / 100))
 }
 
-/// A lesson has no side panel, so its popover also has the fields.
+/// The popover for a message. A lesson has no side panel, so there it also shows the message's
+/// fields.
 #[component]
 pub(crate) fn MessagePanel(props: &Props) -> Html {
     let control = use_controller();
     let (flight, id) = (props.flight.clone(), props.flight.id);
-    let left = use_slice(id, left);
+    let left = use_slice(id, time_left);
     let (is_paused, is_laboratory) =
         use_slice((), |state, ()| (state.now(0.0).rate == 0.0, state.is_laboratory()));
     let delay = |test_id: &'static str, label: &'static str, millis| {
@@ -43,10 +44,10 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
     let delays = html! {
         <>{ delay("message-delay", "100 ms", 100.0) }{ delay("message-delay-long", "1 s", 1e3) }</>
     };
-    let details = Some(Details::Of(Selection::Message(flight.clone())));
+    let details = Some(SidePanelContent::Selected(Selection::Message(flight.clone())));
     let inspect = control.on(move |it| {
         it.view.close_popover();
-        it.arrange(Change::Details(details.clone()));
+        it.change_workspace(WorkspaceMsg::Details(details.clone()));
         dom::after_rendering(|| dom::focus(DETAILS));
     });
     let resume = control.on(|it| it.playback.toggle_pause());
@@ -80,9 +81,9 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
 pub(crate) fn MessageFields(props: &Props) -> Html {
     let control = use_controller();
     let Flight { id, ref message, .. } = props.flight;
-    let names = Names::of(&control.store.read().view.lab);
-    let reason = match use_looks(vec![Look::Exchange(id)], true).first() {
-        Some((Look::Exchange(of), Ok(Seen::Exchange(exchange)))) if *of == id => {
+    let names = MemberNames::from_lab(&control.store.read().view.lab);
+    let reason = match use_queries(vec![Query::Exchange(id)], true).first() {
+        Some((Query::Exchange(of), Ok(QueryResult::Exchange(exchange)))) if *of == id => {
             messages::reason(exchange, &names)
         }
         _ => None,
@@ -92,7 +93,7 @@ pub(crate) fn MessageFields(props: &Props) -> Html {
     html! {
         <div class="inspect" data-testid="message-fields">
             <h2>{ panels::message_label(&props.flight) }</h2>
-            <p>{ words::kind(message.kind).1 }</p>
+            <p>{ strings::kind(message.kind).1 }</p>
             if let Some(reason) = reason { <p data-testid="message-reason">{ reason }</p> }
             <dl class="facts">{ for messages::fields(&props.flight).iter().map(field) }</dl>
         </div>

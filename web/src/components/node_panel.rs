@@ -1,38 +1,41 @@
-//! The state of a node and all its actions. In a lesson, it follows the node's menu.
+//! The panel with a node's state and all its actions. In a lesson, it appears below the node's
+//! menu.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, FollowerView, NodeNumber, NodeView};
 use yew::prelude::*;
 
-use super::explained::explained;
+use super::tooltips::with_tooltips;
 use crate::cluster_view::cluster::drawn_role;
-use crate::cluster_view::components::node_menu::{Item, Props, faults, roles, view};
+use crate::cluster_view::components::node_menu::{
+    MenuItem, Props, fault_actions, role_actions, view,
+};
 use crate::cluster_view::use_view;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::state::State;
-use crate::words::labels::node as text;
-use crate::words::{self, panels};
+use crate::strings::labels::node as text;
+use crate::strings::{self, panels};
 
-/// From this duration of a sync on, the button undoes the fault.
+/// At or above this fsync latency, the slow-disk button undoes the fault instead.
 const SLOW_DISK_US: u32 = 50_000;
 
 #[component]
 pub(crate) fn NodePanel(props: &Props) -> Html {
     let control = use_controller();
-    let is_whole = use_slice((), |state, ()| state.is_laboratory());
-    let cut_off = use_slice(props.node, isolated_from);
-    let successor = use_slice(props.node, successor);
+    let is_full_panel = use_slice((), |state, ()| state.is_laboratory());
+    let unreachable = use_slice(props.node, isolated_from);
+    let successor = use_slice(props.node, transferee);
     let Some((view, in_menu)) = use_view(props.node, view) else { return html! {} };
     let node = view.id;
-    let item = |it: Item| button(it.id, it.words, control.on_act(it.action));
+    let item = |it: MenuItem| button(it.id, it.texts, control.on_act(it.action));
     let reconnect = {
-        let others = cut_off.clone();
+        let others = unreachable.clone();
         control.on(move |it| {
             others.iter().for_each(|other| it.cluster.act(Action::Mend(node, *other)))
         })
     };
-    let process = faults(&view).into_iter().map(|it| match it.action {
-        Action::Isolate(_) if !cut_off.is_empty() => {
+    let process = fault_actions(&view).into_iter().map(|it| match it.action {
+        Action::Isolate(_) if !unreachable.is_empty() => {
             button("reconnect", text::RECONNECT, reconnect.clone())
         }
         _ => item(it),
@@ -41,7 +44,7 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
     let role = html! {
         <>
             { for transfer.map(|onclick| button("transfer-away", text::TRANSFER_AWAY, onclick)) }
-            { for roles(&view, |id| is_whole || !in_menu.contains(&id)).into_iter().map(item) }
+            { for role_actions(&view, |id| is_full_panel || !in_menu.contains(&id)).into_iter().map(item) }
             { button("remove", text::REMOVE, control.on_act(Action::RemoveNode(node))) }
         </>
     };
@@ -51,47 +54,52 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
         <div class="inspect" data-testid="node-panel" data-node={node.to_string()}>
             <h2 {class}>
                 <span class="log-node" aria-hidden="true">{ node }</span>
-                { words::node_first(node) }
-                <small>{ words::role_or_condition(&view) }</small>
+                { strings::node_capitalized(node) }
+                <small>{ strings::role_or_condition(&view) }</small>
                 <code title={text::MEMBER}>{ format!("{:x}", view.member) }</code>
             </h2>
             { variables(&view) }
             if is_unusual {
-                <p>{ explained(&panels::about_node(&view)) }</p>
+                <p>{ with_tooltips(&panels::describe_node(&view)) }</p>
             } else if view.role == Role::Leader {
                 { progress(&view.followers) }
             } else {
-                { knowledge(&view) }
+                { leader_and_votes(&view) }
             }
             <div class="faults">
                 <h3>{ text::FAULTS }</h3>
-                if is_whole { { row(text::PROCESS, process.collect()) } }
-                { row(text::DISK, disk(&control, &view)) }
-                { row(text::CLOCK, clock(&control, &view)) }
+                if is_full_panel { { row(text::PROCESS, process.collect()) } }
+                { row(text::DISK, disk_buttons(&control, &view)) }
+                { row(text::CLOCK, clock_buttons(&control, &view)) }
                 { row(text::ROLE, role) }
             </div>
         </div>
     }
 }
 
-/// For a leader: the running voter with the most entries that it can reach.
-fn successor(state: &State, leader: &NodeNumber) -> Option<NodeNumber> {
+/// The best target for a leadership transfer: the running, reachable voter with the most entries.
+fn transferee(state: &State, leader: &NodeNumber) -> Option<NodeNumber> {
     let can_lead = |it: &&FollowerView| {
-        let node = state.view.node(it.node).filter(|_| !state.view.way(*leader, it.node).cut);
+        let node =
+            state.view.node(it.node).filter(|_| !state.view.directed_link(*leader, it.node).cut);
         node.is_some_and(|node| node.condition == Condition::Up && node.role != Role::Learner)
     };
     let followers = state.view.node(*leader)?.followers.iter().filter(can_lead);
     followers.max_by_key(|it| it.matched).map(|it| it.node)
 }
 
-/// The other nodes, if the node reaches none of them.
+/// All other nodes if this node is isolated from them, and otherwise none.
 fn isolated_from(state: &State, node: &NodeNumber) -> Vec<NodeNumber> {
     let mut others = state.view.ring();
     others.retain(|other| other != node);
-    if others.iter().all(|other| state.view.way(*node, *other).cut) { others } else { Vec::new() }
+    if others.iter().all(|other| state.view.directed_link(*node, *other).cut) {
+        others
+    } else {
+        Vec::new()
+    }
 }
 
-/// A button with its id for tests, its label and its explanation.
+/// A button with a test ID, a label and a tooltip.
 fn button(id: &str, words: (&'static str, &'static str), onclick: Callback<MouseEvent>) -> Html {
     let (label, title) = words;
     html! { <button data-testid={format!("action-{id}")} {title} {onclick}>{ label }</button> }
@@ -101,7 +109,7 @@ fn row(name: &'static str, buttons: Html) -> Html {
     html! { <><span>{ name }</span><div role="group" aria-label={name}>{ buttons }</div></> }
 }
 
-fn disk(control: &Controller, view: &NodeView) -> Html {
+fn disk_buttons(control: &Controller, view: &NodeView) -> Html {
     let node = view.id;
     let fill = if view.disk_full { text::FREE_DISK } else { text::FILL_DISK };
     let actions = [
@@ -113,12 +121,12 @@ fn disk(control: &Controller, view: &NodeView) -> Html {
         ("lose-disk", text::LOSE_DISK, Action::LoseDisk(node)),
         ("tear-log", text::TEAR_LOG, Action::TearLog(node)),
         ("corrupt-log", text::CORRUPT_LOG, Action::CorruptLog(node)),
-        ("damage-disk", text::DAMAGE_DISK, Action::DamageDisk(node)),
+        ("damage-disk", text::SELF_HEAL, Action::DamageDisk(node)),
     ];
     actions.into_iter().map(|(id, words, it)| button(id, words, control.on_act(it))).collect()
 }
 
-fn clock(control: &Controller, view: &NodeView) -> Html {
+fn clock_buttons(control: &Controller, view: &NodeView) -> Html {
     let choice = |(id, permille): (&str, u32)| {
         let (rate, is_chosen) = (f64::from(permille) / 1000.0, view.clock_permille == permille);
         html! {
@@ -134,7 +142,7 @@ fn clock(control: &Controller, view: &NodeView) -> Html {
 }
 
 fn variable(name: &'static str, value: String) -> Html {
-    html! { <div><dt>{ explained(name) }</dt><dd>{ value }</dd></div> }
+    html! { <div><dt>{ with_tooltips(name) }</dt><dd>{ value }</dd></div> }
 }
 
 fn or_none(node: Option<NodeNumber>) -> String {
@@ -153,7 +161,7 @@ fn variables(view: &NodeView) -> Html {
     }
 }
 
-fn knowledge(view: &NodeView) -> Html {
+fn leader_and_votes(view: &NodeView) -> Html {
     let votes: Vec<_> = view.votes.iter().map(ToString::to_string).collect();
     html! {
         <dl class="variables is-secondary">
@@ -165,14 +173,14 @@ fn knowledge(view: &NodeView) -> Html {
 
 fn progress(followers: &[FollowerView]) -> Html {
     let name = |it: &FollowerView| match followers.len() {
-        ..=4 => words::node_first(it.node),
+        ..=4 => strings::node_capitalized(it.node),
         _ => it.node.to_string(),
     };
     let heading = |it| html! { <th scope="col">{ name(it) }</th> };
     let row = |name: &'static str, value: fn(&FollowerView) -> u64| {
         html! {
             <tr>
-                <th scope="row">{ explained(name) }</th>
+                <th scope="row">{ with_tooltips(name) }</th>
                 { for followers.iter().map(|it| html! { <td>{ value(it) }</td> }) }
             </tr>
         }

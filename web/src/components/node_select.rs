@@ -1,33 +1,34 @@
-//! A selection of one node, or of none.
+//! A drop-down list that selects one node, or none.
 
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use crate::dom;
-use crate::words::node_first;
+use crate::strings::node_capitalized;
 
-pub(crate) struct Choice<'a> {
+pub(crate) struct NodeSelect<'a> {
     /// The id for tests.
     pub(crate) id: &'static str,
     pub(crate) label: &'static str,
-    /// The label of the choice without a node.
+    /// The label of the option that selects no node.
     pub(crate) none: &'static str,
     pub(crate) nodes: &'a [NodeNumber],
     pub(crate) node: Option<NodeNumber>,
     pub(crate) onchange: Callback<Option<NodeNumber>>,
 }
 
-pub(crate) fn node_select(choice: Choice) -> Html {
-    let Choice { id, label, none, nodes, node, onchange } = choice;
-    let onchange = onchange.reform(|event: Event| dom::value(&event).parse().ok());
+pub(crate) fn node_select(choice: NodeSelect) -> Html {
+    let NodeSelect { id, label, none, nodes, node, onchange } = choice;
+    let onchange = onchange.reform(|event: Event| dom::input_value(&event).parse().ok());
     let option = |number: &NodeNumber| {
         let (value, selected) = (number.to_string(), node == Some(*number));
         let key = format!("{number} {selected}");
-        html! { <option {key} {value} {selected}>{ node_first(*number) }</option> }
+        html! { <option {key} {value} {selected}>{ node_capitalized(*number) }</option> }
     };
     html! {
         <select data-testid={id} aria-label={label} {onchange}>
-            // Once the visitor has chosen an option, the browser ignores its attribute `selected`.
+            // Key by selection: once the visitor has chosen an option, the browser ignores
+            // `selected`.
             <option key={node.is_none().to_string()} value="" selected={node.is_none()}>
                 { none }
             </option>

@@ -1,50 +1,51 @@
-//! Progress through steps: a bar for all of them, and a circle for one.
+//! Progress indicators: a bar for a sequence of steps, and a circle for a single step.
 
 use std::cmp::Ordering;
 
 use yew::prelude::*;
 
 use crate::icon::{Icon, icon};
-use crate::words::classroom::{NOT_REACHED, REACHED};
+use crate::strings::classroom::{NOT_REACHED, REACHED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum StepProgress {
     Reached,
     Current,
-    Open,
+    Pending,
 }
 
-impl Progress {
+impl StepProgress {
     /// The progress of a step while the reader is at the step `current`.
-    pub(crate) fn of(step: usize, current: usize) -> Progress {
+    pub(crate) fn for_step(step: usize, current: usize) -> StepProgress {
         match step.cmp(&current) {
-            Ordering::Less => Progress::Reached,
-            Ordering::Equal => Progress::Current,
-            Ordering::Greater => Progress::Open,
+            Ordering::Less => StepProgress::Reached,
+            Ordering::Equal => StepProgress::Current,
+            Ordering::Greater => StepProgress::Pending,
         }
     }
 
     pub(crate) fn class(self) -> Option<&'static str> {
         match self {
-            Progress::Reached => Some("is-reached"),
-            Progress::Current => Some("is-current"),
-            Progress::Open => None,
+            StepProgress::Reached => Some("is-reached"),
+            StepProgress::Current => Some("is-current"),
+            StepProgress::Pending => None,
         }
     }
 }
 
-/// A bar with one part for each step. A text beside it must say the same.
+/// A bar with one segment per step. It is hidden from screen readers, so adjacent text must say the
+/// same.
 pub(crate) fn bar(current: usize, steps: usize) -> Html {
-    bar_of((0..steps).map(|step| Progress::of(step, current)))
+    segmented_bar((0..steps).map(|step| StepProgress::for_step(step, current)))
 }
 
-pub(crate) fn bar_of(steps: impl Iterator<Item = Progress>) -> Html {
-    let part = |step: Progress| html! { <span class={step.class()} /> };
+pub(crate) fn segmented_bar(steps: impl Iterator<Item = StepProgress>) -> Html {
+    let part = |step: StepProgress| html! { <span class={step.class()} /> };
     html! { <span class="progress-bar" aria-hidden="true">{ for steps.map(part) }</span> }
 }
 
-pub(crate) fn mark(progress: Progress) -> Html {
-    let is_reached = progress == Progress::Reached;
+pub(crate) fn mark(progress: StepProgress) -> Html {
+    let is_reached = progress == StepProgress::Reached;
     html! {
         <span class={classes!("mark", progress.class())} role="img"
             aria-label={if is_reached { REACHED } else { NOT_REACHED }}>

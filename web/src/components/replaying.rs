@@ -1,18 +1,18 @@
-//! The progress of a repeated run.
+//! The banner that shows the progress of a replay.
 
 use coracle_lab::protocol::MILLISECOND;
 use yew::prelude::*;
 
 use crate::control::use_slice;
-use crate::words::moments as text;
+use crate::strings::moments as text;
 
 #[component]
-pub(crate) fn Replaying() -> Html {
-    // In tenths of a second, because otherwise the page would be drawn again for each frame.
+pub(crate) fn ReplayBanner() -> Html {
+    // Round to tenths of a second, to avoid a re-render for each frame.
     let progress = use_slice((), |state, ()| {
         let tenths = |time| time / (100 * MILLISECOND);
         // Rewinding shows frames that were recorded during the replay.
-        let until = state.view.lab.repeated_until.filter(|_| !state.playback.is_looking_back());
+        let until = state.view.lab.repeated_until.filter(|_| !state.playback.is_rewound());
         until.map(|until| (tenths(state.view.lab.time), tenths(until).max(1)))
     });
     let Some((done, all)) = progress else { return html! {} };

@@ -1,15 +1,15 @@
-//! The panel that shows the steps of a command in the cluster, and the reason why it waits.
+//! The panel that traces a command through the cluster, and says what it is waiting for.
 
-use coracle_lab::looks::requests::{Request, Step};
-use coracle_lab::looks::{Look, RequestsOf, Seen};
+use coracle_lab::queries::requests::{RequestStep, RequestTrace};
+use coracle_lab::queries::{Query, QueryResult, RequestsQuery};
 use yew::prelude::*;
 
-use super::explained::marked;
-use crate::control::{Answers, use_looks, use_slice};
-use crate::words::{self, steps as text};
+use super::tooltips::with_hover_tips;
+use crate::control::{QueryResults, use_queries, use_slice};
+use crate::strings::{self, steps as text};
 
-/// The maximum number of requests of one command; the latest ones are shown.
-const REQUESTS: u32 = 10;
+/// The maximum number of requests shown for one command, counting from the latest.
+const REQUESTS_MAX: u32 = 10;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -23,26 +23,26 @@ pub(crate) fn CommandPanel(props: &Props) -> Html {
         let runs = state.runs.all();
         runs.iter().find(|run| run.id == *command).map(|run| run.line.clone())
     });
-    let requests = requests(&use_looks(vec![look(command)], true));
+    let requests = requests(&use_queries(vec![requests_query(command)], true));
     html! {
         <div class="inspect" data-testid="command-panel">
             <h2>{ text::TITLE }</h2>
-            <p class="command"><code>{ words::command_line(&line.unwrap_or_default()) }</code></p>
+            <p class="command"><code>{ strings::command_line(&line.unwrap_or_default()) }</code></p>
             if let Some(summary) = text::summary(&requests) {
                 <p class="faint" data-testid="command-summary">{ summary }</p>
             }
             if requests.is_empty() { <p class="faint">{ text::NO_REQUESTS }</p> }
-            { for requests.iter().map(one) }
+            { for requests.iter().map(request_view) }
         </div>
     }
 }
 
-fn one(request: &Request) -> Html {
-    let step = |step: &Step| {
+fn request_view(request: &RequestTrace) -> Html {
+    let step = |step: &RequestStep| {
         html! {
             <li>
-                <time>{ text::since(step, request) }</time>
-                <span>{ marked(&text::step(step)) }</span>
+                <time>{ text::elapsed(step, request) }</time>
+                <span>{ with_hover_tips(&text::step(step)) }</span>
             </li>
         }
     };
@@ -51,7 +51,7 @@ fn one(request: &Request) -> Html {
             <h3>{ text::request(request) }</h3>
             <ol class="steps" tabindex="0">{ for request.steps.iter().map(step) }</ol>
             if let Some(error) = &request.error { <p class="err">{ error }</p> }
-            if let Some(waits) = text::waits(request) {
+            if let Some(waits) = text::wait_reason(request) {
                 <p data-testid="command-waits">{ waits }</p>
             }
         </>
@@ -60,22 +60,26 @@ fn one(request: &Request) -> Html {
 
 /// What a running command is waiting for, in a few words.
 #[component]
-pub(crate) fn Waiting(props: &Props) -> Html {
-    let requests = requests(&use_looks(vec![look(props.command)], true));
+pub(crate) fn WaitReason(props: &Props) -> Html {
+    let requests = requests(&use_queries(vec![requests_query(props.command)], true));
     html! {
-        if let Some(reason) = requests.last().and_then(text::waits_briefly) {
+        if let Some(reason) = requests.last().and_then(text::brief_wait_reason) {
             <span class="run-status" data-testid="run-status">{ reason }</span>
         }
     }
 }
 
-fn look(command: u64) -> Look {
-    Look::Requests(RequestsOf { command: Some(command), limit: REQUESTS, ..RequestsOf::default() })
+fn requests_query(command: u64) -> Query {
+    Query::Requests(RequestsQuery {
+        command: Some(command),
+        limit: REQUESTS_MAX,
+        ..RequestsQuery::default()
+    })
 }
 
-fn requests(seen: &Answers) -> Vec<Request> {
-    match seen.first() {
-        Some((_, Ok(Seen::Requests(requests)))) => requests.clone(),
+fn requests(results: &QueryResults) -> Vec<RequestTrace> {
+    match results.first() {
+        Some((_, Ok(QueryResult::Requests(requests)))) => requests.clone(),
         _ => Vec::new(),
     }
 }

@@ -1,15 +1,15 @@
-//! The sentences that explain the symbols of a step.
+//! The legend that explains the symbols of a step.
 
 use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use crate::control::use_slice;
 use crate::state::State;
-use crate::words::symbols;
+use crate::strings::symbols;
 
 /// Explains the symbols that are new in the step.
 #[component]
-pub(crate) fn SymbolKey() -> Html {
+pub(crate) fn SymbolLegend() -> Html {
     let new = use_slice((), |state, ()| new_symbols(state));
     let sentences: Vec<&str> = new.into_iter().filter_map(symbols::sentence).collect();
     html! {

@@ -1,4 +1,4 @@
-//! The terminal, which runs commands of etcdctl, also several at the same time.
+//! The terminal, which runs etcdctl commands, possibly several concurrently.
 //!
 //! A line goes to the command that waits for input (`txn`, interactive `watch`), if there is one.
 //! Otherwise, it starts a new command. A text with line breaks is entered as soon as it is pasted.
@@ -9,29 +9,29 @@ use std::rc::Rc;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use super::node_select::{Choice, node_select};
-use super::terminal_queue::{Queue, reader};
+use super::node_select::{NodeSelect, node_select};
+use super::terminal_queue::{CommandQueue, stdin_reader};
 use super::terminal_run::RunView;
-use crate::control::{Controller, INPUT, use_controller, use_slice};
+use crate::control::{Controller, TERMINAL_INPUT, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::Msg;
 use crate::state::command::complete;
-use crate::state::runs::Run;
-use crate::state::workspace::{self, Change};
-use crate::words::labels::{self, terminal as text};
-use crate::words::{self};
+use crate::state::runs::CommandRun;
+use crate::state::workspace::{self, WorkspaceMsg};
+use crate::strings::labels::{self, terminal as text};
+use crate::strings::{self};
 
-const SCROLL: &str = "terminal-output";
-/// How many lines the arrow keys can restore.
+const OUTPUT_ID: &str = "terminal-output";
+/// How many lines the command history keeps.
 const HISTORY_MAX: usize = 200;
 
 #[component]
 pub(crate) fn Terminal() -> Html {
     let runs = use_slice((), |state, ()| state.shown_runs());
-    let runs: Vec<_> = runs.iter().map(Run::through_pipe).collect();
+    let runs: Vec<_> = runs.iter().map(CommandRun::with_pipeline).collect();
     let is_paused = use_slice((), |state, ()| {
-        let is_present = !state.playback.is_looking_back();
+        let is_present = !state.playback.is_rewound();
         is_present
             && state.now(0.0).rate == 0.0
             && state.runs.all().iter().any(|run| run.is_running())
@@ -39,32 +39,36 @@ pub(crate) fn Terminal() -> Html {
     let choices = use_state(Vec::<String>::new);
     let size: usize = runs.iter().flat_map(|run| &run.output).map(|(_, data)| data.len()).sum();
     let ended = runs.iter().filter(|run| !run.is_running()).count();
-    // The browser resets the position of a hidden list.
+    // Track layout changes, because the browser resets a hidden element's scroll position.
     let view = use_slice((), |state, ()| {
-        (workspace::layout_classes(state), state.display.clone(), state.classroom.is_concealed())
+        (
+            workspace::layout_classes(state),
+            state.display.clone(),
+            state.classroom.is_incident_hidden(),
+        )
     });
     let is_large = view.1.is_terminal_large;
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     let has_text = !runs.is_empty() || is_laboratory;
     let control = use_controller();
     let waiting = use_state_eq(|| 0);
-    let queue = use_memo((), |()| Queue::new(control.clone(), waiting.setter()));
+    let queue = use_memo((), |()| CommandQueue::new(control.clone(), waiting.setter()));
     let resize = Callback::from(move |_| control.dispatch(Msg::LargeTerminal(!is_large)));
     use_effect_with((runs.len(), size, ended, choices.len(), *waiting, is_paused, view), |_| {
-        if let Some(scroll) = dom::element(SCROLL) {
-            dom::follow_end(&scroll);
+        if let Some(scroll) = dom::element(OUTPUT_ID) {
+            dom::scroll_to_end(&scroll);
         }
     });
-    // A folded terminal shows more lines while it has the focus.
+    // Keep the end in view on resize: a collapsed terminal grows while it has the focus.
     use_effect_with((), |()| {
-        let watch = dom::SizeWatch::new(SCROLL, |_, _| {
-            dom::element(SCROLL).iter().for_each(dom::follow_end)
+        let watch = dom::SizeObserver::new(OUTPUT_ID, |_, _| {
+            dom::element(OUTPUT_ID).iter().for_each(dom::scroll_to_end)
         });
         move || drop(watch)
     });
     let focus = Callback::from(|event: MouseEvent| {
         if !dom::has_selection() && !dom::is_within(&event, "[data-testid=follow]") {
-            dom::focus(INPUT);
+            dom::focus(TERMINAL_INPUT);
         }
     });
     html! {
@@ -76,7 +80,7 @@ pub(crate) fn Terminal() -> Html {
                     { icon(if is_large { Icon::Shrink } else { Icon::Expand }) }
                 </button>
             }
-            <div id={SCROLL} class="terminal-output" data-testid="terminal-output" role="log"
+            <div id={OUTPUT_ID} class="terminal-output" data-testid="terminal-output" role="log"
                 aria-label={text::TITLE} tabindex={has_text.then_some("0")} onclick={focus}>
                 if !has_text {
                     <p class="faint terminal-empty">{ text::OUTPUT }</p>
@@ -85,7 +89,7 @@ pub(crate) fn Terminal() -> Html {
                 }
                 { for runs.iter().map(|run| html! { <RunView key={run.id} run={run.clone()} /> }) }
                 if !choices.is_empty() { <p class="faint">{ choices.join("  ") }</p> }
-                if *waiting > 0 { <p class="faint">{ text::waiting(*waiting) }</p> }
+                if *waiting > 0 { <p class="faint">{ text::queued(*waiting) }</p> }
                 if is_paused {
                     <p class="faint terminal-paused">{ text::PAUSED }</p>
                 }
@@ -112,55 +116,59 @@ fn examples() -> Html {
 
 #[derive(Properties, PartialEq)]
 struct PromptProps {
-    queue: Queue,
+    queue: CommandQueue,
     choices: UseStateHandle<Vec<String>>,
 }
 
-/// The earlier lines, and the position among them.
+/// The command history, and the current position in it.
 #[derive(Default)]
-struct History {
+struct CommandHistory {
     lines: Vec<String>,
-    at: usize,
+    position: usize,
 }
 
 #[component]
 fn Prompt(props: &PromptProps) -> Html {
     let control = use_controller();
     let line = use_state(String::new);
-    let node = use_slice((), |state, ()| state.target());
-    let history = use_mut_ref(History::default);
-    let reader = use_slice((), |state, ()| reader(&state.runs.all()).map(|reader| reader.id));
+    let node = use_slice((), |state, ()| state.target_node());
+    let history = use_mut_ref(CommandHistory::default);
+    let reader = use_slice((), |state, ()| stdin_reader(&state.runs.all()).map(|reader| reader.id));
     let onchange = {
         let control = control.clone();
-        Callback::from(move |node| control.arrange(Change::Target(node)))
+        Callback::from(move |node| control.change_workspace(WorkspaceMsg::Target(node)))
     };
-    let typing = Rc::new(Typing {
+    let editor = Rc::new(LineEditor {
         control,
         queue: props.queue.clone(),
-        choices: props.choices.clone(),
+        completions: props.choices.clone(),
         history,
         node,
         reader,
     });
     let oninput = {
-        let (line, typing) = (line.clone(), typing.clone());
+        let (line, editor) = (line.clone(), editor.clone());
         Callback::from(move |event: InputEvent| {
-            let text = dom::value(&event);
+            let text = dom::input_value(&event);
             let is_entered = text.contains('\n');
-            line.set(if is_entered { dom::replace_text(&event, typing.enter(text)) } else { text });
+            line.set(if is_entered {
+                dom::replace_text(&event, editor.submit(text))
+            } else {
+                text
+            });
         })
     };
     let onkeydown = {
         let line = line.clone();
         Callback::from(move |event: KeyboardEvent| {
-            if let Some(next) = typing.key(&event, dom::value(&event)) {
+            if let Some(next) = editor.handle_key(&event, dom::input_value(&event)) {
                 event.prevent_default();
                 line.set(dom::replace_text(&event, next));
             }
         })
     };
     let nodes = use_slice((), |state, ()| state.view.ring());
-    let select = node_select(Choice {
+    let select = node_select(NodeSelect {
         id: "terminal-node",
         label: labels::WHICH_NODE,
         none: labels::ANY_NODE,
@@ -173,8 +181,8 @@ fn Prompt(props: &PromptProps) -> Html {
             <span class="prompt" aria-hidden="true">
                 { if reader.is_some() { "input>" } else { "etcdctl" } }
             </span>
-            // An `input` would replace the line breaks of a pasted text by spaces.
-            <textarea id={INPUT} data-testid="terminal-input" value={(*line).clone()} {oninput}
+            // A `textarea`, because an `input` would replace pasted line breaks with spaces.
+            <textarea id={TERMINAL_INPUT} data-testid="terminal-input" value={(*line).clone()} {oninput}
                 rows="1" wrap="off" aria-multiline="false"
                 {onkeydown} autocomplete="off" autocapitalize="off" spellcheck="false"
                 aria-label={text::COMMAND_LINE} autocorrect="off" enterkeyhint="send"
@@ -184,43 +192,44 @@ fn Prompt(props: &PromptProps) -> Html {
     }
 }
 
-/// What the keys in the command line act on.
-struct Typing {
+/// Handles key presses in the command line.
+struct LineEditor {
     control: Controller,
-    queue: Queue,
-    choices: UseStateHandle<Vec<String>>,
-    history: Rc<RefCell<History>>,
+    queue: CommandQueue,
+    completions: UseStateHandle<Vec<String>>,
+    history: Rc<RefCell<CommandHistory>>,
     node: Option<NodeNumber>,
     /// The command that waits for input, if there is one.
     reader: Option<u64>,
 }
 
-impl Typing {
-    /// Enters a text, and returns what remains in the command line.
-    fn enter(&self, text: String) -> String {
+impl LineEditor {
+    /// Submits `text`, and returns what remains in the command line.
+    fn submit(&self, text: String) -> String {
         if self.control.store.read().classroom.is_preparing() {
-            self.control.notice(words::classroom::NOT_READY);
+            self.control.notice(strings::classroom::NOT_READY);
             return text;
         }
         self.queue.enter(&text, self.node);
-        self.history.borrow_mut().remember(text.trim_end_matches('\n'));
-        self.choices.set(Vec::new());
+        self.history.borrow_mut().push(text.trim_end_matches('\n'));
+        self.completions.set(Vec::new());
         String::new()
     }
 
-    /// The line after a key was pressed, or `None` if the browser must handle the key.
-    fn key(&self, event: &KeyboardEvent, line: String) -> Option<String> {
+    /// Handles a key press. Returns the new command line, or `None` if the browser must handle the
+    /// key.
+    fn handle_key(&self, event: &KeyboardEvent, line: String) -> Option<String> {
         let is_control = event.ctrl_key();
         match event.key().as_str() {
-            "Enter" => Some(self.enter(line)),
+            "Enter" => Some(self.submit(line)),
             // On an empty line, the Tab key moves the focus as usual.
             "Tab" if !line.trim().is_empty() && !event.shift_key() => {
                 let (completed, offered) = complete(&line);
-                self.choices.set(offered);
+                self.completions.set(offered);
                 Some(completed)
             }
-            "ArrowUp" => self.history.borrow_mut().walk(true),
-            "ArrowDown" => self.history.borrow_mut().walk(false),
+            "ArrowUp" => self.history.borrow_mut().navigate(true),
+            "ArrowDown" => self.history.borrow_mut().navigate(false),
             "c" if is_control && !dom::has_selection() => {
                 self.queue.cancel();
                 interrupt_last(&self.control);
@@ -239,8 +248,8 @@ impl Typing {
     }
 }
 
-impl History {
-    fn remember(&mut self, line: &str) {
+impl CommandHistory {
+    fn push(&mut self, line: &str) {
         // The command line cannot show a text with several lines.
         let is_line = !line.trim().is_empty() && !line.contains('\n');
         if is_line && self.lines.last().map(String::as_str) != Some(line) {
@@ -249,14 +258,14 @@ impl History {
         if self.lines.len() > HISTORY_MAX {
             self.lines.remove(0);
         }
-        self.at = self.lines.len();
+        self.position = self.lines.len();
     }
 
-    /// The line before or after the present one.
-    fn walk(&mut self, back: bool) -> Option<String> {
-        let next = if back { self.at.checked_sub(1)? } else { self.at + 1 };
-        self.at = next.min(self.lines.len());
-        Some(self.lines.get(self.at).cloned().unwrap_or_default())
+    /// Moves to the previous or next line of the history, and returns it.
+    fn navigate(&mut self, back: bool) -> Option<String> {
+        let next = if back { self.position.checked_sub(1)? } else { self.position + 1 };
+        self.position = next.min(self.lines.len());
+        Some(self.lines.get(self.position).cloned().unwrap_or_default())
     }
 }
 

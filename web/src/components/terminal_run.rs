@@ -2,25 +2,25 @@
 
 use std::rc::Rc;
 
-use coracle_lab::shell::{Kind, Put};
+use coracle_lab::shell::{CommandKind, PutCommand};
 use yew::prelude::*;
 
 use super::output::Output;
-use super::steps::Waiting;
+use super::steps::WaitReason;
 use super::terminal_queue::awaits_value;
 use crate::cluster_view::Selection;
 use crate::control::{Controller, use_controller, use_slice};
-use crate::state::command::{Line, quote};
-use crate::state::runs::{Isolated, Run};
-use crate::words::labels::terminal as text;
-use crate::words::{self, steps};
+use crate::state::command::{CommandLine, quote};
+use crate::state::runs::{CommandRun, IsolatedNode};
+use crate::strings::labels::terminal as text;
+use crate::strings::{self, steps};
 
-/// In the laboratory, an output up to this size stands beside its command if it has one line.
+/// In the laboratory, single-line output up to this size is shown on the same line as its command.
 const BRIEF_BYTES_MAX: usize = 32;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    pub(super) run: Rc<Run>,
+    pub(super) run: Rc<CommandRun>,
 }
 
 #[component]
@@ -28,13 +28,13 @@ pub(super) fn RunView(props: &Props) -> Html {
     let control = use_controller();
     let (run, id) = (&props.run, props.run.id);
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
-    let is_present = use_slice((), |state, ()| !state.playback.is_looking_back());
-    // In an incident, the learner has to find the cause.
-    let is_concealed = use_slice((), |state, ()| state.classroom.is_concealed());
+    let is_present = use_slice((), |state, ()| !state.playback.is_rewound());
+    // Hide the cause of a failure in an incident: the learner has to find it.
+    let is_concealed = use_slice((), |state, ()| state.classroom.is_incident_hidden());
     let is_running = run.is_running();
     let is_brief = matches!(&run.output[..], [(_, data)]
         if data.len() <= BRIEF_BYTES_MAX && !data.trim_ascii_end().contains(&b'\n'));
-    let line = words::command_line(&run.line);
+    let line = strings::command_line(&run.line);
     let follow = control.on(move |it| it.view.open_actions(Selection::Command(id)));
     html! {
         <div class={classes!("run", (is_brief && run.code == Some(0)).then_some("is-brief"))}
@@ -45,10 +45,10 @@ pub(super) fn RunView(props: &Props) -> Html {
                     <button class="run-command" data-testid="follow" title={steps::FOLLOW_HINT}
                         onclick={follow}>{ line }</button>
                     if let Some(node) = run.node {
-                        <span class="run-node">{ text::at(node, run.revisions_behind) }</span>
+                        <span class="run-node">{ text::at_node(node, run.revisions_behind) }</span>
                     }
-                    if is_running && is_present && Kind::of(&run.line) == Kind::Other {
-                        <Waiting command={id} />
+                    if is_running && is_present && CommandKind::classify(&run.line) == CommandKind::Other {
+                        <WaitReason command={id} />
                     }
                 } else {
                     <span class="prompt">
@@ -64,24 +64,25 @@ pub(super) fn RunView(props: &Props) -> Html {
                 }
             </div>
             <pre><Output run={run.clone()} /></pre>
-            if let Some(Isolated { node, how }) = run.failed_by().filter(|_| !is_concealed) {
-                <p class="run-hint" data-testid="run-cause">{ steps::isolated(node, how) }</p>
+            if let Some(IsolatedNode { node, isolation }) = run.failure_cause().filter(|_| !is_concealed) {
+                <p class="run-hint" data-testid="run-cause">{ steps::isolated(node, isolation) }</p>
             }
             { hint(&control, run) }
         </div>
     }
 }
 
-/// Explains a `put` that reads its value or has taken `=` for it. The hint is no part of the
-/// output, which goals and scripts see.
-fn hint(control: &Controller, run: &Run) -> Html {
+/// A hint for a `put` that is waiting for its value, or has taken `=` as its value. The hint is not
+/// part of the output that goals and scripts see.
+fn hint(control: &Controller, run: &CommandRun) -> Html {
     let is_waiting = awaits_value(run);
-    let put = (is_waiting || run.line.contains(" =")).then(|| Put::of(&run.line)).flatten();
+    let put =
+        (is_waiting || run.line.contains(" =")).then(|| PutCommand::parse(&run.line)).flatten();
     let correction = put.as_ref().and_then(|put| {
-        let (key, value) = put.meant()?;
+        let (key, value) = put.intended_key_value()?;
         let flags: String = put.flags.iter().map(|word| format!(" {}", quote(word))).collect();
-        let line = Line::new(&format!("put{flags}")).argument(key).argument(value).finish();
-        let (shown, id, node) = (words::command_line(&line), run.id, run.node);
+        let line = CommandLine::new(&format!("put{flags}")).argument(key).argument(value).finish();
+        let (shown, id, node) = (strings::command_line(&line), run.id, run.node);
         let onclick = control.on(move |it| {
             if is_waiting {
                 it.driver.interrupt(id);

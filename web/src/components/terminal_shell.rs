@@ -1,26 +1,26 @@
-//! Begins one command of the terminal: inserts variables and the output of `$(…)`, and passes its
-//! own output through the commands after `|`. The engine gets only the plain command.
+//! Starts one terminal command: expands variables and `$(…)`, and pipes its output through the
+//! commands after `|`. The engine receives only the plain command.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Condition, NodeNumber, Report, Stream};
-use coracle_lab::shell::{self, Insertion, Kind, Next, Variables};
+use coracle_lab::protocol::{Condition, NodeNumber, OutputStream, Report};
+use coracle_lab::shell::{self, CommandKind, Expansion, Sequencing, Variables};
 use coracle_lab::{ShellCommand, split_words};
 use wasm_bindgen_futures::spawn_local;
 
 use crate::control::Controller;
 use crate::dom;
 use crate::state::Msg;
-use crate::state::runs::Piped;
-use crate::words::labels::terminal as text;
+use crate::state::runs::PipeOutput;
+use crate::strings::labels::terminal as text;
 
-/// How often a task looks at a command that it waits for.
+/// How often a task polls a command that it is waiting for.
 pub(super) const POLL_MS: u32 = 20;
-/// etcdctl's exit codes for wrong arguments and for Ctrl-C.
-pub(super) const REFUSED: i32 = 128;
-pub(super) const INTERRUPTED: i32 = 130;
-/// Larger than the largest request that a node accepts.
+/// etcdctl's exit codes for invalid arguments and for Ctrl-C.
+pub(super) const EXIT_BAD_ARGS: i32 = 128;
+pub(super) const EXIT_INTERRUPTED: i32 = 130;
+/// The maximum size of an expanded line. It exceeds the largest request that a node accepts.
 const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Clone)]
@@ -34,23 +34,25 @@ impl Shell {
         Shell { control, variables: Rc::default() }
     }
 
-    pub(super) fn parse(&self, text: &str) -> Result<Vec<(ShellCommand, Next)>, String> {
+    pub(super) fn parse(&self, text: &str) -> Result<Vec<(ShellCommand, Sequencing)>, String> {
         shell::split_script(text, &self.variables.borrow())
     }
 
-    /// Returns the number of the command, if it has one. The terminal shows an error, and a plain
-    /// assignment only if it `is_alone`.
-    pub(super) async fn begin(
+    /// Starts a command, and returns its ID if it has one. Errors are printed in the terminal; a
+    /// plain assignment is echoed only if it `is_alone`.
+    pub(super) async fn start(
         &self,
         command: &ShellCommand,
         node: Option<NodeNumber>,
         is_alone: bool,
     ) -> Result<Option<u64>, String> {
-        let begun = self.try_begin(command, node, is_alone).await;
-        begun.inspect_err(|sentence| self.answer(&command.line, &text::refused(sentence), REFUSED))
+        let started = self.try_start(command, node, is_alone).await;
+        started.inspect_err(|sentence| {
+            self.print_rejection(&command.line, &text::rejected(sentence), EXIT_BAD_ARGS)
+        })
     }
 
-    async fn try_begin(
+    async fn try_start(
         &self,
         command: &ShellCommand,
         node: Option<NodeNumber>,
@@ -82,8 +84,9 @@ impl Shell {
                 self.print(&line, String::new(), 0)
             }
             _ => {
-                // A runbook that names one endpoint expects one result in its pipe.
-                let needs_node = command.is_for_one_node && !filters.is_empty();
+                // A command that names one endpoint, as in a runbook, expects a single result in
+                // its pipe.
+                let needs_node = command.targets_one_node && !filters.is_empty();
                 self.control.cluster.exec(
                     &line,
                     node.or(self.running_node().filter(|_| needs_node)),
@@ -92,12 +95,13 @@ impl Shell {
             }
         };
         // `put` reads its value up to the end of the input.
-        if command.input.is_some() && Kind::of(&line) == Kind::Other {
+        if command.input.is_some() && CommandKind::classify(&line) == CommandKind::Other {
             self.control.driver.input(id, None);
         }
         if !filters.is_empty() {
-            let piped = Piped { filters: command.filters.join(" | "), ..Piped::default() };
-            self.control.dispatch(Msg::Piped(id, piped.clone()));
+            let piped =
+                PipeOutput { filters: command.filters.join(" | "), ..PipeOutput::default() };
+            self.control.dispatch(Msg::PipeOutput(id, piped.clone()));
             spawn_local(self.clone().pipe(id, filters, piped));
         }
         Ok(Some(id))
@@ -115,10 +119,12 @@ impl Shell {
         node: Option<NodeNumber>,
     ) -> Result<String, String> {
         let mut expanded = String::new();
-        for piece in shell::pieces(line, is_input) {
-            let value = match piece.inserts {
-                Some(Insertion::Variable(name)) => self.variables.borrow().get(name),
-                Some(Insertion::Output(inner)) => Some(Box::pin(self.output(inner, node)).await?),
+        for piece in shell::segments(line, is_input) {
+            let value = match piece.expansion {
+                Some(Expansion::Variable(name)) => self.variables.borrow().get(name),
+                Some(Expansion::CommandOutput(inner)) => {
+                    Some(Box::pin(self.substitute(inner, node)).await?)
+                }
                 None => None,
             };
             expanded += &match value {
@@ -133,76 +139,85 @@ impl Shell {
         Ok(expanded)
     }
 
-    /// Runs the commands of a `$(…)`. Unlike a shell, it does not continue if one of them fails.
-    async fn output(&self, inner: &str, node: Option<NodeNumber>) -> Result<String, String> {
+    /// Runs the commands in a `$(…)` and returns their output. Unlike a shell, it stops if one of
+    /// them fails.
+    async fn substitute(&self, inner: &str, node: Option<NodeNumber>) -> Result<String, String> {
         let mut output = String::new();
         for (command, _) in self.parse(inner)? {
-            let Some(id) = self.try_begin(&command, node, false).await? else { continue };
+            let Some(id) = self.try_start(&command, node, false).await? else { continue };
             let run = loop {
-                let run = self.control.store.read().runs.get(id).ok_or(text::INNER_FAILED)?;
-                if !run.through_pipe().is_running() {
+                let run =
+                    self.control.store.read().runs.get(id).ok_or(text::SUBSTITUTION_FAILED)?;
+                if !run.with_pipeline().is_running() {
                     break run;
                 }
-                self.control.store.rest(POLL_MS).await;
+                self.control.store.sleep(POLL_MS).await;
             };
-            let whole = run.through_pipe();
-            // `grep -c` prints 0 and fails.
+            let whole = run.with_pipeline();
+            // A failure with output is accepted, because `grep -c` prints 0 and fails.
             let has_failed = whole.code != Some(0) && whole.stdout().is_empty();
-            if run.is_truncated || has_failed || !matches!(run.code, Some(0 | INTERRUPTED) | None) {
-                return Err(
-                    if run.is_truncated { text::TOO_LONG } else { text::INNER_FAILED }.into()
-                );
+            if run.is_truncated
+                || has_failed
+                || !matches!(run.code, Some(0 | EXIT_INTERRUPTED) | None)
+            {
+                return Err(if run.is_truncated {
+                    text::TOO_LONG
+                } else {
+                    text::SUBSTITUTION_FAILED
+                }
+                .into());
             }
             output += &whole.stdout();
         }
         Ok(output.trim_end_matches('\n').to_owned())
     }
 
-    /// Filters the whole output again whenever it has grown.
-    async fn pipe(self, id: u64, filters: Vec<Vec<String>>, mut piped: Piped) {
+    /// Pipes a command's output through `filters`, rerunning them on the whole output whenever it
+    /// grows.
+    async fn pipe(self, id: u64, filters: Vec<Vec<String>>, mut piped: PipeOutput) {
         let mut known = None;
         loop {
             let Some(run) = self.control.store.read().runs.get(id) else { return };
             let now = (run.stdout(), !run.is_running());
             if known.as_ref() != Some(&now) {
-                let answer = dom::filter(&filters, &now.0, now.1).await;
-                let answer = if run.is_truncated { Err(text::TOO_LONG.into()) } else { answer };
-                let answer = answer.unwrap_or_else(|sentence| dom::Filtered {
+                let filtered = dom::filter(&filters, &now.0, now.1).await;
+                let filtered = if run.is_truncated { Err(text::TOO_LONG.into()) } else { filtered };
+                let filtered = filtered.unwrap_or_else(|sentence| dom::FilterOutput {
                     stdout: String::new(),
                     stderr: sentence + "\n",
-                    code: Some(REFUSED),
+                    code: Some(EXIT_BAD_ARGS),
                 });
-                piped.stdout = answer.stdout;
-                piped.stderr = answer.stderr;
-                piped.code = answer.code;
-                self.control.dispatch(Msg::Piped(id, piped.clone()));
+                piped.stdout = filtered.stdout;
+                piped.stderr = filtered.stderr;
+                piped.code = filtered.code;
+                self.control.dispatch(Msg::PipeOutput(id, piped.clone()));
                 known = Some(now);
             }
             if piped.code.is_some() {
-                // `head` ends a watch.
+                // The pipeline has exited, so interrupt its source, as when `head` ends a watch.
                 return self.control.engine.send(coracle_lab::protocol::Request::Interrupt { id });
             }
-            self.control.store.rest(POLL_MS).await;
+            self.control.store.sleep(POLL_MS).await;
         }
     }
 
-    /// Shows the first line of a text that is not run, with the reason as its output.
-    pub(super) fn answer(&self, entered: &str, sentence: &str, code: i32) {
-        if !self.control.driver.refuses_in_past() {
+    /// Echoes the first line of input that is not executed, with the reason as its output.
+    pub(super) fn print_rejection(&self, entered: &str, sentence: &str, code: i32) {
+        if !self.control.driver.reject_if_rewound() {
             self.print(entered.trim(), format!("{sentence}\n"), code);
         }
     }
 
-    /// Shows a command that the page has carried out itself.
+    /// Shows a shell built-in and its output in the terminal, without involving the engine.
     fn print(&self, entered: &str, output: String, code: i32) -> u64 {
         let id = self.control.engine.next_id();
         let line = entered.split_once('\n').map_or(entered.into(), |(it, _)| format!("{it} …"));
-        let stream = if code == 0 { Stream::Stdout } else { Stream::Stderr };
-        self.control.dispatch(Msg::Began { id, line, node: None });
+        let stream = if code == 0 { OutputStream::Stdout } else { OutputStream::Stderr };
+        self.control.dispatch(Msg::CommandStarted { id, line, node: None });
         for report in
             [Report::Output { id, stream, data: output.into() }, Report::Exit { id, code }]
         {
-            self.control.dispatch(Msg::Reported(report, dom::now()));
+            self.control.dispatch(Msg::EngineReport(report, dom::now()));
         }
         id
     }

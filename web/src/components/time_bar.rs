@@ -1,32 +1,32 @@
-//! The controls of time in a lesson.
+//! The playback controls in a lesson.
 
-use coracle_lab::protocol::{Speed, Step};
+use coracle_lab::protocol::{Speed, StepUnit};
 use coracle_lessons::lesson::Text;
 use yew::prelude::*;
 
 use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
-use crate::state::classroom::Change;
+use crate::state::classroom::ClassroomMsg;
 use crate::state::playback::speed::SPEEDS;
-use crate::words::labels::time as text;
+use crate::strings::labels::time as text;
 
 /// The speeds that a lesson offers.
-const FEW_SPEEDS: [&str; 3] = ["0.25", "1", "4"];
+const LESSON_SPEEDS: [&str; 3] = ["0.25", "1", "4"];
 
 #[component]
 pub(crate) fn SmallTimeBar() -> Html {
     let control = use_controller();
     let (speed, resume, is_slow) = use_slice((), |state, ()| {
-        (state.playback.speed, state.playback.resume, state.playback.slow_rate.is_some())
+        (state.playback.speed, state.playback.resume_speed, state.playback.slow_rate.is_some())
     });
-    let is_named = use_slice((), |state, ()| {
+    let is_mentioned = use_slice((), |state, ()| {
         state.classroom.lesson().is_some_and(|open| {
             let mut texts = [&open.step().text].into_iter().chain(&open.task().hints);
-            texts.any(|texts| names_speed(texts))
+            texts.any(|texts| mentions_speed(texts))
         })
     });
     let is_paused = speed == Speed::Paused;
-    let has_speeds = is_named || resume != Speed::Rate(1.0);
+    let has_speeds = is_mentioned || resume != Speed::Rate(1.0);
     let class =
         classes!("time", is_paused.then_some("is-paused"), has_speeds.then_some("has-speeds"));
     html! {
@@ -34,7 +34,7 @@ pub(crate) fn SmallTimeBar() -> Html {
             if is_paused {
                 <button class="square" data-testid="step-message" title={text::STEP_MESSAGE}
                     aria-label={text::STEP_MESSAGE}
-                    onclick={control.on(|it| it.playback.step(Step::Message))}>
+                    onclick={control.on(|it| it.playback.step(StepUnit::Message))}>
                     { icon(Icon::StepMessage) }
                 </button>
             }
@@ -46,10 +46,10 @@ pub(crate) fn SmallTimeBar() -> Html {
 }
 
 /// Whether a text names a speed, as in `4×`.
-fn names_speed(texts: &[Text]) -> bool {
+fn mentions_speed(texts: &[Text]) -> bool {
     texts.iter().any(|text| match text {
         Text::Plain(text) => text.contains('×'),
-        Text::Element(_, children) => names_speed(children),
+        Text::Element(_, children) => mentions_speed(children),
         _ => false,
     })
 }
@@ -67,13 +67,13 @@ pub(crate) fn pause(control: &Controller, speed: Speed) -> Html {
     }
 }
 
-/// `chosen` also stays marked during a pause.
+/// The speed buttons. `chosen` stays highlighted while time is paused.
 fn speeds(control: &Controller, chosen: Speed) -> Html {
     let choice = |(of, text, id): &(Speed, &'static str, &'static str)| {
         let (control, of) = (control.clone(), *of);
         let onclick = Callback::from(move |_| {
-            control.dispatch(Change::Hurry);
-            control.playback.speed(of);
+            control.dispatch(ClassroomMsg::LetTimeRun);
+            control.playback.set_speed(of);
         });
         html! {
             <button class={classes!("segment", (chosen == of).then_some("is-chosen"))} {onclick}
@@ -84,7 +84,7 @@ fn speeds(control: &Controller, chosen: Speed) -> Html {
     };
     html! {
         <div class="segments" role="group" aria-label={text::SPEED}>
-            { for SPEEDS.iter().filter(|(.., id)| FEW_SPEEDS.contains(id)).map(choice) }
+            { for SPEEDS.iter().filter(|(.., id)| LESSON_SPEEDS.contains(id)).map(choice) }
         </div>
     }
 }

@@ -1,35 +1,37 @@
-//! Starts the engine, assembles the parts of the control, and passes keys to them.
+//! Starts the engine, assembles the controller's parts, and routes keyboard shortcuts to them.
 
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Action, Report, Step, StorageKind, StorageReason};
+use coracle_lab::protocol::{Action, Report, StepUnit, StorageKind, StorageReason};
 use yew::Callback;
 
-use super::{ClusterControl, Director, Driver, PlaybackControl, Store};
+use super::{ClusterControl, Director, EngineDriver, PlaybackControl, Store};
 use crate::client::Engine;
-use crate::cluster_view::keys::{self, Command};
+use crate::cluster_view::shortcuts::{self, Shortcut};
 use crate::cluster_view::{ViewControl, ViewMsg};
 use crate::dom::{self, layout};
 use crate::state::operation::Operation;
 use crate::state::playback::speed;
-use crate::state::workspace::{self, Details};
+use crate::state::workspace::{self, SidePanelContent};
 use crate::state::{Msg, PlaybackMsg};
-use crate::words::engine::DISKS_GONE;
-use crate::words::labels::experiment::NO_DOWNLOAD;
-use crate::words::labels::keys as text;
+use crate::strings::engine::DISKS_GONE;
+use crate::strings::labels::experiment::NO_DOWNLOAD;
+use crate::strings::labels::keys as text;
 
-/// The browser stores this name once a cluster has saved its disks, so that their loss is noticed.
-const HAS_DISKS: &str = "coracle-disks";
-/// The terminal's text field.
-pub(crate) const INPUT: &str = "terminal-input";
+/// A storage key that is set once a cluster has saved its disks, so that their loss can be
+/// detected.
+const HAS_DISKS_KEY: &str = "coracle-disks";
+/// The element ID of the terminal's input field.
+pub(crate) const TERMINAL_INPUT: &str = "terminal-input";
 
-/// Gives components the parts of the site's control, and handles keys. See `use_controller`.
+/// Gives components access to the store, the engine and the controls, and handles keyboard
+/// shortcuts. See `use_controller`.
 #[derive(Clone)]
 pub(crate) struct Controller {
     pub(crate) store: Store,
     pub(crate) engine: Engine,
     pub(crate) view: ViewControl,
-    pub(crate) driver: Rc<Driver>,
+    pub(crate) driver: Rc<EngineDriver>,
     pub(crate) director: Rc<Director>,
     pub(crate) playback: Rc<PlaybackControl>,
     pub(crate) cluster: Rc<ClusterControl>,
@@ -45,15 +47,15 @@ impl Controller {
     /// Starts the engine.
     pub(crate) fn new() -> Controller {
         let store = Store::new();
-        store.dispatch_all(environment());
-        let (reported, is_noted) = (store.clone(), std::cell::Cell::new(false));
+        store.dispatch_all(initial_messages());
+        let (reported, is_recorded) = (store.clone(), std::cell::Cell::new(false));
         let engine = Engine::start(move |reports| {
             let before = reported.read().view.notices.last().map(|notice| notice.number);
             for report in &reports {
                 if *report == Report::Storage(StorageReason::Empty)
-                    && dom::stored(HAS_DISKS).is_some_and(|it| it == "1")
+                    && dom::stored(HAS_DISKS_KEY).is_some_and(|it| it == "1")
                 {
-                    dom::store(HAS_DISKS, "");
+                    dom::store(HAS_DISKS_KEY, "");
                     reported.dispatch(ViewMsg::Warning(DISKS_GONE.into()));
                 }
                 if let Report::File { name, data, .. } = report
@@ -64,17 +66,17 @@ impl Controller {
                 }
             }
             let now = dom::now();
-            let messages = reports.into_iter().map(|report| Msg::Reported(report, now));
+            let messages = reports.into_iter().map(|report| Msg::EngineReport(report, now));
             reported.dispatch_all(messages);
-            if !is_noted.get() && has_saved_disks(&reported.read()) {
-                is_noted.set(true);
-                dom::store(HAS_DISKS, "1");
+            if !is_recorded.get() && has_saved_disks(&reported.read()) {
+                is_recorded.set(true);
+                dom::store(HAS_DISKS_KEY, "1");
             }
             if reported.read().view.notices.last().map(|notice| notice.number) != before {
                 reported.view_control().expire_notice();
             }
         });
-        let driver = Rc::new(Driver { store: store.clone(), engine: engine.clone() });
+        let driver = Rc::new(EngineDriver { store: store.clone(), engine: engine.clone() });
         let director = Rc::new(Director::new(driver.clone()));
         let playback = Rc::new(PlaybackControl::new(director.clone()));
         let cluster = Rc::new(ClusterControl::new(playback.clone()));
@@ -82,10 +84,10 @@ impl Controller {
         Controller { store, engine, view, driver, director, playback, cluster }
     }
 
-    /// Returns to the state after loading. The cluster keeps running.
+    /// Resets the UI to its state after loading. The cluster keeps running.
     pub(crate) fn reset(&self) {
-        self.director.postponed.take();
-        self.store.dispatch_all([Msg::Reset].into_iter().chain(environment()));
+        self.director.deferred.take();
+        self.store.dispatch_all([Msg::Reset].into_iter().chain(initial_messages()));
     }
 
     pub(crate) fn dispatch(&self, msg: impl Into<Msg>) {
@@ -96,11 +98,11 @@ impl Controller {
         self.view.notice(sentence);
     }
 
-    pub(crate) fn arrange(&self, change: workspace::Change) {
+    pub(crate) fn change_workspace(&self, change: workspace::WorkspaceMsg) {
         self.dispatch(Msg::Workspace(change));
     }
 
-    /// A callback for an event whose content does not matter.
+    /// A callback that runs `action` and ignores the event.
     pub(crate) fn on<E>(&self, action: impl Fn(&Controller) + 'static) -> Callback<E> {
         let control = self.clone();
         Callback::from(move |_| action(&control))
@@ -113,89 +115,92 @@ impl Controller {
     /// Opens the form of an operation in the side panel.
     pub(crate) fn open_form(&self, operation: Operation) {
         self.dispatch(ViewMsg::Select(None));
-        self.arrange(workspace::Change::Details(Some(Details::Form(operation))));
+        self.change_workspace(workspace::WorkspaceMsg::Details(Some(SidePanelContent::Form(
+            operation,
+        ))));
         dom::after_rendering(move || dom::focus(&operation.first_field()));
     }
 
-    /// Handles a pressed key. Returns whether it has a function.
-    pub(crate) fn key(&self, key: &str) -> bool {
-        // The keys act on the cluster, which an exercise does not show.
+    /// Handles a key press. Returns whether it was consumed as a shortcut.
+    pub(crate) fn handle_key(&self, key: &str) -> bool {
+        // Shortcuts act on the cluster, which an exercise does not show.
         if self.store.read().classroom.is_exercise() {
             return false;
         }
-        // The course has no picture either, but it can be enlarged for a projector.
+        // The course has no picture either, but `x` still toggles projector mode.
         if self.store.read().classroom.hides_cluster() && key != "x" {
             return false;
         }
-        if self.director.turn_page_by_key(key) {
+        if self.director.switch_stop_by_key(key) {
             return true;
         }
         let command = match self.store.read() {
-            state if state.classroom.is_concealed() => keys::concealed(key),
-            state => keys::command(key, state.view.keyed_node()),
+            state if state.classroom.is_incident_hidden() => shortcuts::incident_shortcut(key),
+            state => shortcuts::shortcut(key, state.view.keyboard_node()),
         };
         let Some(command) = command else { return false };
-        // The browser inserts the letter into the field that has the focus by then.
-        let is_typed = command == Command::Type;
-        self.command(command);
+        // Leave the key unconsumed, so that the browser types it into the newly focused terminal.
+        let is_typed = command == Shortcut::StartTyping;
+        self.run_shortcut(command);
         !is_typed
     }
 
-    fn command(&self, command: Command) {
-        let (present, has_heartbeats, is_projected) =
-            self.store.get(|it| (it.playback.speed, it.playback.heartbeats, it.is_projected));
+    fn run_shortcut(&self, command: Shortcut) {
+        let (present, has_heartbeats, is_projected) = self
+            .store
+            .get(|it| (it.playback.speed, it.playback.shows_heartbeats, it.is_projector_mode));
         match command {
-            Command::TogglePause => self.playback.toggle_pause(),
-            Command::StepEvent => self.playback.step(Step::Event),
-            Command::StepMessage => self.playback.step(Step::Message),
-            Command::StepBack => self.playback.step_in_record(true),
-            Command::Faster => self.playback.speed(speed::beside(present, true)),
-            Command::Slower => self.playback.speed(speed::beside(present, false)),
-            Command::Link => self.cluster.copy_link(),
-            Command::Help => self.dispatch(Msg::Help(true)),
-            Command::Escape if self.store.read().is_help_open => {
-                self.view.leave_actions();
+            Shortcut::TogglePause => self.playback.toggle_pause(),
+            Shortcut::StepEvent => self.playback.step(StepUnit::Event),
+            Shortcut::StepMessage => self.playback.step(StepUnit::Message),
+            Shortcut::StepBack => self.playback.step_recorded(true),
+            Shortcut::Faster => self.playback.set_speed(speed::adjacent(present, true)),
+            Shortcut::Slower => self.playback.set_speed(speed::adjacent(present, false)),
+            Shortcut::CopyLink => self.cluster.copy_link(),
+            Shortcut::Help => self.dispatch(Msg::Help(true)),
+            Shortcut::Escape if self.store.read().is_help_open => {
+                self.view.blur_actions();
                 self.dispatch(Msg::Help(false));
             }
-            Command::Escape | Command::Panel | Command::SelectNode(_) => {
+            Shortcut::Escape | Shortcut::OpenActions | Shortcut::SelectNode(_) => {
                 _ = self.view.select_by_key(&command)
             }
-            Command::Heartbeats => self.dispatch(PlaybackMsg::Heartbeats(!has_heartbeats)),
-            Command::Projector => self.dispatch(Msg::Projected(!is_projected)),
-            Command::Heal => self.cluster.act(Action::Heal(true)),
-            Command::AddNode => self.cluster.act(Action::AddNode(true)),
-            Command::NextMessage => self.playback.next_message(),
-            Command::Terminal | Command::Type => self.focus_terminal(),
-            Command::Client => {
+            Shortcut::ToggleHeartbeats => self.dispatch(PlaybackMsg::Heartbeats(!has_heartbeats)),
+            Shortcut::ToggleProjector => self.dispatch(Msg::ProjectorMode(!is_projected)),
+            Shortcut::Heal => self.cluster.act(Action::Heal(true)),
+            Shortcut::AddNode => self.cluster.act(Action::AddNode(true)),
+            Shortcut::NextMessage => self.playback.next_message(),
+            Shortcut::FocusTerminal | Shortcut::StartTyping => self.focus_terminal(),
+            Shortcut::OpenPutForm => {
                 if self.store.read().is_focused() {
                     self.dispatch(Msg::InLaboratory(true));
                 }
                 self.open_form(Operation::Put);
             }
-            Command::Act(action) => self.cluster.act(action),
-            Command::NoNode => self.notice(text::NO_NODE),
+            Shortcut::Act(action) => self.cluster.act(action),
+            Shortcut::NoNode => self.notice(text::NO_NODE),
         }
     }
 
-    /// Shows the terminal and gives it the focus at once, so that it gets the next key.
+    /// Shows the terminal and focuses it immediately, so that it receives the next key press.
     pub(crate) fn focus_terminal(&self) {
         self.dispatch(Msg::ShowTerminal);
         self.view.close_popover();
-        // Yew draws later, and a hidden field cannot get the focus.
+        // Unhide it directly: Yew renders later, and a hidden field cannot be focused.
         if let Some(page) = layout::find(".page:not(.has-terminal)") {
             page.set_class_name(&format!("{} has-terminal", page.class_name()));
         }
-        dom::focus(INPUT);
+        dom::focus(TERMINAL_INPUT);
     }
 }
 
-/// What the state takes from the browser at the start.
-fn environment() -> [Msg; 4] {
+/// The messages that initialize the state from the browser's settings.
+fn initial_messages() -> [Msg; 4] {
     [
         ViewMsg::Theme(dom::stored_theme()).into(),
-        Msg::Projected(dom::is_projected()),
+        Msg::ProjectorMode(dom::is_projector_mode()),
         PlaybackMsg::ReducedMotion(dom::prefers_reduced_motion()).into(),
-        Msg::WindowResized(layout::window_room()),
+        Msg::WindowResized(layout::window_viewport()),
     ]
 }
 

@@ -1,43 +1,43 @@
-//! Sends requests to the engine, without asking the director of a story or a challenge.
+//! Sends requests directly to the engine, bypassing the director of a story or a challenge.
 
 use coracle_lab::protocol::{NodeNumber, Request, SlowMotion, Speed};
 
 use super::Store;
 use crate::client::Engine;
 use crate::state::{Msg, PlaybackMsg};
-use crate::words::labels::stage::STOPPED;
-use crate::words::timeline;
+use crate::strings::labels::stage::STOPPED;
+use crate::strings::timeline;
 
 #[derive(Clone)]
-pub(crate) struct Driver {
+pub(crate) struct EngineDriver {
     pub(super) store: Store,
     pub(super) engine: Engine,
 }
 
-impl Driver {
-    /// Sends a request to the engine, unless it has ended.
+impl EngineDriver {
+    /// Sends a request to the engine, unless it has stopped or the view is rewound.
     pub(super) fn send(&self, request: Request) {
         if self.store.read().fatal.is_some() {
             self.store.notice(STOPPED);
-        } else if !self.refuses_in_past() {
+        } else if !self.reject_if_rewound() {
             self.engine.send(request);
         }
     }
 
-    /// Returns whether an earlier moment is shown. It cannot be changed, which a notice explains.
-    /// The picture of an incident's cause gives way to the present instead.
-    pub(crate) fn refuses_in_past(&self) -> bool {
-        if self.store.read().is_revealing() {
-            self.store.dispatch(PlaybackMsg::LookBack(None));
+    /// Returns whether changes must be rejected because the view is rewound, and shows a notice if
+    /// so. If the view only shows an incident's cause, it returns to the present instead.
+    pub(crate) fn reject_if_rewound(&self) -> bool {
+        if self.store.read().shows_incident_cause() {
+            self.store.dispatch(PlaybackMsg::Rewind(None));
         }
-        let is_past = self.store.read().playback.is_looking_back();
+        let is_past = self.store.read().playback.is_rewound();
         if is_past {
-            self.store.notice(timeline::CHOOSE);
+            self.store.notice(timeline::PAST_IS_READ_ONLY);
         }
         is_past
     }
 
-    /// Runs a command line of etcdctl with `typed` as its standard input.
+    /// Starts an etcdctl command line with `typed` as its standard input.
     pub(crate) fn begin_command(
         &self,
         line: &str,
@@ -45,14 +45,14 @@ impl Driver {
         typed: &[String],
     ) -> u64 {
         let id = self.engine.next_id();
-        if self.refuses_in_past() {
+        if self.reject_if_rewound() {
             return id;
         }
         let line = line.trim();
         let line = line.strip_prefix("etcdctl ").unwrap_or(line).to_string();
-        self.store.dispatch(Msg::Began { id, line: line.clone(), node });
+        self.store.dispatch(Msg::CommandStarted { id, line: line.clone(), node });
         self.engine.mark_typed();
-        if self.store.read().playback.held.is_none() {
+        if self.store.read().playback.pinned.is_none() {
             self.store.view_control().close_popover();
         }
         if self.store.read().slow_motion() != SlowMotion::Off {
@@ -67,26 +67,26 @@ impl Driver {
 
     /// Sends a line, or the end of the input, to a running command.
     pub(crate) fn input(&self, id: u64, line: Option<String>) {
-        if self.refuses_in_past() {
+        if self.reject_if_rewound() {
             return;
         }
         let text = line.as_ref().map_or_else(|| "^D\n".into(), |line| format!("{line}\n"));
-        self.store.dispatch(Msg::Typed { id, text });
+        self.store.dispatch(Msg::CommandInput { id, text });
         self.engine.send(Request::Input { id, line });
     }
 
     pub(crate) fn interrupt(&self, id: u64) {
-        if self.refuses_in_past() {
+        if self.reject_if_rewound() {
             return;
         }
-        self.store.dispatch(Msg::Typed { id, text: "^C\n".into() });
+        self.store.dispatch(Msg::CommandInput { id, text: "^C\n".into() });
         self.engine.send(Request::Interrupt { id });
     }
 
     pub(crate) fn set_speed(&self, speed: Speed) {
         self.store.dispatch(PlaybackMsg::Speed(speed));
-        // A scenario's bench passes the speed on, combined with its own slow motion.
-        if speed == Speed::Paused || !self.store.read().is_guided() {
+        // While a scenario plays, its script forwards the speed, combined with its own slow motion.
+        if speed == Speed::Paused || !self.store.read().is_scenario_playing() {
             self.send(Request::Speed(speed));
         }
     }

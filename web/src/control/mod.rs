@@ -3,33 +3,33 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`controller`], [`looks`] | assembles the parts, and handles keys; queries of components |
+//! | [`controller`], [`queries`] | assembles the parts, handles shortcuts; components' queries |
 //! | [`cluster`] | actions, commands and experiments |
-//! | [`playback`] | speed, steps and earlier moments |
-//! | [`director`], [`stops`] | stories and challenges, which may postpone or reject a change |
-//! | [`mod@bench`] | the cluster on which scripts are played |
-//! | [`driver`] | requests that nothing postpones |
+//! | [`playback`] | speed, single steps and rewinding |
+//! | [`director`], [`stops`] | stories and challenges, which may defer or reject a change |
+//! | [`script_cluster`] | the cluster on which scripts are played |
+//! | [`driver`] | direct requests to the engine, which are never deferred |
 //! | [`store`] | the state |
 
-mod bench;
 mod cluster;
 mod controller;
 mod director;
 mod driver;
-mod looks;
 mod playback;
+mod queries;
+mod script_cluster;
 pub(crate) mod stops;
 mod store;
 
 use yew::prelude::*;
 
-pub(crate) use self::bench::{Bench, Pace, Script};
 pub(crate) use self::cluster::ClusterControl;
-pub(crate) use self::controller::{Controller, INPUT};
+pub(crate) use self::controller::{Controller, TERMINAL_INPUT};
 pub(crate) use self::director::Director;
-pub(crate) use self::driver::Driver;
-pub(crate) use self::looks::{Answers, use_looks};
+pub(crate) use self::driver::EngineDriver;
 pub(crate) use self::playback::PlaybackControl;
+pub(crate) use self::queries::{QueryResults, use_queries};
+pub(crate) use self::script_cluster::{Pace, ScriptCluster, ScriptKind};
 pub(crate) use self::store::Store;
 use crate::cluster_view::ViewStore;
 use crate::cluster_view::subscribers::use_subscription;
@@ -40,7 +40,8 @@ pub(crate) fn use_controller() -> Controller {
     use_context().expect("the app provides the controller")
 }
 
-/// Returns what `select` finds in the state for `key`, and follows its changes.
+/// Returns the part of the state that `select` picks for `key`, and re-renders the component when
+/// it changes.
 #[hook]
 pub(crate) fn use_slice<K, T>(key: K, select: fn(&State, &K) -> T) -> T
 where

@@ -1,23 +1,23 @@
-//! The visitor's control of time: its speed, single steps, and earlier moments.
+//! The visitor's playback controls: speed, single steps, and rewinding.
 
 use std::rc::Rc;
 
-use coracle_lab::looks::{Look, Seen};
-use coracle_lab::protocol::{Nanos, Request, Speed, Step};
+use coracle_lab::protocol::{Nanos, Request, Speed, StepUnit};
+use coracle_lab::queries::{Query, QueryResult};
 use yew::platform::spawn_local;
 
-use super::{Director, Driver, Store};
+use super::{Director, EngineDriver, Store};
 use crate::client::Engine;
 use crate::cluster_view::Selection;
-use crate::state::classroom::Phase;
+use crate::state::classroom::ScriptPhase;
 use crate::state::{Msg, PlaybackMsg};
-use crate::words::labels::keys as text;
+use crate::strings::labels::keys as text;
 
 #[derive(Clone)]
 pub(crate) struct PlaybackControl {
     pub(super) store: Store,
     pub(super) engine: Engine,
-    pub(super) driver: Rc<Driver>,
+    pub(super) driver: Rc<EngineDriver>,
     pub(super) director: Rc<Director>,
 }
 
@@ -27,15 +27,15 @@ impl PlaybackControl {
         PlaybackControl { store, engine, driver, director }
     }
 
-    pub(crate) fn speed(&self, speed: Speed) {
+    pub(crate) fn set_speed(&self, speed: Speed) {
         if speed != Speed::Paused {
-            if self.director.postpones(self, move |it| it.speed(speed)) {
+            if self.director.defer_if_behind(self, move |it| it.set_speed(speed)) {
                 return;
             }
-            // Returns from an earlier moment to the present, because time continues there.
-            self.store.dispatch(PlaybackMsg::LookBack(None));
-            let is_stopped = self.store.read().classroom.phase() == Phase::Stopped;
-            if is_stopped && !self.director.may_interfere(None) {
+            // Leave a rewound view, because time can only resume in the present.
+            self.store.dispatch(PlaybackMsg::Rewind(None));
+            let is_stopped = self.store.read().classroom.phase() == ScriptPhase::Stopped;
+            if is_stopped && !self.director.permits_change(None) {
                 return;
             }
         }
@@ -44,80 +44,82 @@ impl PlaybackControl {
 
     pub(crate) fn pause(&self) {
         if self.store.read().playback.speed != Speed::Paused {
-            self.speed(Speed::Paused);
+            self.set_speed(Speed::Paused);
         }
     }
 
     pub(crate) fn toggle_pause(&self) {
-        let (present, resume) = self.store.get(|it| (it.playback.speed, it.playback.resume));
-        self.speed(if present == Speed::Paused { resume } else { Speed::Paused });
+        let (present, resume) = self.store.get(|it| (it.playback.speed, it.playback.resume_speed));
+        self.set_speed(if present == Speed::Paused { resume } else { Speed::Paused });
     }
 
-    pub(crate) fn step(&self, step: Step) {
-        if self.director.postpones(self, move |it| it.step(step)) {
+    pub(crate) fn step(&self, step: StepUnit) {
+        if self.director.defer_if_behind(self, move |it| it.step(step)) {
             return;
         }
-        if self.store.read().playback.is_looking_back() {
-            return self.step_in_record(false);
+        if self.store.read().playback.is_rewound() {
+            return self.step_recorded(false);
         }
         self.pause();
         self.driver.send(Request::Step(step));
     }
 
-    /// Shows an earlier moment, and pauses time.
-    pub(crate) fn look_back(&self, time: Nanos) {
+    /// Rewinds the view to `time`, and pauses.
+    pub(crate) fn rewind(&self, time: Nanos) {
         self.pause();
-        self.store.dispatch(PlaybackMsg::LookBack(Some(time)));
+        self.store.dispatch(PlaybackMsg::Rewind(Some(time)));
     }
 
-    /// Shows the moment at a place of the timeline. It never replays the run, which takes seconds.
+    /// Shows the state at a position on the timeline. It never replays the run, which would take
+    /// seconds.
     pub(crate) fn seek(&self, time: Nanos) {
-        /// After a run at full speed, the site's own snapshots are further apart than this.
+        /// The largest acceptable distance to a locally recorded state. After a run at full speed,
+        /// they are further apart.
         const GAP_MAX: Nanos = 250_000_000;
         self.pause();
         let show = move |store: &Store, moment| {
-            store.dispatch_all([moment, PlaybackMsg::Sought(time)].map(Msg::from));
+            store.dispatch_all([moment, PlaybackMsg::SeekTime(time)].map(Msg::from));
         };
-        let snapshot = self.store.read().playback.past.at(time);
+        let snapshot = self.store.read().playback.rewind_buffer.at(time);
         // In a short run, that gap could contain a whole election.
-        let gap = GAP_MAX.min(self.store.read().present().time / 100);
+        let gap = GAP_MAX.min(self.store.read().current_lab().time / 100);
         if snapshot.is_some_and(|it| time.abs_diff(it.lab.time) <= gap) {
-            return show(&self.store, PlaybackMsg::LookBack(Some(time)));
+            return show(&self.store, PlaybackMsg::Rewind(Some(time)));
         }
-        self.store.dispatch(PlaybackMsg::Sought(time));
+        self.store.dispatch(PlaybackMsg::SeekTime(time));
         let control = self.clone();
         spawn_local(async move {
-            let shown = match control.engine.looks(&[Look::Moment(time)]).await.pop() {
-                Some(Ok(Seen::Moment(moment))) => PlaybackMsg::Moment(moment),
-                _ => PlaybackMsg::LookBack(Some(time)),
+            let shown = match control.engine.query_all(&[Query::Moment(time)]).await.pop() {
+                Some(Ok(QueryResult::Moment(moment))) => PlaybackMsg::ShowState(moment),
+                _ => PlaybackMsg::Rewind(Some(time)),
             };
-            if control.store.read().playback.sought == Some(time) {
+            if control.store.read().playback.seek_time == Some(time) {
                 show(&control.store, shown);
             }
         });
     }
 
-    /// Shows the previous or the next event of the record. After the last event, the present is
-    /// shown.
-    pub(crate) fn step_in_record(&self, is_back: bool) {
+    /// Moves to the previous or the next recorded event. After the last event, returns to the
+    /// present.
+    pub(crate) fn step_recorded(&self, is_back: bool) {
         let next = {
             let state = self.store.read();
-            state.playback.past.event_beside(state.view.lab.time, is_back)
+            state.playback.rewind_buffer.adjacent_event(state.view.lab.time, is_back)
         };
         match next {
-            Some(time) => self.look_back(time),
+            Some(time) => self.rewind(time),
             None if is_back => {}
-            None => self.store.dispatch(PlaybackMsg::LookBack(None)),
+            None => self.store.dispatch(PlaybackMsg::Rewind(None)),
         }
     }
 
-    /// Continues the run from the earlier moment that is shown.
+    /// Continues the run from the rewound state on screen.
     pub(crate) fn continue_from_here(&self) {
         let until = self.store.read().view.lab.time;
-        if !self.director.may_interfere(None) {
+        if !self.director.permits_change(None) {
             return;
         }
-        self.store.dispatch(Msg::Restarted);
+        self.store.dispatch(Msg::NewExperiment);
         self.store.dispatch(Msg::ClearRuns);
         let id = self.engine.next_id();
         self.engine.send(Request::GoBack { id, until });
@@ -125,7 +127,7 @@ impl PlaybackControl {
 
     /// Selects a message, and pauses time.
     pub(crate) fn select_message(&self, id: u64) {
-        if self.director.postpones(self, move |it| it.select_message(id)) {
+        if self.director.defer_if_behind(self, move |it| it.select_message(id)) {
             return;
         }
         let is_running = self.store.read().now(0.0).rate > 0.0;
@@ -145,17 +147,17 @@ impl PlaybackControl {
                 state.view.node(flight.to).map_or(0, |node| u64::from(node.disk_latency_us));
             flight.arrives.saturating_sub(state.view.lab.time) + 2_000 * sync_us + 1
         };
-        if self.director.may_interfere(None) {
+        if self.director.permits_change(None) {
             self.driver.send(Request::Run { id: self.engine.next_id(), millis: left as f64 / 1e6 });
         }
     }
 
-    /// Ends the pause for a message whose card has closed. It is called before each repaint,
-    /// because many actions close the card.
+    /// Resumes time once the popover of the message that paused it has closed. Called before each
+    /// repaint, because many actions close the popover.
     pub(crate) fn resume_after_message(&self) {
         let speed = self.store.read().speed_after_message();
         if let Some(speed) = speed {
-            self.speed(speed);
+            self.set_speed(speed);
         }
     }
 
@@ -163,8 +165,10 @@ impl PlaybackControl {
     pub(super) fn next_message(&self) {
         let next = {
             let state = self.store.read();
-            let flights =
-                state.playback.flights.under_way(state.view.lab.time, state.playback.heartbeats);
+            let flights = state
+                .playback
+                .flights
+                .in_flight(state.view.lab.time, state.playback.shows_heartbeats);
             let at = match &state.view.selection {
                 Some(Selection::Message(picked)) => {
                     flights.iter().position(|flight| flight.id == picked.id)

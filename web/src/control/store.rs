@@ -1,4 +1,4 @@
-//! Holds the site's state, and notifies the components that follow it.
+//! Holds the site's state, and notifies the components that subscribe to it.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
@@ -12,23 +12,23 @@ use crate::dom;
 use crate::state::{Msg, State};
 
 #[derive(Default)]
-struct Inner {
+struct StoreInner {
     state: RefCell<State>,
     subscribers: Subscribers,
-    dispatched: Cell<u64>,
-    /// The next change drops them.
-    waiting: RefCell<Vec<oneshot::Sender<()>>>,
-    /// Dropping a sender ends its [`Store::rest`].
-    rests: RefCell<Vec<oneshot::Sender<()>>>,
+    dispatch_count: Cell<u64>,
+    /// Tasks waiting for the next state change, which wakes them by dropping these senders.
+    change_waiters: RefCell<Vec<oneshot::Sender<()>>>,
+    /// Tasks in [`Store::sleep`]. Dropping a sender wakes its task early.
+    sleepers: RefCell<Vec<oneshot::Sender<()>>>,
 }
 
 #[derive(Clone)]
-pub(crate) struct Store(Rc<Inner>);
+pub(crate) struct Store(Rc<StoreInner>);
 
 impl Store {
     pub(super) fn new() -> Store {
-        let inner = Inner::default();
-        inner.state.borrow_mut().view.lab = expected();
+        let inner = StoreInner::default();
+        inner.state.borrow_mut().view.lab = placeholder_lab();
         Store(Rc::new(inner))
     }
 
@@ -36,7 +36,7 @@ impl Store {
         self.0.state.borrow()
     }
 
-    /// Reads a value, and releases the state before the caller changes it.
+    /// Reads a value and releases the borrow, so that the caller can then change the state.
     pub(crate) fn get<T>(&self, select: impl FnOnce(&State) -> T) -> T {
         select(&self.read())
     }
@@ -51,41 +51,41 @@ impl Store {
 
     /// Changes the state, and calls all subscribers.
     pub(crate) fn dispatch(&self, msg: impl Into<Msg>) {
-        self.0.dispatched.update(|count| count + 1);
+        self.0.dispatch_count.update(|count| count + 1);
         self.dispatch_all([msg.into()]);
     }
 
     /// The number of calls of [`Store::dispatch`]. The engine's reports are not among them.
-    pub(crate) fn dispatched(&self) -> u64 {
-        self.0.dispatched.get()
+    pub(crate) fn dispatch_count(&self) -> u64 {
+        self.0.dispatch_count.get()
     }
 
     /// Makes several changes, and then calls all subscribers once.
     pub(crate) fn dispatch_all(&self, msgs: impl IntoIterator<Item = Msg>) {
         msgs.into_iter().for_each(|msg| self.0.state.borrow_mut().reduce(msg));
-        self.0.waiting.take();
+        self.0.change_waiters.take();
         self.0.subscribers.notify();
     }
 
-    /// Ends with the first change after this call.
+    /// Resolves at the first state change after this call.
     pub(crate) fn next_change(&self) -> oneshot::Receiver<()> {
         let (sender, change) = oneshot::channel();
-        let mut waiting = self.0.waiting.borrow_mut();
+        let mut waiting = self.0.change_waiters.borrow_mut();
         waiting.retain(|sender| !sender.is_canceled());
         waiting.push(sender);
         change
     }
 
-    /// The pause of a task that looks at the state regularly. [`Store::end_rests`] ends it early.
-    pub(crate) async fn rest(&self, millis: u32) {
+    /// Sleeps between two polls of the state. [`Store::wake_sleepers`] ends the sleep early.
+    pub(crate) async fn sleep(&self, millis: u32) {
         let (end, ended) = oneshot::channel();
-        self.0.rests.borrow_mut().retain(|end| !end.is_canceled());
-        self.0.rests.borrow_mut().push(end);
-        dom::ends_within(millis, ended).await;
+        self.0.sleepers.borrow_mut().retain(|end| !end.is_canceled());
+        self.0.sleepers.borrow_mut().push(end);
+        dom::completes_within(millis, ended).await;
     }
 
-    pub(crate) fn end_rests(&self) {
-        self.0.rests.take();
+    pub(crate) fn wake_sleepers(&self) {
+        self.0.sleepers.take();
     }
 }
 
@@ -103,8 +103,8 @@ impl ViewStore for Store {
     }
 }
 
-/// The cluster that the page shows until the first frame arrives.
-fn expected() -> Lab {
+/// The placeholder cluster that is shown until the first frame arrives.
+fn placeholder_lab() -> Lab {
     let nodes = 1..=Settings::default().nodes;
     let nodes = nodes.map(|id| NodeView { id, ..NodeView::default() }).collect();
     Lab { nodes, ..Lab::default() }

@@ -23,10 +23,10 @@ impl Shape {
 }
 
 /// The colours of a shape.
-pub(crate) struct Ink<'a> {
+pub(crate) struct ShapeStyle<'a> {
     pub(crate) color: &'a str,
-    /// The colour inside a shape that is not filled.
-    pub(crate) paper: &'a str,
+    /// The background colour inside a shape that is not filled.
+    pub(crate) background: &'a str,
     pub(crate) is_filled: bool,
     pub(crate) alpha: f64,
 }
@@ -39,7 +39,7 @@ impl Canvas {
         Some(Canvas { element, context, scale: 1.0, size: (0.0, 0.0) })
     }
 
-    /// Whether it is still part of the page.
+    /// Whether the canvas is still attached to the document.
     pub(crate) fn is_shown(&self) -> bool {
         self.element.is_connected()
     }
@@ -57,21 +57,21 @@ impl Canvas {
     }
 
     pub(crate) fn clear(&self) {
-        self.place(Point::default(), 1.0);
+        self.set_transform(Point::default(), 1.0);
         self.context.clear_rect(0.0, 0.0, self.size.0, self.size.1);
     }
 
-    fn place(&self, at: Point, size: f64) {
+    fn set_transform(&self, at: Point, size: f64) {
         let Canvas { context, scale, .. } = self;
         // Fails only for numbers that are not finite.
         let factor = scale * size;
         let _ = context.set_transform(factor, 0.0, 0.0, factor, at.x * scale, at.y * scale);
     }
 
-    /// Draws the way that a message has come.
+    /// Draws the trail behind a moving message.
     pub(crate) fn trail(&self, from: Point, to: Point, color: &str) {
         let context = &self.context;
-        self.place(Point::default(), 1.0);
+        self.set_transform(Point::default(), 1.0);
         context.set_stroke_style_str(color);
         context.set_line_width(1.25);
         context.begin_path();
@@ -81,13 +81,13 @@ impl Canvas {
     }
 
     /// Draws a shape with radius 1, enlarged by `size`.
-    pub(crate) fn draw(&self, shape: &Shape, at: Point, size: f64, ink: &Ink) {
+    pub(crate) fn draw(&self, shape: &Shape, at: Point, size: f64, style: &ShapeStyle) {
         let context = &self.context;
-        self.place(at, size);
-        context.set_global_alpha(ink.alpha);
-        context.set_fill_style_str(if ink.is_filled { ink.color } else { ink.paper });
+        self.set_transform(at, size);
+        context.set_global_alpha(style.alpha);
+        context.set_fill_style_str(if style.is_filled { style.color } else { style.background });
         context.fill_with_path_2d(&shape.0);
-        context.set_stroke_style_str(ink.color);
+        context.set_stroke_style_str(style.color);
         context.set_line_width(1.6 / size);
         context.stroke_with_path(&shape.0);
         context.set_global_alpha(1.0);

@@ -1,4 +1,4 @@
-//! Runs jobs in a worker that has this page's program.
+//! Runs jobs in a web worker that loads the site's own WebAssembly module.
 
 use std::rc::Rc;
 
@@ -14,18 +14,19 @@ extern "C" {
     fn start_worker() -> Result<Worker, JsValue>;
 }
 
-/// Dropping it cancels the remaining jobs.
-pub(crate) struct Jobs {
+/// A batch of jobs running in a worker. Dropping it cancels the remaining jobs.
+pub(crate) struct WorkerJobs {
     worker: Worker,
     _listeners: [Listener; 2],
 }
 
-impl Jobs {
-    /// Calls back with each result in turn. If the worker fails, it passes the error's text.
+impl WorkerJobs {
+    /// Starts the jobs, and calls `on_result` with each result in order, or with the error message
+    /// if the worker fails.
     pub(crate) fn start(
         jobs: impl Iterator<Item = String>,
         on_result: impl Fn(String) + 'static,
-    ) -> Result<Jobs, String> {
+    ) -> Result<WorkerJobs, String> {
         let reason = |error: JsValue| format!("{error:?}");
         let worker = start_worker().map_err(reason)?;
         let on_result = Rc::new(on_result);
@@ -37,7 +38,7 @@ impl Jobs {
                 on_result(result.or_else(error).unwrap_or_default());
             })
         });
-        let started = Jobs { worker, _listeners: listeners };
+        let started = WorkerJobs { worker, _listeners: listeners };
         for job in jobs {
             started.worker.post_message(&job.into()).map_err(reason)?;
         }
@@ -45,7 +46,7 @@ impl Jobs {
     }
 }
 
-impl Drop for Jobs {
+impl Drop for WorkerJobs {
     fn drop(&mut self) {
         self.worker.terminate();
     }

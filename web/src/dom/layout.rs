@@ -3,31 +3,31 @@
 use web_sys::Element;
 
 use super::{document, element, root, set_attribute, window};
-use crate::model::{Rect, Room};
+use crate::model::{Rect, Viewport};
 
 /// The font sizes of pictures, in `rem`.
-const SIZES: [f64; 8] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15];
-/// A font that is easy to read is at least the one with this number, counted from 1.
-const READABLE: usize = 3;
+const FONT_SIZES: [f64; 8] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15];
+/// The position in `FONT_SIZES`, counted from 1, of the smallest font that is easy to read.
+const READABLE_SIZE_RANK: usize = 3;
 
 pub(crate) fn overflows(element: &Element) -> bool {
     element.scroll_height() > element.client_height()
         || element.scroll_width() > element.client_width()
 }
 
-/// Gives an element the largest font with which its content fits. If that is hard to read, the
-/// attribute `data-tight` first makes the style sheet omit details, and then break words. If the
-/// content still does not fit, the element gets a place in the order of the Tab key, so that it can
-/// be scrolled.
-pub(crate) fn fit(id: &str) {
+/// Gives an element the largest font with which its content fits. If that is too small to read
+/// easily, the attribute `data-tight` first makes the style sheet omit details, and then break
+/// words. If the content still does not fit, the element becomes a tab stop, so that it can be
+/// scrolled.
+pub(crate) fn fit_font(id: &str) {
     let Some(area) = element(id) else { return };
     let set = |size: &f64| {
         set_attribute(&area, "style", &format!("font-size:max({size}rem,var(--type-least))"))
     };
     let mut fitting = 0;
-    for (tightness, least) in [("", READABLE), ("brief", 1), ("brief broken", 0)] {
+    for (tightness, least) in [("", READABLE_SIZE_RANK), ("brief", 1), ("brief broken", 0)] {
         set_attribute(&area, "data-tight", tightness);
-        fitting = SIZES.partition_point(|size| {
+        fitting = FONT_SIZES.partition_point(|size| {
             set(size);
             !overflows(&area)
         });
@@ -35,15 +35,15 @@ pub(crate) fn fit(id: &str) {
             break;
         }
     }
-    set(&SIZES[fitting.saturating_sub(1)]);
+    set(&FONT_SIZES[fitting.saturating_sub(1)]);
     match fitting {
         0 => set_attribute(&area, "tabindex", "0"),
         _ => drop(area.remove_attribute("tabindex")),
     }
 }
 
-/// Lets the Tab key reach an element while its content has to be scrolled.
-pub(crate) fn focus_if_scrolled(id: &str) {
+/// Makes an element a tab stop while its content overflows, so that the keyboard can scroll it.
+pub(crate) fn focusable_if_overflowing(id: &str) {
     let Some(area) = element(id) else { return };
     match area.scroll_height() > area.client_height() {
         true => set_attribute(&area, "tabindex", "0"),
@@ -58,12 +58,12 @@ pub(crate) fn font_size(element: &Element) -> f64 {
     size.and_then(|size| size.trim_end_matches("px").parse().ok()).unwrap_or(16.0)
 }
 
-/// The size of the page's text in CSS pixels.
+/// The root font size in CSS pixels.
 pub(crate) fn rem() -> f64 {
     font_size(&root())
 }
 
-/// The box of an element in the window.
+/// An element's bounding box in the window.
 pub(crate) fn rect(element: &Element) -> Rect {
     let place = element.get_bounding_client_rect();
     Rect { x: place.left(), y: place.top(), width: place.width(), height: place.height() }
@@ -73,8 +73,8 @@ pub fn find(selector: &str) -> Option<Element> {
     document().query_selector(selector).ok().flatten()
 }
 
-/// The elements of a class.
-pub(crate) fn all(class: &str) -> Vec<Element> {
+/// All elements with this CSS class.
+pub(crate) fn by_class(class: &str) -> Vec<Element> {
     let found = document().get_elements_by_class_name(class);
     (0..found.length()).filter_map(|index| found.item(index)).collect()
 }
@@ -84,18 +84,18 @@ pub(crate) fn window_size() -> (f64, f64) {
     (size(window().inner_width()).unwrap_or(0.0), size(window().inner_height()).unwrap_or(0.0))
 }
 
-pub(crate) fn window_room() -> Room {
+pub(crate) fn window_viewport() -> Viewport {
     let (width, height) = window_size();
-    Room { width, height, rem: rem() }
+    Viewport { width, height, rem: rem() }
 }
 
-/// Scrolls a pane as little as possible, so that it shows an element, or else the element's
-/// beginning. Unlike `scrollIntoView`, it does not scroll a page around this one.
-pub(crate) fn reveal(pane: &str, shown: &Element) {
+/// Scrolls a pane as little as possible to show an element, or its top if it does not fit. Unlike
+/// `scrollIntoView`, it does not scroll an embedding page.
+pub(crate) fn scroll_into_view(pane: &str, shown: &Element) {
     const MARGIN: f64 = 8.0;
     let Some(pane) = element(pane) else { return };
     let (outer, inner) = (rect(&pane), rect(shown));
-    // The question of a step can stay at the top of its pane.
+    // Allow for a step's question, which can be a sticky heading at the top of the pane.
     let style = |heading: &Element| window().get_computed_style(heading).ok().flatten();
     let position = |heading: &Element| style(heading)?.get_property_value("position").ok();
     let heading = pane.query_selector("h2").ok().flatten();

@@ -2,24 +2,24 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`address`] | the page's address and the browser's history |
-//! | [`bubble`] | the selected marked element |
+//! | [`url`] | the page's URL and the browser's history |
+//! | [`tooltip`] | the element that a tooltip points at |
 //! | [`canvas`] | drawing shapes |
-//! | [`drawing`] | waiting until a change is drawn |
+//! | [`rendering`] | waiting until a change is rendered |
 //! | [`jobs`] | computing in a worker |
 //! | [`layout`] | measuring elements |
-//! | [`site`] | files, what the browser remembers, the page around this one |
+//! | [`site`] | fetching files, local storage, the embedding page |
 //! | this file | time, sizes, focus, storage, files, listeners |
 
-pub mod address;
-pub(crate) mod bubble;
 pub(crate) mod canvas;
-mod drawing;
 pub(crate) mod jobs;
 pub mod layout;
+mod rendering;
 mod site;
+pub(crate) mod tooltip;
+pub mod url;
 
-pub(crate) use self::drawing::{after_rendering, animation_frame, painted, rendered};
+pub(crate) use self::rendering::{after_rendering, animation_frame, painted, rendered};
 pub use self::site::*;
 
 use std::cell::Cell;
@@ -40,7 +40,7 @@ use web_sys::{
 
 use crate::model::Point;
 
-/// Every page has a window and a document.
+/// The browser's window. Every page has one, so this never panics.
 pub fn window() -> Window {
     web_sys::window().expect("the page runs in a window")
 }
@@ -54,7 +54,7 @@ fn root() -> HtmlElement {
     root.unchecked_into()
 }
 
-/// Real time in milliseconds.
+/// Wall-clock time in milliseconds, from `performance.now()`.
 pub fn now() -> f64 {
     window().performance().map_or(0.0, |performance| performance.now())
 }
@@ -75,8 +75,7 @@ pub fn focus(id: &str) {
 }
 
 pub fn focus_element(element: &Element) {
-    // Elements of SVG have the same method. It fails if the element is hidden, which has no
-    // consequences.
+    // SVG elements have the same method. It fails for a hidden element, which is harmless.
     let _ = element.unchecked_ref::<HtmlElement>().focus();
 }
 
@@ -97,17 +96,17 @@ pub(crate) fn is_target(event: &Event, id: &str) -> bool {
     target.is_some_and(|target| target.id() == id)
 }
 
-/// Closes all opened details of the page.
+/// Closes all open `details` elements.
 pub(crate) fn close_details() {
     while let Ok(Some(open)) = document().query_selector("details[open]") {
-        // If this fails, the loop must end.
+        // Stop on failure, or the loop would never end.
         if open.remove_attribute("open").is_err() {
             break;
         }
     }
 }
 
-/// Removes the focus, so that keys have the page's functions.
+/// Removes the focus, so that key presses act as shortcuts.
 pub(crate) fn blur() {
     let active = document().active_element();
     if let Some(active) = active.and_then(|active| active.dyn_into::<HtmlElement>().ok()) {
@@ -115,15 +114,15 @@ pub(crate) fn blur() {
     }
 }
 
-pub(crate) fn set_attribute(element: &Element, name: &str, value: &str) {
+pub(crate) fn set_attribute(element: &Element, name: &str, input_value: &str) {
     // Fails only for invalid names.
-    let _ = element.set_attribute(name, value);
+    let _ = element.set_attribute(name, input_value);
 }
 
-/// Sets an attribute, unless it has this value, so that the browser does not draw it again.
-pub(crate) fn update_attribute(element: &Element, name: &str, value: &str) {
-    if element.get_attribute(name).as_deref() != Some(value) {
-        set_attribute(element, name, value);
+/// Sets an attribute only if its value changes, to avoid a repaint.
+pub(crate) fn update_attribute(element: &Element, name: &str, input_value: &str) {
+    if element.get_attribute(name).as_deref() != Some(input_value) {
+        set_attribute(element, name, input_value);
     }
 }
 
@@ -133,8 +132,8 @@ pub(crate) fn set_text(id: &str, text: &str) {
     }
 }
 
-/// Scrolls an element to its end, unless the reader has scrolled up in it.
-pub(crate) fn follow_end(element: &Element) {
+/// Scrolls an element to its end.
+pub(crate) fn scroll_to_end(element: &Element) {
     element.set_scroll_top(element.scroll_height());
 }
 
@@ -149,15 +148,15 @@ pub(crate) fn is_at_end(element: &Element) -> bool {
     element.scroll_height() - element.scroll_top() - element.client_height() < 24
 }
 
-/// The number in the field of an event. The browser parses it, because Rust's parser needs large
-/// tables.
-pub fn number(event: &Event) -> Option<f64> {
+/// The numeric value of an event's input field. The browser parses it, because Rust's float parser
+/// needs large tables.
+pub fn input_number(event: &Event) -> Option<f64> {
     let field: HtmlInputElement = event.target()?.dyn_into().ok()?;
-    Some(field.value_as_number()).filter(|number| number.is_finite())
+    Some(field.value_as_number()).filter(|input_number| input_number.is_finite())
 }
 
-/// The value of the field of an event.
-pub fn value(event: &Event) -> String {
+/// The value of an event's form field.
+pub fn input_value(event: &Event) -> String {
     let Some(target) = event.target() else { return String::new() };
     let target: JsValue = target.into();
     if let Some(field) = target.dyn_ref::<HtmlInputElement>() {
@@ -171,8 +170,8 @@ pub fn value(event: &Event) -> String {
     }
 }
 
-/// Sets the text of the text area of an event at once, and returns it. A busy page may handle the
-/// next key before it draws again.
+/// Sets the text of an event's text area immediately, and returns it. Under load, the next key
+/// press may be handled before the next render.
 pub(crate) fn replace_text(event: &Event, text: String) -> String {
     let field = event.target().and_then(|target| target.dyn_into::<HtmlTextAreaElement>().ok());
     if let Some(field) = field {
@@ -187,27 +186,27 @@ pub fn is_checked(event: &Event) -> bool {
     target.is_some_and(|field| field.checked())
 }
 
-/// The position of a pointer in the element with this id, and whether it is a finger, which is less
-/// precise.
+/// The pointer's position relative to the element with this id, and whether it is a touch, which is
+/// less precise.
 pub(crate) fn pointer(event: &PointerEvent, id: &str) -> (Point, bool) {
-    (mouse(event, id), event.pointer_type() == "touch")
+    (mouse_position(event, id), event.pointer_type() == "touch")
 }
 
 /// The position of a click in the element with this id.
-pub(crate) fn mouse(event: &MouseEvent, id: &str) -> Point {
+pub(crate) fn mouse_position(event: &MouseEvent, id: &str) -> Point {
     let place = element(id).map(|element| element.get_bounding_client_rect());
     let (left, top) = place.map_or((0.0, 0.0), |place| (place.left(), place.top()));
     Point { x: f64::from(event.client_x()) - left, y: f64::from(event.client_y()) - top }
 }
 
-/// The value of an attribute of the clicked element, or of the nearest parent that has it.
-pub(crate) fn marked(event: &Event, attribute: &str) -> Option<String> {
+/// The value of an attribute on the event's target, or on its closest ancestor that has it.
+pub(crate) fn closest_attribute(event: &Event, attribute: &str) -> Option<String> {
     let target: Element = event.target()?.dyn_into().ok()?;
     target.closest(&format!("[{attribute}]")).ok()??.get_attribute(attribute)
 }
 
 /// Makes the element receive the pointer's events even when the pointer leaves it.
-pub(crate) fn capture(event: &PointerEvent, id: &str) {
+pub(crate) fn capture_pointer(event: &PointerEvent, id: &str) {
     if let Some(element) = element(id) {
         let _ = element.set_pointer_capture(event.pointer_id());
     }
@@ -245,14 +244,15 @@ pub(crate) fn is_dark() -> bool {
     }
 }
 
-/// The attribute that makes everything large in the style sheets. `?projector` sets it.
+/// The root attribute that enables projector mode, in which the style sheets enlarge everything.
+/// `?projector` sets it.
 const PROJECTOR: &str = "data-projector";
 
-pub(crate) fn is_projected() -> bool {
+pub(crate) fn is_projector_mode() -> bool {
     root().has_attribute(PROJECTOR)
 }
 
-pub(crate) fn project(is_projected: bool) {
+pub(crate) fn set_projector_mode(is_projected: bool) {
     // Fails only for invalid names.
     let _ = root().toggle_attribute_with_force(PROJECTOR, is_projected);
 }
@@ -324,28 +324,28 @@ pub(crate) async fn chosen_file(event: Event) -> Option<String> {
     let field: HtmlInputElement = event.target()?.dyn_into().ok()?;
     let file = field.files()?.get(0)?;
     let text = JsFuture::from(file.text()).await.ok()?;
-    // So that the same file can be selected again.
+    // Reset the field, so that the same file can be selected again.
     field.set_value("");
     text.as_string()
 }
 
 /// Calls back once, after this number of milliseconds.
-pub(crate) fn after(millis: u32, callback: impl FnOnce() + 'static) {
-    // A `Timeout` of gloo's that is not kept would never free its callback.
+pub(crate) fn set_timeout(millis: u32, callback: impl FnOnce() + 'static) {
+    // Not gloo's `Timeout`, which leaks its callback unless the handle is kept.
     spawn_local(async move {
-        rest(millis).await;
+        sleep(millis).await;
         callback();
     });
 }
 
 /// Waits for this number of milliseconds.
-pub async fn rest(millis: u32) {
+pub async fn sleep(millis: u32) {
     TimeoutFuture::new(millis).await;
 }
 
-/// Waits for `work`, but at most for this number of milliseconds. Returns whether it has ended.
-pub(crate) async fn ends_within(millis: u32, work: impl Future) -> bool {
-    let (mut work, mut timer) = (pin!(work), pin!(rest(millis)));
+/// Waits for `work`, with a timeout in milliseconds. Returns whether it completed in time.
+pub(crate) async fn completes_within(millis: u32, work: impl Future) -> bool {
+    let (mut work, mut timer) = (pin!(work), pin!(sleep(millis)));
     poll_fn(|context| match work.as_mut().poll(context) {
         Poll::Ready(_) => Poll::Ready(true),
         Poll::Pending => timer.as_mut().poll(context).map(|()| false),
@@ -353,15 +353,15 @@ pub(crate) async fn ends_within(millis: u32, work: impl Future) -> bool {
     .await
 }
 
-/// Calls back before each repaint, until this value is dropped.
-pub struct Frames(Rc<Cell<bool>>);
+/// Runs a callback before each repaint, until this value is dropped.
+pub struct FrameLoop(Rc<Cell<bool>>);
 
-impl Frames {
-    pub fn new(mut callback: impl FnMut() + 'static) -> Frames {
-        let is_wanted = Rc::new(Cell::new(true));
-        let frames = Frames(is_wanted.clone());
+impl FrameLoop {
+    pub fn new(mut callback: impl FnMut() + 'static) -> FrameLoop {
+        let is_active = Rc::new(Cell::new(true));
+        let frames = FrameLoop(is_active.clone());
         spawn_local(async move {
-            while is_wanted.get() {
+            while is_active.get() {
                 callback();
                 let _ = animation_frame().await;
             }
@@ -370,7 +370,7 @@ impl Frames {
     }
 }
 
-impl Drop for Frames {
+impl Drop for FrameLoop {
     fn drop(&mut self) {
         self.0.set(false);
     }
@@ -411,7 +411,7 @@ pub(crate) fn on_scroll(id: &str, callback: impl Fn() + 'static) -> Option<Liste
 /// Calls back for each key that is not typed into a field. The callback returns whether it used the
 /// key.
 pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener) {
-    // Whether a pointer has set the focus, and not the Tab key.
+    // Whether the focus was set by a pointer rather than the Tab key.
     let is_pointed = Rc::new(Cell::new(false));
     let pointed = is_pointed.clone();
     let pointer = Listener::new(document().into(), "pointerdown", move |_| pointed.set(true));
@@ -422,11 +422,11 @@ pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener)
             is_pointed.set(false);
         }
         // Space presses a button that was reached with the keyboard, but not one that was clicked.
-        if key == " " && is_pointed.get() && is_at(BUTTONS) {
+        if key == " " && is_pointed.get() && focus_matches(BUTTONS) {
             blur();
         }
         let has_modifier = event.ctrl_key() || event.alt_key() || event.meta_key();
-        if has_modifier || belongs_to_field(&key) {
+        if has_modifier || is_handled_by_focused(&key) {
             return;
         }
         if callback(&key) {
@@ -436,8 +436,8 @@ pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener)
     (pointer, keys)
 }
 
-/// Calls back when a finger has moved sideways, with whether it went left. A drag from a node cuts
-/// a link instead, and one on the slider moves that.
+/// Calls back on a horizontal swipe, with whether it went left. Drags that start on a node or on
+/// the slider are ignored, because they cut a link or move the slider.
 pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
     const DISTANCE: f64 = 50.0;
     let shared = Rc::new((Cell::new(None), callback));
@@ -447,8 +447,9 @@ pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
             let Ok(event) = event.dyn_into::<PointerEvent>() else { return };
             let (at, is_touch) = pointer(&event, "app");
             if name == "pointerdown" {
-                let is_dragged =
-                    ["data-node", "data-scrubs"].iter().any(|it| marked(&event, it).is_some());
+                let is_dragged = ["data-node", "data-scrubs"]
+                    .iter()
+                    .any(|it| closest_attribute(&event, it).is_some());
                 shared.0.set((is_touch && !is_dragged).then_some(at));
             } else if let Some(start) = shared.0.take()
                 && (at.x - start.x).abs() > DISTANCE.max((at.y - start.y).abs())
@@ -459,12 +460,13 @@ pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
     })
 }
 
-/// Elements that use letters themselves.
-const FIELDS: &str = "input:not([type=range], [type=checkbox], [type=radio]), textarea, select";
-/// Elements that Space presses.
+/// The selector for elements that accept typed text.
+const TEXT_FIELDS: &str =
+    "input:not([type=range], [type=checkbox], [type=radio]), textarea, select";
+/// The selector for elements that the Space key activates.
 const BUTTONS: &str = "button, summary, input:is([type=checkbox], [type=range], [type=radio])";
 
-/// Calls back when a pointer or the focus arrives outside of the element with this id.
+/// Calls back on a click or a focus change outside the element with this id.
 pub(crate) fn on_outside(id: String, callback: impl Fn() + Clone + 'static) -> [Listener; 2] {
     ["pointerdown", "focusin"].map(|name| {
         let (selector, callback) = (format!("#{id}"), callback.clone());
@@ -476,55 +478,55 @@ pub(crate) fn on_outside(id: String, callback: impl Fn() + Clone + 'static) -> [
     })
 }
 
-/// Whether the target of an event, or one of its ancestors, matches.
+/// Whether the event's target, or one of its ancestors, matches `selector`.
 pub(crate) fn is_within(event: &Event, selector: &str) -> bool {
     let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
     target.is_some_and(|target| matches!(target.closest(selector), Ok(Some(_))))
 }
 
-/// Whether the focused element matches.
-pub fn is_at(selector: &str) -> bool {
+/// Whether the focused element matches `selector`.
+pub fn focus_matches(selector: &str) -> bool {
     let active = document().active_element();
     active.is_some_and(|active| active.matches(selector).unwrap_or(false))
 }
 
 /// Whether the focused element handles this key itself.
-fn belongs_to_field(key: &str) -> bool {
+fn is_handled_by_focused(key: &str) -> bool {
     match key {
         "Escape" => false,
-        "Enter" => is_at(&format!("a, {BUTTONS}, {FIELDS}")),
-        " " => is_at(&format!("{BUTTONS}, {FIELDS}")),
-        _ if key.starts_with("Arrow") && is_at("input[type=radio], [data-scrubs]") => true,
-        _ => is_at(FIELDS),
+        "Enter" => focus_matches(&format!("a, {BUTTONS}, {TEXT_FIELDS}")),
+        " " => focus_matches(&format!("{BUTTONS}, {TEXT_FIELDS}")),
+        _ if key.starts_with("Arrow") && focus_matches("input[type=radio], [data-scrubs]") => true,
+        _ => focus_matches(TEXT_FIELDS),
     }
 }
 
 /// Calls back with the size of an element, now and whenever it changes.
-pub(crate) struct SizeWatch {
+pub(crate) struct SizeObserver {
     observer: ResizeObserver,
     _callback: Closure<dyn FnMut()>,
 }
 
-impl SizeWatch {
+impl SizeObserver {
     pub(crate) fn new(
         id: &'static str,
         callback: impl Fn(f64, f64) + 'static,
-    ) -> Option<SizeWatch> {
+    ) -> Option<SizeObserver> {
         let watched = element(id)?;
-        let tell = move || {
+        let notify = move || {
             if let Some(element) = element(id) {
                 callback(f64::from(element.client_width()), f64::from(element.client_height()));
             }
         };
-        tell();
-        let callback = Closure::new(tell);
+        notify();
+        let callback = Closure::new(notify);
         let observer = ResizeObserver::new(callback.as_ref().unchecked_ref()).ok()?;
         observer.observe(&watched);
-        Some(SizeWatch { observer, _callback: callback })
+        Some(SizeObserver { observer, _callback: callback })
     }
 }
 
-impl Drop for SizeWatch {
+impl Drop for SizeObserver {
     fn drop(&mut self) {
         self.observer.disconnect();
     }

@@ -1,19 +1,19 @@
-//! Keeps a student's code in the browser between visits. A `place` is `LESSON/STEP`.
+//! Keeps a student's code in the browser between visits. A `step_key` is `LESSON/STEP`.
 
 use coracle_lessons::exercise::CODE_BYTES_MAX;
 
 use crate::dom;
 
-fn key(place: &str) -> String {
-    format!("coracle-code {place}")
+fn storage_key(step_key: &str) -> String {
+    format!("coracle-code {step_key}")
 }
 
 /// The code as the student left it. `None` if the student has not edited it.
-pub fn stored_code(place: &str) -> Option<String> {
-    dom::stored(&key(place))
+pub fn stored_code(step_key: &str) -> Option<String> {
+    dom::stored(&storage_key(step_key))
 }
 
-/// Returns whether the code was stored.
-pub fn store_code(place: &str, code: &str) -> bool {
-    code.len() <= CODE_BYTES_MAX && dom::store(&key(place), code)
+/// Stores a student's code for a step. Returns whether it was stored.
+pub fn store_code(step_key: &str, code: &str) -> bool {
+    code.len() <= CODE_BYTES_MAX && dom::store(&storage_key(step_key), code)
 }

@@ -6,12 +6,12 @@
 //! | [`replay`] | the picture of a run, with its buttons |
 //! | [`mod@judge`] | the search for a run in which the code fails |
 //! | [`code`] | the student's code in the browser's storage |
-//! | [`tools`] | the calls to JavaScript |
+//! | [`bindings`] | the calls to JavaScript |
 
+mod bindings;
 mod code;
 mod judge;
 mod replay;
-mod tools;
 mod workbench;
 
 pub use self::code::{store_code, stored_code};

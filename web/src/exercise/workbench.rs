@@ -5,25 +5,25 @@ use futures_util::future::{AbortHandle, abortable};
 use wasm_bindgen::closure::Closure;
 use yew::prelude::*;
 
+use super::bindings::{self, Editor, Tools};
 use super::replay::Replay;
-use super::tools::{self, Editor, Tools};
 use super::{judge, store_code, stored_code};
 use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::words::exercise as words;
+use crate::strings::exercise as strings;
 
-const CODE: &str = "exercise-code";
-const SCENE: &str = "exercise-scene";
+const EDITOR_ID: &str = "exercise-code";
+const SCENE_ID: &str = "exercise-scene";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    /// It must not change, so use it as the component's key.
+    /// The storage key for the code. It must not change, so also use it as the component's key.
     pub(crate) place: String,
     pub(crate) exercise: Exercise,
     pub(crate) is_done: bool,
-    /// The description of the client's calls.
+    /// The reference documentation of the client API.
     pub(crate) reference: Option<Html>,
-    /// Puts the workbench's buttons among those of the step.
+    /// Wraps the workbench's buttons in the step's footer.
     pub(crate) footer: Callback<Html, Html>,
     /// Receives the code that has passed.
     pub(crate) on_pass: Callback<String>,
@@ -34,7 +34,7 @@ pub(crate) enum Message {
     Edited(String),
     Focused,
     Reset,
-    Test,
+    RunTests,
     Stop,
     Progress(u32),
     Judged { code: String, result: Result<Verdict, String> },
@@ -43,20 +43,20 @@ pub(crate) enum Message {
     ToggleReference,
 }
 
-enum Test {
+enum TestState {
     None,
-    Running(Running),
+    Running(RunningTest),
     Judged(Replay),
-    /// The page cannot judge. Contains the reason.
-    Broken(String),
+    /// The judge could not run, for this reason.
+    JudgeFailed(String),
 }
 
-struct Running {
+struct RunningTest {
     passed: u32,
     search: AbortHandle,
 }
 
-impl Drop for Running {
+impl Drop for RunningTest {
     fn drop(&mut self) {
         self.search.abort();
     }
@@ -75,15 +75,16 @@ impl Drop for OpenEditor {
     }
 }
 
-/// It owns an editor, a worker and a drawing, which end when their fields are dropped.
+/// The component for an exercise. It owns an editor, a worker and a diagram, which are torn down
+/// when their fields are dropped.
 pub(crate) struct Workbench {
     tools: Option<Result<Tools, String>>,
     editor: Option<OpenEditor>,
     code: String,
     is_stored: bool,
-    test: Test,
+    test: TestState,
     marked_line: Option<u32>,
-    /// Whether the reference is shown although there is a run.
+    /// Whether the reference is shown even though there is a run to show.
     wants_reference: bool,
 }
 
@@ -93,13 +94,13 @@ impl Component for Workbench {
 
     fn create(context: &Context<Self>) -> Workbench {
         let Props { place, exercise, .. } = context.props();
-        context.link().send_future(async { Message::Loaded(tools::load().await) });
+        context.link().send_future(async { Message::Loaded(bindings::load().await) });
         Workbench {
             tools: None,
             editor: None,
             code: stored_code(place).unwrap_or_else(|| exercise.code.clone()),
             is_stored: true,
-            test: Test::None,
+            test: TestState::None,
             marked_line: None,
             wants_reference: false,
         }
@@ -113,7 +114,8 @@ impl Component for Workbench {
                 self.is_stored = store_code(place, &code);
                 self.code = code;
             }
-            // Another tab may have stored newer code, which the next key would overwrite.
+            // Reload on focus: another tab may have stored newer code, which the next keystroke
+            // would overwrite.
             (Message::Focused, _) => {
                 let newer = stored_code(place).filter(|code| self.is_stored && *code != self.code);
                 if let (Some(code), Some(open)) = (newer, &self.editor) {
@@ -125,22 +127,26 @@ impl Component for Workbench {
                     open.editor.replace(&exercise.code);
                 }
             }
-            (Message::Test, test) => *test = Test::Running(start(context, self.code.clone())),
-            (Message::Stop, test) => *test = Test::None,
-            (Message::Progress(passed), Test::Running(running)) => running.passed = passed,
-            (Message::Judged { result: Err(reason), .. }, test) => *test = Test::Broken(reason),
+            (Message::RunTests, test) => {
+                *test = TestState::Running(start_test(context, self.code.clone()))
+            }
+            (Message::Stop, test) => *test = TestState::None,
+            (Message::Progress(passed), TestState::Running(running)) => running.passed = passed,
+            (Message::Judged { result: Err(reason), .. }, test) => {
+                *test = TestState::JudgeFailed(reason)
+            }
             (Message::Judged { code, result: Ok(verdict) }, test) => {
                 if verdict.failure.is_none() {
                     on_pass.emit(code.clone());
                 }
-                *test = Test::Judged(Replay::new(code, verdict));
+                *test = TestState::Judged(Replay::new(code, verdict));
                 self.wants_reference = false;
                 dom::after_rendering(scroll_to_verdict);
             }
-            (Message::Step(by), Test::Judged(replay)) => {
+            (Message::Step(by), TestState::Judged(replay)) => {
                 replay.diagram().inspect(|diagram| diagram.step(by));
             }
-            (Message::Selected { line }, Test::Judged(replay)) => replay.line = line,
+            (Message::Selected { line }, TestState::Judged(replay)) => replay.line = line,
             (Message::ToggleReference, _) => self.wants_reference = !self.wants_reference,
             (Message::Progress(_) | Message::Step(_) | Message::Selected { .. }, _) => {
                 return false;
@@ -152,7 +158,7 @@ impl Component for Workbench {
     fn view(&self, context: &Context<Self>) -> Html {
         let footer = &context.props().footer;
         let waiting = match &self.tools {
-            None => html! { <p class="faint" role="status">{ words::LOADING }</p> },
+            None => html! { <p class="faint" role="status">{ strings::LOADING }</p> },
             Some(Err(reason)) => html! { <p role="alert">{ reason }</p> },
             Some(Ok(_)) => html! {},
         };
@@ -160,9 +166,9 @@ impl Component for Workbench {
         let onfocusin = context.link().callback(|_| Message::Focused);
         html! {
             <>
-                <div class="exercise-code" {onfocusin}>{ waiting }<div id={CODE} /></div>
+                <div class="exercise-code" {onfocusin}>{ waiting }<div id={EDITOR_ID} /></div>
                 { footer.emit(html! { if is_loaded { { self.buttons(context) } } }) }
-                <div id={SCENE} class="exercise-scene">
+                <div id={SCENE_ID} class="exercise-scene">
                     if is_loaded {
                         { self.verdict(&context.props().exercise) }
                         { self.card(context) }
@@ -173,25 +179,27 @@ impl Component for Workbench {
     }
 
     fn rendered(&mut self, context: &Context<Self>, _: bool) {
-        let (Some(Ok(tools)), Some(parent)) = (&self.tools, dom::element(CODE)) else { return };
+        let (Some(Ok(tools)), Some(parent)) = (&self.tools, dom::element(EDITOR_ID)) else {
+            return;
+        };
         let link = context.link();
         let open = self.editor.get_or_insert_with(|| {
             let edited = link.callback(Message::Edited);
-            let test = link.callback(|()| Message::Test);
+            let test = link.callback(|()| Message::RunTests);
             let on_change = Closure::new(move |code| edited.emit(code));
             let on_run = Closure::new(move || test.emit(()));
             let editor = tools.edit(&parent, &self.code, &on_change, &on_run);
             OpenEditor { editor, _on_change: on_change, _on_run: on_run }
         });
         let mut line = None;
-        if let Test::Judged(replay) = &mut self.test {
+        if let TestState::Judged(replay) = &mut self.test {
             replay.draw(tools, link.callback(|line| Message::Selected { line }));
             line = replay.line.filter(|_| replay.code == self.code);
         }
         if std::mem::replace(&mut self.marked_line, line) != line {
             open.editor.mark(line);
         }
-        if let Test::Judged(replay) = &self.test {
+        if let TestState::Judged(replay) = &self.test {
             replay.diagram().inspect(|diagram| diagram.tie());
         }
     }
@@ -200,19 +208,20 @@ impl Component for Workbench {
 impl Workbench {
     fn buttons(&self, context: &Context<Self>) -> Html {
         let link = context.link();
-        let is_running = matches!(self.test, Test::Running(_));
-        let toggle = link.callback(move |_| if is_running { Message::Stop } else { Message::Test });
-        // After a solution, the way to the next step is the filled button.
+        let is_running = matches!(self.test, TestState::Running(_));
+        let toggle =
+            link.callback(move |_| if is_running { Message::Stop } else { Message::RunTests });
+        // Once the exercise is solved, "Next" is the primary button instead.
         let class = classes!("exercise-test", (!context.props().is_done).then_some("primary"));
         html! {
             <>
-                <button class="quiet" data-testid="exercise-reset" title={words::RESET_ABOUT}
+                <button class="quiet" data-testid="exercise-reset" title={strings::RESET_ABOUT}
                     onclick={link.callback(|_| Message::Reset)}>
-                    { icon(Icon::Again) }<span>{ words::RESET }</span>
+                    { icon(Icon::Restart) }<span>{ strings::RESET }</span>
                 </button>
-                <button {class} data-testid="exercise-run" onclick={toggle} title={words::SHORTCUT}>
+                <button {class} data-testid="exercise-run" onclick={toggle} title={strings::SHORTCUT}>
                     { icon(if is_running { Icon::Close } else { Icon::Play }) }
-                    { if is_running { words::STOP } else { words::TEST } }
+                    { if is_running { strings::STOP } else { strings::TEST } }
                 </button>
             </>
         }
@@ -220,42 +229,42 @@ impl Workbench {
 
     fn verdict(&self, exercise: &Exercise) -> Html {
         let state = match &self.test {
-            Test::None => "untested",
-            Test::Running(_) => "running",
-            Test::Judged(replay) if replay.verdict.failure.is_none() => "passed",
-            Test::Judged(_) => "failed",
-            Test::Broken(_) => "broken",
+            TestState::None => "untested",
+            TestState::Running(_) => "running",
+            TestState::Judged(replay) if replay.verdict.failure.is_none() => "passed",
+            TestState::Judged(_) => "failed",
+            TestState::JudgeFailed(_) => "broken",
         };
         let text = match &self.test {
-            Test::None | Test::Running(_) => words::plan(&exercise.faults).into(),
-            Test::Judged(replay) => sentence(&replay.verdict),
-            Test::Broken(reason) => reason.into(),
+            TestState::None | TestState::Running(_) => strings::test_plan(&exercise.faults).into(),
+            TestState::Judged(replay) => verdict_text(&replay.verdict),
+            TestState::JudgeFailed(reason) => reason.into(),
         };
-        let is_edited = matches!(&self.test, Test::Judged(replay) if replay.code != self.code);
+        let is_edited = matches!(&self.test, TestState::Judged(replay) if replay.code != self.code);
         html! {
             <>
                 <p class="exercise-verdict" role="status" data-testid="exercise-verdict"
                     data-state={state}>
                     { text }
-                    if is_edited { <small>{ words::EDITED }</small> }
-                    if !self.is_stored { <strong>{ words::NOT_STORED }</strong> }
+                    if is_edited { <small>{ strings::EDITED }</small> }
+                    if !self.is_stored { <strong>{ strings::NOT_STORED }</strong> }
                 </p>
-                if let Test::Running(Running { passed, .. }) = self.test {
+                if let TestState::Running(RunningTest { passed, .. }) = self.test {
                     <p class="exercise-progress faint">
                         <progress max={RUNS.to_string()} value={passed.to_string()}
-                            aria-label={words::TESTING} />
-                        { words::run(passed + 1) }
+                            aria-label={strings::TESTING} />
+                        { strings::run(passed + 1) }
                     </p>
                 }
             </>
         }
     }
 
-    /// The run, or else the reference.
+    /// The diagram of the test run, or else the reference.
     fn card(&self, context: &Context<Self>) -> Html {
         let link = context.link();
         let replay = match &self.test {
-            Test::Judged(replay) if replay.has_run() => Some(replay),
+            TestState::Judged(replay) if replay.has_run() => Some(replay),
             _ => None,
         };
         let reference = context.props().reference.as_ref();
@@ -269,13 +278,13 @@ impl Workbench {
                     <button aria-pressed={self.wants_reference.to_string()}
                         class={classes!("quiet", "to-reference", shown.map(|_| "is-chosen"))}
                         onclick={link.callback(|_| Message::ToggleReference)}>
-                        { icon(Icon::Book) }<span>{ words::REFERENCE }</span>
+                        { icon(Icon::Book) }<span>{ strings::REFERENCE }</span>
                     </button>
                 }
                 if let Some(text) = shown {
                     <section class="card lesson-text exercise-reference" tabindex="0"
-                        aria-label={words::REFERENCE}>
-                        <h3>{ words::REFERENCE }</h3>{ text.clone() }
+                        aria-label={strings::REFERENCE}>
+                        <h3>{ strings::REFERENCE }</h3>{ text.clone() }
                     </section>
                 }
             </>
@@ -283,9 +292,9 @@ impl Workbench {
     }
 }
 
-/// The verdict, with its beginning in bold and with keys as code.
-fn sentence(verdict: &Verdict) -> Html {
-    let text = words::verdict(verdict);
+/// Renders the verdict, with its lead-in in bold and etcd keys as code.
+fn verdict_text(verdict: &Verdict) -> Html {
+    let text = strings::verdict(verdict);
     let (head, rest) = text.split_at(text.find(": ").map_or(0, |colon| colon + 1));
     let word = |word: &str| {
         let key = word.trim_end_matches([' ', ',', '.', ':']);
@@ -302,7 +311,7 @@ fn sentence(verdict: &Verdict) -> Html {
     }
 }
 
-fn start(context: &Context<Workbench>, code: String) -> Running {
+fn start_test(context: &Context<Workbench>, code: String) -> RunningTest {
     let exercise = context.props().exercise.clone();
     let progress = context.link().callback(Message::Progress);
     let (work, search) = abortable(async move {
@@ -310,12 +319,12 @@ fn start(context: &Context<Workbench>, code: String) -> Running {
         Message::Judged { code, result }
     });
     context.link().send_future_batch(async { work.await.ok() });
-    Running { passed: 0, search }
+    RunningTest { passed: 0, search }
 }
 
-/// In a narrow window, the verdict and its run are below the editor.
+/// Scrolls to the verdict and its diagram, which are below the editor in a narrow window.
 fn scroll_to_verdict() {
-    if let (Some(page), Some(scene)) = (dom::layout::find(".exercise"), dom::element(SCENE)) {
+    if let (Some(page), Some(scene)) = (dom::layout::find(".exercise"), dom::element(SCENE_ID)) {
         let distance = dom::layout::rect(&scene).y - dom::layout::rect(&page).y;
         page.set_scroll_top(page.scroll_top() + distance as i32);
     }

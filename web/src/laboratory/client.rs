@@ -1,6 +1,6 @@
 //! The client's buttons above the terminal, and the bar of frequent actions in a compact window.
 
-use coracle_lab::outlook::better_node;
+use coracle_lab::outlook::fallback_node;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
@@ -12,43 +12,52 @@ use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::model::Tab;
 use crate::state::State;
-use crate::state::command::Line;
-use crate::state::workspace::{Change, Draft};
-use crate::widgets::dropdown::{Dropdown, heading, opener, option, remark};
-use crate::words::labels::client as text;
-use crate::words::panels;
-use crate::words::pictures::clipped;
+use crate::state::command::CommandLine;
+use crate::state::workspace::{RequestDraft, WorkspaceMsg};
+use crate::strings::labels::client as text;
+use crate::strings::panels;
+use crate::strings::pictures::clipped;
+use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, option, remark};
 
-/// The chosen node. With "Any node", it is one that can serve the request. The command records it,
-/// so that a replay asks the same node.
-fn node_to_ask(state: &State) -> Option<NodeNumber> {
-    state.target().or_else(|| better_node(state.present()))
+/// The node that receives the next request: the selected one or, with "Any node", one that can
+/// serve it. The command records the node, so that a replay uses the same one.
+fn request_target(state: &State) -> Option<NodeNumber> {
+    state.target_node().or_else(|| fallback_node(state.current_lab()))
 }
 
 fn write(control: &Controller) {
-    let (Draft { key, value }, node) =
-        control.store.get(|it| (it.workspace.draft.clone(), node_to_ask(it)));
-    if control.driver.refuses_in_past() {
+    let (RequestDraft { key, value }, node) =
+        control.store.get(|it| (it.workspace.draft.clone(), request_target(it)));
+    if control.driver.reject_if_rewound() {
         return;
     }
-    control.cluster.exec(&Line::new("put").argument(&key).argument(&value).finish(), node, &[]);
-    // The next write then differs from this one in the logs.
+    control.cluster.exec(
+        &CommandLine::new("put").argument(&key).argument(&value).finish(),
+        node,
+        &[],
+    );
+    // Increment the value, so that the next write is distinguishable in the logs.
     if let Ok(number) = value.parse::<u32>() {
-        control.arrange(Change::Draft(Draft { key, value: (u64::from(number) + 1).to_string() }));
+        control.change_workspace(WorkspaceMsg::Draft(RequestDraft {
+            key,
+            value: (u64::from(number) + 1).to_string(),
+        }));
     }
 }
 
-/// Reads the copy of one node, or else linearizably.
-fn read(control: &Controller, copy_of: Option<NodeNumber>) {
+/// Does a serializable read from the node `serializable_from`, or else a linearizable read.
+fn read(control: &Controller, serializable_from: Option<NodeNumber>) {
     let (key, node, is_compact) = {
         let state = control.store.read();
-        let node = copy_of.or_else(|| node_to_ask(&state));
+        let node = serializable_from.or_else(|| request_target(&state));
         (state.workspace.draft.key.clone(), node, state.is_compact())
     };
-    let line = Line::new("get").flag("consistency", copy_of.map_or("", |_| "s")).argument(&key);
+    let line = CommandLine::new("get")
+        .flag("consistency", serializable_from.map_or("", |_| "s"))
+        .argument(&key);
     control.cluster.exec(&line.finish(), node, &[]);
     if is_compact {
-        control.arrange(Change::Tab(Tab::Client));
+        control.change_workspace(WorkspaceMsg::Tab(Tab::Client));
     }
 }
 
@@ -58,12 +67,12 @@ pub(crate) fn ClientBar() -> Html {
     let draft = use_slice((), |state, ()| state.workspace.draft.clone());
     let is_compact = use_slice((), |state, ()| state.is_compact());
     let field =
-        |id: &'static str, label: &'static str, value: &str, set: fn(&mut Draft, String)| {
+        |id: &'static str, label: &'static str, value: &str, set: fn(&mut RequestDraft, String)| {
             let control = control.clone();
             let oninput = Callback::from(move |event: InputEvent| {
                 let mut draft = control.store.read().workspace.draft.clone();
-                set(&mut draft, dom::value(&event));
-                control.arrange(Change::Draft(draft));
+                set(&mut draft, dom::input_value(&event));
+                control.change_workspace(WorkspaceMsg::Draft(draft));
             });
             html! {
                 <label class="client-field">
@@ -74,12 +83,12 @@ pub(crate) fn ClientBar() -> Html {
             }
         };
     let onsubmit = control.on(write).reform(|event: SubmitEvent| event.prevent_default());
-    let request = |group: &super::forms::Group| {
+    let request = |group: &super::forms::FormGroup| {
         let first = group.operations[0];
         let onclick = control.on(move |it| it.open_form(first));
         option(&format!("request-{}", first.id()), group.name, remark(group.about), onclick)
     };
-    let more = html! { <>{ icon(Icon::More) }{ opener(text::MORE) }</> };
+    let more = html! { <>{ icon(Icon::More) }{ dropdown_label(text::MORE) }</> };
     html! {
         <form class="client-bar" {onsubmit} autocomplete="off">
             { field("client-key", text::KEY_FIELD, &draft.key, |it, key| it.key = key) }
@@ -88,7 +97,7 @@ pub(crate) fn ClientBar() -> Html {
                 <button class="primary" type="submit" data-testid="write">
                     { icon(Icon::Write) }{ text::WRITE }
                 </button>
-                <Read />
+                <ReadButton />
             }
             <Dropdown id="more-requests" class="opens-up" label={more} name={text::MORE}>
                 { for GROUPS.iter().map(request) }
@@ -98,7 +107,7 @@ pub(crate) fn ClientBar() -> Html {
 }
 
 #[component]
-fn Read() -> Html {
+fn ReadButton() -> Html {
     let control = use_controller();
     let nodes = use_slice((), |state, ()| state.view.ring());
     let from = |node: &NodeNumber| {
@@ -133,14 +142,14 @@ pub(crate) fn ActionBar() -> Html {
     let control = use_controller();
     let draft =
         use_slice((), |state, ()| state.is_compact().then(|| state.workspace.draft.clone()));
-    let Some(Draft { key, value }) = draft else { return html! {} };
+    let Some(RequestDraft { key, value }) = draft else { return html! {} };
     html! {
         <section class="action-bar" aria-label={text::FREQUENT}>
             <NeedsCluster>
                 <button class="primary" data-testid="write" onclick={control.on(write)}>
                     { text::WRITE }<code>{ clipped(&format!("{key}={value}"), 5) }</code>
                 </button>
-                <Read />
+                <ReadButton />
                 <PartitionAndHeal />
             </NeedsCluster>
         </section>

@@ -5,16 +5,16 @@ use std::rc::Rc;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use crate::components::explained::marked;
-use crate::components::node_select::{Choice, node_select};
+use crate::components::node_select::{NodeSelect, node_select};
+use crate::components::tooltips::with_hover_tips;
 use crate::control::use_slice;
 use crate::dom;
-use crate::state::feed::{Filter, Line, Topic};
-use crate::widgets::dropdown::{Dropdown, checkbox, opener};
-use crate::words::labels::feed as text;
-use crate::words::timeline;
+use crate::state::feed::{FeedFilter, FeedLine, FeedTopic};
+use crate::strings::labels::feed as text;
+use crate::strings::timeline;
+use crate::widgets::dropdown::{Dropdown, checkbox, dropdown_label};
 
-const LIST: &str = "feed-lines";
+const LIST_ID: &str = "feed-lines";
 /// How many lines are shown, apart from faults. Older ones are kept for a narrower filter.
 const SHOWN_MAX: usize = 250;
 
@@ -26,25 +26,25 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn FeedPanel(props: &Props) -> Html {
-    let filter = use_state_eq(|| Filter { node: props.node, ..Filter::default() });
+    let filter = use_state_eq(|| FeedFilter { node: props.node, ..FeedFilter::default() });
     use_effect_with(props.node, {
         let filter = filter.clone();
-        move |node| filter.set(Filter { node: *node, ..(*filter).clone() })
+        move |node| filter.set(FeedFilter { node: *node, ..(*filter).clone() })
     });
     let nodes = use_slice((), |state, ()| state.view.ring());
     let is_reading = use_state_eq(|| false);
     let onscroll = is_reading
         .setter()
         .to_callback()
-        .reform(|_: Event| dom::element(LIST).is_some_and(|list| list.scroll_top() > 0));
-    let to_newest = || dom::element(LIST).into_iter().for_each(|list| list.set_scroll_top(0));
+        .reform(|_: Event| dom::element(LIST_ID).is_some_and(|list| list.scroll_top() > 0));
+    let to_newest = || dom::element(LIST_ID).into_iter().for_each(|list| list.set_scroll_top(0));
     use_effect_with((*filter).clone(), move |_| to_newest());
     html! {
         <div class="feed">
-            { head(&filter, &filter.setter().to_callback(), &nodes) }
-            <div id={LIST} class="feed-lines" data-testid="feed" tabindex="0" role="log"
+            { header(&filter, &filter.setter().to_callback(), &nodes) }
+            <div id={LIST_ID} class="feed-lines" data-testid="feed" tabindex="0" role="log"
                 aria-live="off" aria-label={text::TITLE} {onscroll}>
-                <Lines filter={(*filter).clone()} is_reading={*is_reading} />
+                <FeedLines filter={(*filter).clone()} is_reading={*is_reading} />
             </div>
             if *is_reading {
                 <button class="to-newest" data-testid="feed-newest" onclick={move |_| to_newest()}>
@@ -57,21 +57,21 @@ pub(super) fn FeedPanel(props: &Props) -> Html {
 
 #[derive(Properties, PartialEq)]
 struct LinesProps {
-    filter: Filter,
+    filter: FeedFilter,
     is_reading: bool,
 }
 
 #[component]
-fn Lines(props: &LinesProps) -> Html {
-    // While the visitor reads earlier lines, they do not move.
-    let kept = use_mut_ref(Vec::<Rc<Line>>::new);
+fn FeedLines(props: &LinesProps) -> Html {
+    // Freeze the list while the visitor has scrolled down to earlier lines.
+    let kept = use_mut_ref(Vec::<Rc<FeedLine>>::new);
     let fresh =
         use_slice((props.filter.clone(), props.is_reading), |state, (filter, is_reading)| {
-            let is_due = |line: &Rc<Line>| {
-                !state.playback.is_looking_back() || line.at <= state.view.lab.time
+            let is_due = |line: &Rc<FeedLine>| {
+                !state.playback.is_rewound() || line.at <= state.view.lab.time
             };
-            let shown = |(number, line): (usize, Rc<Line>)| {
-                (number < SHOWN_MAX || line.topic == Topic::Fault).then_some(line)
+            let shown = |(number, line): (usize, Rc<FeedLine>)| {
+                (number < SHOWN_MAX || line.topic == FeedTopic::Fault).then_some(line)
             };
             let lines = || state.feed.lines(filter).into_iter().rev().filter(is_due).enumerate();
             (!is_reading).then(|| lines().filter_map(shown).collect::<Vec<_>>())
@@ -79,7 +79,7 @@ fn Lines(props: &LinesProps) -> Html {
     if let Some(lines) = fresh {
         kept.replace(lines);
     }
-    let line = |line: &Rc<Line>| html! { <LineView key={line.number} line={line.clone()} /> };
+    let line = |line: &Rc<FeedLine>| html! { <LineView key={line.number} line={line.clone()} /> };
     let lines = kept.borrow();
     html! {
         if lines.is_empty() {
@@ -92,23 +92,23 @@ fn Lines(props: &LinesProps) -> Html {
 
 #[derive(Properties, PartialEq)]
 struct LineProps {
-    line: Rc<Line>,
+    line: Rc<FeedLine>,
 }
 
 #[component]
 fn LineView(props: &LineProps) -> Html {
-    let Line { at, node, topic, ref text, .. } = *props.line;
+    let FeedLine { at, node, topic, ref text, .. } = *props.line;
     let topic = topic.id();
     html! {
         <li class={format!("feed-{topic}")} data-topic={topic} data-node={node.to_string()}>
             <time>{ timeline::format_clock(at) }</time>
-            <span>{ marked(text) }</span>
+            <span>{ with_hover_tips(text) }</span>
         </li>
     }
 }
 
-fn head(filter: &Filter, choose: &Callback<Filter>, nodes: &[NodeNumber]) -> Html {
-    let topic = |topic: Topic| {
+fn header(filter: &FeedFilter, choose: &Callback<FeedFilter>, nodes: &[NodeNumber]) -> Html {
+    let topic = |topic: FeedTopic| {
         let before = filter.clone();
         let set = choose.reform(move |is_shown: bool| {
             let mut next = before.clone();
@@ -120,20 +120,20 @@ fn head(filter: &Filter, choose: &Callback<Filter>, nodes: &[NodeNumber]) -> Htm
         checkbox(&id, topic.name(), filter.topics.contains(&topic), set)
     };
     let before = filter.clone();
-    let select = node_select(Choice {
+    let select = node_select(NodeSelect {
         id: "feed-node",
         label: text::WHICH_NODE,
         none: text::ALL_NODES,
         nodes,
         node: filter.node,
-        onchange: choose.reform(move |node| Filter { node, ..before.clone() }),
+        onchange: choose.reform(move |node| FeedFilter { node, ..before.clone() }),
     });
     html! {
         <div class="feed-head">
             <h2>{ text::TITLE }</h2>
             { select }
-            <Dropdown id="feed-filter" label={opener(text::FILTER)}>
-                { for Topic::ALL.into_iter().map(topic) }
+            <Dropdown id="feed-filter" label={dropdown_label(text::FILTER)}>
+                { for FeedTopic::ALL.into_iter().map(topic) }
             </Dropdown>
         </div>
     }

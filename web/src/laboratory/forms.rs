@@ -4,23 +4,23 @@ use yew::prelude::*;
 
 use crate::components::output::Output;
 use crate::control::{use_controller, use_slice};
-use crate::state::operation::{Field, Kind, Operation, Values};
-use crate::words::labels::client as label;
-use crate::{dom, words};
+use crate::state::operation::{FieldKind, FormField, FormValues, Operation};
+use crate::strings::labels::client as label;
+use crate::{dom, strings};
 
-/// The forms that share an entry of the menu, and the side panel.
-pub(super) struct Group {
+/// A group of forms that share a menu entry and the side panel.
+pub(super) struct FormGroup {
     pub(super) name: &'static str,
     pub(super) about: &'static str,
     pub(super) operations: &'static [Operation],
 }
 
-pub(super) const GROUPS: [Group; 5] = [
-    Group { name: label::PUT_OR_GET, about: "", operations: &[Operation::Put, Operation::Get] },
-    Group { name: label::DELETE, about: "", operations: &[Operation::Delete] },
-    Group { name: label::TXN, about: "", operations: &[Operation::Txn] },
-    Group { name: label::WATCH, about: "", operations: &[Operation::Watch] },
-    Group {
+pub(super) const GROUPS: [FormGroup; 5] = [
+    FormGroup { name: label::PUT_OR_GET, about: "", operations: &[Operation::Put, Operation::Get] },
+    FormGroup { name: label::DELETE, about: "", operations: &[Operation::Delete] },
+    FormGroup { name: label::TXN, about: "", operations: &[Operation::Txn] },
+    FormGroup { name: label::WATCH, about: "", operations: &[Operation::Watch] },
+    FormGroup {
         name: label::LEASES,
         about: label::ABOUT_LEASES,
         operations: &[Operation::Lease, Operation::KeepAlive, Operation::Revoke],
@@ -32,12 +32,12 @@ pub(super) struct Props {
     pub(super) operation: Operation,
 }
 
-/// The form of an operation, and the way to the others of its group.
+/// The form of an operation, with tabs for the other operations in its group.
 #[component]
 pub(super) fn Forms(props: &Props) -> Html {
     let control = use_controller();
     let group = GROUPS.iter().find(|group| group.operations.contains(&props.operation));
-    let Some(Group { name, operations, .. }) = group else { return html! {} };
+    let Some(FormGroup { name, operations, .. }) = group else { return html! {} };
     let choice = |of: &Operation| {
         let (of, is_chosen) = (*of, *of == props.operation);
         html! {
@@ -69,14 +69,14 @@ pub(super) fn Forms(props: &Props) -> Html {
 fn Form(props: &Props) -> Html {
     let control = use_controller();
     let operation = props.operation;
-    let node = use_slice((), |state, ()| state.target());
+    let node = use_slice((), |state, ()| state.target_node());
     let values = use_state(|| {
-        let preset = |field: &Field| (field.name, field.preset.to_string());
-        Values(operation.fields().iter().map(preset).collect())
+        let preset = |field: &FormField| (field.name, field.preset.to_string());
+        FormValues(operation.fields().iter().map(preset).collect())
     });
     let last = use_state(|| None::<u64>);
     let run = use_slice(*last, |state, last| last.and_then(|id| state.runs.get(id)));
-    let (line, typed) = operation.compose(&values);
+    let (line, typed) = operation.to_command(&values);
     let submit = {
         let (control, line, typed, last) =
             (control.clone(), line.clone(), typed.clone(), last.clone());
@@ -99,8 +99,8 @@ fn Form(props: &Props) -> Html {
         <form class="form" onsubmit={submit} autocomplete="off">
             { for operation.fields().iter().map(|field| field_view(id, field, &values)) }
             <pre class="command" data-testid={format!("{id}-command")}>
-                { "etcdctl " }{ words::command_line(&line) }
-                { for typed.iter().map(|line| format!("\n{}", words::command_line(line))) }
+                { "etcdctl " }{ strings::command_line(&line) }
+                { for typed.iter().map(|line| format!("\n{}", strings::command_line(line))) }
             </pre>
             <div class="actions">
                 <button type="submit" data-testid={format!("{id}-run")}>
@@ -121,16 +121,16 @@ fn Form(props: &Props) -> Html {
     }
 }
 
-fn field_view(form: &'static str, field: &Field, values: &UseStateHandle<Values>) -> Html {
+fn field_view(form: &'static str, field: &FormField, values: &UseStateHandle<FormValues>) -> Html {
     let name = field.name;
     let id = format!("{form}-{name}");
-    let value = values.of(name).to_string();
+    let value = values.get(name).to_string();
     let set = {
         let values = values.clone();
         move |value: &str| values.set(values.with(name, value))
     };
     match field.kind {
-        Kind::Tick => {
+        FieldKind::Checkbox => {
             let onchange = Callback::from(move |event: Event| {
                 set(if dom::is_checked(&event) { "yes" } else { "" });
             });
@@ -142,8 +142,8 @@ fn field_view(form: &'static str, field: &Field, values: &UseStateHandle<Values>
                 </label>
             }
         }
-        Kind::Text => {
-            let oninput = Callback::from(move |event: InputEvent| set(&dom::value(&event)));
+        FieldKind::Text => {
+            let oninput = Callback::from(move |event: InputEvent| set(&dom::input_value(&event)));
             html! {
                 <label class="field" key={name}>
                     <span>{ field.label }</span>
@@ -152,8 +152,8 @@ fn field_view(form: &'static str, field: &Field, values: &UseStateHandle<Values>
                 </label>
             }
         }
-        Kind::Choice(choices) => {
-            let onchange = Callback::from(move |event: Event| set(&dom::value(&event)));
+        FieldKind::Choice(choices) => {
+            let onchange = Callback::from(move |event: Event| set(&dom::input_value(&event)));
             let option = |(of, label): &(&'static str, &'static str)| {
                 html! { <option value={*of} selected={value == *of}>{ *label }</option> }
             };

@@ -5,27 +5,28 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::NeedsCluster;
-use super::scenarios::{SCENARIO, list};
+use super::scenarios::{SCENARIO_PREFIX, list};
 use super::settings::Settings;
 use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::state::Beginning;
+use crate::state::ExperimentStart;
 use crate::state::presets::Preset;
-use crate::widgets::dropdown::{Dropdown, heading, opener, option, remark, shortcut};
-use crate::words::labels::{experiment, header as text};
-use crate::words::scenarios;
+use crate::strings::labels::{experiment, header as text};
+use crate::strings::scenarios;
+use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, option, remark, shortcut};
 
 #[component]
 pub(crate) fn Menus() -> Html {
-    let is_playing = use_slice((), |state, ()| state.guide.is_some() || state.playing.is_some());
-    // A new experiment closes the menu in which it was chosen.
+    let is_playing =
+        use_slice((), |state, ()| state.guide.is_some() || state.running_preset.is_some());
+    // Used as a key, so that starting a new experiment closes the Share menu.
     let attempt = use_slice((), |state, ()| state.attempt);
     let share = html! { <>{ icon(Icon::Share) }<span class="if-wide">{ text::SHARE }</span></> };
     html! {
         <div class="menus">
             <NeedsCluster>
-                <Dropdown id="scenarios" label={opener(text::SCENARIOS)}
+                <Dropdown id="scenarios" label={dropdown_label(text::SCENARIOS)}
                     button={if is_playing { "quiet is-chosen" } else { "quiet" }}>
                     <Scenarios />
                 </Dropdown>
@@ -47,13 +48,13 @@ fn Scenarios() -> Html {
     let all = use_slice((), |state, ()| state.scenarios.clone());
     use_effect_with((), {
         let control = control.clone();
-        // Without the list, the menu has only the presets.
+        // If the list fails to load, the menu shows only the presets.
         move |()| spawn_local(async move { _ = list(&control).await })
     });
-    let playing = use_slice((), |state, ()| state.playing.as_ref().map(|it| it.preset));
+    let playing = use_slice((), |state, ()| state.running_preset.as_ref().map(|it| it.preset));
     let link = |scenario: &Entry| {
         html! {
-            <a class="option" href={format!("{SCENARIO}{}", scenario.id)}
+            <a class="option" href={format!("{SCENARIO_PREFIX}{}", scenario.id)}
                 title={scenario.about.clone()}
                 data-testid={format!("scenario-{}", scenario.id)}
                 aria-current={(guided.as_ref() == Some(&scenario.id)).then_some("true")}>
@@ -62,11 +63,11 @@ fn Scenarios() -> Html {
         }
     };
     let button = |preset: Preset| {
-        let (name, about) = preset.words();
+        let (name, about) = preset.texts();
         let is_playing = playing == Some(preset);
         html! {
             <button class="option" data-testid={format!("preset-{}", preset.id())} title={about}
-                onclick={control.on(move |it| it.cluster.play((!is_playing).then_some(preset)))}
+                onclick={control.on(move |it| it.cluster.play_preset((!is_playing).then_some(preset)))}
                 aria-pressed={is_playing.to_string()}>
                 <span>{ name }</span>
                 if is_playing { { remark(scenarios::STOP) } }
@@ -92,7 +93,7 @@ fn Share() -> Html {
             let control = control.clone();
             spawn_local(async move {
                 match dom::chosen_file(event).await {
-                    Some(text) => control.cluster.begin_if_allowed(Beginning::Saved(text)),
+                    Some(text) => control.cluster.confirm_and_start(ExperimentStart::Saved(text)),
                     None => control.notice(experiment::UNREADABLE),
                 }
             });

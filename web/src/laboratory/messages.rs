@@ -1,5 +1,5 @@
-//! The messages that have not arrived, as a list of buttons while time is paused. The list is an
-//! alternative to clicking on the dots.
+//! The messages in flight, as a list of buttons while time is paused. The list is an alternative to
+//! clicking on the dots.
 
 use coracle_lab::protocol::{CLIENT, Flight, Speed};
 use yew::prelude::*;
@@ -7,19 +7,19 @@ use yew::prelude::*;
 use crate::cluster_view::Selection;
 use crate::control::{use_controller, use_slice};
 use crate::shapes;
-use crate::words::labels::stage as text;
-use crate::words::{self, panels};
+use crate::strings::labels::stage as text;
+use crate::strings::{self, panels};
 
 /// The maximum number of buttons.
 const SHOWN_MAX: usize = 24;
 
 #[component]
-pub(super) fn Messages() -> Html {
+pub(super) fn MessageList() -> Html {
     let control = use_controller();
     let (flights, picked) = use_slice((), |state, ()| {
         let is_still = state.playback.speed == Speed::Paused || state.view.lab.is_paused();
         let flights = is_still.then(|| {
-            state.playback.flights.under_way(state.view.lab.time, state.playback.heartbeats)
+            state.playback.flights.in_flight(state.view.lab.time, state.playback.shows_heartbeats)
         });
         let picked = match &state.view.selection {
             Some(Selection::Message(flight)) => Some(flight.id),
@@ -34,8 +34,13 @@ pub(super) fn Messages() -> Html {
         let (control, id) = (control.clone(), flight.id);
         let onclick = Callback::from(move |_| control.playback.select_message(id));
         let Flight { from, to, message, .. } = flight;
-        let way = format!("{}→{} {}", short(*from), short(*to), words::kind(message.kind).0);
-        // The label begins with the visible text, so that people can select the button by voice.
+        let way = format!(
+            "{}→{} {}",
+            endpoint_name(*from),
+            endpoint_name(*to),
+            strings::kind(message.kind).0
+        );
+        // The label starts with the visible text, so that voice control can select the button.
         let label = format!("{way}: {}", panels::message_label(flight));
         let class = classes!("message", (picked == Some(id)).then_some("is-chosen"));
         html! {
@@ -51,11 +56,11 @@ pub(super) fn Messages() -> Html {
         <div class="messages" role="group" aria-label={text::MESSAGES}>
             <p class="option"><span>{ text::MESSAGES }</span><small>{ count }</small></p>
             { for flights.iter().take(SHOWN_MAX).map(button) }
-            if more > 0 { <span class="faint">{ words::and_more(more) }</span> }
+            if more > 0 { <span class="faint">{ strings::and_more(more) }</span> }
         </div>
     }
 }
 
-fn short(node: u8) -> String {
+fn endpoint_name(node: u8) -> String {
     if node == CLIENT { text::CLIENT.into() } else { node.to_string() }
 }

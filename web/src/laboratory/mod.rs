@@ -6,8 +6,8 @@
 //! | [`network`] | the buttons below the ring |
 //! | [`views`], [`stores`] | the tabs and their view; the keys of all nodes |
 //! | [`client`], [`forms`] | Write and Read; the other requests |
-//! | [`scenarios`], [`guide`] | plays a scenario; its text |
-//! | [`figure`] | plays the story of a question in a frame of its page |
+//! | [`scenarios`], [`guide`] | plays a scenario; the panel with its text |
+//! | [`figure`] | plays a question's story, embedded in the question's page |
 //! | [`side_panel`], [`feed`] | details of the selection; the events |
 //! | [`time_bar`], [`timeline`], [`messages`] | time; its slider; the messages in flight |
 
@@ -32,7 +32,8 @@ use yew::prelude::*;
 
 use crate::control::use_slice;
 
-/// Disables its controls after the engine has failed, and while a story shows its recording.
+/// Disables the controls inside it after the engine has failed, and while a story plays its
+/// recording.
 #[component]
 pub(crate) fn NeedsCluster(props: &ChildrenProps) -> Html {
     let disabled =

@@ -9,15 +9,15 @@ use crate::cluster_view::cluster::leader;
 use crate::components::slider::Slider;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
-use crate::widgets::dropdown::{Dropdown, heading, opener, option, shortcut};
-use crate::words::labels::faults as text;
-use crate::words::{node_first, panels};
+use crate::strings::labels::faults as text;
+use crate::strings::{node_capitalized, panels};
+use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, option, shortcut};
 
 #[component]
 pub(crate) fn NetworkBar() -> Html {
     let control = use_controller();
     let count = use_slice((), |state, ()| state.view.ring().len());
-    let network = html! { <>{ icon(Icon::Tools) }{ opener(text::NETWORK) }</> };
+    let network = html! { <>{ icon(Icon::Tools) }{ dropdown_label(text::NETWORK) }</> };
     html! {
         <div class="network-bar">
             <NeedsCluster>
@@ -76,7 +76,7 @@ pub(super) fn PartitionAndHeal() -> Html {
     }
 }
 
-/// Chooses the groups without drawing.
+/// The menu that partitions the network without drawing a line.
 #[component]
 fn Partitions() -> Html {
     let control = use_controller();
@@ -96,7 +96,7 @@ fn Partitions() -> Html {
         next.extend((!is_chosen).then_some(*node));
         html! {
             <button class={classes!(is_chosen.then_some("is-chosen"))} data-stays=""
-                data-testid={format!("partition-{node}")} aria-label={node_first(*node)}
+                data-testid={format!("partition-{node}")} aria-label={node_capitalized(*node)}
                 aria-pressed={is_chosen.to_string()}
                 onclick={chosen.setter().to_callback().reform(move |_| next.clone())}>
                 { node }
@@ -111,8 +111,8 @@ fn Partitions() -> Html {
         <>
             // Two voters have no minority.
             if leader.is_some() && size > 0 {
-                { option("partition-leader", text::LEADER_APART, html! {}, with_leader) }
-                { option("partition-followers", text::FOLLOWERS_APART, html! {}, without) }
+                { option("partition-leader", text::LEADER_IN_MINORITY, html! {}, with_leader) }
+                { option("partition-followers", text::LEADER_IN_MAJORITY, html! {}, without) }
                 <hr />
             }
             { heading(text::CHOOSE_GROUP) }

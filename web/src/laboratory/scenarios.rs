@@ -5,82 +5,101 @@ use std::rc::Rc;
 use coracle_lab::protocol::Speed;
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Entry;
-use coracle_lessons::play::{Laboratory, Player, story};
+use coracle_lessons::play::{Laboratory, ScriptPlayer, story};
 use yew::platform::spawn_local;
 
-use crate::control::{Bench, Controller, Pace, Script};
-use crate::dom::address;
-use crate::library::load::{self, SCENARIOS};
-use crate::state::guide::{Guide, GuideMsg, Phase};
+use crate::control::{Controller, Pace, ScriptCluster, ScriptKind};
+use crate::dom::url;
+use crate::library::load::{self, SCENARIOS_DIR};
+use crate::state::guide::{GuideMsg, GuidePhase, ScenarioGuide};
 use crate::state::{Msg, PlaybackMsg};
-use crate::words::scenarios::NO_SCENARIO;
+use crate::strings::scenarios::NO_SCENARIO;
 
-/// The beginning of a scenario's address. Its name follows.
-pub(crate) const SCENARIO: &str = "#scenario=";
+/// The prefix of a scenario's URL fragment, before its name.
+pub(crate) const SCENARIO_PREFIX: &str = "#scenario=";
 
 /// Loads the list of scenarios once.
 pub(super) async fn list(control: &Controller) -> Result<Rc<Vec<Entry>>, String> {
     if control.store.read().scenarios.is_empty() {
-        control.dispatch(Msg::Guide(GuideMsg::Listed(load::published(SCENARIOS, "index").await?)));
+        control.dispatch(Msg::Guide(GuideMsg::ScenariosLoaded(
+            load::fetch_json(SCENARIOS_DIR, "index").await?,
+        )));
     }
     Ok(control.store.read().scenarios.clone())
 }
 
-/// Begins the scenario of the address. The visitor's saved cluster returns with another address.
+/// Starts the scenario that the URL names. Navigating elsewhere restores the visitor's saved
+/// cluster.
 pub(crate) async fn open(control: Controller, name: String) {
     let loading = async {
         list(&control).await?.iter().find(|it| it.id == name).ok_or(NO_SCENARIO)?;
-        load::published::<Lesson>(SCENARIOS, &name).await
+        load::fetch_json::<Lesson>(SCENARIOS_DIR, &name).await
     };
     match loading.await {
-        _ if address::fragment().strip_prefix(SCENARIO) != Some(&name) => {}
+        _ if url::fragment().strip_prefix(SCENARIO_PREFIX) != Some(&name) => {}
         Ok(story) => {
-            let (story, told, player) = (Rc::new(story), Vec::new(), Player::default());
-            let phase = Phase::Moving;
-            let guide =
-                Guide { name, story, told, player, phase, is_folded: false, is_figure: false };
+            let (story, stop_states, player) =
+                (Rc::new(story), Vec::new(), ScriptPlayer::default());
+            let phase = GuidePhase::Playing;
+            let guide = ScenarioGuide {
+                name,
+                story,
+                stop_states,
+                player,
+                phase,
+                is_collapsed: false,
+                is_figure: false,
+            };
             play(&control, guide);
         }
         Err(reason) => control.notice(&reason),
     }
 }
 
-/// Shows the way to the stop after those that `guide` has told.
-pub(super) fn play(control: &Controller, guide: Guide) {
-    // The next text describes what follows the stop, and not what the visitor has done since.
-    let restarts = guide.told.is_empty() || guide.has_left_stop(control.store.read().present());
+/// Plays the scenario to the first stop that `guide` has not reached yet.
+pub(super) fn play(control: &Controller, guide: ScenarioGuide) {
+    // Restart if the visitor has let time pass: the next text assumes the cluster as it was at the
+    // stop.
+    let restarts =
+        guide.stop_states.is_empty() || guide.has_left_stop(control.store.read().current_lab());
     play_from(control, guide, restarts);
 }
 
-/// With `restarts`, a new cluster first repeats the earlier stops at full speed.
-pub(super) fn play_from(control: &Controller, guide: Guide, restarts: bool) {
+/// Plays to the next stop. With `restarts`, a new cluster first replays the earlier stops at full
+/// speed.
+pub(super) fn play_from(control: &Controller, guide: ScenarioGuide, restarts: bool) {
     match restarts {
-        true => control.store.dispatch_all([Msg::Restarted, Msg::ClearRuns, Msg::Linked]),
-        false => control.dispatch(PlaybackMsg::LookBack(None)),
+        true => control.store.dispatch_all([Msg::NewExperiment, Msg::ClearRuns, Msg::RunFromLink]),
+        false => control.dispatch(PlaybackMsg::Rewind(None)),
     }
-    let mut guide = Guide { phase: Phase::Moving, is_folded: false, ..guide };
+    let mut guide = ScenarioGuide { phase: GuidePhase::Playing, is_collapsed: false, ..guide };
     control.dispatch(Msg::Guide(GuideMsg::Set(Some(guide.clone().into()))));
-    let resume = control.store.read().playback.resume;
+    let resume = control.store.read().playback.resume_speed;
     control.dispatch(PlaybackMsg::Speed(resume));
-    let (control, bench) = (control.clone(), Bench::new(&control.director, Script::Scenario));
+    let (control, cluster) =
+        (control.clone(), ScriptCluster::new(&control.director, ScriptKind::Scenario));
     spawn_local(async move {
-        let result = reach(&bench, &mut guide, restarts).await;
-        if bench.is_current() {
-            guide.phase = if result.is_ok() { Phase::Stopped } else { Phase::Lost };
-            guide.is_folded = !control.store.read().shows_guide();
+        let result = play_next_stop(&cluster, &mut guide, restarts).await;
+        if cluster.is_current() {
+            guide.phase = if result.is_ok() { GuidePhase::Stopped } else { GuidePhase::Failed };
+            guide.is_collapsed = !control.store.read().shows_guide();
             control.driver.set_speed(Speed::Paused);
             control.dispatch(Msg::Guide(GuideMsg::Set(Some(guide.into()))));
         }
     });
 }
 
-async fn reach(bench: &Bench, guide: &mut Guide, restarts: bool) -> Result<(), String> {
-    let stop = guide.told.len();
+async fn play_next_stop(
+    cluster: &ScriptCluster,
+    guide: &mut ScenarioGuide,
+    restarts: bool,
+) -> Result<(), String> {
+    let stop = guide.stop_states.len();
     if restarts {
-        guide.player = story::prepare(bench, &guide.story.steps[..=stop]).await?;
+        guide.player = story::prepare(cluster, &guide.story.steps[..=stop]).await?;
     }
-    bench.pace.set(Pace::Scenario);
-    story::play(bench, &mut guide.player, &guide.story.steps[stop].task).await?;
-    guide.told.push(Rc::new(bench.state().await?));
+    cluster.pace.set(Pace::Scenario);
+    story::play(cluster, &mut guide.player, &guide.story.steps[stop].task).await?;
+    guide.stop_states.push(Rc::new(cluster.state().await?));
     Ok(())
 }

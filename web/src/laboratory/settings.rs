@@ -7,18 +7,19 @@ use super::NeedsCluster;
 use super::network::{AddNode, NetworkOptions, remove_last};
 use super::time_bar::SpeedOptions;
 use crate::cluster_view::ViewMsg;
-use crate::components::ways::Ways;
+use crate::components::nav_links::NavLinks;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::dom::{self, Theme};
-use crate::state::{Beginning, Msg};
+use crate::state::{ExperimentStart, Msg};
+use crate::strings::engine;
+use crate::strings::labels::{experiment as text, faults, header, time};
 use crate::widgets::dropdown::{option, row, shortcut};
-use crate::words::engine;
-use crate::words::labels::{experiment as text, faults, header, time};
 
 #[component]
 pub(super) fn Settings() -> Html {
     let control = use_controller();
-    let (theme, is_projected) = use_slice((), |state, ()| (state.view.theme, state.is_projected));
+    let (theme, is_projected) =
+        use_slice((), |state, ()| (state.view.theme, state.is_projector_mode));
     let is_compact = use_slice((), |state, ()| state.is_compact());
     let themes =
         [(Theme::Auto, header::SYSTEM), (Theme::Light, header::LIGHT), (Theme::Dark, header::DARK)];
@@ -26,21 +27,21 @@ pub(super) fn Settings() -> Html {
         let control = control.clone();
         Callback::from(move |theme| control.dispatch(ViewMsg::Theme(theme)))
     };
-    let project = control.on(move |it| it.dispatch(Msg::Projected(!is_projected)));
+    let project = control.on(move |it| it.dispatch(Msg::ProjectorMode(!is_projected)));
     let projector = if is_projected { header::END_PROJECTOR } else { header::PROJECTOR };
     let help = control.on(|it| it.dispatch(Msg::Help(true)));
     let remove = option("remove-node", faults::REMOVE_NODE, html! {}, control.on(remove_last));
-    let back = control.on(|it| it.playback.step_in_record(true));
+    let back = control.on(|it| it.playback.step_recorded(true));
     html! {
         <>
-            if is_compact && !dom::is_embedded() { <Ways /><hr /> }
+            if is_compact && !dom::is_embedded() { <NavLinks /><hr /> }
             <NeedsCluster>
                 if is_compact {
                     <SpeedOptions />{ option("step-back", time::STEP_BACK, html! {}, back) }<hr />
                     <NetworkOptions /><hr />
                     <AddNode />{ remove }<hr />
                 }
-                <Experiment />
+                <ExperimentSettings />
             </NeedsCluster>
             <hr />
             { select("theme", header::THEME, themes.to_vec(), theme, set_theme) }
@@ -50,9 +51,9 @@ pub(super) fn Settings() -> Html {
     }
 }
 
-/// The settings take effect when the visitor starts over.
+/// The settings for the next experiment. They take effect when the visitor starts over.
 #[component]
-fn Experiment() -> Html {
+fn ExperimentSettings() -> Html {
     let control = use_controller();
     let reason = use_slice((), |state, ()| state.storage.clone());
     let kind = reason.as_ref().map(StorageReason::kind).unwrap_or_default();
@@ -63,10 +64,10 @@ fn Experiment() -> Html {
     let begin = {
         let nodes = *nodes;
         move |it: &Controller, seed| {
-            it.cluster.begin_if_allowed(Beginning::New { seed, nodes, storage })
+            it.cluster.confirm_and_start(ExperimentStart::New { seed, nodes, storage })
         }
     };
-    let typed = seed_of(&seed);
+    let typed = parse_seed(&seed);
     let buttons = html! {
         <>
             <button data-testid="restart-same" onclick={control.on(move |it| begin(it, typed))}>
@@ -78,14 +79,14 @@ fn Experiment() -> Html {
             </button>
         </>
     };
-    let oninput = seed.setter().to_callback().reform(|event: InputEvent| dom::value(&event));
+    let oninput = seed.setter().to_callback().reform(|event: InputEvent| dom::input_value(&event));
     let counts = (1..=MAX_NODES).map(|count| (count, count.to_string())).collect();
     let kinds =
         vec![(StorageKind::Browser, text::IN_BROWSER), (StorageKind::Memory, text::IN_MEMORY)];
     let choose = chosen.setter().to_callback().reform(Some);
     html! {
         <>
-            { row(text::AGAIN, buttons) }
+            { row(text::START_OVER, buttons) }
             <label class="option" title={text::SEED_HINT}>
                 <span>{ text::SEED }</span>
                 <input data-testid="seed-input" value={(*seed).clone()} {oninput} />
@@ -115,7 +116,7 @@ fn select<T: Copy + PartialEq + 'static>(
         .map(|(it, name)| html! { <option selected={*it == chosen}>{ name }</option> })
         .collect();
     let onchange = set.filter_reform(move |event: Event| {
-        choices.iter().find(|(_, name)| *name == dom::value(&event)).map(|(it, _)| *it)
+        choices.iter().find(|(_, name)| *name == dom::input_value(&event)).map(|(it, _)| *it)
     });
     html! {
         <label class="option">
@@ -128,7 +129,7 @@ fn select<T: Copy + PartialEq + 'static>(
 }
 
 /// The seed from a visitor's input: a number, or the hash of any other text.
-fn seed_of(text: &str) -> u64 {
+fn parse_seed(text: &str) -> u64 {
     let hash = |text: &str| {
         // FNV-1a, so that a text gives the same seed in every browser.
         text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
@@ -144,8 +145,8 @@ mod tests {
 
     #[test]
     fn a_seed_is_a_number_or_a_word() {
-        assert_eq!(seed_of(" 42 "), 42);
-        assert_eq!(seed_of("coracle"), seed_of("coracle "));
-        assert_ne!(seed_of("coracle"), seed_of("Coracle"));
+        assert_eq!(parse_seed(" 42 "), 42);
+        assert_eq!(parse_seed("coracle"), parse_seed("coracle "));
+        assert_ne!(parse_seed("coracle"), parse_seed("Coracle"));
     }
 }

@@ -1,4 +1,4 @@
-//! The side panel: the details of what is selected or a form, and the events.
+//! The side panel: the selection's details or a form, and the event feed.
 
 use yew::prelude::*;
 
@@ -13,8 +13,8 @@ use crate::components::steps::CommandPanel;
 use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::state::workspace::{Change, Details};
-use crate::words::labels::{CLOSE, side_panel as text};
+use crate::state::workspace::{SidePanelContent, WorkspaceMsg};
+use crate::strings::labels::{CLOSE, side_panel as text};
 
 #[component]
 pub(crate) fn SidePanel() -> Html {
@@ -22,16 +22,17 @@ pub(crate) fn SidePanel() -> Html {
     let (is_open, is_compact) =
         use_slice((), |state, ()| (state.has_side_panel(), state.is_compact()));
     let details = use_slice((), |state, ()| state.details().cloned());
-    // A button that disappears with its effect, or with the panel, must pass the focus on.
+    // Restore the focus when the focused button disappears, through its own action or with the
+    // panel.
     let subject = use_slice((), |state, ()| match state.details() {
-        Some(Details::Of(Selection::Node(node))) => {
+        Some(SidePanelContent::Selected(Selection::Node(node))) => {
             state.view.node(*node).map(|it| (it.role, it.condition.clone()))
         }
         _ => None,
     });
     let was_open = use_mut_ref(|| false);
     use_effect_with((details.is_some(), subject), move |&(has_details, _)| {
-        if was_open.replace(has_details) && dom::is_at("body") {
+        if was_open.replace(has_details) && dom::focus_matches("body") {
             dom::focus(if has_details { DETAILS } else { "events" });
         }
     });
@@ -39,14 +40,14 @@ pub(crate) fn SidePanel() -> Html {
         return html! {};
     }
     let node = match details {
-        Some(Details::Of(Selection::Node(node))) => Some(node),
+        Some(SidePanelContent::Selected(Selection::Node(node))) => Some(node),
         _ => None,
     };
     let close = control.on(|it| {
         if !it.view.return_focus(".side-panel *") {
             dom::focus("events");
         }
-        it.arrange(Change::SidePanel(false));
+        it.change_workspace(WorkspaceMsg::SidePanel(false));
     });
     html! {
         <section class="side-panel" data-testid="side-panel" aria-label={text::TITLE}>
@@ -62,13 +63,17 @@ pub(crate) fn SidePanel() -> Html {
     }
 }
 
-fn content(details: Details) -> Html {
+fn content(details: SidePanelContent) -> Html {
     match details {
-        Details::Of(Selection::Node(node)) => html! { <NodePanel {node} /> },
-        Details::Of(Selection::Client(id)) => html! { <ClientDetails {id} /> },
-        Details::Of(Selection::Command(command)) => html! { <CommandPanel {command} /> },
-        Details::Of(Selection::Message(flight)) => html! { <MessageFields {flight} /> },
-        Details::Of(Selection::Link(..)) => html! {},
-        Details::Form(operation) => html! { <Forms {operation} /> },
+        SidePanelContent::Selected(Selection::Node(node)) => html! { <NodePanel {node} /> },
+        SidePanelContent::Selected(Selection::Client(id)) => html! { <ClientDetails {id} /> },
+        SidePanelContent::Selected(Selection::Command(command)) => {
+            html! { <CommandPanel {command} /> }
+        }
+        SidePanelContent::Selected(Selection::Message(flight)) => {
+            html! { <MessageFields {flight} /> }
+        }
+        SidePanelContent::Selected(Selection::Link(..)) => html! {},
+        SidePanelContent::Form(operation) => html! { <Forms {operation} /> },
     }
 }

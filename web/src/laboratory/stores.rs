@@ -1,47 +1,48 @@
 //! The panel that compares the keys of the nodes at any revision.
 
-use coracle_lab::looks::{Keys, KeysOf, Lease, Look, NodeOf, Seen};
 use coracle_lab::protocol::NodeNumber;
+use coracle_lab::queries::{Keys, KeysQuery, Lease, NodeQuery, Query, QueryResult};
 use yew::prelude::*;
 
-use crate::control::{Answers, use_looks, use_slice};
+use crate::control::{QueryResults, use_queries, use_slice};
 use crate::dom;
-use crate::model::stores::{Cell, Table, table};
-use crate::widgets::cells::{Arrow, Cells, Place, cell};
-use crate::words::stores as text;
+use crate::model::stores::{KeyCell, KeyTable, table};
+use crate::strings::stores as text;
+use crate::widgets::cells::{ArrowKey, CellPosition, CellTable, cell};
 
 /// How many keys of each node are compared.
-const KEYS: u32 = 200;
-/// The beginning of the cells' ids.
-const NAME: &str = "key";
+const KEYS_MAX: u32 = 200;
+/// The prefix of the cells' element IDs.
+const CELL_ID_PREFIX: &str = "key";
 
 #[component]
-pub(super) fn Stores() -> Html {
+pub(super) fn KeysPanel() -> Html {
     let (nodes, newest) = use_slice((), |state, ()| {
-        let is_past = state.playback.is_looking_back();
+        let is_past = state.playback.is_rewound();
         let revision =
             |node: NodeNumber| state.view.node(node).map_or(1, |view| view.revision.max(1));
         let revisions = state.view.ring().into_iter().map(|node| (node, revision(node)));
         let newest = revisions.clone().map(|(_, revision)| revision).max();
-        // For an earlier moment, each node shows the revision that it had then.
-        let asked = revisions.map(|(node, revision)| (node, if is_past { revision } else { 0 }));
-        (asked.collect::<Vec<_>>(), newest.unwrap_or(1))
+        // While rewound, each node shows the revision that it had at that time.
+        let requested =
+            revisions.map(|(node, revision)| (node, if is_past { revision } else { 0 }));
+        (requested.collect::<Vec<_>>(), newest.unwrap_or(1))
     });
     // `None` for the newest revision.
     let revision = use_state_eq(|| None::<i64>);
-    let seen = use_looks(looks(&nodes, *revision), true);
-    let table = table(&stores(&seen));
+    let result = use_queries(queries(&nodes, *revision), true);
+    let table = table(&stores(&result));
     let onchange = {
         let revision = revision.clone();
         Callback::from(move |event: InputEvent| {
-            let chosen = dom::number(&event).map(|number| number as i64);
+            let chosen = dom::input_number(&event).map(|number| number as i64);
             revision.set(chosen.filter(|chosen| *chosen < newest));
         })
     };
     let chosen = revision.unwrap_or(newest);
-    let errors = seen.iter().filter_map(|(look, seen)| match (look, seen) {
-        (Look::Keys(KeysOf { node: Some(node), .. }), Err(error)) => {
-            Some(html! { <li>{ text::no_answer(*node, error) }</li> })
+    let errors = result.iter().filter_map(|(query, result)| match (query, result) {
+        (Query::Keys(KeysQuery { node: Some(node), .. }), Err(error)) => {
+            Some(html! { <li>{ text::query_error(*node, error) }</li> })
         }
         _ => None,
     });
@@ -54,7 +55,7 @@ pub(super) fn Stores() -> Html {
                     value={chosen.to_string()} oninput={onchange} />
                 <output>{ chosen }{ " " }if revision.is_none() { { text::NEWEST } }</output>
             </label>
-            <Compared {table} leases={leases(&seen)} />
+            <KeysTable {table} leases={leases(&result)} />
             <ul class="faint">{ for errors }</ul>
         </div>
     }
@@ -62,15 +63,16 @@ pub(super) fn Stores() -> Html {
 
 #[derive(Properties, PartialEq)]
 struct Props {
-    table: Table,
+    table: KeyTable,
     leases: Vec<Lease>,
 }
 
-/// The row of a cell is the index of its key, and the column the index of its node.
+/// The comparison table. A cell's row is the index of its key, and its column the index of its
+/// node.
 #[component]
-fn Compared(props: &Props) -> Html {
+fn KeysTable(props: &Props) -> Html {
     let Props { table, leases } = props;
-    let picked = use_state_eq(|| None::<Place>);
+    let picked = use_state_eq(|| None::<CellPosition>);
     let onpick = {
         let picked = picked.clone();
         Callback::from(move |place| picked.set(Some(place)))
@@ -79,10 +81,10 @@ fn Compared(props: &Props) -> Html {
         let (rows, columns) = (table.rows.len() as u64, table.nodes.len() as u64);
         Callback::from(move |((row, column), arrow)| {
             let (row, column) = match arrow {
-                Arrow::Left => (row, u64::checked_sub(column, 1)?),
-                Arrow::Right => (row, column + 1),
-                Arrow::Up => (u64::checked_sub(row, 1)?, column),
-                Arrow::Down => (row + 1, column),
+                ArrowKey::Left => (row, u64::checked_sub(column, 1)?),
+                ArrowKey::Right => (row, column + 1),
+                ArrowKey::Up => (u64::checked_sub(row, 1)?, column),
+                ArrowKey::Down => (row + 1, column),
             };
             (row < rows && column < columns).then_some((row, column))
         })
@@ -91,16 +93,18 @@ fn Compared(props: &Props) -> Html {
         return html! { <p class="faint" data-testid="key-about">{ text::EMPTY }</p> };
     }
     let shown = picked.filter(|place| find(table, *place).is_some());
-    let reached = shown.unwrap_or((0, 0));
+    let tab_stop = shown.unwrap_or((0, 0));
     let about = shown.and_then(|place| find(table, place)).map(|(node, name, cell)| {
         let id = match cell {
-            Cell::Key { key: Some(key), .. } => key.lease,
+            KeyCell::Key { key: Some(key), .. } => key.lease,
             _ => 0,
         };
-        text::about(node, name, cell, leases.iter().find(|lease| lease.id == id))
+        text::describe(node, name, cell, leases.iter().find(|lease| lease.id == id))
     });
-    let row = |(at, (name, cells)): (usize, &(Vec<u8>, Vec<Cell>))| {
-        let one = |(column, cell): (usize, &Cell)| one((at as u64, column as u64), reached, cell);
+    let row = |(at, (name, cells)): (usize, &(Vec<u8>, Vec<KeyCell>))| {
+        let one = |(column, cell): (usize, &KeyCell)| {
+            key_cell((at as u64, column as u64), tab_stop, cell)
+        };
         html! {
             <tr key={at}>
                 <th scope="row"><span class="cell-text">{ text::key_name(name) }</span></th>
@@ -110,7 +114,7 @@ fn Compared(props: &Props) -> Html {
     };
     html! {
         <>
-            <Cells name={NAME} label={text::TITLE} {onpick} {beside}>
+            <CellTable name={CELL_ID_PREFIX} label={text::TITLE} {onpick} {beside}>
                 <thead><tr>
                     <th scope="col">{ text::KEY }</th>
                     { for table.nodes.iter().map(|node| html! {
@@ -118,8 +122,8 @@ fn Compared(props: &Props) -> Html {
                     }) }
                 </tr></thead>
                 <tbody>{ for table.rows.iter().enumerate().map(row) }</tbody>
-            </Cells>
-            if table.is_cut { <p class="faint">{ text::CUT }</p> }
+            </CellTable>
+            if table.is_truncated { <p class="faint">{ text::TRUNCATED }</p> }
             <p class="about-cell" data-testid="key-about" aria-live="polite">
                 { about.unwrap_or_else(|| text::ABOUT.into()) }
             </p>
@@ -127,57 +131,62 @@ fn Compared(props: &Props) -> Html {
     }
 }
 
-fn one(place: Place, reached: Place, of: &Cell) -> Html {
+fn key_cell(place: CellPosition, tab_stop: CellPosition, of: &KeyCell) -> Html {
     let (class, content) = match of {
-        Cell::Unknown => ("is-unknown", text::UNKNOWN.into()),
-        Cell::Key { key, differs } => {
-            let class = if *differs { "is-different" } else { "" };
+        KeyCell::Unknown => ("is-unknown", text::UNKNOWN.into()),
+        KeyCell::Key { key, diverges } => {
+            let class = if *diverges { "is-different" } else { "" };
             let content = match key {
                 None => text::NO_KEY.into(),
                 Some(key) => html! {
                     <>
                         <span class="cell-text">{ text::value(key) }</span>
-                        <small>{ text::versions(key) }</small>
+                        <small>{ text::mod_revision(key) }</small>
                     </>
                 },
             };
             (class, content)
         }
     };
-    html! { <td key={place.1} {class}>{ cell(NAME, place, place == reached, content) }</td> }
+    html! { <td key={place.1} {class}>{ cell(CELL_ID_PREFIX, place, place == tab_stop, content) }</td> }
 }
 
-fn find(table: &Table, (row, column): Place) -> Option<(NodeNumber, &[u8], &Cell)> {
+fn find(table: &KeyTable, (row, column): CellPosition) -> Option<(NodeNumber, &[u8], &KeyCell)> {
     let (name, cells) = table.rows.get(row as usize)?;
     Some((*table.nodes.get(column as usize)?, name, cells.get(column as usize)?))
 }
 
 /// The queries for the panel: the keys of each node, and the leader's leases.
-fn looks(nodes: &[(NodeNumber, i64)], chosen: Option<i64>) -> Vec<Look> {
+fn queries(nodes: &[(NodeNumber, i64)], chosen: Option<i64>) -> Vec<Query> {
     let keys = |(node, own): &(NodeNumber, i64)| {
         let revision = chosen.unwrap_or(*own);
-        Look::Keys(KeysOf { node: Some(*node), revision, limit: KEYS, ..KeysOf::default() })
+        Query::Keys(KeysQuery {
+            node: Some(*node),
+            revision,
+            limit: KEYS_MAX,
+            ..KeysQuery::default()
+        })
     };
-    let leases = Look::Leases(NodeOf::default());
+    let leases = Query::Leases(NodeQuery::default());
     nodes.iter().map(keys).chain([leases]).collect()
 }
 
-fn stores(seen: &Answers) -> Vec<(NodeNumber, Option<&Keys>)> {
-    seen.iter().filter_map(store).collect()
+fn stores(result: &QueryResults) -> Vec<(NodeNumber, Option<&Keys>)> {
+    result.iter().filter_map(store).collect()
 }
 
-fn store(answer: &(Look, Result<Seen, String>)) -> Option<(NodeNumber, Option<&Keys>)> {
-    let (Look::Keys(KeysOf { node: Some(node), .. }), seen) = answer else { return None };
-    let keys = match seen {
-        Ok(Seen::Keys(keys)) => Some(keys),
+fn store(entry: &(Query, Result<QueryResult, String>)) -> Option<(NodeNumber, Option<&Keys>)> {
+    let (Query::Keys(KeysQuery { node: Some(node), .. }), result) = entry else { return None };
+    let keys = match result {
+        Ok(QueryResult::Keys(keys)) => Some(keys),
         _ => None,
     };
     Some((*node, keys))
 }
 
-fn leases(seen: &Answers) -> Vec<Lease> {
-    let leases = seen.iter().find_map(|(_, seen)| match seen {
-        Ok(Seen::Leases(leases)) => Some(leases.leases.clone()),
+fn leases(result: &QueryResults) -> Vec<Lease> {
+    let leases = result.iter().find_map(|(_, result)| match result {
+        Ok(QueryResult::Leases(leases)) => Some(leases.leases.clone()),
         _ => None,
     });
     leases.unwrap_or_default()

@@ -1,27 +1,28 @@
 //! The bar at the bottom of the laboratory: steps, speed, the timeline, the clock, and Events.
 
-use coracle_lab::protocol::{Speed, Step};
+use coracle_lab::protocol::{Speed, StepUnit};
 use yew::prelude::*;
 
 use super::NeedsCluster;
-use super::messages::Messages;
-use super::timeline::{RANGE, Timeline};
+use super::messages::MessageList;
+use super::timeline::{TIMELINE_SLIDER, Timeline};
 use crate::components::time_bar::pause;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::paint::CLOCK;
+use crate::paint::CLOCK_ID;
 use crate::state::playback::speed::{self, SPEEDS};
-use crate::state::workspace::Change;
+use crate::state::workspace::WorkspaceMsg;
 use crate::state::{PlaybackMsg, classroom};
-use crate::widgets::dropdown::{Dropdown, checkbox, opener, option, remark, shortcut};
-use crate::words::labels::{feed, time as text};
-use crate::words::timeline as past;
+use crate::strings::labels::{feed, time as text};
+use crate::strings::timeline as past;
+use crate::widgets::dropdown::{Dropdown, checkbox, dropdown_label, option, remark, shortcut};
 
 #[component]
 pub(crate) fn TimeBar() -> Html {
     let control = use_controller();
-    let (speed, resume) = use_slice((), |state, ()| (state.playback.speed, state.playback.resume));
+    let (speed, resume) =
+        use_slice((), |state, ()| (state.playback.speed, state.playback.resume_speed));
     let (is_compact, has_panel) =
         use_slice((), |state, ()| (state.is_compact(), state.has_side_panel()));
     let step = |id: &'static str, sign, label: &'static str, onclick: Callback<MouseEvent>| {
@@ -31,9 +32,9 @@ pub(crate) fn TimeBar() -> Html {
             </button>
         }
     };
-    let back = control.on(|it| it.playback.step_in_record(true));
-    let forward = control.on(|it| it.playback.step(Step::Event));
-    let events = control.on(move |it| it.arrange(Change::SidePanel(!has_panel)));
+    let back = control.on(|it| it.playback.step_recorded(true));
+    let forward = control.on(|it| it.playback.step(StepUnit::Event));
+    let events = control.on(move |it| it.change_workspace(WorkspaceMsg::SidePanel(!has_panel)));
     html! {
         <section class="time-bar" aria-label={text::ALL}>
             <NeedsCluster>
@@ -61,40 +62,40 @@ pub(crate) fn TimeBar() -> Html {
 }
 
 fn speed_label(speed: Speed) -> Html {
-    html! { <><span class="hidden">{ text::SPEED }{ " " }</span>{ opener(speed::label(speed)) }</> }
+    html! { <><span class="hidden">{ text::SPEED }{ " " }</span>{ dropdown_label(speed::label(speed)) }</> }
 }
 
 #[component]
 fn Clock() -> Html {
     let control = use_controller();
     let status = use_slice((), |state, ()| match state.playback.speed {
-        _ if state.playback.is_looking_back() => None,
+        _ if state.playback.is_rewound() => None,
         Speed::Paused => Some(text::PAUSED),
         _ if state.playback.slow_rate.is_some() => Some(text::SLOW_MOTION),
         _ => Some(text::RUNNING),
     });
-    // The menu disappears, so the timeline gets its focus.
+    // These actions remove the menu, so move the focus to the timeline.
     let leave = |action: fn(&Controller)| {
         control.on(move |it| {
             action(it);
-            dom::after_rendering(|| dom::focus(RANGE));
+            dom::after_rendering(|| dom::focus(TIMELINE_SLIDER));
         })
     };
-    let now = leave(|it| it.dispatch(PlaybackMsg::LookBack(None)));
-    let go_on = leave(|it| it.playback.continue_from_here());
+    let now = leave(|it| it.dispatch(PlaybackMsg::Rewind(None)));
+    let continue_here = leave(|it| it.playback.continue_from_here());
     html! {
         <div class="clock">
             // Screen readers do not announce a running timer.
-            <span role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">
+            <span role="timer" title={text::CLOCK} id={CLOCK_ID} data-testid="clock">
                 { "0:00.000" }
             </span>
             if let Some(status) = status {
                 <small data-testid="time-status">{ status }</small>
             } else {
                 <Dropdown id="past" class="opens-up" button="link-button"
-                    label={opener(past::PAST)}>
+                    label={dropdown_label(past::PAST)}>
                     { option("to-now", past::NOW, html! {}, now) }
-                    { option("continue-here", past::CONTINUE, remark(past::DISCARDS), go_on) }
+                    { option("continue-here", past::CONTINUE, remark(past::DISCARDS), continue_here) }
                 </Dropdown>
             }
         </div>
@@ -104,20 +105,23 @@ fn Clock() -> Html {
 #[component]
 pub(super) fn SpeedOptions() -> Html {
     let control = use_controller();
-    let resume = use_slice((), |state, ()| state.playback.resume);
-    let (is_slow, has_beats) =
-        use_slice((), |state, ()| (state.playback.wants_slow_motion, state.playback.heartbeats));
+    let resume = use_slice((), |state, ()| state.playback.resume_speed);
+    let (is_slow, has_beats) = use_slice((), |state, ()| {
+        (state.playback.wants_slow_motion, state.playback.shows_heartbeats)
+    });
     let set = |make: fn(bool) -> PlaybackMsg| {
         let control = control.clone();
         Callback::from(move |is_on| control.dispatch(make(is_on)))
     };
-    let step = control.on(|it| it.playback.step(Step::Message));
+    let step = control.on(|it| it.playback.step(StepUnit::Message));
     let oninput = {
         let control = control.clone();
         Callback::from(move |event: InputEvent| {
-            if let Some((speed, ..)) = dom::number(&event).and_then(|it| SPEEDS.get(it as usize)) {
-                control.dispatch(classroom::Change::Hurry);
-                control.playback.speed(*speed);
+            if let Some((speed, ..)) =
+                dom::input_number(&event).and_then(|it| SPEEDS.get(it as usize))
+            {
+                control.dispatch(classroom::ClassroomMsg::LetTimeRun);
+                control.playback.set_speed(*speed);
             }
         })
     };
@@ -137,7 +141,7 @@ pub(super) fn SpeedOptions() -> Html {
             <button class="option" data-testid="step-message" data-stays="" onclick={step}>
                 <span>{ text::STEP_MESSAGE }</span>{ shortcut(",") }
             </button>
-            <Messages />
+            <MessageList />
         </>
     }
 }

@@ -1,30 +1,30 @@
-//! The card beside the ring: its tabs, and the view that they select.
+//! The card next to the ring: its tabs, and the selected view.
 
 use coracle_lessons::lesson::Picture;
 use yew::prelude::*;
 
 use super::feed::FeedPanel;
-use super::stores::Stores;
+use super::stores::KeysPanel;
 use crate::components::logs::Logs;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::model::Tab;
-use crate::pictures::Ideas;
+use crate::pictures::ConceptDiagrams;
 use crate::pictures::diagram::Diagram;
-use crate::state::workspace::Change;
-use crate::widgets::dropdown::{Dropdown, opener, option, remark};
-use crate::words::views::{self as text, View};
+use crate::state::workspace::WorkspaceMsg;
+use crate::strings::views::{self as text, ViewEntry};
+use crate::widgets::dropdown::{Dropdown, dropdown_label, option, remark};
 
 #[component]
 pub(crate) fn Views() -> Html {
     let control = use_controller();
     let (tab, is_compact) = use_slice((), |state, ()| (state.tab(), state.is_compact()));
     let key_order = Tab::Picture(Picture::Keys);
-    let is_open = |view: &View| view.tab == if tab == key_order { Tab::Keys } else { tab };
-    let (first, rest): (&[View], _) = match is_compact {
-        true => (&text::COMPACT, [&text::WIDE[2..], &text::MORE_VIEWS].concat()),
-        false => (&text::WIDE, text::MORE_VIEWS.to_vec()),
+    let is_open = |view: &ViewEntry| view.tab == if tab == key_order { Tab::Keys } else { tab };
+    let (first, rest): (&[ViewEntry], _) = match is_compact {
+        true => (&text::COMPACT_TABS, [&text::WIDE_TABS[2..], &text::MORE_VIEWS].concat()),
+        false => (&text::WIDE_TABS, text::MORE_VIEWS.to_vec()),
     };
-    let button = |view: &View| {
+    let button = |view: &ViewEntry| {
         html! {
             <button class="tab" data-testid={format!("view-{}", view.id)}
                 onclick={open(&control, view.tab)} aria-pressed={is_open(view).to_string()}>
@@ -32,7 +32,7 @@ pub(crate) fn Views() -> Html {
             </button>
         }
     };
-    let item = |view: &View| {
+    let item = |view: &ViewEntry| {
         let id = format!("view-{}", view.id);
         option(&id, view.name, remark(view.about), open(&control, view.tab))
     };
@@ -50,7 +50,7 @@ pub(crate) fn Views() -> Html {
         <section class="view card" aria-label={text::TITLE}>
             <nav class="tabs" aria-label={text::TITLE}>
                 { for first.iter().map(button) }
-                <Dropdown id="more-views" label={opener(label)}
+                <Dropdown id="more-views" label={dropdown_label(label)}
                     button={if other.is_some() { "tab is-open" } else { "tab" }}>
                     { for rest.iter().map(item) }
                 </Dropdown>
@@ -67,17 +67,17 @@ pub(crate) fn Views() -> Html {
 }
 
 fn open(control: &Controller, tab: Tab) -> Callback<MouseEvent> {
-    control.on(move |it| it.arrange(Change::Tab(tab)))
+    control.on(move |it| it.change_workspace(WorkspaceMsg::Tab(tab)))
 }
 
 fn body(tab: Tab) -> Html {
     match tab {
         Tab::Logs => html! { <Logs /> },
-        Tab::Keys => html! { <Stores /> },
+        Tab::Keys => html! { <KeysPanel /> },
         Tab::Picture(Picture::Diagram) => html! { <Diagram /> },
-        Tab::Picture(_) => html! { <Ideas /> },
+        Tab::Picture(_) => html! { <ConceptDiagrams /> },
         Tab::Events => html! { <FeedPanel node={None} /> },
-        // The terminal stays in the document, and takes this place.
+        // The terminal is always in the document, and is positioned here.
         Tab::Client => html! {},
     }
 }

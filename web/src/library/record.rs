@@ -1,61 +1,63 @@
 //! The record of solved steps: in the browser's storage, and as a file for another browser or a
 //! teacher.
 
-use coracle_lessons::homework::file::{BadFile, Evidence, HandIn, Work};
-use coracle_lessons::homework::lesson_and_step;
+use coracle_lessons::homework::file::{BadFile, StudentAnswer, Submission, TaskWork};
+use coracle_lessons::homework::split_step_key;
 use serde_json::{Value, json};
 
 use super::load::link;
 use crate::dom;
 
-/// The names of the solved steps, one in each line.
-const DONE: &str = "coracle-lessons";
-/// A step and its run in each line. It has a key of its own, so that it can be given up for
-/// [`DONE`] when the storage is full.
-const RUNS: &str = "coracle-solutions";
-/// The field of a file that says what it is, and in which version.
-const FORMAT: &str = "coracle_progress";
+/// The storage key for the solved steps, one per line.
+const SOLVED_KEY: &str = "coracle-lessons";
+/// The storage key for the runs, one step and its run per line. It is separate, so that it can be
+/// evicted in favour of [`SOLVED_KEY`] when the storage is full.
+const RUNS_KEY: &str = "coracle-solutions";
+/// The field that identifies a progress file and its format version.
+const FORMAT_FIELD: &str = "coracle_progress";
 
 /// A longer run is not kept. Most have less than a kilobyte.
 const RUN_BYTES_MAX: usize = 64 * 1024;
-const PLACE_BYTES_MAX: usize = 2_000;
+const STEP_KEY_BYTES_MAX: usize = 2_000;
 const STEPS_MAX: usize = 2_000;
-/// Browsers store about 5 MB for a site, and a file has a step's name twice beside its run.
+/// The limit for all runs together. Browsers store about 5 MB per site, and an exported file has
+/// each step's name twice in addition to its run.
 const RUNS_BYTES_MAX: usize = 1024 * 1024;
 
 /// A step that a learner has solved without its solution being shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Solved {
-    /// `LESSON/STEP`. The lesson is a name, an address, or empty for a lesson from a file.
-    pub(crate) place: String,
-    /// The learner's run as links encode it, or empty.
+pub(crate) struct SolvedStep {
+    /// `LESSON/STEP`. The lesson is a name, a URL, or empty for a lesson from a file.
+    pub(crate) step_key: String,
+    /// The learner's run, encoded as in a link, or empty.
     run: String,
 }
 
-impl Solved {
-    /// Keeps only the run of `link`, so that [`Solved::link`] always leads into this page.
-    pub(crate) fn new(place: &str, link: &str) -> Solved {
+impl SolvedStep {
+    /// Keeps only the run from `link`, so that [`SolvedStep::link`] can never point to another
+    /// site.
+    pub(crate) fn new(step_key: &str, link: &str) -> SolvedStep {
         let run = link.split_once("#run=").and_then(|(_, rest)| rest.split('&').next());
         let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
         let run = run.filter(|run| run.len() <= RUN_BYTES_MAX && run.bytes().all(is_base64));
-        Solved { place: place.into(), run: run.unwrap_or_default().into() }
+        SolvedStep { step_key: step_key.into(), run: run.unwrap_or_default().into() }
     }
 
     pub(crate) fn lesson_and_step(&self) -> (&str, &str) {
-        lesson_and_step(&self.place)
+        split_step_key(&self.step_key)
     }
 
-    /// The part of an address that replays the solution.
+    /// The URL fragment that replays the solution.
     pub(crate) fn link(&self) -> Option<String> {
         let (lesson, step) = self.lesson_and_step();
         (!self.run.is_empty()).then(|| format!("#run={}&{}", self.run, &link(lesson, step)[1..]))
     }
 }
 
-/// Adds steps to a record. A step that it has already keeps its run, if it has one.
-pub(crate) fn merge(record: &mut Vec<Solved>, more: impl IntoIterator<Item = Solved>) {
+/// Adds steps to a record. A step that is already in it keeps its existing run, if it has one.
+pub(crate) fn merge(record: &mut Vec<SolvedStep>, more: impl IntoIterator<Item = SolvedStep>) {
     for solved in more {
-        match record.iter_mut().find(|known| known.place == solved.place) {
+        match record.iter_mut().find(|known| known.step_key == solved.step_key) {
             Some(known) if known.run.is_empty() => *known = solved,
             Some(_) => {}
             None => record.push(solved),
@@ -64,75 +66,77 @@ pub(crate) fn merge(record: &mut Vec<Solved>, more: impl IntoIterator<Item = Sol
 }
 
 /// The steps that were solved in this browser.
-pub(crate) fn stored() -> Vec<Solved> {
-    let (done, runs) = (dom::stored(DONE), dom::stored(RUNS).unwrap_or_default());
+pub(crate) fn stored() -> Vec<SolvedStep> {
+    let (done, runs) = (dom::stored(SOLVED_KEY), dom::stored(RUNS_KEY).unwrap_or_default());
     let runs: Vec<_> = runs.lines().filter_map(|line| line.split_once('\t')).collect();
-    let solved = |place: &str| {
-        let run = runs.iter().find(|(known, _)| *known == place);
-        Solved::new(place, run.map_or("", |(_, run)| run))
+    let solved = |step_key: &str| {
+        let run = runs.iter().find(|(known, _)| *known == step_key);
+        SolvedStep::new(step_key, run.map_or("", |(_, run)| run))
     };
     done.unwrap_or_default().lines().map(solved).collect()
 }
 
-/// Stores a record. If there is too little room, the oldest runs are omitted. Returns whether the
-/// names of the steps were stored.
-pub(crate) fn store(record: &[Solved]) -> bool {
-    let done: Vec<&str> = record.iter().map(|solved| solved.place.as_str()).collect();
+/// Stores a record. If space is short, the oldest runs are omitted. Returns whether the names of
+/// the steps were stored.
+pub(crate) fn store(record: &[SolvedStep]) -> bool {
+    let done: Vec<&str> = record.iter().map(|solved| solved.step_key.as_str()).collect();
     let done = done.join("\n");
-    let is_stored = dom::store(DONE, &done) || dom::store(RUNS, "") && dom::store(DONE, &done);
+    let is_stored =
+        dom::store(SOLVED_KEY, &done) || dom::store(RUNS_KEY, "") && dom::store(SOLVED_KEY, &done);
     let with_run = record.iter().filter(|solved| !solved.run.is_empty());
-    let lines: Vec<_> = with_run.map(|it| format!("{}\t#run={}", it.place, it.run)).collect();
+    let lines: Vec<_> = with_run.map(|it| format!("{}\t#run={}", it.step_key, it.run)).collect();
     let mut kept = &lines[..];
     loop {
         let runs = kept.join("\n");
-        if runs.len() <= RUNS_BYTES_MAX && dom::store(RUNS, &runs) || kept.is_empty() {
+        if runs.len() <= RUNS_BYTES_MAX && dom::store(RUNS_KEY, &runs) || kept.is_empty() {
             return is_stored;
         }
         kept = &kept[kept.len().div_ceil(8)..];
     }
 }
 
-/// The file of a record. Its links begin with the address `page`.
-pub(crate) fn to_file(record: &[Solved], page: &str) -> String {
-    let step = |solved: &Solved| {
+/// Serializes a record as a progress file. Its links start with the URL `page`.
+pub(crate) fn to_file(record: &[SolvedStep], page: &str) -> String {
+    let step = |solved: &SolvedStep| {
         let (lesson, step) = solved.lesson_and_step();
         let link = solved.link().map(|link| format!("{page}{link}"));
         json!({ "lesson": lesson, "step": step, "link": link }).to_string()
     };
     let steps: Vec<_> = record.iter().map(step).collect();
-    format!("{{\"{FORMAT}\": 1, \"steps\": [\n{}\n]}}\n", steps.join(",\n"))
+    format!("{{\"{FORMAT_FIELD}\": 1, \"steps\": [\n{}\n]}}\n", steps.join(",\n"))
 }
 
-/// Reads a file.
-pub(crate) fn from_file(file: &str) -> Result<Vec<Solved>, BadFile> {
-    let file: Value = serde_json::from_str(file).map_err(|_| BadFile::Other)?;
-    let steps = match (file[FORMAT].as_u64(), file["steps"].as_array()) {
+/// Parses a progress file.
+pub(crate) fn from_file(file: &str) -> Result<Vec<SolvedStep>, BadFile> {
+    let file: Value = serde_json::from_str(file).map_err(|_| BadFile::NotHomework)?;
+    let steps = match (file[FORMAT_FIELD].as_u64(), file["steps"].as_array()) {
         (Some(1), Some(steps)) if steps.len() > STEPS_MAX => return Err(BadFile::TooLarge),
         (Some(1), Some(steps)) => steps,
-        (Some(2..), _) => return Err(BadFile::Newer),
-        _ => return Err(BadFile::Other),
+        (Some(2..), _) => return Err(BadFile::NewerFormat),
+        _ => return Err(BadFile::NotHomework),
     };
     let solved = |step: &Value| {
         let name = step["step"].as_str().filter(|name| !name.is_empty() && !name.contains('/'))?;
-        let place = format!("{}/{name}", step["lesson"].as_str()?);
-        // A line break or a tab would separate entries in the browser's storage.
-        let is_valid = place.len() <= PLACE_BYTES_MAX && !place.contains(char::is_control);
-        is_valid.then(|| Solved::new(&place, step["link"].as_str().unwrap_or_default()))
+        let step_key = format!("{}/{name}", step["lesson"].as_str()?);
+        // Reject control characters: line breaks and tabs are delimiters in the browser's storage.
+        let is_valid = step_key.len() <= STEP_KEY_BYTES_MAX && !step_key.contains(char::is_control);
+        is_valid.then(|| SolvedStep::new(&step_key, step["link"].as_str().unwrap_or_default()))
     };
     let steps: Option<Vec<_>> = steps.iter().map(solved).collect();
     let mut record = Vec::new();
-    merge(&mut record, steps.ok_or(BadFile::Damaged)?);
+    merge(&mut record, steps.ok_or(BadFile::Corrupt)?);
     Ok(record)
 }
 
-/// Reads a file for the table of a class. It has neither a name nor the hash of its release.
-pub fn as_homework(name: &str, file: &str) -> Result<HandIn, BadFile> {
-    let task = |Solved { place, run }| {
-        let answer = (!run.is_empty()).then(|| Evidence::Run(format!("#run={run}")));
-        (place, Work { solved: true, answer, ..Work::default() })
+/// Reads a progress file as a submission for the grading table. It contains neither a student's
+/// name nor a release hash.
+pub fn as_homework(name: &str, file: &str) -> Result<Submission, BadFile> {
+    let task = |SolvedStep { step_key, run }| {
+        let answer = (!run.is_empty()).then(|| StudentAnswer::Run(format!("#run={run}")));
+        (step_key, TaskWork { solved: true, answer, ..TaskWork::default() })
     };
     let tasks = from_file(file)?.into_iter().map(task).collect();
-    Ok(HandIn { name: name.to_owned(), homework: None, tasks })
+    Ok(Submission { name: name.to_owned(), homework: None, tasks })
 }
 
 #[cfg(test)]
@@ -140,11 +144,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_read_as_it_was_written() {
+    fn a_record_round_trips_through_a_file() {
         let record = [
-            Solved::new("keys/first-key", "https://a.example/#run=q1-_&lesson=keys"),
-            Solved::new("https://b.example/c.md?d&e/one", "#run=q2"),
-            Solved::new("/two", ""),
+            SolvedStep::new("keys/first-key", "https://a.example/#run=q1-_&lesson=keys"),
+            SolvedStep::new("https://b.example/c.md?d&e/one", "#run=q2"),
+            SolvedStep::new("/two", ""),
         ];
         assert_eq!(from_file(&to_file(&record, "https://a.example/")).unwrap(), record);
         assert_eq!(
@@ -155,7 +159,7 @@ mod tests {
 
     #[test]
     fn only_the_run_of_a_link_is_kept() {
-        let link = |link: &str| Solved::new("keys/a", link).link();
+        let link = |link: &str| SolvedStep::new("keys/a", link).link();
         assert_eq!(link("javascript:f()#run=q1&x").unwrap(), "#run=q1&lesson=keys&step=a");
         assert_eq!(link("https://a.example/"), None);
         assert_eq!(link("#run=\"><b>"), None);
@@ -163,13 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_file_gets_a_sentence() {
-        let with = |steps: &str| from_file(&format!(r#"{{"{FORMAT}": 1, "steps": [{steps}]}}"#));
-        assert_eq!(from_file("[1"), Err(BadFile::Other));
-        assert_eq!(from_file("[]"), Err(BadFile::Other));
-        assert_eq!(from_file(r#"{"coracle_progress": 2}"#), Err(BadFile::Newer));
-        assert_eq!(with("7"), Err(BadFile::Damaged));
-        assert_eq!(with(r#"{"lesson": "a\nb", "step": "c"}"#), Err(BadFile::Damaged));
+    fn an_invalid_file_is_rejected_with_a_reason() {
+        let with =
+            |steps: &str| from_file(&format!(r#"{{"{FORMAT_FIELD}": 1, "steps": [{steps}]}}"#));
+        assert_eq!(from_file("[1"), Err(BadFile::NotHomework));
+        assert_eq!(from_file("[]"), Err(BadFile::NotHomework));
+        assert_eq!(from_file(r#"{"coracle_progress": 2}"#), Err(BadFile::NewerFormat));
+        assert_eq!(with("7"), Err(BadFile::Corrupt));
+        assert_eq!(with(r#"{"lesson": "a\nb", "step": "c"}"#), Err(BadFile::Corrupt));
         assert_eq!(with(&["7"; STEPS_MAX + 1].join(",")), Err(BadFile::TooLarge));
     }
 }

@@ -7,105 +7,108 @@ use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 
 /// The number of visible indexes.
-const COLUMNS: u64 = 40;
+const COLUMNS_MAX: u64 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct LogEntry {
     pub(crate) index: u64,
     pub(crate) term: u64,
-    pub(crate) fate: Fate,
+    pub(crate) state: EntryState,
 }
 
 /// The state of an entry according to its node. Whether it will be overwritten follows from the
 /// other logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum EntryState {
     Applied,
     Committed,
     /// The node does not know yet whether the entry is committed.
-    Waiting,
-    /// Another entry is committed at its index or before it.
+    Uncommitted,
+    /// A conflicting entry is committed at this index or before it, so this one will be
+    /// overwritten.
     Overwritten,
 }
 
 /// The newest indexes of all logs.
 pub(crate) fn columns(lab: &Lab) -> Range<u64> {
     let nodes = || lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
-    let end = nodes().map(|node| node.log.next()).max().unwrap_or(0);
-    // One column for the entries that snapshots replace is sufficient.
+    let end = nodes().map(|node| node.log.next_index()).max().unwrap_or(0);
+    // Show at most one column for the entries that all nodes have replaced with snapshots.
     let kept = nodes().map(|node| node.log.first).min().unwrap_or(0).saturating_sub(1);
-    end.saturating_sub(COLUMNS).max(kept).min(end)..end
+    end.saturating_sub(COLUMNS_MAX).max(kept).min(end)..end
 }
 
 /// The entries of a node from an index on.
-fn entries(node: &NodeView, nodes: &[&NodeView], first: u64) -> Vec<Entry> {
+fn entries(node: &NodeView, nodes: &[&NodeView], first: u64) -> Vec<LogEntry> {
     let mut is_overwritten = false;
-    // During an election, the mark would tell a learner who can win.
+    // Mark doomed entries only while there is a leader, so as not to reveal who can win an
+    // election.
     let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
     let entry = |index: u64| {
         let term = node.log.term(index)?;
         is_overwritten |= has_leader
             && index > node.commit
             && committed_term(nodes, index).is_some_and(|other| other != term);
-        let fate = match index {
-            _ if is_overwritten => Fate::Overwritten,
-            _ if index <= node.applied => Fate::Applied,
-            _ if index <= node.commit => Fate::Committed,
-            _ => Fate::Waiting,
+        let state = match index {
+            _ if is_overwritten => EntryState::Overwritten,
+            _ if index <= node.applied => EntryState::Applied,
+            _ if index <= node.commit => EntryState::Committed,
+            _ => EntryState::Uncommitted,
         };
-        Some(Entry { index, term, fate })
+        Some(LogEntry { index, term, state })
     };
-    (first.max(node.log.first)..node.log.next()).filter_map(entry).collect()
+    (first.max(node.log.first)..node.log.next_index()).filter_map(entry).collect()
 }
 
-/// A place in a log.
+/// One index of a node's log, with or without an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Slot {
+pub(crate) struct LogSlot {
     pub(crate) index: u64,
     /// `None` if only other nodes have an entry here.
-    pub(crate) entry: Option<Entry>,
+    pub(crate) entry: Option<LogEntry>,
     pub(crate) label: String,
 }
 
-/// The places of a node's log at these indexes.
-pub(crate) fn slots(lab: &Lab, node: &NodeView, indexes: Range<u64>) -> Vec<Slot> {
+/// The slots of a node's log at these indexes.
+pub(crate) fn slots(lab: &Lab, node: &NodeView, indexes: Range<u64>) -> Vec<LogSlot> {
     let entries = entries(node, &lab.nodes.iter().collect::<Vec<_>>(), indexes.start);
     let slot = |index| {
         let entry = entries.iter().find(|entry| entry.index == index).copied();
-        Slot { index, entry, label: label(node, index) }
+        LogSlot { index, entry, label: label(node, index) }
     };
     indexes.map(slot).collect()
 }
 
 /// The label of an entry. It is empty unless the entry is one of the newest of its log.
 pub(crate) fn label(node: &NodeView, index: u64) -> String {
-    let place = (index + node.tail.len() as u64).checked_sub(node.log.next());
+    let place = (index + node.tail.len() as u64).checked_sub(node.log.next_index());
     place.and_then(|place| node.tail.get(place as usize)).cloned().unwrap_or_default()
 }
 
 /// A leader's oldest entry that is not committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pending {
+pub(crate) struct PendingEntry {
     pub(crate) leader: NodeNumber,
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) label: String,
-    /// The number of the leader's voters that it knows to have synced the entry, and of all.
-    pub(crate) stored: usize,
+    /// How many voters the leader knows to have synced the entry, and the total number of voters.
+    pub(crate) replicas: usize,
     pub(crate) voters: usize,
-    /// A leader commits such an entry only with one of its own term, whatever the count.
+    /// Whether the entry is from an earlier term. A leader then commits it only along with an entry
+    /// of its own term, whatever the replica count.
     pub(crate) is_of_earlier_term: bool,
 }
 
 /// The pending entry of each node that considers itself the leader, newest term first.
-pub(crate) fn pending(lab: &Lab) -> Vec<Pending> {
+pub(crate) fn pending(lab: &Lab) -> Vec<PendingEntry> {
     let leads = |node: &&NodeView| node.role == Role::Leader;
     let mut leaders: Vec<&NodeView> = lab.nodes.iter().filter(leads).collect();
     leaders.sort_by_key(|leader| std::cmp::Reverse(leader.term));
     leaders.into_iter().filter_map(|leader| pending_at(lab, leader)).collect()
 }
 
-fn pending_at(lab: &Lab, leader: &NodeView) -> Option<Pending> {
+fn pending_at(lab: &Lab, leader: &NodeView) -> Option<PendingEntry> {
     let index = (leader.commit + 1).max(lab.set_up);
     let term = leader.log.term(index)?;
     let has_stored = |node: &&NodeView| match node.id == leader.id {
@@ -113,31 +116,34 @@ fn pending_at(lab: &Lab, leader: &NodeView) -> Option<Pending> {
         false => leader.followers.iter().any(|it| it.node == node.id && it.matched >= index),
     };
     let voters = lab.nodes.iter().filter(|node| leader.voters.contains(&node.member));
-    Some(Pending {
+    Some(PendingEntry {
         leader: leader.id,
         index,
         term,
         label: label(leader, index),
-        stored: voters.filter(has_stored).count(),
+        replicas: voters.filter(has_stored).count(),
         voters: leader.voters.len(),
         is_of_earlier_term: term < leader.term,
     })
 }
 
-/// The leader's newest entry, on its way to being committed everywhere.
+/// The replication state of the leader's newest entry, until all nodes know that it is committed.
 pub(crate) struct Replication {
     pub(crate) leader: NodeNumber,
     pub(crate) label: String,
-    /// Whether a majority of the logs has it, synced or not.
-    pub(crate) has_arrived: bool,
+    /// Whether a majority of the logs contain the entry, synced or not.
+    pub(crate) is_on_majority: bool,
     pub(crate) is_committed: bool,
 }
 
-/// Returns `None` if all followers know that it is committed, or if it cannot be committed.
+/// The replication state of the leader's newest entry. `None` if all followers know that it is
+/// committed, or if it cannot be committed.
 pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
-    let outlook::Outlook::Commits { leader, .. } = outlook::outlook(lab) else { return None };
+    let outlook::WriteOutlook::Commits { leader, .. } = outlook::write_outlook(lab) else {
+        return None;
+    };
     let view = lab.nodes.iter().find(|node| node.id == leader && node.role == Role::Leader)?;
-    let index = view.log.next().checked_sub(1)?;
+    let index = view.log.next_index().checked_sub(1)?;
     let voters = outlook::voters(lab);
     let has_it = |node: &&&NodeView| node.log.term(index) == Some(view.term);
     let holders: Vec<_> = voters.nodes.iter().filter(has_it).collect();
@@ -145,7 +151,7 @@ pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
     (!is_known).then(|| Replication {
         leader,
         label: label(view, index),
-        has_arrived: holders.len() >= voters.majority(),
+        is_on_majority: holders.len() >= voters.majority(),
         is_committed: view.commit >= index,
     })
 }
@@ -166,12 +172,12 @@ mod tests {
         NodeView { id, log, commit, applied: commit.min(4), ..NodeView::default() }
     }
 
-    fn fates(lab: &Lab, row: usize) -> String {
-        let letter = |entry: Entry| match entry.fate {
-            Fate::Applied => 'a',
-            Fate::Committed => 'c',
-            Fate::Waiting => 'w',
-            Fate::Overwritten => 'o',
+    fn states(lab: &Lab, row: usize) -> String {
+        let letter = |entry: LogEntry| match entry.state {
+            EntryState::Applied => 'a',
+            EntryState::Committed => 'c',
+            EntryState::Uncommitted => 'w',
+            EntryState::Overwritten => 'o',
         };
         let slots = slots(lab, &lab.nodes[row], columns(lab));
         slots.iter().filter_map(|slot| slot.entry).map(letter).collect()
@@ -184,22 +190,22 @@ mod tests {
         let behind = node(3, 0, &[(1, 6)], 4);
         let lab = Lab { nodes: vec![old_leader, leader, behind], ..Lab::default() };
         assert_eq!(columns(&lab), 0..9);
-        assert_eq!(fates(&lab, 0), "aaaaawooo");
-        assert_eq!(fates(&lab, 1), "aaaaaccw");
-        assert_eq!(fates(&lab, 2), "aaaaaw");
+        assert_eq!(states(&lab, 0), "aaaaawooo");
+        assert_eq!(states(&lab, 1), "aaaaaccw");
+        assert_eq!(states(&lab, 2), "aaaaaw");
     }
 
     #[test]
-    fn a_row_has_labels_for_its_entries_and_places_for_the_missing_ones() {
+    fn a_row_has_labels_for_its_entries_and_empty_slots_for_missing_ones() {
         let labels = ["a", "b", "c"].map(String::from).to_vec();
         let leader = NodeView { tail: labels, ..node(1, 0, &[(1, 20)], 18) };
         let lab = Lab { nodes: vec![leader, node(2, 0, &[(1, 19)], 18)], ..Lab::default() };
         let row = |row: usize| -> Vec<_> {
-            let fate = |slot: &Slot| slot.entry.map(|entry| entry.fate);
+            let state = |slot: &LogSlot| slot.entry.map(|entry| entry.state);
             let slots = slots(&lab, &lab.nodes[row], 18..20);
-            slots.iter().map(|it| (it.index, fate(it), it.label.clone())).collect()
+            slots.iter().map(|it| (it.index, state(it), it.label.clone())).collect()
         };
-        let (committed, waiting) = (Some(Fate::Committed), Some(Fate::Waiting));
+        let (committed, waiting) = (Some(EntryState::Committed), Some(EntryState::Uncommitted));
         assert_eq!(row(0), [(18, committed, "b".into()), (19, waiting, "c".into())]);
         assert_eq!(row(1), [(18, committed, String::new()), (19, None, String::new())]);
     }
@@ -219,10 +225,10 @@ mod tests {
         let nodes = vec![leader, member(2), member(3), member(4)];
         let mut lab = Lab { nodes, ..Lab::default() };
         let [entry] = &pending(&lab)[..] else { panic!("one leader") };
-        assert_eq!((entry.index, entry.stored, entry.voters), (7, 1, 3));
+        assert_eq!((entry.index, entry.replicas, entry.voters), (7, 1, 3));
         assert!(entry.is_of_earlier_term);
         lab.nodes[0].log.durable = 8;
-        assert_eq!(pending(&lab)[0].stored, 2);
+        assert_eq!(pending(&lab)[0].replicas, 2);
         lab.nodes[0].commit = 8;
         assert_eq!(pending(&lab), []);
     }
@@ -233,7 +239,7 @@ mod tests {
         let whole = node(2, 90, &[(2, 100), (3, 103)], 102);
         let lab = Lab { nodes: vec![purged, whole], ..Lab::default() };
         assert_eq!(columns(&lab), 89..104);
-        assert_eq!((fates(&lab, 0).len(), fates(&lab, 1).len()), (4, 13));
+        assert_eq!((states(&lab, 0).len(), states(&lab, 1).len()), (4, 13));
         assert_eq!(columns(&Lab::default()), 0..0);
     }
 }

@@ -1,16 +1,16 @@
-//! Plain data that the state holds and the texts describe.
+//! Plain data types that the state and the UI strings share.
 
+mod geometry;
 pub(crate) mod logs;
-mod plane;
 pub(crate) mod stores;
 mod tour;
 
 use coracle_lessons::lesson::Picture;
 
-pub(crate) use self::plane::{Point, Rect, Room};
-pub(crate) use self::tour::Tour;
+pub(crate) use self::geometry::{Point, Rect, Viewport};
+pub(crate) use self::tour::TourStep;
 
-/// The view beside the ring.
+/// The view shown next to the ring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Tab {
     #[default]
@@ -18,14 +18,14 @@ pub(crate) enum Tab {
     /// The keys of all nodes, side by side.
     Keys,
     Picture(Picture),
-    /// These two are tabs only in a compact window.
+    /// `Client` and `Events` are tabs only in a compact window.
     Client,
     Events,
 }
 
 impl Tab {
-    /// The tab of the first picture besides the ring.
-    pub(crate) fn of(pictures: &[Picture]) -> Tab {
+    /// The tab that shows the first of `pictures` other than the ring.
+    pub(crate) fn for_pictures(pictures: &[Picture]) -> Tab {
         match pictures.iter().find(|it| **it != Picture::Cluster) {
             None | Some(Picture::Logs) => Tab::Logs,
             Some(picture) => Tab::Picture(*picture),
@@ -33,17 +33,17 @@ impl Tab {
     }
 }
 
-/// What makes a node campaign before its timeout.
+/// Who makes a node campaign before its election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum CampaignTrigger {
     Visitor,
-    /// The leader transfers leadership to it.
+    /// The leader, by transferring leadership to the node.
     Leader,
 }
 
-/// What a visitor can do here.
+/// A section of the site in the header's navigation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum NavItem {
     Learn,
     Experiment,
     Teach,

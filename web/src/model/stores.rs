@@ -2,34 +2,34 @@
 
 use std::collections::BTreeMap;
 
-use coracle_lab::looks::{Key, Keys};
 use coracle_lab::protocol::NodeNumber;
+use coracle_lab::queries::{Key, Keys};
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Table {
+pub(crate) struct KeyTable {
     /// The keys that any node has, sorted.
-    pub(crate) rows: Vec<(Vec<u8>, Vec<Cell>)>,
+    pub(crate) rows: Vec<(Vec<u8>, Vec<KeyCell>)>,
     /// The nodes, in the order of the cells.
     pub(crate) nodes: Vec<NodeNumber>,
     /// The highest compacted revision of all nodes.
     pub(crate) compacted: i64,
     /// Whether a node has more keys than the table shows.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Cell {
-    /// The node did not answer.
+pub(crate) enum KeyCell {
+    /// The node did not respond.
     Unknown,
     Key {
         key: Option<Key>,
-        /// Whether it differs from the node with the newest data.
-        differs: bool,
+        /// Whether the key diverges from that on the node with the newest data.
+        diverges: bool,
     },
 }
 
-/// Compares the nodes' keys. `None` stands for a node that did not answer.
-pub(crate) fn table(stores: &[(NodeNumber, Option<&Keys>)]) -> Table {
+/// Compares the nodes' keys. `None` means that a node did not respond.
+pub(crate) fn table(stores: &[(NodeNumber, Option<&Keys>)]) -> KeyTable {
     let known = || stores.iter().filter_map(|(_, keys)| *keys);
     let newest = known().max_by_key(|keys| keys.revision).map(by_key).unwrap_or_default();
     let stored: Vec<_> = stores.iter().map(|(_, keys)| keys.map(by_key)).collect();
@@ -37,19 +37,19 @@ pub(crate) fn table(stores: &[(NodeNumber, Option<&Keys>)]) -> Table {
     names.sort_unstable();
     names.dedup();
     let cell = |name: &Vec<u8>, store: &Option<BTreeMap<&Vec<u8>, &Key>>| match store {
-        None => Cell::Unknown,
+        None => KeyCell::Unknown,
         Some(store) => {
             let key = store.get(name).copied();
-            Cell::Key { key: key.cloned(), differs: key != newest.get(name).copied() }
+            KeyCell::Key { key: key.cloned(), diverges: key != newest.get(name).copied() }
         }
     };
     let row =
         |name: &Vec<u8>| (name.clone(), stored.iter().map(|store| cell(name, store)).collect());
-    Table {
+    KeyTable {
         rows: names.into_iter().map(row).collect(),
         nodes: stores.iter().map(|(node, _)| *node).collect(),
         compacted: known().map(|keys| keys.compact_revision).max().unwrap_or(0),
-        is_cut: known().any(|keys| keys.count as usize > keys.keys.len()),
+        is_truncated: known().any(|keys| keys.count as usize > keys.keys.len()),
     }
 }
 
@@ -73,21 +73,21 @@ mod tests {
     }
 
     #[test]
-    fn differences_from_the_newest_data_are_marked() {
+    fn divergence_from_the_newest_data_is_marked() {
         let newest = keys(5, &[("a", "2", 4), ("b", "1", 5)]);
         let older = keys(3, &[("a", "1", 2), ("c", "1", 3)]);
         let table = table(&[(1, Some(&older)), (2, Some(&newest)), (3, None)]);
-        let differs = |cell: &Cell| match cell {
-            Cell::Unknown => '?',
-            Cell::Key { key: None, differs } => {
-                if *differs {
+        let diverges = |cell: &KeyCell| match cell {
+            KeyCell::Unknown => '?',
+            KeyCell::Key { key: None, diverges } => {
+                if *diverges {
                     'x'
                 } else {
                     '-'
                 }
             }
-            Cell::Key { differs, .. } => {
-                if *differs {
+            KeyCell::Key { diverges, .. } => {
+                if *diverges {
                     'd'
                 } else {
                     '='
@@ -95,10 +95,10 @@ mod tests {
             }
         };
         let rows = table.rows.iter().map(|(name, cells)| {
-            let cells: String = cells.iter().map(differs).collect();
+            let cells: String = cells.iter().map(diverges).collect();
             format!("{} {cells}", String::from_utf8_lossy(name))
         });
         assert_eq!(rows.collect::<Vec<_>>(), ["a d=?", "b x=?", "c d-?"]);
-        assert!(!table.is_cut);
+        assert!(!table.is_truncated);
     }
 }

@@ -4,10 +4,10 @@ use coracle_lab::protocol::{Nanos, NodeNumber};
 use coracle_lessons::symbol::Symbol;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Tour {
+pub(crate) enum TourStep {
     #[default]
     Electing,
-    /// Only commands after the number `after` count.
+    /// A leader is elected. Only commands with an ID above `after` count as the visitor's write.
     Elected {
         leader: NodeNumber,
         at: Nanos,
@@ -34,26 +34,26 @@ pub(crate) enum Tour {
     },
 }
 
-impl Tour {
-    /// Each step draws what its sentence explains.
+impl TourStep {
+    /// The symbols to draw: only those that the current step's text explains.
     pub(crate) fn symbols(&self) -> &'static [Symbol] {
         use Symbol::{Commits, Heartbeats, Logs, Roles, Timers, Votes, You};
         match self {
-            Tour::Electing => &[Roles, Timers, Votes],
-            Tour::Elected { .. } => &[Roles, Timers, Heartbeats],
-            Tour::Failover { .. } => &[Roles, Timers, Votes, You, Logs, Commits],
+            TourStep::Electing => &[Roles, Timers, Votes],
+            TourStep::Elected { .. } => &[Roles, Timers, Heartbeats],
+            TourStep::Failover { .. } => &[Roles, Timers, Votes, You, Logs, Commits],
             _ => &[Roles, Timers, Heartbeats, You, Logs, Commits],
         }
     }
 
     /// The number of finished steps.
-    pub(crate) fn reached(&self) -> usize {
+    pub(crate) fn steps_done(&self) -> usize {
         match self {
-            Tour::Electing => 0,
-            Tour::Elected { .. } | Tour::Writing { .. } => 1,
-            Tour::Written { .. } => 2,
-            Tour::Failover { .. } | Tour::Reading { .. } => 3,
-            Tour::Done { .. } => 4,
+            TourStep::Electing => 0,
+            TourStep::Elected { .. } | TourStep::Writing { .. } => 1,
+            TourStep::Written { .. } => 2,
+            TourStep::Failover { .. } | TourStep::Reading { .. } => 3,
+            TourStep::Done { .. } => 4,
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Draws the moving parts: messages, the arcs of the election timers, the clock, and the place of
-//! the popover. This happens before each repaint and without Yew, which would compare the whole
+//! Draws the animated parts: messages, the arcs of the election timers, the clock, and the
+//! popover's position. This runs before each repaint and bypasses Yew, which would diff the whole
 //! page sixty times a second.
 
 pub(crate) mod tags;
@@ -7,52 +7,52 @@ pub(crate) mod tags;
 use coracle_lab::protocol::{Condition, MessageKind};
 use yew::platform::spawn_local;
 
-use self::tags::Tag;
+use self::tags::MessageTag;
 use crate::cluster_view::Selection;
 use crate::cluster_view::components::node::{ARC_LENGTH, arc_id};
-use crate::cluster_view::components::popover::{POPOVER, Placer};
+use crate::cluster_view::components::popover::{POPOVER, PopoverPlacer};
 use crate::cluster_view::components::ring::CANVAS;
 use crate::cluster_view::layout::geometry::Geometry;
 use crate::control::Controller;
-use crate::dom::canvas::{Canvas, Ink, Shape};
+use crate::dom::canvas::{Canvas, Shape, ShapeStyle};
 use crate::model::Point;
 use crate::state::State;
-use crate::state::playback::clip::{ClipPlayer, Control};
-use crate::state::playback::flights::{Dot, Moment, Placed};
-use crate::state::playback::held::Hold;
-use crate::words::timeline::format_clock;
+use crate::state::playback::clip::{ClipCommand, ClipPlayer};
+use crate::state::playback::flights::{DotPosition, FrameTime, MessageDot};
+use crate::state::playback::pinned::PinMsg;
+use crate::strings::timeline::format_clock;
 use crate::{dom, shapes};
 
-pub(crate) const CLOCK: &str = "clock";
-/// The minimum interval between two pictures at full speed, in milliseconds. Movements cannot be
-/// followed then, and the cluster needs the processor.
-const RACING_MS: f64 = 95.0;
-/// The interval between two pictures while nothing moves, in milliseconds. They follow the system's
-/// colours and the screen's resolution, which are not part of the state.
-const STILL_MS: u32 = 500;
-/// A recording advances by at most this between two pictures, so it waits while its tab is hidden.
+pub(crate) const CLOCK_ID: &str = "clock";
+/// The minimum interval between repaints at full speed, in milliseconds. The animation is too fast
+/// to follow then, and the cluster needs the CPU.
+const FAST_FORWARD_FRAME_MS: f64 = 95.0;
+/// The interval between repaints while nothing moves, in milliseconds. They pick up changes of the
+/// system's colours and the screen's resolution, which are not part of the state.
+const IDLE_FRAME_MS: u32 = 500;
+/// The most that a recording advances per repaint, so that it pauses while its tab is hidden.
 const ADVANCE_MS_MAX: f64 = 100.0;
 /// A message on the canvas.
 #[derive(PartialEq)]
-struct Mark {
-    placed: Placed,
+struct MessageSprite {
+    placed: DotPosition,
     is_heartbeat: bool,
-    is_answer: bool,
+    is_response: bool,
     is_picked: bool,
-    /// The beginning of its way, unless that is a terminal outside of the picture.
+    /// The start of the message's path, unless an end is a terminal outside the picture.
     start: Option<Point>,
-    /// Whether a label stands for it. The canvas then has the way that it has come.
+    /// Whether a label represents the message. The canvas then draws only its trail.
     has_tag: bool,
-    /// Whether it is a heartbeat that is omitted beside other messages.
+    /// Whether it is a heartbeat that is hidden while labelled messages are visible.
     is_pulse: bool,
 }
 
-/// The values of the style sheet's variables, which a canvas cannot use by their names.
+/// The resolved values of CSS variables, which a canvas cannot reference by name.
 #[derive(Default)]
 struct Colors {
     heartbeat: String,
     message: String,
-    paper: String,
+    background: String,
     lost: String,
 }
 
@@ -62,68 +62,69 @@ struct Painter {
     cross: Option<Shape>,
     colors: Colors,
     is_dark: Option<bool>,
-    /// What the canvas shows, unless it must be drawn again.
-    last: Option<Vec<Mark>>,
+    /// What the canvas currently shows, or `None` to force a redraw.
+    last_drawn: Option<Vec<MessageSprite>>,
     /// The number of visible tags.
-    tags: usize,
-    placer: Placer,
-    /// The time of the last picture, in real milliseconds.
-    painted: f64,
+    visible_tags: usize,
+    placer: PopoverPlacer,
+    /// The time of the last repaint, in wall-clock milliseconds.
+    last_paint_ms: f64,
 }
 
-/// Paints for as long as the page lives, and calls `react` before each picture.
-pub(crate) fn start(control: Controller, react: impl Fn() + 'static) {
+/// Starts the paint loop, which runs until the tab is closed and calls `poll` before each repaint.
+pub(crate) fn start(control: Controller, poll: impl Fn() + 'static) {
     let mut painter = Painter {
         canvas: None,
         dot: Shape::new(shapes::DOT),
         cross: Shape::new(shapes::CROSS),
         colors: Colors::default(),
         is_dark: None,
-        last: None,
-        tags: 0,
-        placer: Placer::default(),
-        painted: 0.0,
+        last_drawn: None,
+        visible_tags: 0,
+        placer: PopoverPlacer::default(),
+        last_paint_ms: 0.0,
     };
     spawn_local(async move {
         loop {
             let _ = dom::animation_frame().await;
             let change = control.store.next_change();
-            react();
+            poll();
             if control.store.read().playback.clip().is_some_and(ClipPlayer::is_playing) {
-                let passed = (dom::now() - painter.painted).min(ADVANCE_MS_MAX);
-                control.store.dispatch_all([Hold::Control(Control::Advance(passed)).into()]);
+                let passed = (dom::now() - painter.last_paint_ms).min(ADVANCE_MS_MAX);
+                control.store.dispatch_all([PinMsg::Clip(ClipCommand::Advance(passed)).into()]);
             }
             let is_moving = painter.repaint(&control.store.read());
-            // Each animation frame costs processor time, even if it draws nothing.
+            // Sleep while idle: each animation frame costs CPU time, even if it draws nothing.
             if !is_moving {
-                dom::ends_within(STILL_MS, change).await;
+                dom::completes_within(IDLE_FRAME_MS, change).await;
             }
         }
     });
 }
 
 impl Painter {
-    /// Returns whether the next picture may differ even if the state does not change.
+    /// Repaints. Returns whether an animation is running, so that the next repaint may differ even
+    /// if the state does not change.
     fn repaint(&mut self, state: &State) -> bool {
-        let (now, is_racing) = (dom::now(), state.playback.is_racing);
-        if !is_racing || now - self.painted >= RACING_MS {
-            self.painted = now;
+        let (now, is_fast_forward) = (dom::now(), state.playback.is_fast_forward);
+        if !is_fast_forward || now - self.last_paint_ms >= FAST_FORWARD_FRAME_MS {
+            self.last_paint_ms = now;
             self.paint(state, now);
         }
         let (now, soon) = (state.now(now), state.now(now + 1.0));
         let message = match &state.view.selection {
             Some(Selection::Message(it)) => {
-                state.playback.flights.place(it.id, now, &state.view.geometry)
+                state.playback.flights.position(it.id, now, &state.view.geometry)
             }
             _ => None,
         };
-        self.placer.place(&state.view, message);
-        let moves = |dot: &Dot| {
-            dot.place(now, &state.view.geometry) != dot.place(soon, &state.view.geometry)
+        self.placer.update(&state.view, message);
+        let moves = |dot: &MessageDot| {
+            dot.position(now, &state.view.geometry) != dot.position(soon, &state.view.geometry)
         };
         // A popover follows its element when the page scrolls.
         let has_popover = dom::element(POPOVER).is_some();
-        let is_advancing = is_racing || now.time != soon.time;
+        let is_advancing = is_fast_forward || now.time != soon.time;
         is_advancing || has_popover || state.dots().into_iter().any(moves)
     }
 
@@ -131,13 +132,13 @@ impl Painter {
         let now = state.now(real);
         let clock = format_clock(now.time);
         let hidden = if state.is_compact() { "00".len() } else { 0 };
-        dom::set_text(CLOCK, &clock[..clock.len() - hidden]);
+        dom::set_text(CLOCK_ID, &clock[..clock.len() - hidden]);
         self.read_colors();
-        arcs(state, now);
+        paint_timer_arcs(state, now);
         if self.canvas.as_ref().is_none_or(|canvas| !canvas.is_shown()) {
             self.canvas = Canvas::find(CANVAS);
         }
-        self.dots(state, now, &state.view.geometry);
+        self.paint_messages(state, now, &state.view.geometry);
     }
 
     fn read_colors(&mut self) {
@@ -149,83 +150,83 @@ impl Painter {
         self.colors = Colors {
             heartbeat: dom::css_variable("--edge"),
             message: dom::css_variable("--soft"),
-            paper: dom::css_variable("--panel"),
+            background: dom::css_variable("--panel"),
             lost: dom::css_variable("--bad"),
         };
-        self.last = None;
+        self.last_drawn = None;
     }
 
-    fn dots(&mut self, state: &State, now: Moment, ring: &Geometry) {
+    fn paint_messages(&mut self, state: &State, now: FrameTime, ring: &Geometry) {
         let picked = match &state.view.selection {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
-        let mut marks = Vec::new();
-        let mut tagged: Vec<Tag> = Vec::new();
-        let texts = tags::texts(state);
+        let mut sprites = Vec::new();
+        let mut tagged: Vec<MessageTag> = Vec::new();
+        let texts = tags::obstacles(state);
         for dot in state.dots().into_iter().rev() {
             let flight = &dot.flight;
-            let Some(placed) = dot.place(now, ring) else { continue };
-            let Some((start, _)) = ring.lane(flight.from, flight.to) else { continue };
-            let tag = Tag::new(state, flight, placed, now, &tagged, &texts);
+            let Some(placed) = dot.position(now, ring) else { continue };
+            let Some((start, _)) = ring.message_path(flight.from, flight.to) else { continue };
+            let tag = MessageTag::new(state, flight, placed, now, &tagged, &texts);
             let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
             let has_tag = tag.is_some() && !is_heartbeat;
-            // A crashed node has its own cross, and needs none for each message that it misses.
+            // A crashed node already has a cross, so draw none for each message that it misses.
             let is_down =
                 state.view.node(flight.to).is_some_and(|it| it.condition == Condition::Down);
             if placed.is_lost && is_down && tag.is_none() {
                 continue;
             }
             let label = tag.as_ref().filter(|_| has_tag);
-            marks.push(Mark {
-                placed: Placed { at: label.map_or(placed.at, |label| label.at), ..placed },
+            sprites.push(MessageSprite {
+                placed: DotPosition { at: label.map_or(placed.at, |label| label.at), ..placed },
                 is_heartbeat,
-                is_answer: flight.message.answer,
+                is_response: flight.message.answer,
                 is_picked: picked == Some(flight.id),
-                start: ring.place(flight.from).and(ring.place(flight.to)).map(|_| start),
+                start: ring.position(flight.from).and(ring.position(flight.to)).map(|_| start),
                 has_tag,
                 is_pulse: is_heartbeat && picked != Some(flight.id),
             });
             tagged.extend(tag);
         }
-        // Heartbeats would draw the eye away from a vote or an entry.
-        let is_calm = !marks.iter().any(|mark| mark.has_tag);
-        marks.retain(|mark| !mark.is_pulse || is_calm && !mark.placed.is_lost);
-        tags::show(&tagged, self.tags, ring);
-        self.tags = tagged.len();
-        self.draw(marks, ring);
+        // Hide heartbeats while they would distract from a vote or an entry.
+        let is_calm = !sprites.iter().any(|sprite| sprite.has_tag);
+        sprites.retain(|sprite| !sprite.is_pulse || is_calm && !sprite.placed.is_lost);
+        tags::show(&tagged, self.visible_tags, ring);
+        self.visible_tags = tagged.len();
+        self.draw(sprites, ring);
     }
 
-    fn draw(&mut self, marks: Vec<Mark>, ring: &Geometry) {
+    fn draw(&mut self, sprites: Vec<MessageSprite>, ring: &Geometry) {
         let Some(canvas) = &mut self.canvas else { return };
         let is_resized = canvas.resize((ring.width, ring.height), ring.zoom);
-        // Any drawing makes the browser compose the whole stage again.
-        if !is_resized && self.last.as_ref() == Some(&marks) {
+        // Skip redundant drawing, which makes the browser composite the whole stage again.
+        if !is_resized && self.last_drawn.as_ref() == Some(&sprites) {
             return;
         }
         canvas.clear();
         let size = (ring.radius / 8.0).clamp(3.5, 4.2);
-        let Colors { heartbeat, message, paper, lost } = &self.colors;
+        let Colors { heartbeat, message, background, lost } = &self.colors;
         let Some((dot, cross)) = self.dot.as_ref().zip(self.cross.as_ref()) else { return };
-        for mark in self.last.insert(marks) {
-            let Placed { at, alpha, is_lost, .. } = mark.placed;
-            let color = if mark.is_heartbeat { heartbeat } else { message };
-            let ink = Ink { color, paper, is_filled: !mark.is_answer, alpha };
-            if let Some(start) = mark.start.filter(|_| mark.has_tag) {
+        for sprite in self.last_drawn.insert(sprites) {
+            let DotPosition { at, alpha, is_lost, .. } = sprite.placed;
+            let color = if sprite.is_heartbeat { heartbeat } else { message };
+            let ink = ShapeStyle { color, background, is_filled: !sprite.is_response, alpha };
+            if let Some(start) = sprite.start.filter(|_| sprite.has_tag) {
                 canvas.trail(start, at, heartbeat);
             }
             if is_lost {
-                canvas.draw(cross, at, size * 1.5, &Ink { color: lost, ..ink });
-            } else if mark.is_picked {
+                canvas.draw(cross, at, size * 1.5, &ShapeStyle { color: lost, ..ink });
+            } else if sprite.is_picked {
                 canvas.draw(dot, at, size * 1.7, &ink);
-            } else if !mark.has_tag {
+            } else if !sprite.has_tag {
                 canvas.draw(dot, at, size, &ink);
             }
         }
     }
 }
 
-fn arcs(state: &State, now: Moment) {
+fn paint_timer_arcs(state: &State, now: FrameTime) {
     for node in &state.view.lab.nodes {
         let timer = node.election.filter(|_| node.condition == Condition::Up);
         let part = timer.map_or(0.0, |(heard, deadline)| {

@@ -1,64 +1,68 @@
-//! The messages that travel with a label. Each is a pill with an arrow in its direction.
+//! Tags: the labels that travel with messages. Each is a pill with an arrow in the direction of
+//! travel.
 
 use coracle_lab::protocol::{CLIENT, Flight, LinkView, MessageKind};
 use coracle_lessons::symbol::Symbol;
 
 use crate::cluster_view::components::node::term_class;
 use crate::cluster_view::components::ring::{TAGS, TAGS_MAX};
-use crate::cluster_view::layout::geometry::{Geometry, LETTER};
+use crate::cluster_view::layout::geometry::{CHAR_WIDTH, Geometry};
 use crate::model::{Point, Rect};
 use crate::state::State;
-use crate::state::playback::flights::{self, Moment, Placed};
-use crate::words::raft;
+use crate::state::playback::flights::{self, DotPosition, FrameTime};
+use crate::strings::raft;
 use crate::{dom, shapes};
 
 /// How far a label can be from its message.
 const DISTANCE_MAX: u32 = 140;
-/// The room for the dot of a message.
-const DOT: f64 = 14.0;
-/// The room that a label leaves at the start of its way, and at the end, where its arrow is.
-const BEHIND: f64 = 5.0;
-const AHEAD: f64 = 12.0;
-/// How far a label moves along its way to avoid something.
+/// The space reserved for a message's dot.
+const DOT_SIZE: f64 = 14.0;
+/// The margin that a label keeps from the start of its path, and from the end, where its arrow is.
+const MARGIN_BEHIND: f64 = 5.0;
+const MARGIN_AHEAD: f64 = 12.0;
+/// How far a label may shift along its path to avoid an obstacle.
 const SHIFT_MAX: u32 = 60;
 
 /// A width and a height.
 type Size = (f64, f64);
 
-pub(crate) struct Tag<'a> {
+pub(crate) struct MessageTag<'a> {
     flight: &'a Flight,
     label: String,
     class: String,
     area: Rect,
-    /// The point of its way that it stands on, or beside.
+    /// The point of the message's path on which, or next to which, the label is drawn.
     pub(crate) at: Point,
 }
 
-impl<'a> Tag<'a> {
-    /// Returns `None` if the message has no label, or if the `newer` ones leave no room for it.
+impl<'a> MessageTag<'a> {
+    /// Lays out a message's label. `None` if the message has no label, or if the `newer` labels
+    /// leave no space for it.
     pub(crate) fn new(
         state: &State,
         flight: &'a Flight,
-        placed: Placed,
-        now: Moment,
-        newer: &[Tag],
-        texts: &[Rect],
-    ) -> Option<Tag<'a>> {
-        let has_lane = |tag: &Tag| tag.flight.from == flight.from && tag.flight.to == flight.to;
-        // In a recording, a lost message stays where it has ended.
+        placed: DotPosition,
+        now: FrameTime,
+        newer: &[MessageTag],
+        obstacles: &[Rect],
+    ) -> Option<MessageTag<'a>> {
+        let has_lane =
+            |tag: &MessageTag| tag.flight.from == flight.from && tag.flight.to == flight.to;
+        // In a recording, a lost message stays where it was lost.
         let is_gone = placed.is_lost && state.playback.clip().is_none();
         if newer.len() == TAGS_MAX || newer.iter().any(has_lane) || is_gone || now.rate > 1.0 {
             return None;
         }
         let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
-        // In the laboratory, an entry is known by its colour.
+        // In the laboratory, an entry's colour identifies it, so omit the RPC name.
         let is_append = flight.message.kind == MessageKind::Append;
         let has_names = state.view.shows(Symbol::Names) && !(is_append && state.is_laboratory());
         let label = match is_heartbeat && state.playback.clip().is_some() {
             true => raft::HEARTBEAT.to_owned(),
-            false => raft::tag(flight, &state.view.lab, has_names)?,
+            false => raft::message_tag(flight, &state.view.lab, has_names)?,
         };
-        // The laboratory's ring has no terminal that would explain where these come from.
+        // The laboratory's ring has no terminal, so say that these messages are from or to the
+        // client.
         let label = match state.is_laboratory() {
             true if flight.from == CLIENT => raft::from_client(&label),
             true if flight.to == CLIENT => raft::to_client(&label),
@@ -68,23 +72,25 @@ impl<'a> Tag<'a> {
         let (width, height) = size(&label);
         let is_entry = is_append && !flight.message.answer;
         let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
-        others.extend(texts);
+        others.extend(obstacles);
         let at = if is_heartbeat || placed.is_lost {
-            // The dot of a heartbeat and the cross stay visible beside their labels.
-            others.push(Rect::around(placed.at, DOT, DOT));
+            // Keep a heartbeat's dot and a lost message's cross visible next to their labels.
+            others.push(Rect::centred(placed.at, DOT_SIZE, DOT_SIZE));
             placed.at
         } else {
-            let (start, end) = state.view.geometry.lane(flight.from, flight.to)?;
-            let lane = (start, start.towards(end, flights::reach(flight, &state.view.geometry)));
-            // Among many nodes, a message that has no room for its label remains a dot.
+            let (start, end) = state.view.geometry.message_path(flight.from, flight.to)?;
+            let lane =
+                (start, start.lerp(end, flights::travel_fraction(flight, &state.view.geometry)));
+            // In a crowded ring, a message whose label does not fit stays a dot.
             let is_crowded =
                 state.view.geometry.is_crowded() || flight.lost && state.is_laboratory();
-            let middle = (!is_crowded).then(|| lane.0.towards(lane.1, 0.5));
-            on_lane(&state.view.geometry, lane, placed.at, (width, height), &others).or(middle)?
+            let middle = (!is_crowded).then(|| lane.0.lerp(lane.1, 0.5));
+            position_on_path(&state.view.geometry, lane, placed.at, (width, height), &others)
+                .or(middle)?
         };
-        let wanted = Rect::around(at, width, height);
-        let area = state.view.geometry.room_near(wanted, DISTANCE_MAX, &others)?;
-        let look = match state.view.node(flight.from) {
+        let wanted = Rect::centred(at, width, height);
+        let area = state.view.geometry.free_area_near(wanted, DISTANCE_MAX, &others)?;
+        let style = match state.view.node(flight.from) {
             _ if placed.is_lost => "is-lost".to_owned(),
             Some(leader) if is_entry => {
                 format!("is-entry {}", term_class(leader.term, state.view.shows(Symbol::Terms)))
@@ -92,31 +98,31 @@ impl<'a> Tag<'a> {
             _ if flight.message.answer => "is-answer".to_owned(),
             _ => String::new(),
         };
-        let class = format!("tag is-{} {look}", shapes::kind_id(flight.message.kind));
-        Some(Tag { flight, label, class, area, at })
+        let class = format!("tag is-{} {style}", shapes::kind_id(flight.message.kind));
+        Some(MessageTag { flight, label, class, area, at })
     }
 }
 
-/// The places of the texts that come and go in the ring: leaders' counts, and labels of links.
-pub(crate) fn texts(state: &State) -> Vec<Rect> {
+/// The bounding boxes of the ring's transient labels: leaders' tallies and link labels.
+pub(crate) fn obstacles(state: &State) -> Vec<Rect> {
     let ring = &state.view.geometry;
     let label = |link: &LinkView| {
         let text = link.own.and_then(|own| raft::link(own.delay_us, own.loss_ppm))?;
-        let middle = ring.place(link.from)?.towards(ring.place(link.to)?, 0.5);
-        Some(Rect::around(middle, text.len() as f64 * LETTER, 12.0))
+        let middle = ring.position(link.from)?.lerp(ring.position(link.to)?, 0.5);
+        Some(Rect::centred(middle, text.len() as f64 * CHAR_WIDTH, 12.0))
     };
     let tallies = state.view.pending().into_iter().filter_map(|entry| ring.tally(entry.leader));
     tallies.chain(state.view.lab.links.iter().filter_map(label)).collect()
 }
 
 /// The distance from the centre of a label to its edge in a direction.
-fn edge((width, height): Size, heading: f64) -> f64 {
+fn edge_distance((width, height): Size, heading: f64) -> f64 {
     (width / 2.0 / heading.cos().abs()).min(height / 2.0 / heading.sin().abs())
 }
 
-/// The place on a lane nearest to `at` where a label and its arrow are clear of all nodes and of
-/// the `others`.
-fn on_lane(
+/// The point on a message's path nearest to `at` where a label and its arrow are clear of all nodes
+/// and of the `others`.
+fn position_on_path(
     ring: &Geometry,
     lane: (Point, Point),
     at: Point,
@@ -125,33 +131,33 @@ fn on_lane(
 ) -> Option<Point> {
     let (start, end) = lane;
     let heading = start.heading(end);
-    let edge = edge(size, heading);
-    let (first, last) = (edge + BEHIND, start.distance(end) - edge - AHEAD);
-    // On a long lane, it stays further from the nodes.
+    let edge = edge_distance(size, heading);
+    let (first, last) = (edge + MARGIN_BEHIND, start.distance(end) - edge - MARGIN_AHEAD);
+    // On a long path, keep the label further from the nodes.
     let spare = (last - first).max(0.0) / 6.0;
     let (first, last) = (first + spare, last - spare);
     let shifts = (0..=SHIFT_MAX).step_by(5).flat_map(|by| [f64::from(by), -f64::from(by)]);
     let wanted = start.distance(at).min(last).max(first);
     let places = shifts.map(|by| wanted + by).filter(|way| (first..=last).contains(way));
     let is_clear = |at: &Point| {
-        let area = Rect::around(*at, size.0 + 2.0 * BEHIND, size.1 + 2.0 * BEHIND);
-        ring.room_near(area, 0, others).is_some()
+        let area = Rect::centred(*at, size.0 + 2.0 * MARGIN_BEHIND, size.1 + 2.0 * MARGIN_BEHIND);
+        ring.free_area_near(area, 0, others).is_some()
     };
     places.map(|way| start.ahead(heading, way)).find(is_clear)
 }
 
-/// The size of a label in `www/styles/ring.css`, whose font has characters of equal width.
+/// The size of a label in `www/styles/ring.css`, which uses a monospace font.
 fn size(label: &str) -> Size {
     let letters = label.lines().map(|line| line.chars().count()).max().unwrap_or(0);
     (letters as f64 * 7.25 + 16.0, label.lines().count() as f64 * 14.0 + 6.0)
 }
 
-/// Shows the labels, and hides the rest of the `before` ones of the last picture.
-pub(crate) fn show(tags: &[Tag], before: usize, ring: &Geometry) {
+/// Shows the labels, and hides any that are left over from the `before` labels of the last repaint.
+pub(crate) fn show(tags: &[MessageTag], before: usize, ring: &Geometry) {
     let first = dom::element(TAGS).and_then(|tags| tags.first_element_child());
     let elements = std::iter::successors(first, web_sys::Element::next_element_sibling);
     for (number, element) in elements.take(before.max(tags.len())).enumerate() {
-        let Some(Tag { flight, label, class, area, .. }) = tags.get(number) else {
+        let Some(MessageTag { flight, label, class, area, .. }) = tags.get(number) else {
             dom::set_attribute(&element, "class", "");
             element.set_text_content(None);
             continue;
@@ -163,8 +169,9 @@ pub(crate) fn show(tags: &[Tag], before: usize, ring: &Geometry) {
         }
         let x = area.centre().x * ring.zoom;
         let y = area.centre().y * ring.zoom;
-        let heading = ring.lane(flight.from, flight.to).map_or(0.0, |(from, to)| from.heading(to));
-        let tip = (edge((area.width, area.height), heading) + 2.5) * ring.zoom;
+        let heading =
+            ring.message_path(flight.from, flight.to).map_or(0.0, |(from, to)| from.heading(to));
+        let tip = (edge_distance((area.width, area.height), heading) + 2.5) * ring.zoom;
         let style =
             format!("translate:{x:.1}px {y:.1}px;--heading:{heading:.2}rad;--tip:{tip:.1}px");
         dom::update_attribute(&element, "style", &style);

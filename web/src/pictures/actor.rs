@@ -1,19 +1,19 @@
 //! A client or a command of the terminal in a picture. A click on a client opens its actions.
 
-use coracle_lab::looks::activity::Origin;
 use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
+use coracle_lab::queries::activity::RequestOrigin;
 use yew::prelude::*;
 
 use super::scene::Scene;
 use super::{group, span};
 use crate::cluster_view::Selection;
-use crate::components::command::with_whole_flags;
+use crate::components::command::with_unbroken_flags;
 use crate::control::{use_controller, use_slice};
-use crate::words::labels::terminal::STOP;
-use crate::words::{classroom, pictures as text};
+use crate::strings::labels::terminal::STOP;
+use crate::strings::{classroom, pictures as text};
 
-/// The client or the command that has sent a request.
-pub(super) fn of(scene: &Scene, origin: Origin) -> Html {
+/// Renders the client or the command that sent a request.
+pub(super) fn for_origin(scene: &Scene, origin: RequestOrigin) -> Html {
     match (scene.client(origin), scene.command(origin)) {
         (Some(view), _) => client(view),
         (None, Some(typed)) => {
@@ -24,14 +24,14 @@ pub(super) fn of(scene: &Scene, origin: Origin) -> Html {
     }
 }
 
-/// Whether the client or the command of a request runs.
-pub(super) fn is_running(scene: &Scene, origin: Origin) -> bool {
+/// Whether the client or the command that sent a request is running.
+pub(super) fn is_running(scene: &Scene, origin: RequestOrigin) -> bool {
     scene.client(origin).is_some_and(|client| client.condition == Condition::Up)
         || scene.command(origin).is_some_and(|typed| typed.code.is_none())
 }
 
 pub(super) fn client(view: &ClientView) -> Html {
-    let (name, doing) = (text::short(view.name.as_bytes()), classroom::doing(view));
+    let (name, doing) = (text::short(view.name.as_bytes()), classroom::client_status(view));
     html! { <ClientActor id={view.id} {name} {doing} condition={view.condition.name()} /> }
 }
 
@@ -47,10 +47,10 @@ struct ClientProps {
 fn ClientActor(props: &ClientProps) -> Html {
     let control = use_controller();
     let ClientProps { id, ref name, doing, condition } = *props;
-    // The large picture of the cluster has its own shape for the client.
-    let is_only = use_slice((), |state, ()| state.view.geometry.plan.is_row);
+    // Set the test ID only in the row layout: the full cluster picture draws the client too.
+    let is_only_view = use_slice((), |state, ()| state.view.geometry.plan.is_row);
     let onclick = Callback::from(move |event: MouseEvent| {
-        // A click by a key has no count.
+        // A click triggered from the keyboard has a click count of 0.
         match event.detail() {
             0 => control.view.open_actions(Selection::Client(id)),
             _ => control.view.select(Some(Selection::Client(id))),
@@ -59,7 +59,7 @@ fn ClientActor(props: &ClientProps) -> Html {
     html! {
         <button class={classes!("actor", format!("is-{condition}"))} {onclick}
             data-client={id.to_string()} data-condition={condition}
-            data-testid={is_only.then(|| format!("client-{id}"))}>
+            data-testid={is_only_view.then(|| format!("client-{id}"))}>
             { span("actor-name", name) }{ span("actor-state", doing) }
         </button>
     }
@@ -80,7 +80,7 @@ fn CommandActor(props: &CommandProps) -> Html {
     html! {
         <div class={classes!("actor", (!is_running).then_some("is-ended"))}>
             <code class={classes!("actor-command", (line.len() > 30).then_some("is-long"))}>
-                { with_whole_flags(line) }
+                { with_unbroken_flags(line) }
             </code>
             if is_running {
                 <button data-testid="picture-stop" aria-label={format!("{STOP} {line}")} {onclick}>

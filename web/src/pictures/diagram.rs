@@ -1,8 +1,8 @@
-//! The place of the space-time diagram. `www/diagram.js` draws it, and is loaded when it is first
-//! shown.
+//! The container for the space-time diagram. `www/diagram.js` draws it, and is loaded when it is
+//! first shown.
 
-use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{MILLISECOND, Speed};
+use coracle_lab::queries::{Query, QueryResult};
 use wasm_bindgen_futures::spawn_local;
 use yew::prelude::*;
 
@@ -14,20 +14,18 @@ use crate::state::PlaybackMsg;
 pub(crate) fn Diagram() -> Html {
     let control = use_controller();
     let (version, since, moment) = use_slice((), |state, ()| {
-        let (lab, open) = (state.present(), state.classroom.lesson());
+        let (lab, open) = (state.current_lab(), state.classroom.lesson());
         let time = if lab.is_paused() { lab.time } else { lab.time / (20 * MILLISECOND) };
-        let version = format!("{} {time} {}", state.attempt, state.actions);
-        // A step that is only read shows its preparation.
+        let version = format!("{} {time} {}", state.attempt, state.action_count);
+        // A reading step also shows its preparation.
         let since = match open {
             Some(open) if open.task().challenge.is_some() => open.player.ready_at,
             Some(open) if open.has_goals() => open.player.ready_at + MILLISECOND,
-            Some(open) if !open.task().scene.is_empty() => open.player.formed_at,
+            Some(open) if !open.task().scene.is_empty() => open.player.setup_started_at,
             _ => 0,
         };
-        let moment = state
-            .playback
-            .is_looking_back()
-            .then(|| (state.view.lab.time as f64 / 1e6).to_string());
+        let moment =
+            state.playback.is_rewound().then(|| (state.view.lab.time as f64 / 1e6).to_string());
         ((!state.classroom.is_preparing()).then_some(version), since / MILLISECOND, moment)
     });
     use_effect_with((), {
@@ -42,20 +40,22 @@ pub(crate) fn Diagram() -> Html {
     });
     let speed = use_mut_ref(|| Speed::Paused);
     let onchange = Callback::from(move |event: Event| {
-        let Some(chosen) = dom::marked(&event, "data-chosen") else { return };
+        let Some(chosen) = dom::closest_attribute(&event, "data-chosen") else { return };
         let Ok(time) = chosen.parse() else {
-            control.dispatch(PlaybackMsg::LookBack(None));
-            return control.playback.speed(*speed.borrow());
+            control.dispatch(PlaybackMsg::Rewind(None));
+            return control.playback.set_speed(*speed.borrow());
         };
-        if !control.store.read().playback.is_looking_back() {
+        if !control.store.read().playback.is_rewound() {
             speed.replace(control.store.read().playback.speed);
             control.playback.pause();
         }
         let control = control.clone();
         spawn_local(async move {
-            match control.engine.looks(&[Look::Moment(time)]).await.pop() {
-                Some(Ok(Seen::Moment(moment))) => control.dispatch(PlaybackMsg::Moment(moment)),
-                _ => control.playback.look_back(time),
+            match control.engine.query_all(&[Query::Moment(time)]).await.pop() {
+                Some(Ok(QueryResult::Moment(moment))) => {
+                    control.dispatch(PlaybackMsg::ShowState(moment))
+                }
+                _ => control.playback.rewind(time),
             }
         });
     });

@@ -1,55 +1,55 @@
 //! The keys in their order, with the range that the terminal's latest request covers.
 
-use coracle_lab::looks::activity::{Call, KeyRange};
 use coracle_lab::protocol::Method;
+use coracle_lab::queries::activity::{Call, KeyRange};
 use yew::prelude::*;
 
 use super::scene::Scene;
-use super::{Drawn, group, span};
-use crate::words::pictures::{self as text, keys as words};
+use super::{RenderedPicture, group, span};
+use crate::strings::pictures::{self as text, keys as strings};
 
 /// The maximum number of keys that are shown.
-const ROWS: usize = 8;
+const ROWS_MAX: usize = 8;
 
-enum Content {
+enum KeyContent {
     Value(String),
-    /// The request has deleted it.
+    /// The latest request has deleted the key.
     Deleted,
-    /// A button of the step writes it.
+    /// The key does not exist yet, but one of the step's buttons writes it.
     Expected,
 }
 
-type Row = (Vec<u8>, Content);
+type KeyRow = (Vec<u8>, KeyContent);
 
-pub(super) fn draw(scene: &Scene) -> Drawn {
-    let call = scene.access();
+pub(super) fn draw(scene: &Scene) -> RenderedPicture {
+    let call = scene.latest_kv_call();
     let range = call.and_then(|call| call.range.as_ref());
     let mut rows = rows(scene, call);
-    let exists = |row: &&Row| matches!(row.1, Content::Value(_));
-    let is_covered = |row: &Row| range.is_some_and(|range| range.contains(&row.0));
+    let exists = |row: &&KeyRow| matches!(row.1, KeyContent::Value(_));
+    let is_covered = |row: &KeyRow| range.is_some_and(|range| range.contains(&row.0));
     let covered = rows.iter().filter(exists).filter(|row| is_covered(row)).count();
     let is_whole = rows.iter().filter(exists).count() as u64 == scene.store.count;
-    let caption = words::caption(call, is_whole.then_some(covered), &scene.store);
+    let caption = strings::caption(call, is_whole.then_some(covered), &scene.store);
 
-    // The section begins shortly before the range.
+    // Start the visible rows shortly before the range.
     let start = range.map_or(0, |range| rows.partition_point(|row| row.0 < range.key));
-    rows.drain(..start.saturating_sub(2).min(rows.len().saturating_sub(ROWS)));
-    rows.truncate(ROWS);
+    rows.drain(..start.saturating_sub(2).min(rows.len().saturating_sub(ROWS_MAX)));
+    rows.truncate(ROWS_MAX);
     let hidden = scene.store.count.saturating_sub(rows.iter().filter(exists).count() as u64);
     let start = range.map_or(rows.len(), |range| rows.partition_point(|row| row.0 < range.key));
     let end = start + rows[start..].iter().take_while(|row| is_covered(row)).count();
 
     let mut parts: Vec<Html> = rows[..start].iter().map(|it| row(it, None)).collect();
-    parts.extend(range.map(|range| bracket(range, &rows[start..end])));
+    parts.extend(range.map(|range| range_box(range, &rows[start..end])));
     parts.extend(rows[end..].iter().map(|it| row(it, None)));
     if parts.is_empty() {
-        parts.push(span("placeholder", words::NONE));
+        parts.push(span("placeholder", strings::NONE));
     }
     parts.extend((hidden > 0).then(|| span("note", text::more_keys(hidden))));
     (caption, group("key-list", parts))
 }
 
-fn rows(scene: &Scene, call: Option<&Call>) -> Vec<Row> {
+fn rows(scene: &Scene, call: Option<&Call>) -> Vec<KeyRow> {
     let deletion = call.filter(|call| call.method == Method::DeleteRange);
     let is_deleted = |key: &[u8], last: i64| {
         deletion.is_some_and(|call| {
@@ -60,37 +60,39 @@ fn rows(scene: &Scene, call: Option<&Call>) -> Vec<Row> {
     let mut rows = Vec::new();
     for key in &scene.store.keys {
         match (key.at(scene.store.revision), key.versions.last()) {
-            (Some(now), _) => rows.push((key.key.clone(), Content::Value(text::short(&now.value)))),
+            (Some(now), _) => {
+                rows.push((key.key.clone(), KeyContent::Value(text::short(&now.value))))
+            }
             (None, Some(version)) if is_deleted(&key.key, version.last) => {
-                rows.push((key.key.clone(), Content::Deleted));
+                rows.push((key.key.clone(), KeyContent::Deleted));
             }
             _ => {}
         }
     }
     for key in scene.expected_keys() {
-        rows.insert(rows.partition_point(|row| row.0 < key), (key, Content::Expected));
+        rows.insert(rows.partition_point(|row| row.0 < key), (key, KeyContent::Expected));
     }
     rows
 }
 
-/// The keys in a range, between its two ends.
-fn bracket(range: &KeyRange, rows: &[Row]) -> Html {
+/// Renders the keys in a range, between labels for its two bounds.
+fn range_box(range: &KeyRange, rows: &[KeyRow]) -> Html {
     let prefix = range.is_prefix().then_some(range.key.as_slice());
-    let (from, to) = words::ends(range);
+    let (from, to) = strings::range_bounds(range);
     let mut parts = vec![span("range-end", from)];
     parts.extend(rows.iter().map(|it| row(it, prefix)));
-    parts.extend(rows.is_empty().then(|| span("note", words::NOTHING_HERE)));
+    parts.extend(rows.is_empty().then(|| span("note", strings::NOTHING_HERE)));
     parts.extend(to.map(|to| span("range-end", to)));
     group("range", parts)
 }
 
-fn row((key, content): &Row, prefix: Option<&[u8]>) -> Html {
+fn row((key, content): &KeyRow, prefix: Option<&[u8]>) -> Html {
     let (class, value) = match content {
-        Content::Value(value) => ("", value.as_str()),
-        Content::Deleted => ("is-deleted", text::DELETED),
-        Content::Expected => ("is-expected", text::NOT_WRITTEN),
+        KeyContent::Value(value) => ("", value.as_str()),
+        KeyContent::Deleted => ("is-deleted", text::DELETED),
+        KeyContent::Expected => ("is-expected", text::NOT_WRITTEN),
     };
-    let (prefix, rest) = text::divided_key(key, prefix.unwrap_or_default());
+    let (prefix, rest) = text::split_key(key, prefix.unwrap_or_default());
     html! {
         <div class={classes!("key-row", class)}>
             <code class="key">

@@ -1,40 +1,40 @@
 //! Leases: the client that renews each, its remaining time, and its keys.
 
-use coracle_lab::looks::Lease;
-use coracle_lab::looks::activity::LeaseUse;
 use coracle_lab::protocol::{ClientView, Program};
+use coracle_lab::queries::Lease;
+use coracle_lab::queries::activity::LeaseActivity;
 use yew::prelude::*;
 
 use super::scene::Scene;
-use super::{Drawn, actor, arrow, bar, group, span};
-use crate::words::pictures::{self as text, leases as words};
+use super::{RenderedPicture, actor, arrow, bar, group, span};
+use crate::strings::pictures::{self as text, leases as strings};
 
 /// The maximum number of leases, and of keys of one lease, that are shown.
-const LEASES: usize = 3;
-const KEYS: usize = 4;
+const LEASES_MAX: usize = 3;
+const KEYS_MAX: usize = 4;
 
-pub(super) fn draw(scene: &Scene) -> Drawn {
+pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     let uses = &scene.activity.leases;
     let use_of = |lease: &Lease| uses.iter().find(|it| it.id == lease.id);
-    let newest = &scene.leases[scene.leases.len().saturating_sub(LEASES)..];
+    let newest = &scene.leases[scene.leases.len().saturating_sub(LEASES_MAX)..];
     let mut shown: Vec<_> = newest.iter().map(|lease| (Some(lease), use_of(lease))).collect();
-    // A program that has a new lease no longer shows its former ones.
+    // Show expired leases too, unless their client has a newer one.
     for ended in uses.iter().rev().filter(|it| !scene.leases.iter().any(|lease| lease.id == it.id))
     {
-        let is_same = |it: &LeaseUse| it.origin.client == ended.origin.client;
-        if shown.len() < LEASES && !shown.iter().any(|(_, it)| it.is_some_and(is_same)) {
+        let is_same = |it: &LeaseActivity| it.origin.client == ended.origin.client;
+        if shown.len() < LEASES_MAX && !shown.iter().any(|(_, it)| it.is_some_and(is_same)) {
             shown.push((None, Some(ended)));
         }
     }
     let caption = match shown.first() {
-        _ if scene.leases.len() > 1 => words::several(scene.leases.len()),
-        Some((Some(lease), used)) => words::live(lease, is_renewed(scene, *used)),
-        Some((None, _)) => words::HAS_ENDED.to_owned(),
-        None => words::NONE.to_owned(),
+        _ if scene.leases.len() > 1 => strings::several_caption(scene.leases.len()),
+        Some((Some(lease), used)) => strings::live_caption(lease, is_renewed(scene, *used)),
+        Some((None, _)) => strings::EXPIRED.to_owned(),
+        None => strings::NONE.to_owned(),
     };
     let mut rows: Vec<Html> = shown.iter().map(|(lease, used)| row(scene, *lease, *used)).collect();
     if rows.is_empty() {
-        rows.push(outline(scene));
+        rows.push(placeholder(scene));
     }
     let hidden = scene.leases.len() - newest.len();
     rows.extend((hidden > 0).then(|| span("note", text::and_more(hidden))));
@@ -47,26 +47,26 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     (caption, rows.into_iter().collect())
 }
 
-fn is_renewed(scene: &Scene, used: Option<&LeaseUse>) -> bool {
+fn is_renewed(scene: &Scene, used: Option<&LeaseActivity>) -> bool {
     used.is_some_and(|used| actor::is_running(scene, used.origin))
 }
 
-fn row(scene: &Scene, lease: Option<&Lease>, used: Option<&LeaseUse>) -> Html {
+fn row(scene: &Scene, lease: Option<&Lease>, used: Option<&LeaseActivity>) -> Html {
     let holder = used.filter(|used| used.renewals > 0 || scene.client(used.origin).is_some());
     let client = match holder {
-        Some(used) => actor::of(scene, used.origin),
-        None => span("placeholder", words::NO_CLIENT),
+        Some(used) => actor::for_origin(scene, used.origin),
+        None => span("placeholder", strings::NO_CLIENT),
     };
     let is_renewed = lease.is_some() && is_renewed(scene, holder);
     let renewal =
-        arrow(words::renewals(holder.map_or(0, |it| it.renewals), is_renewed), !is_renewed);
+        arrow(strings::renewals(holder.map_or(0, |it| it.renewals), is_renewed), !is_renewed);
     let (id, ttl) =
         lease.map(|it| (it.id, it.ttl)).or(used.map(|it| (it.id, it.ttl))).unwrap_or_default();
     let left = lease.map_or(Some(0.0), |lease| lease.left_ms);
     let part = left.map_or(1.0, |left| left / 1e3 / ttl.max(1) as f64);
     let card = [
-        span("card-title", words::title(ttl)),
-        span("large", words::left(lease.is_some(), left, scene.is_past)),
+        span("card-title", strings::title(ttl)),
+        span("large", strings::left(lease.is_some(), left, scene.is_past)),
         group("meter", [bar("meter-part", part)]),
         span("note", format!("{id:016x}")),
     ];
@@ -77,7 +77,7 @@ fn row(scene: &Scene, lease: Option<&Lease>, used: Option<&LeaseUse>) -> Html {
     };
     group(
         "flow",
-        [client, renewal, card, arrow(words::HOLDS, lease.is_none()), group("stack", keys)],
+        [client, renewal, card, arrow(strings::HOLDS, lease.is_none()), group("stack", keys)],
     )
 }
 
@@ -87,18 +87,18 @@ fn key(class: &'static str, name: &[u8], value: impl Into<String>) -> Html {
 
 fn keys(scene: &Scene, lease: &Lease) -> Vec<Html> {
     let row = |name: &String| {
-        let found = scene.store.present().find(|key| key.key == name.as_bytes());
+        let found = scene.store.current_keys().find(|key| key.key == name.as_bytes());
         key(
             "has-lease",
             name.as_bytes(),
             found.map(|it| text::short(&it.value)).unwrap_or_default(),
         )
     };
-    let mut rows: Vec<Html> = lease.keys.iter().take(KEYS).map(row).collect();
+    let mut rows: Vec<Html> = lease.keys.iter().take(KEYS_MAX).map(row).collect();
     let hidden = lease.keys.len() - rows.len();
     rows.extend((hidden > 0).then(|| span("note", text::more_keys(hidden as u64))));
-    rows.extend(expected(scene));
-    rows.extend(rows.is_empty().then(|| span("placeholder", words::NO_KEYS)));
+    rows.extend(expected_rows(scene));
+    rows.extend(rows.is_empty().then(|| span("placeholder", strings::NO_KEYS)));
     rows
 }
 
@@ -106,27 +106,30 @@ fn deleted_keys(scene: &Scene, id: i64) -> Vec<Html> {
     let keys = scene.store.keys.iter();
     let held = keys.filter(|key| key.versions.last().is_some_and(|it| it.of.lease == id));
     let mut rows: Vec<Html> =
-        held.take(KEYS).map(|it| key("is-deleted", &it.key, text::DELETED)).collect();
-    rows.extend(rows.is_empty().then(|| span("placeholder", words::NO_KEYS)));
+        held.take(KEYS_MAX).map(|it| key("is-deleted", &it.key, text::DELETED)).collect();
+    rows.extend(rows.is_empty().then(|| span("placeholder", strings::NO_KEYS)));
     rows
 }
 
-fn expected(scene: &Scene) -> Vec<Html> {
+fn expected_rows(scene: &Scene) -> Vec<Html> {
     let keys = scene.expected_keys();
-    keys.iter().take(KEYS).map(|name| key("is-expected", name, text::NOT_WRITTEN)).collect()
+    keys.iter().take(KEYS_MAX).map(|name| key("is-expected", name, text::NOT_WRITTEN)).collect()
 }
 
-/// The places of a lease and its keys, before there is one.
-fn outline(scene: &Scene) -> Html {
-    let card =
-        [span("card-title", words::LEASE), span("large", words::NOT_GRANTED), group("meter", [])];
-    let mut keys = expected(scene);
-    keys.extend(keys.is_empty().then(|| span("placeholder", words::NO_KEYS)));
+/// The placeholder for a lease and its keys, shown until one is granted.
+fn placeholder(scene: &Scene) -> Html {
+    let card = [
+        span("card-title", strings::LEASE),
+        span("large", strings::NOT_GRANTED),
+        group("meter", []),
+    ];
+    let mut keys = expected_rows(scene);
+    keys.extend(keys.is_empty().then(|| span("placeholder", strings::NO_KEYS)));
     let parts = [
-        span("placeholder", words::NO_CLIENT),
-        arrow(words::renewals(0, false), true),
+        span("placeholder", strings::NO_CLIENT),
+        arrow(strings::renewals(0, false), true),
         group("card lease is-expected", card),
-        arrow(words::HOLDS, true),
+        arrow(strings::HOLDS, true),
         group("stack", keys),
     ];
     group("flow", parts)

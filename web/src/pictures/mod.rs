@@ -1,10 +1,11 @@
-//! The pictures of ideas, drawn from the cluster's state. They are HTML with a caption, so screen
-//! readers can read them, and their font grows until they fill the stage.
+//! Concept diagrams (keys, leases, watchers and so on), drawn from the cluster's state. They are
+//! HTML with a caption, so screen readers can read them, and their font grows until they fill the
+//! stage.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`contents`] | asks the engine |
-//! | [`scene`] | its answers at the visible moment |
+//! | [`contents`] | queries the engine |
+//! | [`scene`] | the query results at the displayed time |
 //! | [`actor`] | a client or a command in a picture |
 //! | [`keys`] | keys in order, with the range of a request |
 //! | [`revisions`] | keys over revisions |
@@ -12,7 +13,7 @@
 //! | [`watchers`] | watchers with their events |
 //! | [`transaction`] | comparisons and branches |
 //! | [`queue`] | locks and elections |
-//! | [`kubernetes`] | wanted and existing objects |
+//! | [`kubernetes`] | desired and actual objects |
 //! | [`storage`] | size, quota and snapshots |
 //! | [`diagram`] | the run over time |
 
@@ -36,40 +37,40 @@ use yew::prelude::*;
 use self::scene::Scene;
 use crate::control::use_slice;
 use crate::dom;
-use crate::words::pictures as text;
+use crate::strings::pictures as text;
 
-const AREA: &str = "ideas";
+const AREA_ID: &str = "ideas";
 
-/// A picture: its caption, and its content.
-type Drawn = (String, Html);
+/// A rendered picture: its caption and its content.
+type RenderedPicture = (String, Html);
 
-/// Whether [`Ideas`] shows this picture.
-pub(crate) fn is_idea(picture: &Picture) -> bool {
+/// Whether [`ConceptDiagrams`] shows this picture.
+pub(crate) fn is_concept_diagram(picture: &Picture) -> bool {
     !matches!(picture, Picture::Cluster | Picture::Logs | Picture::Diagram)
 }
 
 /// The picture that needs the whole width, below the others.
-pub(crate) fn wide(pictures: &[Picture]) -> Html {
+pub(crate) fn full_width_picture(pictures: &[Picture]) -> Html {
     html! { if pictures.contains(&Picture::Diagram) { <diagram::Diagram /> } }
 }
 
-/// The chosen pictures of the store.
+/// Shows the selected concept diagrams.
 #[component]
-pub(crate) fn Ideas() -> Html {
-    let (pictures, scene) = use_slice((), |state, ()| (state.pictures(), Scene::of(state)));
-    use_effect(|| dom::layout::fit(AREA));
+pub(crate) fn ConceptDiagrams() -> Html {
+    let (pictures, scene) = use_slice((), |state, ()| (state.pictures(), Scene::from_state(state)));
+    use_effect(|| dom::layout::fit_font(AREA_ID));
     use_effect_with((), |()| {
-        let watch = dom::SizeWatch::new(AREA, |_, _| dom::layout::fit(AREA));
+        let watch = dom::SizeObserver::new(AREA_ID, |_, _| dom::layout::fit_font(AREA_ID));
         move || drop(watch)
     });
     let is_drawn = |client: &&ClientView| {
-        pictures.contains(&Picture::Cluster) || pictures.contains(&picture_of(&client.does))
+        pictures.contains(&Picture::Cluster) || pictures.contains(&picture_for(&client.does))
     };
     let others: Vec<_> = scene.clients.iter().filter(|client| !is_drawn(client)).collect();
-    let is_loading = scene.store.revision == 0 && !scene.is_outdated;
+    let is_loading = scene.store.revision == 0 && !scene.is_stale;
     html! {
-        <div id={AREA} class="ideas" aria-busy={is_loading.to_string()}>
-            if scene.is_outdated { <p class="ideas-note">{ text::outdated(scene.is_past) }</p> }
+        <div id={AREA_ID} class="ideas" aria-busy={is_loading.to_string()}>
+            if scene.is_stale { <p class="ideas-note">{ text::stale_note(scene.is_past) }</p> }
             <div class="figures">{ for pictures.iter().filter_map(|it| figure(*it, &scene)) }</div>
             if !others.is_empty() {
                 <div class="other-clients">{ for others.into_iter().map(actor::client) }</div>
@@ -79,7 +80,7 @@ pub(crate) fn Ideas() -> Html {
 }
 
 /// The picture that shows the clients with this program.
-fn picture_of(program: &Program) -> Picture {
+fn picture_for(program: &Program) -> Picture {
     match program {
         Program::Watch { .. } | Program::WatchOnly { .. } => Picture::Watchers,
         Program::Orders { .. } | Program::Cache { .. } => Picture::Cluster,
@@ -116,7 +117,7 @@ fn span(class: &'static str, text: impl Into<String>) -> Html {
     html! { <span {class}>{ text.into() }{ " " }</span> }
 }
 
-/// A command or a comparison. Only a long one may be broken into lines.
+/// Renders a command or a comparison as code. Only long ones may wrap.
 fn code(line: &str) -> Html {
     span(if line.len() > 26 { "code-line is-long" } else { "code-line" }, line)
 }
@@ -129,7 +130,7 @@ fn group(class: impl Into<Classes>, children: impl IntoIterator<Item = Html>) ->
     element(class.into(), children.into_iter().collect())
 }
 
-/// A bar that is filled to a part from 0 to 1.
+/// A bar that is filled to the fraction `part`, from 0 to 1.
 fn bar(class: &'static str, part: f64) -> Html {
     let style = format!("width:{:.1}%", part.clamp(0.0, 1.0) * 100.0);
     html! { <span {class} {style} /> }

@@ -1,32 +1,32 @@
-//! Keys over revisions: a bar for each version, the compacted part, and where the latest read and
-//! the watchers stand.
+//! Keys over revisions: a bar for each version, the compacted range, and the positions of the
+//! latest read and the watchers.
 
-use coracle_lab::looks::activity::{KeyRange, Watcher};
-use coracle_lab::looks::history::{KeyHistory, Version};
 use coracle_lab::protocol::Method;
+use coracle_lab::queries::activity::{KeyRange, Watcher};
+use coracle_lab::queries::history::{KeyHistory, KeyVersion};
 use yew::prelude::*;
 
 use super::scene::Scene;
-use super::{Drawn, group, span, watchers};
-use crate::words::pictures::{self as text, revisions as words};
+use super::{RenderedPicture, group, span, watchers};
+use crate::strings::pictures::{self as text, revisions as strings};
 
 /// The maximum number of keys that are shown.
-const ROWS: usize = 5;
+const ROWS_MAX: usize = 5;
 /// The minimum and maximum number of columns.
 const COLUMNS: (i64, i64) = (6, 11);
 /// The maximum number of compacted revisions that have a column.
-const COMPACTED: i64 = 4;
+const COMPACTED_COLUMNS_MAX: i64 = 4;
 
 /// The revisions that have columns.
 #[derive(Clone, Copy)]
-struct Axis {
+struct RevisionAxis {
     first: i64,
     last: i64,
     newest: i64,
 }
 
-impl Axis {
-    /// An element from one revision to another, in rows of the grid.
+impl RevisionAxis {
+    /// A grid cell that spans the revisions `from` to `to`, in the given grid rows.
     fn cell(self, class: Classes, (from, to): (i64, i64), rows: &str, content: Html) -> Html {
         let column = |revision: i64| revision.clamp(self.first, self.last) - self.first + 1;
         let style = format!("grid-column:{}/{};grid-row:{rows}", column(from), column(to) + 1);
@@ -35,26 +35,26 @@ impl Axis {
 }
 
 /// The terminal's latest request, if it is a get.
-struct Read<'a> {
+struct LatestRead<'a> {
     range: &'a KeyRange,
     revision: i64,
     error: Option<&'a str>,
 }
 
-fn read(scene: &Scene) -> Option<Read<'_>> {
-    let call = scene.access().filter(|call| call.method == Method::Range)?;
+fn read(scene: &Scene) -> Option<LatestRead<'_>> {
+    let call = scene.latest_kv_call().filter(|call| call.method == Method::Range)?;
     let reply = call.reply.as_ref()?;
     let revision = if call.revision > 0 { call.revision } else { reply.revision };
     let error = reply.is_error.then_some(reply.label.as_str());
-    (revision > 0).then_some(Read { range: call.range.as_ref()?, revision, error })
+    (revision > 0).then_some(LatestRead { range: call.range.as_ref()?, revision, error })
 }
 
-pub(super) fn draw(scene: &Scene) -> Drawn {
+pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     let store = &*scene.store;
     let (newest, known) = (store.revision.max(1), store.first.max(1));
-    let compacted = if known == store.compact_revision { COMPACTED } else { 0 };
+    let compacted = if known == store.compact_revision { COMPACTED_COLUMNS_MAX } else { 0 };
     let first = (known - compacted).max(newest + 2 - COLUMNS.1).max(1);
-    let axis = Axis { first, last: (newest + 1).max(first + COLUMNS.0 - 1), newest };
+    let axis = RevisionAxis { first, last: (newest + 1).max(first + COLUMNS.0 - 1), newest };
     let read = read(scene);
     let (keys, hidden) = keys(scene);
     let rows = format!("2/{}", 2 * keys.len().max(1) + 3);
@@ -63,9 +63,9 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     if first < store.compact_revision {
         let gone = (first, store.compact_revision - 1);
         cells.push(axis.cell("compacted".into(), gone, &rows, html! {}));
-        cells.push(axis.cell("flag is-compacted".into(), gone, "1", words::COMPACTED.into()));
+        cells.push(axis.cell("flag is-compacted".into(), gone, "1", strings::COMPACTED.into()));
     } else {
-        cells.push(axis.cell("flag is-axis".into(), (first, axis.last), "1", words::AXIS.into()));
+        cells.push(axis.cell("flag is-axis".into(), (first, axis.last), "1", strings::AXIS.into()));
     }
     for revision in first..=axis.last {
         let is_later = (revision > newest).then_some("is-later");
@@ -74,10 +74,11 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
         cells.push(axis.cell(class, (revision, revision), "2", revision.into()));
     }
     let foot = 2 * keys.len().max(1) + 3;
-    let mut flags: Vec<_> = watchers::shown(scene).into_iter().filter_map(stand(scene)).collect();
+    let mut flags: Vec<_> =
+        watchers::shown(scene).into_iter().filter_map(watcher_marker(scene)).collect();
     flags.extend(read.as_ref().map(|read| {
         let class = if read.error.is_some() { "is-refused" } else { "is-read" };
-        (class, read.revision, words::read_at(read.revision))
+        (class, read.revision, strings::read_at(read.revision))
     }));
     for (number, (class, at, label)) in flags.into_iter().enumerate() {
         let row = foot + number;
@@ -92,13 +93,13 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
         cells.extend(track(axis, key, 2 * number + 3, read.as_ref()));
     }
     if keys.is_empty() {
-        cells.push(axis.cell("placeholder".into(), (first, axis.last), "4", words::NONE.into()));
+        cells.push(axis.cell("placeholder".into(), (first, axis.last), "4", strings::NONE.into()));
     }
-    let caption = words::caption(store, read.as_ref().map(|read| (read.revision, read.error)));
+    let caption = strings::caption(store, read.as_ref().map(|read| (read.revision, read.error)));
     let style = format!("grid-template-columns:repeat({},minmax(0,1fr))", axis.last - first + 1);
     let content = html! {
         <>
-            <div class="tracks" {style} role="img" aria-label={words::described(&keys, newest)}>
+            <div class="tracks" {style} role="img" aria-label={strings::aria_label(&keys, newest)}>
                 { for cells }
             </div>
             if hidden > 0 { { span("note", text::more_keys(hidden as u64)) } }
@@ -107,10 +108,10 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     (caption, content)
 }
 
-/// The keys that were changed last, in their order, and the number of the others.
+/// The most recently changed keys, sorted, and the number of keys omitted.
 fn keys(scene: &Scene) -> (Vec<KeyHistory>, usize) {
     let store = &*scene.store;
-    let range = scene.access().and_then(|call| call.range.as_ref());
+    let range = scene.latest_kv_call().and_then(|call| call.range.as_ref());
     let mut keys = store.keys.clone();
     let rank = |key: &KeyHistory| {
         let changed =
@@ -120,12 +121,12 @@ fn keys(scene: &Scene) -> (Vec<KeyHistory>, usize) {
             });
         (range.is_some_and(|range| range.contains(&key.key)), changed)
     };
-    while keys.len() > ROWS {
+    while keys.len() > ROWS_MAX {
         let least = (0..keys.len()).rev().min_by_key(|at| rank(&keys[*at]));
         keys.remove(least.unwrap_or(0));
     }
     let shown = keys.iter().filter(|key| key.at(store.revision).is_some()).count();
-    for key in scene.expected_keys().into_iter().take(ROWS - keys.len()) {
+    for key in scene.expected_keys().into_iter().take(ROWS_MAX - keys.len()) {
         let place = keys.partition_point(|known| known.key < key);
         keys.insert(place, KeyHistory { key, versions: Vec::new() });
     }
@@ -133,13 +134,13 @@ fn keys(scene: &Scene) -> (Vec<KeyHistory>, usize) {
 }
 
 /// The class, the revision and the label of a watcher's marker.
-fn stand(scene: &Scene) -> impl Fn(&Watcher) -> Option<(&'static str, i64, String)> {
+fn watcher_marker(scene: &Scene) -> impl Fn(&Watcher) -> Option<(&'static str, i64, String)> {
     |watcher| {
         let next = watcher.events.last().map_or(watcher.start, |event| event.revision + 1);
         match (watcher.compacted, watchers::is_open(scene, watcher)) {
-            (1.., _) => Some(("is-refused", next, words::refused_watch(next))),
+            (1.., _) => Some(("is-refused", next, strings::cancelled_watch(next))),
             (_, is_open) => {
-                (next > 0).then(|| ("is-watch", next, words::watcher_at(next, is_open)))
+                (next > 0).then(|| ("is-watch", next, strings::watcher_at(next, is_open)))
             }
         }
     }
@@ -153,14 +154,14 @@ fn value(bytes: &[u8]) -> Html {
 }
 
 /// The name of a key in one row, and its versions in the next one.
-fn track(axis: Axis, key: &KeyHistory, row: usize, read: Option<&Read>) -> Vec<Html> {
+fn track(axis: RevisionAxis, key: &KeyHistory, row: usize, read: Option<&LatestRead>) -> Vec<Html> {
     let whole = (axis.first, axis.last);
-    let facts = words::facts(key.at(axis.newest), key.versions.is_empty());
+    let facts = strings::key_fields(key.at(axis.newest), key.versions.is_empty());
     let name = group("track-label", [span("key", text::short(&key.key)), span("facts-of", facts)]);
     let mut cells = vec![axis.cell("track-name".into(), whole, &row.to_string(), name)];
     let row = (row + 1).to_string();
     cells.push(axis.cell("track".into(), whole, &row, html! {}));
-    for (number, Version { of, last }) in key.versions.iter().enumerate() {
+    for (number, KeyVersion { of, last }) in key.versions.iter().enumerate() {
         let is_present = *last >= axis.newest;
         let is_read = read.is_some_and(|read| {
             let is_then = (of.mod_revision..=*last).contains(&read.revision);

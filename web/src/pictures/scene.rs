@@ -1,13 +1,13 @@
-//! What the pictures show at the visible moment: the engine's answers without the preparation of a
-//! step and without later events, and what the step's buttons are going to do.
+//! The pictures' data at the displayed time: the engine's query results, excluding the step's
+//! preparation and later events, and what the step's buttons will do.
 
 use std::rc::Rc;
 
-use coracle_lab::looks::activity::{Activity, Call, Origin, Reply};
-use coracle_lab::looks::history::History;
-use coracle_lab::looks::{Key, Lease};
 use coracle_lab::protocol::{ClientView, Condition, Nanos, NodeNumber};
-use coracle_lab::shell::Purpose;
+use coracle_lab::queries::activity::{Activity, Call, Reply, RequestOrigin};
+use coracle_lab::queries::history::StoreHistory;
+use coracle_lab::queries::{Key, Lease};
+use coracle_lab::shell::CommandPurpose;
 use coracle_lessons::lesson::{Step, Text};
 use coracle_lessons::script::{Command, Instruction};
 
@@ -15,43 +15,43 @@ use crate::state::State;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Scene {
-    pub(super) store: Rc<History>,
+    pub(super) store: Rc<StoreHistory>,
     pub(super) activity: Activity,
     pub(super) leases: Vec<Lease>,
-    pub(super) compared: Vec<(Vec<u8>, i64, Option<Key>)>,
+    pub(super) compared_keys: Vec<(Vec<u8>, i64, Option<Key>)>,
     pub(super) clients: Vec<ClientView>,
     /// The nodes that have crashed.
     pub(super) down: Vec<NodeNumber>,
-    pub(super) commands: Vec<Typed>,
+    pub(super) commands: Vec<TerminalCommand>,
     /// The commands of the step's buttons.
-    pub(super) offered: Vec<Offered>,
-    /// Those of their keys that the store has had.
-    written: Vec<Vec<u8>>,
+    pub(super) button_commands: Vec<ButtonCommand>,
+    /// The keys that the step's buttons put and that have existed in the store.
+    written_keys: Vec<Vec<u8>>,
     pub(super) is_past: bool,
-    /// Whether `store` is not the state of the visible moment.
-    pub(super) is_outdated: bool,
+    /// Whether `store` is stale, rather than the state at the displayed time.
+    pub(super) is_stale: bool,
 }
 
 /// The command of a button in a lesson.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Offered {
+pub(crate) struct ButtonCommand {
     pub(crate) command: Command,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: CommandPurpose,
 }
 
 /// A command in the terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Typed {
+pub(super) struct TerminalCommand {
     pub(super) id: u64,
     pub(super) line: String,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: CommandPurpose,
     pub(super) code: Option<i32>,
 }
 
 impl Scene {
-    pub(super) fn of(state: &State) -> Scene {
+    pub(super) fn from_state(state: &State) -> Scene {
         let contents = &state.contents;
-        let typed = |run: &Rc<crate::state::runs::Run>| Typed {
+        let typed = |run: &Rc<crate::state::runs::CommandRun>| TerminalCommand {
             id: run.id,
             line: run.line.clone(),
             purpose: run.purpose.clone(),
@@ -63,26 +63,30 @@ impl Scene {
             store: contents.history.clone(),
             activity: contents.activity.clone(),
             leases: contents.leases.clone(),
-            compared: contents.compared.clone(),
+            compared_keys: contents.compared_keys.clone(),
             clients: state.view.lab.clients.clone(),
             commands: state.shown_runs().iter().map(typed).collect(),
-            offered: state.classroom.lesson().map(|open| offered(open.step())).unwrap_or_default(),
-            written: contents.written.clone(),
-            is_past: state.playback.is_looking_back(),
-            is_outdated: contents.is_outdated,
+            button_commands: state
+                .classroom
+                .lesson()
+                .map(|open| button_commands(open.step()))
+                .unwrap_or_default(),
+            written_keys: contents.written_keys.clone(),
+            is_past: state.playback.is_rewound(),
+            is_stale: contents.is_stale,
         };
         let since = state.classroom.prepared_at();
         scene.activity.calls.retain(|call| call.origin.at >= since);
         scene.activity.transactions.retain(|it| it.origin.at >= since);
         if scene.is_past {
             let revision = state.view.lab.nodes.iter().map(|node| node.revision).max().unwrap_or(1);
-            scene.go_back(state.view.lab.time, revision);
+            scene.rewind(state.view.lab.time, revision);
         }
         scene
     }
 
-    /// Removes what happened after an earlier moment.
-    fn go_back(&mut self, time: Nanos, revision: i64) {
+    /// Rewinds the scene, by removing everything after `time` and `revision`.
+    fn rewind(&mut self, time: Nanos, revision: i64) {
         let Activity { calls, transactions, watchers, .. } = &mut self.activity;
         let forget = |reply: &mut Option<Reply>| _ = reply.take_if(|reply| reply.at > time);
         calls.retain(|call| call.origin.at <= time);
@@ -98,18 +102,18 @@ impl Scene {
                 watcher.compacted = 0;
             }
         }
-        self.written.clear();
+        self.written_keys.clear();
         let store = Rc::make_mut(&mut self.store);
-        self.is_outdated |= revision < store.first;
+        self.is_stale |= revision < store.first;
         store.revision = revision.clamp(store.first.min(store.revision), store.revision);
         for key in &mut store.keys {
             key.versions.retain(|version| version.of.mod_revision <= store.revision);
         }
         store.keys.retain(|key| !key.versions.is_empty());
-        store.count = store.present().count() as u64;
-        // The record has no leases, but the keys name theirs.
+        store.count = store.current_keys().count() as u64;
+        // Past leases are not recorded, so reconstruct them from the keys' lease IDs.
         self.leases.clear();
-        for key in store.present().filter(|key| key.lease != 0) {
+        for key in store.current_keys().filter(|key| key.lease != 0) {
             if !self.leases.iter().any(|lease| lease.id == key.lease) {
                 let known = self.activity.leases.iter().find(|it| it.id == key.lease);
                 let ttl = known.map_or(0, |known| known.ttl);
@@ -122,34 +126,35 @@ impl Scene {
     }
 
     /// The terminal's latest get, put or del.
-    pub(super) fn access(&self) -> Option<&Call> {
+    pub(super) fn latest_kv_call(&self) -> Option<&Call> {
         self.activity.calls.iter().rfind(|call| call.range.is_some())
     }
 
-    pub(super) fn command(&self, origin: Origin) -> Option<&Typed> {
+    pub(super) fn command(&self, origin: RequestOrigin) -> Option<&TerminalCommand> {
         self.commands.iter().find(|typed| Some(typed.id) == origin.command)
     }
 
-    pub(super) fn client(&self, origin: Origin) -> Option<&ClientView> {
+    pub(super) fn client(&self, origin: RequestOrigin) -> Option<&ClientView> {
         self.clients.iter().find(|client| client.id == origin.client)
     }
 
     /// The first command of the step's buttons with this purpose.
-    pub(super) fn offer(&self, purpose: Purpose) -> Option<&Command> {
-        self.offered.iter().find(|it| it.purpose == purpose).map(|it| &it.command)
+    pub(super) fn button_command(&self, purpose: CommandPurpose) -> Option<&Command> {
+        self.button_commands.iter().find(|it| it.purpose == purpose).map(|it| &it.command)
     }
 
-    /// The keys that the step's buttons put, and that the store has not had yet.
+    /// The keys that the step's buttons put, and that have not existed in the store yet.
     pub(super) fn expected_keys(&self) -> Vec<Vec<u8>> {
-        let mut keys = put_keys(&self.offered);
-        keys.retain(|key| !self.written.contains(key) && !has_had(&self.store, key));
+        let mut keys = put_keys(&self.button_commands);
+        keys.retain(|key| !self.written_keys.contains(key) && !has_existed(&self.store, key));
         keys
     }
 }
 
-fn put_keys(offered: &[Offered]) -> Vec<Vec<u8>> {
-    let lines =
-        offered.iter().flat_map(|it| [&it.command.line].into_iter().chain(&it.command.input));
+fn put_keys(button_commands: &[ButtonCommand]) -> Vec<Vec<u8>> {
+    let lines = button_commands
+        .iter()
+        .flat_map(|it| [&it.command.line].into_iter().chain(&it.command.input));
     let key = |line: &String| line.strip_prefix("put ")?.split(' ').next().map(Vec::from);
     let mut keys: Vec<Vec<u8>> = lines.filter_map(key).collect();
     keys.sort_unstable();
@@ -157,26 +162,27 @@ fn put_keys(offered: &[Offered]) -> Vec<Vec<u8>> {
     keys
 }
 
-fn has_had(store: &History, key: &[u8]) -> bool {
+fn has_existed(store: &StoreHistory, key: &[u8]) -> bool {
     store.keys.iter().any(|known| known.key == key)
 }
 
-/// The keys that the step's buttons put, and that `store` or an earlier history has had.
-pub(super) fn written_keys(state: &State, store: &History) -> Vec<Vec<u8>> {
+/// The keys that the step's buttons put, and that appear in `store` or appeared in an earlier query
+/// result.
+pub(super) fn written_keys(state: &State, store: &StoreHistory) -> Vec<Vec<u8>> {
     let Some(open) = state.classroom.lesson() else { return Vec::new() };
-    let mut keys = put_keys(&offered(open.step()));
-    keys.retain(|key| state.contents.written.contains(key) || has_had(store, key));
+    let mut keys = put_keys(&button_commands(open.step()));
+    keys.retain(|key| state.contents.written_keys.contains(key) || has_existed(store, key));
     keys
 }
 
-fn offered(step: &Step) -> Vec<Offered> {
+fn button_commands(step: &Step) -> Vec<ButtonCommand> {
     let mut commands = Vec::new();
     for text in &step.text {
         let Text::Buttons(buttons) = text else { continue };
         for instruction in buttons.iter().flat_map(|(_, script)| script) {
             if let Instruction::Exec(command) = instruction {
-                let purpose = Purpose::of(&command.line);
-                commands.push(Offered { command: command.clone(), purpose });
+                let purpose = CommandPurpose::classify(&command.line);
+                commands.push(ButtonCommand { command: command.clone(), purpose });
             }
         }
     }

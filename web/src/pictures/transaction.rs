@@ -2,84 +2,86 @@
 
 use std::cmp::Ordering;
 
-use coracle_lab::looks::Key;
-use coracle_lab::looks::activity::{Comparison, Operand, Operator, Transaction};
-use coracle_lab::shell::Purpose;
+use coracle_lab::queries::Key;
+use coracle_lab::queries::activity::{Comparison, Operand, Operator, Transaction};
+use coracle_lab::shell::CommandPurpose;
 use coracle_lessons::script::Command;
 use yew::prelude::*;
 
-use super::contents::{COMPARISONS_MAX, latest};
+use super::contents::{COMPARISONS_MAX, latest_transaction};
 use super::scene::Scene;
-use super::{Drawn, code, group, span};
-use crate::words::pictures::{self as text, transaction as words};
+use super::{RenderedPicture, code, group, span};
+use crate::strings::pictures::{self as text, transaction as strings};
 
 /// The maximum number of operations in a branch, and of earlier transactions, that are shown.
-const OPERATIONS: usize = 4;
-const EARLIER: usize = 3;
+const OPERATIONS_MAX: usize = 4;
+const EARLIER_MAX: usize = 3;
 
 /// A transaction as it is drawn.
 #[derive(Default)]
-struct Outline {
-    /// Each comparison, whether it held, and what it saw.
+struct TxnOutline {
+    /// Each comparison, whether it held, and the actual value.
     comparisons: Vec<(String, Option<bool>, String)>,
     branches: [Vec<String>; 2],
     /// Whether all comparisons held.
     succeeded: Option<bool>,
 }
 
-pub(super) fn draw(scene: &Scene) -> Drawn {
+pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     let all = &scene.activity.transactions;
-    let Some(transaction) = latest(all) else {
-        let offered = scene.offer(Purpose::Transaction);
-        let caption = if offered.is_some() { words::NOT_RUN } else { words::NONE };
-        return (caption.to_owned(), chart(&offered.map(planned).unwrap_or_default()));
+    let Some(transaction) = latest_transaction(all) else {
+        let offered = scene.button_command(CommandPurpose::Transaction);
+        let caption = if offered.is_some() { strings::NOT_RUN } else { strings::NONE };
+        return (caption.to_owned(), chart(&offered.map(from_button).unwrap_or_default()));
     };
     let error = transaction.reply.as_ref().filter(|reply| reply.is_error);
     let results = all.iter().filter(|it| it.origin.command.is_some());
     let results: Vec<_> = results.filter_map(|it| it.reply.as_ref()).collect();
-    let latest = &results[results.len().saturating_sub(EARLIER)..];
+    let latest = &results[results.len().saturating_sub(EARLIER_MAX)..];
     let outline = outline(scene, transaction);
     let content = html! {
         <>
             { chart(&outline) }
             if let Some(error) = error { { span("problem", &error.label) } }
             if results.len() > 1 {
-                { span("note detail", words::results(latest)) }
+                { span("note detail", strings::results(latest)) }
             }
         </>
     };
-    (words::caption(outline.succeeded, error.is_some()).to_owned(), content)
+    (strings::caption(outline.succeeded, error.is_some()).to_owned(), content)
 }
 
-/// The transaction of a button: its input has three parts, and an empty line ends each.
-fn planned(command: &Command) -> Outline {
+/// Parses the transaction that a button would run. Its input has three sections, each terminated by
+/// an empty line.
+fn from_button(command: &Command) -> TxnOutline {
     let mut parts = command.input.split(String::is_empty).map(<[String]>::to_vec);
     let mut part = || parts.next().unwrap_or_default();
     let comparisons = part().into_iter().map(|line| (line, None, String::new())).collect();
-    Outline { comparisons, branches: [part(), part()], succeeded: None }
+    TxnOutline { comparisons, branches: [part(), part()], succeeded: None }
 }
 
-fn outline(scene: &Scene, transaction: &Transaction) -> Outline {
-    let is_answered = transaction.reply.as_ref().is_some_and(|reply| !reply.is_error);
-    let succeeded = is_answered.then_some(transaction.succeeded);
+fn outline(scene: &Scene, transaction: &Transaction) -> TxnOutline {
+    let has_response = transaction.reply.as_ref().is_some_and(|reply| !reply.is_error);
+    let succeeded = has_response.then_some(transaction.succeeded);
     let judge = |comparison: &Comparison| {
         let wanted = (&comparison.key, transaction.compared_at);
-        let seen = scene.compared.iter().find(|(key, revision, _)| (key, *revision) == wanted);
-        match seen.filter(|_| is_answered) {
+        let observed =
+            scene.compared_keys.iter().find(|(key, revision, _)| (key, *revision) == wanted);
+        match observed.filter(|_| has_response) {
             Some((_, _, key)) => {
                 let actual = field(key.as_ref(), &comparison.operand);
                 let holds = actual.as_ref().is_some_and(|actual| holds(comparison, actual));
                 (
-                    words::comparison(comparison),
+                    strings::comparison(comparison),
                     Some(holds),
-                    words::actual(actual.as_ref(), key.is_some()),
+                    strings::actual(actual.as_ref(), key.is_some()),
                 )
             }
-            // The revision may be compacted by now.
-            None => (words::comparison(comparison), succeeded.filter(|all| *all), String::new()),
+            // The actual value is unknown: the revision may have been compacted by now.
+            None => (strings::comparison(comparison), succeeded.filter(|all| *all), String::new()),
         }
     };
-    Outline {
+    TxnOutline {
         comparisons: transaction.comparisons.iter().map(judge).collect(),
         branches: [transaction.success.clone(), transaction.failure.clone()],
         succeeded,
@@ -109,26 +111,26 @@ fn holds(comparison: &Comparison, actual: &Operand) -> bool {
     }
 }
 
-fn chart(outline: &Outline) -> Html {
+fn chart(outline: &TxnOutline) -> Html {
     let comparison = |(line, holds, actual): &(String, Option<bool>, String)| {
         let (class, sign) = match holds {
-            Some(true) => ("is-true", words::TRUE),
-            Some(false) => ("is-false", words::FALSE),
+            Some(true) => ("is-true", strings::TRUE),
+            Some(false) => ("is-false", strings::FALSE),
             None => ("", "?"),
         };
         let parts = [code(line), span("verdict", sign), span("note", actual)];
         group(classes!("comparison", class), parts)
     };
-    let mut test = vec![span("card-title", words::IF)];
+    let mut test = vec![span("card-title", strings::IF)];
     test.extend(outline.comparisons.iter().take(COMPARISONS_MAX).map(comparison));
-    test.extend(outline.comparisons.is_empty().then(|| span("note", words::NO_COMPARISON)));
-    test.extend(rest(outline.comparisons.len(), COMPARISONS_MAX));
+    test.extend(outline.comparisons.is_empty().then(|| span("note", strings::NO_COMPARISON)));
+    test.extend(overflow_note(outline.comparisons.len(), COMPARISONS_MAX));
     let branch = |(is_success, operations): (bool, &Vec<String>)| {
         let is_taken = outline.succeeded.map(|succeeded| succeeded == is_success);
-        let mut parts = vec![span("card-title", words::branch(is_success, is_taken))];
-        parts.extend(operations.iter().take(OPERATIONS).map(|line| code(line)));
-        parts.extend(operations.is_empty().then(|| span("note", words::NOTHING)));
-        parts.extend(rest(operations.len(), OPERATIONS));
+        let mut parts = vec![span("card-title", strings::branch(is_success, is_taken))];
+        parts.extend(operations.iter().take(OPERATIONS_MAX).map(|line| code(line)));
+        parts.extend(operations.is_empty().then(|| span("note", strings::NOTHING)));
+        parts.extend(overflow_note(operations.len(), OPERATIONS_MAX));
         let state = is_taken.map(|is_taken| if is_taken { "is-taken" } else { "is-skipped" });
         group(classes!("card", "branch", state, (!is_success).then_some("is-failure")), parts)
     };
@@ -136,7 +138,7 @@ fn chart(outline: &Outline) -> Html {
     group("chart", [group("card test", test), group("branches", branches)])
 }
 
-fn rest(count: usize, shown: usize) -> Option<Html> {
+fn overflow_note(count: usize, shown: usize) -> Option<Html> {
     (count > shown).then(|| span("note", text::and_more(count - shown)))
 }
 

@@ -1,28 +1,30 @@
 //! Watchers, each with the events that have reached it.
 
-use coracle_lab::looks::activity::{WatchEvent, Watcher};
 use coracle_lab::protocol::{ClientView, Condition};
-use coracle_lab::shell::Purpose;
+use coracle_lab::queries::activity::{WatchEvent, Watcher};
+use coracle_lab::shell::CommandPurpose;
 use yew::prelude::*;
 
 use super::scene::Scene;
-use super::{Drawn, actor, group, span};
-use crate::words::pictures::{self as text, watchers as words};
+use super::{RenderedPicture, actor, group, span};
+use crate::strings::pictures::{self as text, watchers as strings};
 
-/// The maximum number of watchers that are shown, and of events of all of them.
-const WATCHERS: usize = 3;
-const EVENTS: usize = 8;
+/// The maximum number of watchers that are shown, and of events across all of them.
+const WATCHERS_MAX: usize = 3;
+const EVENTS_MAX: usize = 8;
 /// The number of a watcher's events that remain if the picture omits details.
-const BRIEF: usize = 4;
+const BRIEF_EVENTS_MAX: usize = 4;
 
 /// The latest watchers. Locks and controllers also watch, but have pictures of their own.
 pub(super) fn shown(scene: &Scene) -> Vec<&Watcher> {
     let is_wanted = |watcher: &&Watcher| match scene.client(watcher.origin) {
         Some(client) => client.does.is_watcher(),
-        None => scene.command(watcher.origin).is_some_and(|typed| typed.purpose == Purpose::Watch),
+        None => scene
+            .command(watcher.origin)
+            .is_some_and(|typed| typed.purpose == CommandPurpose::Watch),
     };
     let mut shown: Vec<_> = scene.activity.watchers.iter().filter(is_wanted).collect();
-    while shown.len() > WATCHERS {
+    while shown.len() > WATCHERS_MAX {
         shown.remove(shown.iter().position(|it| !is_open(scene, it)).unwrap_or(0));
     }
     shown
@@ -35,17 +37,17 @@ pub(super) fn is_open(scene: &Scene, watcher: &Watcher) -> bool {
     watcher.compacted == 0 && (is_paused || actor::is_running(scene, watcher.origin))
 }
 
-pub(super) fn draw(scene: &Scene) -> Drawn {
+pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     let shown = shown(scene);
-    let caption = words::caption(&shown);
-    let limit = EVENTS / shown.len().max(1);
+    let caption = strings::caption(&shown);
+    let limit = EVENTS_MAX / shown.len().max(1);
     let mut cards: Vec<Html> = shown.iter().map(|watcher| card(scene, watcher, limit)).collect();
     if cards.is_empty() {
-        let offered = scene.offer(Purpose::Watch);
+        let offered = scene.button_command(CommandPurpose::Watch);
         let line =
             offered.map(|command| span("actor-command", text::short(command.line.as_bytes())));
-        let title = line.unwrap_or_else(|| span("card-title", words::WATCHER));
-        let parts = [title, span("placeholder", words::EVENTS_HERE)];
+        let title = line.unwrap_or_else(|| span("card-title", strings::WATCHER));
+        let parts = [title, span("placeholder", strings::EVENTS_HERE)];
         cards.push(group("card watcher is-expected", parts));
     }
     let is_missing = |client: &&ClientView| {
@@ -58,22 +60,24 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
 
 fn card(scene: &Scene, watcher: &Watcher, limit: usize) -> Html {
     let mut latest = watcher.events.clone();
-    WatchEvent::shorten(&mut latest, limit);
+    WatchEvent::trim(&mut latest, limit);
     let mut brief = latest.clone();
-    WatchEvent::shorten(&mut brief, BRIEF);
-    let mut parts =
-        vec![actor::of(scene, watcher.origin), span("note detail", words::about(watcher))];
+    WatchEvent::trim(&mut brief, BRIEF_EVENTS_MAX);
+    let mut parts = vec![
+        actor::for_origin(scene, watcher.origin),
+        span("note detail", strings::about(watcher)),
+    ];
     let omitted = watcher.count - latest.len() as u64;
-    parts.extend((omitted > 0).then(|| span("note detail", words::omitted(omitted))));
+    parts.extend((omitted > 0).then(|| span("note detail", strings::omitted(omitted))));
     let events = latest.iter().map(|it| event(it, !brief.contains(it)));
     parts.push(html! { <ol class="events">{ for events }</ol> });
     let is_open = is_open(scene, watcher);
     if watcher.compacted > 0 {
-        parts.push(span("problem", words::compacted(watcher.compacted)));
+        parts.push(span("problem", strings::compacted(watcher.compacted)));
     } else if is_open && scene.down.contains(&watcher.origin.node) {
-        parts.push(span("problem", words::disconnected(watcher.origin.node)));
+        parts.push(span("problem", strings::disconnected(watcher.origin.node)));
     } else if latest.is_empty() && is_open {
-        parts.push(span("placeholder", words::WAITS));
+        parts.push(span("placeholder", strings::WAITS));
     }
     group(classes!("card", "watcher", (!is_open).then_some("is-ended")), parts)
 }

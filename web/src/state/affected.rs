@@ -1,14 +1,16 @@
-//! The nodes that an action affects. The trace records every action under the visitor.
+//! Determines the nodes that an action affects, because the trace attributes every action to the
+//! visitor.
 
 use std::collections::VecDeque;
 
-use coracle_lab::protocol::{Action, NodeNumber, PacketId, Record, What};
+use coracle_lab::protocol::{Action, NodeNumber, PacketId, Record, TraceEventKind};
 
-/// Only a message in flight can be dropped or delayed, so the latest ones suffice.
+/// How many recent messages are remembered. Only a message in flight can be dropped or delayed, so
+/// the latest ones suffice.
 const ROUTES_MAX: usize = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Affected {
+pub(super) enum AffectedNodes {
     None,
     Node(NodeNumber),
     Link { from: NodeNumber, to: NodeNumber },
@@ -16,28 +18,31 @@ pub(super) enum Affected {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Route {
+struct MessageRoute {
     message: PacketId,
-    link: Affected,
+    link: AffectedNodes,
 }
 
-/// The links of the latest messages.
+/// The links over which the latest messages were sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Routes(VecDeque<Route>);
+pub(super) struct MessageRoutes(VecDeque<MessageRoute>);
 
-impl Routes {
-    pub(super) fn note(&mut self, record: &Record) {
-        let What::Sent { id, to, .. } = record.what else { return };
+impl MessageRoutes {
+    pub(super) fn observe(&mut self, record: &Record) {
+        let TraceEventKind::Sent { id, to, .. } = record.what else { return };
         if self.0.len() == ROUTES_MAX {
             self.0.pop_front();
         }
-        self.0.push_back(Route { message: id, link: Affected::Link { from: record.node, to } });
+        self.0.push_back(MessageRoute {
+            message: id,
+            link: AffectedNodes::Link { from: record.node, to },
+        });
     }
 }
 
-impl Affected {
-    pub(super) fn by(what: &What, routes: &Routes) -> Affected {
-        let What::Acted(action) = what else { return Affected::None };
+impl AffectedNodes {
+    pub(super) fn by_event(kind: &TraceEventKind, routes: &MessageRoutes) -> AffectedNodes {
+        let TraceEventKind::Acted(action) = kind else { return AffectedNodes::None };
         match *action {
             Action::Crash(node)
             | Action::Restart(node)
@@ -61,7 +66,7 @@ impl Affected {
             | Action::Promote(node)
             | Action::RemoveNode(node)
             | Action::Failed { node, .. }
-            | Action::Exec { node: Some(node), .. } => Affected::Node(node),
+            | Action::Exec { node: Some(node), .. } => AffectedNodes::Node(node),
             Action::Cut(from, to)
             | Action::CutOneWay(from, to)
             | Action::Mend(from, to)
@@ -69,26 +74,28 @@ impl Affected {
             | Action::BlockCalls(from, to)
             | Action::Bandwidth(from, to, _)
             | Action::Disconnect(from, to)
-            | Action::LoseLarge(from, to, _) => Affected::Link { from, to },
-            Action::DropMessage(id) | Action::DelayMessage(id, _) => {
-                routes.0.iter().rfind(|it| it.message == id).map_or(Affected::None, |it| it.link)
-            }
+            | Action::LoseLarge(from, to, _) => AffectedNodes::Link { from, to },
+            Action::DropMessage(id) | Action::DelayMessage(id, _) => routes
+                .0
+                .iter()
+                .rfind(|it| it.message == id)
+                .map_or(AffectedNodes::None, |it| it.link),
             Action::Partition(_)
             | Action::Network(_)
             | Action::Heal(_)
             | Action::HealNetwork(_)
             | Action::RuleOff(_)
-            | Action::SelfHealing(_) => Affected::All,
-            _ => Affected::None,
+            | Action::SelfHealing(_) => AffectedNodes::All,
+            _ => AffectedNodes::None,
         }
     }
 
     pub(super) fn contains(self, node: NodeNumber) -> bool {
         match self {
-            Affected::None => false,
-            Affected::Node(affected) => affected == node,
-            Affected::Link { from, to } => [from, to].contains(&node),
-            Affected::All => true,
+            AffectedNodes::None => false,
+            AffectedNodes::Node(affected) => affected == node,
+            AffectedNodes::Link { from, to } => [from, to].contains(&node),
+            AffectedNodes::All => true,
         }
     }
 }

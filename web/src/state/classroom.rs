@@ -8,140 +8,142 @@ use coracle_lessons::Lesson;
 use coracle_lessons::homework::file::BadFile;
 use coracle_lessons::lesson::{Entry, Step, Task};
 use coracle_lessons::play::goals::Progress;
-use coracle_lessons::play::{Facts, Player};
+use coracle_lessons::play::{NodeFacts, ScriptPlayer};
 
-use super::runs::Runs;
-use super::typed::typed;
-use crate::library::record::Solved;
-use crate::model::{Tour, Way};
+use super::runs::CommandRuns;
+use super::typed::commands_after;
+use crate::library::record::SolvedStep;
+use crate::model::{NavItem, TourStep};
 
-/// The content beside the cluster.
+/// What the classroom shows next to the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum View {
+pub(crate) enum ClassroomView {
     /// Nothing, so that the laboratory uses the whole page.
     #[default]
     Closed,
-    /// The front page: the tour, and the ways into the course.
+    /// The front page: the tour, and the links into the course.
     Tour,
     /// The list of lessons.
     Course,
     /// The links for teachers.
     Teach,
     /// The introduction of the lesson about other stores, which compares them.
-    Comparison(Box<Open>),
+    Comparison(Box<OpenLesson>),
     /// How to run the native server.
     Server,
     /// A lesson is being loaded.
     Loading,
-    Lesson(Box<Open>),
+    Lesson(Box<OpenLesson>),
     /// The summary after the last step of a lesson.
-    Ending(Box<Open>),
+    Ending(Box<OpenLesson>),
     /// The results of "Check this lesson".
-    Check(Box<Check>),
-    /// A lesson cannot be shown. Contains the reasons.
-    Trouble(Vec<String>),
+    LessonCheck(Box<LessonCheck>),
+    /// A lesson failed to load, with these errors.
+    LoadFailed(Vec<String>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Classroom {
-    pub(crate) view: View,
-    pub(crate) tour: Tour,
-    /// The lesson file that was opened last, or its mistakes.
+    pub(crate) view: ClassroomView,
+    pub(crate) tour: TourStep,
+    /// The lesson file that was opened last, or its errors.
     pub(crate) file: Option<Result<Rc<Lesson>, Vec<String>>>,
     /// The lessons of this site, after they are loaded.
     pub(crate) course: Rc<Vec<Entry>>,
     /// The visitor's own progress.
-    pub(crate) done: Rc<Vec<Solved>>,
-    /// The file of progress that the visitor has opened.
-    pub(crate) report: Option<Rc<Report>>,
-    /// The number of prepared clusters. It distinguishes late answers about earlier ones.
+    pub(crate) solved_steps: Rc<Vec<SolvedStep>>,
+    /// The progress file that the visitor has opened.
+    pub(crate) progress_file: Option<Rc<ProgressFile>>,
+    /// Incremented for each cluster that is prepared. Used to discard late responses about earlier
+    /// ones.
     pub(crate) attempt: u32,
     /// Whether the cluster belongs to a lesson, and not to the visitor.
-    pub(crate) is_borrowed: bool,
-    /// The nodes' answers about the conditions of goals.
-    pub(crate) facts: Facts,
-    pub(crate) reached: Option<Reached>,
-    /// The virtual time of the last question to the nodes, and whether they have answered it.
-    asked: (Nanos, bool),
+    pub(crate) is_lesson_cluster: bool,
+    /// The results of querying the nodes for the goals' conditions.
+    pub(crate) goal_facts: NodeFacts,
+    pub(crate) reached_stop: Option<ReachedStop>,
+    /// The virtual time of the last query for goal conditions, and whether its results have
+    /// arrived.
+    last_query: (Nanos, bool),
     /// The cluster as the learner found it, in an incident.
-    pub(crate) found: Option<Rc<Lab>>,
-    /// A challenge that the learner has won, until it is credited.
-    pub(crate) won: Option<Box<Open>>,
-    /// For the name of each lesson, the step in which the table has explained a no-op entry.
-    empty_entry_steps: BTreeMap<String, usize>,
+    pub(crate) incident_start: Option<Rc<Lab>>,
+    /// A challenge that the learner has won, kept until it has been credited.
+    pub(crate) won_challenge: Option<Box<OpenLesson>>,
+    /// For each lesson name, the step in which the log table has explained a no-op entry.
+    no_op_steps: BTreeMap<String, usize>,
 }
 
 /// An open lesson and its current step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Open {
-    /// The name in links.
+pub(crate) struct OpenLesson {
+    /// The lesson's name in links.
     pub(crate) name: String,
     pub(crate) lesson: Rc<Lesson>,
     pub(crate) step: usize,
-    pub(crate) cluster: Cluster,
-    pub(crate) player: Player,
+    pub(crate) cluster: ClusterStatus,
+    pub(crate) player: ScriptPlayer,
     pub(crate) progress: Progress,
-    /// Only commands with a higher number belong to this step.
+    /// Only commands with a higher ID than this belong to this step.
     pub(crate) first_run: u64,
-    /// The open goals when the learner chose to let time run although it would wait.
-    hurried: Vec<usize>,
+    /// The goals that were unreached when the learner overrode the step's pause with "Let it run".
+    unpaused_goals: Vec<usize>,
     /// The learner's prediction.
     pub(crate) choice: Option<usize>,
-    /// The number of visible hints. The solution follows after the last one.
-    pub(crate) hints: usize,
+    /// The number of hints shown. One more than the step has means that the solution is shown.
+    pub(crate) hints_shown: usize,
     /// Whether the step continues the run of a link or of a saved experiment.
     pub(crate) is_linked: bool,
-    pub(crate) direction: Direction,
+    pub(crate) script_state: ScriptState,
 }
 
-/// The cluster of a step.
+/// The preparation status of a step's cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Cluster {
+pub(crate) enum ClusterStatus {
     #[default]
     Preparing,
     Ready,
-    /// It could not be prepared. Contains the reason.
+    /// The cluster could not be prepared, for this reason.
     Failed(String),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum ScriptPhase {
     /// The visitor controls the cluster.
     #[default]
-    Free,
-    Moving,
+    Interactive,
+    Playing,
     Stopped,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Direction {
-    pub(crate) phase: Phase,
-    /// Of the run at the end of the last script.
+pub(crate) struct ScriptState {
+    pub(crate) phase: ScriptPhase,
+    /// The run's fingerprint at the end of the last script.
     pub(crate) fingerprint: String,
-    /// How often the reader has asked for the next stop during the movement.
-    pub(crate) skipped: usize,
+    /// How many times the reader has pressed "Next" during the current animation.
+    pub(crate) skipped_stops: usize,
     /// The chosen moves, and how many of them are played.
     pub(crate) moves: Vec<String>,
     pub(crate) played: usize,
     /// Whether the step has started a new cluster.
     pub(crate) has_restarted: bool,
-    /// Whether the nodes are on their way to a recorded stop.
+    /// Whether the nodes are catching up with a recorded stop.
     pub(crate) is_catching_up: bool,
-    /// Whether the rule is on that the challenge switches off.
-    pub(crate) has_rule: bool,
+    /// Whether the Raft rule that the challenge normally disables is enabled.
+    pub(crate) is_rule_enabled: bool,
 }
 
-/// The stop at whose end the nodes stood last.
+/// The last stop of a story that the nodes have played to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Reached {
+pub(crate) struct ReachedStop {
     pub(crate) lesson: Rc<Lesson>,
     pub(crate) step: usize,
     pub(crate) fingerprint: String,
-    pub(crate) player: Player,
+    pub(crate) player: ScriptPlayer,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Check {
+pub(crate) struct LessonCheck {
     /// The lesson's name in links.
     pub(crate) name: String,
     pub(crate) lesson: Rc<Lesson>,
@@ -150,162 +152,166 @@ pub(crate) struct Check {
     pub(crate) is_running: bool,
 }
 
-/// An opened file of progress. It is separate from the visitor's own progress.
+/// An opened progress file. It is separate from the visitor's own progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Report {
+pub(crate) struct ProgressFile {
     pub(crate) file: String,
     /// The steps, or why the file cannot be shown.
-    pub(crate) steps: Result<Vec<Solved>, BadFile>,
+    pub(crate) steps: Result<Vec<SolvedStep>, BadFile>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Change {
-    View(View),
-    Tour(Tour),
+pub(crate) enum ClassroomMsg {
+    View(ClassroomView),
+    Tour(TourStep),
     File(Result<Rc<Lesson>, Vec<String>>),
-    /// The cluster of the last step is given up.
-    Left,
+    /// The last step's cluster is abandoned.
+    AbandonCluster,
     Course(Vec<Entry>),
-    Done(Vec<Solved>),
-    Report(Option<Report>),
+    SolvedSteps(Vec<SolvedStep>),
+    ProgressFile(Option<ProgressFile>),
     /// The cluster belongs to a lesson from now on.
-    Borrowed,
+    LessonOwnsCluster,
     /// The learner begins another step of the open lesson, or the same one again.
     Step(usize),
     /// The preparation of a cluster has succeeded or failed.
     Prepared {
         attempt: u32,
-        result: Result<Player, String>,
+        result: Result<ScriptPlayer, String>,
     },
-    /// The nodes were asked about the conditions of goals, at this virtual time.
-    Asked(Nanos),
+    /// The nodes were queried for the goals' conditions at this virtual time.
+    FactsQueried(Nanos),
     Facts {
         attempt: u32,
-        facts: Facts,
+        facts: NodeFacts,
     },
     /// The learner has made an attempt, or reached a goal.
     Progress(Box<Progress>),
-    /// Time must not wait at the present goal.
-    Hurry,
-    /// A challenge begins again, and keeps its hints.
-    Rewind,
-    Direction(Direction),
-    Reached(Box<Reached>),
+    /// Time keeps running at the current goal, although the step would pause it.
+    LetTimeRun,
+    /// A challenge restarts, and keeps its hints.
+    RestartChallenge,
+    ScriptState(ScriptState),
+    ReachedStop(Box<ReachedStop>),
     Predict(usize),
     Hint,
-    Found(Option<Rc<Lab>>),
-    Won(Option<Box<Open>>),
-    EmptyEntryExplained,
+    IncidentStart(Option<Rc<Lab>>),
+    ChallengeWon(Option<Box<OpenLesson>>),
+    NoOpExplained,
     /// The step continues the run of a link or of a saved experiment.
-    Linked,
+    RunFromLink,
 }
 
 impl Classroom {
-    pub(crate) fn change(&mut self, change: Change, newest_run: u64) {
+    pub(crate) fn change(&mut self, change: ClassroomMsg, newest_run: u64) {
         match change {
-            Change::View(view) => self.view = view,
-            Change::Tour(tour) => self.tour = tour,
-            Change::File(file) => self.file = Some(file),
-            Change::Left => {
+            ClassroomMsg::View(view) => self.view = view,
+            ClassroomMsg::Tour(tour) => self.tour = tour,
+            ClassroomMsg::File(file) => self.file = Some(file),
+            ClassroomMsg::AbandonCluster => {
                 self.attempt += 1;
-                self.open(|open| open.direction.phase = Phase::Free);
+                self.update_lesson(|open| open.script_state.phase = ScriptPhase::Interactive);
             }
-            Change::Rewind => {
+            ClassroomMsg::RestartChallenge => {
                 self.attempt += 1;
-                self.open(|open| (open.cluster, open.progress) = Default::default());
+                self.update_lesson(|open| (open.cluster, open.progress) = Default::default());
             }
-            Change::Direction(direction) => self.open(|open| open.direction = direction),
-            Change::Reached(reached) => self.reached = Some(*reached),
-            Change::Course(course) => self.course = Rc::new(course),
-            Change::Done(done) => self.done = Rc::new(done),
-            Change::Report(report) => self.report = report.map(Rc::new),
-            Change::Borrowed => self.is_borrowed = true,
-            Change::Step(step) => {
+            ClassroomMsg::ScriptState(script_state) => {
+                self.update_lesson(|open| open.script_state = script_state)
+            }
+            ClassroomMsg::ReachedStop(reached) => self.reached_stop = Some(*reached),
+            ClassroomMsg::Course(course) => self.course = Rc::new(course),
+            ClassroomMsg::SolvedSteps(done) => self.solved_steps = Rc::new(done),
+            ClassroomMsg::ProgressFile(report) => self.progress_file = report.map(Rc::new),
+            ClassroomMsg::LessonOwnsCluster => self.is_lesson_cluster = true,
+            ClassroomMsg::Step(step) => {
                 self.attempt += 1;
-                self.is_borrowed = true;
-                self.facts = Facts::default();
-                self.asked = (0, true);
-                if let View::Lesson(open) = &mut self.view {
-                    **open = Open::new(open.name.clone(), open.lesson.clone(), step);
+                self.is_lesson_cluster = true;
+                self.goal_facts = NodeFacts::default();
+                self.last_query = (0, true);
+                if let ClassroomView::Lesson(open) = &mut self.view {
+                    **open = OpenLesson::new(open.name.clone(), open.lesson.clone(), step);
                     open.first_run = newest_run;
                 }
             }
-            Change::Prepared { attempt, result } => {
-                if let View::Lesson(open) = &mut self.view
+            ClassroomMsg::Prepared { attempt, result } => {
+                if let ClassroomView::Lesson(open) = &mut self.view
                     && attempt == self.attempt
                 {
-                    open.prepared(result);
+                    open.finish_preparation(result);
                 }
             }
-            Change::Asked(time) => self.asked = (time, false),
-            Change::Facts { attempt, facts } if attempt == self.attempt => {
-                (self.facts, self.asked.1) = (facts, true);
+            ClassroomMsg::FactsQueried(time) => self.last_query = (time, false),
+            ClassroomMsg::Facts { attempt, facts } if attempt == self.attempt => {
+                (self.goal_facts, self.last_query.1) = (facts, true);
             }
-            Change::Facts { .. } => {}
-            Change::Progress(progress) => {
-                let View::Lesson(open) = &mut self.view else { return };
-                // New goals have new questions, also while time stands still.
+            ClassroomMsg::Facts { .. } => {}
+            ClassroomMsg::Progress(progress) => {
+                let ClassroomView::Lesson(open) = &mut self.view else { return };
+                // New goals need new queries, even while time is paused.
                 if open.progress.reached != progress.reached {
-                    self.asked.0 = 0;
+                    self.last_query.0 = 0;
                 }
                 open.progress = *progress;
             }
-            Change::Hurry => self.open(|open| {
-                if open.progress.waits {
-                    open.hurried = open.progress.open(open.task());
+            ClassroomMsg::LetTimeRun => self.update_lesson(|open| {
+                if open.progress.pauses_time {
+                    open.unpaused_goals = open.progress.open_goals(open.task());
                 }
             }),
-            Change::Predict(choice) => self.open(|open| open.choice = Some(choice)),
-            Change::Found(found) => self.found = found,
-            Change::Won(open) => self.won = open,
-            Change::EmptyEntryExplained => self.note_empty_entry(),
-            Change::Hint => self.open(|open| open.hints += 1),
-            Change::Linked => self.open(|open| open.is_linked = true),
+            ClassroomMsg::Predict(choice) => self.update_lesson(|open| open.choice = Some(choice)),
+            ClassroomMsg::IncidentStart(found) => self.incident_start = found,
+            ClassroomMsg::ChallengeWon(open) => self.won_challenge = open,
+            ClassroomMsg::NoOpExplained => self.mark_no_op_explained(),
+            ClassroomMsg::Hint => self.update_lesson(|open| open.hints_shown += 1),
+            ClassroomMsg::RunFromLink => self.update_lesson(|open| open.is_linked = true),
         }
     }
 
-    fn open(&mut self, change: impl FnOnce(&mut Open)) {
-        if let View::Lesson(open) = &mut self.view {
+    fn update_lesson(&mut self, change: impl FnOnce(&mut OpenLesson)) {
+        if let ClassroomView::Lesson(open) = &mut self.view {
             change(open);
         }
     }
 
-    /// The classes that make room for it in the page's layout.
-    pub(crate) fn layout(&self) -> &'static [&'static str] {
+    /// The CSS classes that lay out the page for the current view.
+    pub(crate) fn layout_classes(&self) -> &'static [&'static str] {
         const WIDE_STEP: &[&str] = &["has-classroom", "has-lesson", "has-wide-step"];
         match self.view {
             _ if self.is_story() => &["has-classroom", "has-lesson", "has-story"],
             _ if self.is_exercise() => &["has-classroom", "has-lesson", "has-exercise"],
-            View::Closed => &[],
-            View::Ending(_) => WIDE_STEP,
+            ClassroomView::Closed => &[],
+            ClassroomView::Ending(_) => WIDE_STEP,
             _ if self.is_discovery() => WIDE_STEP,
-            View::Tour => &["has-classroom", "has-tour"],
-            View::Course | View::Teach => &["has-classroom", "has-course"],
-            View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
-            View::Comparison(_) | View::Check(_) => {
+            ClassroomView::Tour => &["has-classroom", "has-tour"],
+            ClassroomView::Course | ClassroomView::Teach => &["has-classroom", "has-course"],
+            ClassroomView::Server | ClassroomView::LoadFailed(_) => {
+                &["has-classroom", "has-article"]
+            }
+            ClassroomView::Comparison(_) | ClassroomView::LessonCheck(_) => {
                 &["has-classroom", "has-article", "has-comparison"]
             }
-            View::Loading | View::Lesson(_) => &["has-classroom", "has-lesson"],
+            ClassroomView::Loading | ClassroomView::Lesson(_) => &["has-classroom", "has-lesson"],
         }
     }
 
-    /// Which of the choices in the header is active.
-    pub(crate) fn way(&self) -> Option<Way> {
+    /// The active link in the header's navigation.
+    pub(crate) fn nav_item(&self) -> Option<NavItem> {
         match self.view {
-            View::Tour => None,
-            View::Closed => Some(Way::Experiment),
-            View::Teach => Some(Way::Teach),
-            View::Server => Some(Way::Serve),
-            _ => Some(Way::Learn),
+            ClassroomView::Tour => None,
+            ClassroomView::Closed => Some(NavItem::Experiment),
+            ClassroomView::Teach => Some(NavItem::Teach),
+            ClassroomView::Server => Some(NavItem::Serve),
+            _ => Some(NavItem::Learn),
         }
     }
 
-    /// The conditions that the nodes must check now.
-    pub(crate) fn questions(&self, lab: &Lab) -> Vec<String> {
-        let (time, is_answered) = self.asked;
+    /// The goal conditions for which the nodes must be queried now.
+    pub(crate) fn due_goal_queries(&self, lab: &Lab) -> Vec<String> {
+        let (time, has_results) = self.last_query;
         match self.lesson() {
-            Some(open) if is_answered && lab.time > time && open.is_shown(lab) => {
-                open.progress.questions(open.task())
+            Some(open) if has_results && lab.time > time && open.can_check_goals(lab) => {
+                open.progress.queries(open.task())
             }
             _ => Vec::new(),
         }
@@ -313,44 +319,46 @@ impl Classroom {
 
     pub(crate) fn mode(&self) -> LessonMode {
         match self.lesson() {
-            Some(open) if open.waits() => LessonMode::Waiting,
+            Some(open) if open.pauses_time() => LessonMode::Waiting,
             Some(_) => LessonMode::Running,
-            None if matches!(self.view, View::Check(_)) => LessonMode::Running,
+            None if matches!(self.view, ClassroomView::LessonCheck(_)) => LessonMode::Running,
             None => LessonMode::Off,
         }
     }
 
     /// Whether the commands are those of a preparation or a check, and not the learner's.
     pub(crate) fn plays_script(&self) -> bool {
-        self.is_preparing() || matches!(self.view, View::Check(_))
+        self.is_preparing() || matches!(self.view, ClassroomView::LessonCheck(_))
     }
 
     /// Whether the view fills the window, and the cluster runs unseen.
     pub(crate) fn hides_cluster(&self) -> bool {
-        matches!(self.view, View::Course | View::Teach | View::Ending(_)) || self.is_discovery()
+        matches!(self.view, ClassroomView::Course | ClassroomView::Teach | ClassroomView::Ending(_))
+            || self.is_discovery()
     }
 
     /// Whether a lesson is open whose cluster the learner may see.
     pub(crate) fn offers_laboratory(&self) -> bool {
         let is_unused = self.is_exercise() || self.is_discovery();
-        self.lesson().is_some() && !self.is_concealed() && !is_unused
+        self.lesson().is_some() && !self.is_incident_hidden() && !is_unused
     }
 
-    /// Whether the page hides the cluster, because the learner has to find what is wrong with it.
-    pub(crate) fn is_concealed(&self) -> bool {
+    /// Whether the cluster is hidden, because the learner has to diagnose an incident.
+    pub(crate) fn is_incident_hidden(&self) -> bool {
         self.lesson().is_some_and(|open| open.task().incident.is_some() && !open.is_done())
     }
 
-    pub(super) fn note_empty_entry(&mut self) {
-        if let View::Lesson(open) = &self.view {
-            self.empty_entry_steps.entry(open.name.clone()).or_insert(open.step);
+    pub(super) fn mark_no_op_explained(&mut self) {
+        if let ClassroomView::Lesson(open) = &self.view {
+            self.no_op_steps.entry(open.name.clone()).or_insert(open.step);
         }
     }
 
-    /// Whether the table explains a new leader's empty entry. A lesson does so in one step.
-    pub(crate) fn explains_empty_entry(&self) -> bool {
+    /// Whether the log table explains a new leader's no-op entry. Each lesson does so in only one
+    /// step.
+    pub(crate) fn explains_no_op(&self) -> bool {
         self.lesson().is_none_or(|open| {
-            self.empty_entry_steps.get(&open.name).is_none_or(|step| *step == open.step)
+            self.no_op_steps.get(&open.name).is_none_or(|step| *step == open.step)
         })
     }
 
@@ -377,65 +385,65 @@ impl Classroom {
     }
 
     /// Whether the reader has changed the cluster of a story.
-    pub(crate) fn is_disturbed(&self) -> bool {
-        self.is_story() && self.phase() == Phase::Free
+    pub(crate) fn is_story_modified(&self) -> bool {
+        self.is_story() && self.phase() == ScriptPhase::Interactive
     }
 
     /// Whether only the moves of a challenge change the cluster.
-    pub(crate) fn takes_moves(&self) -> bool {
-        self.is_directed() && !self.is_story() && self.phase() != Phase::Free
+    pub(crate) fn only_accepts_moves(&self) -> bool {
+        self.is_directed() && !self.is_story() && self.phase() != ScriptPhase::Interactive
     }
 
-    pub(crate) fn phase(&self) -> Phase {
-        self.lesson().map_or(Phase::Free, |open| open.direction.phase)
+    pub(crate) fn phase(&self) -> ScriptPhase {
+        self.lesson().map_or(ScriptPhase::Interactive, |open| open.script_state.phase)
     }
 
     pub(crate) fn is_preparing(&self) -> bool {
-        self.lesson().is_some_and(|open| open.cluster == Cluster::Preparing)
+        self.lesson().is_some_and(|open| open.cluster == ClusterStatus::Preparing)
     }
 
     /// The lesson whose step or ending is shown.
-    pub(crate) fn lesson_or_ending(&self) -> Option<&Open> {
+    pub(crate) fn lesson_or_ending(&self) -> Option<&OpenLesson> {
         match &self.view {
-            View::Lesson(open) | View::Ending(open) => Some(open),
+            ClassroomView::Lesson(open) | ClassroomView::Ending(open) => Some(open),
             _ => None,
         }
     }
 
-    pub(crate) fn lesson(&self) -> Option<&Open> {
+    pub(crate) fn lesson(&self) -> Option<&OpenLesson> {
         match &self.view {
-            View::Lesson(open) => Some(open),
+            ClassroomView::Lesson(open) => Some(open),
             _ => None,
         }
     }
 }
 
-impl Open {
-    pub(crate) fn new(name: String, lesson: Rc<Lesson>, step: usize) -> Open {
-        Open {
+impl OpenLesson {
+    pub(crate) fn new(name: String, lesson: Rc<Lesson>, step: usize) -> OpenLesson {
+        OpenLesson {
             name,
             lesson,
             step,
-            cluster: Cluster::Preparing,
-            player: Player::default(),
+            cluster: ClusterStatus::Preparing,
+            player: ScriptPlayer::default(),
             progress: Progress::default(),
             first_run: 0,
-            hurried: Vec::new(),
+            unpaused_goals: Vec::new(),
             choice: None,
-            hints: 0,
+            hints_shown: 0,
             is_linked: false,
-            direction: Direction::default(),
+            script_state: ScriptState::default(),
         }
     }
 
-    fn prepared(&mut self, result: Result<Player, String>) {
+    fn finish_preparation(&mut self, result: Result<ScriptPlayer, String>) {
         match result {
             Ok(player) => {
-                self.progress = Progress::new(self.task(), player.beginning);
+                self.progress = Progress::new(self.task(), player.step_start);
                 self.player = player;
-                self.cluster = Cluster::Ready;
+                self.cluster = ClusterStatus::Ready;
             }
-            Err(reason) => self.cluster = Cluster::Failed(reason),
+            Err(reason) => self.cluster = ClusterStatus::Failed(reason),
         }
     }
 
@@ -447,25 +455,25 @@ impl Open {
         &self.step().task
     }
 
-    /// The name of the step in the list of finished steps. For a lesson of another site, it
-    /// contains the address.
-    pub(crate) fn place(&self) -> String {
-        self.place_of(self.step())
+    /// The step's key in the list of solved steps: `LESSON/STEP`. For an external lesson, it
+    /// contains the URL.
+    pub(crate) fn step_key(&self) -> String {
+        self.step_key_of(self.step())
     }
 
-    pub(crate) fn place_of(&self, step: &Step) -> String {
+    pub(crate) fn step_key_of(&self, step: &Step) -> String {
         format!("{}/{}", self.name, step.id)
     }
 
-    /// For each step that counts, whether it is among the `done` ones.
-    pub(crate) fn solved(&self, done: &[Solved]) -> Vec<bool> {
-        let counted = self.lesson.steps.iter().filter(|step| step.task.counts());
+    /// For each step that counts towards progress, whether it is in `solved_steps`.
+    pub(crate) fn solved(&self, done: &[SolvedStep]) -> Vec<bool> {
+        let counted = self.lesson.steps.iter().filter(|step| step.task.is_solvable());
         counted.map(|step| self.has_solved(step, done)).collect()
     }
 
-    pub(crate) fn has_solved(&self, step: &Step, done: &[Solved]) -> bool {
-        let place = self.place_of(step);
-        done.iter().any(|solved| solved.place == place)
+    pub(crate) fn has_solved(&self, step: &Step, done: &[SolvedStep]) -> bool {
+        let place = self.step_key_of(step);
+        done.iter().any(|solved| solved.step_key == place)
     }
 
     /// Whether the goals are reached. A step without goals is never done.
@@ -483,7 +491,7 @@ impl Open {
     }
 
     pub(crate) fn is_solution_shown(&self) -> bool {
-        self.hints > self.task().hints.len()
+        self.hints_shown > self.task().hints.len()
     }
 
     /// Whether this attempt counts for the learner's progress.
@@ -491,28 +499,35 @@ impl Open {
         !self.is_solution_shown() && !self.is_linked
     }
 
-    /// Whether time waits for the learner.
-    pub(crate) fn waits(&self) -> bool {
-        self.progress.waits && self.hurried != self.progress.open(self.task())
+    /// Whether time is paused until the learner acts.
+    pub(crate) fn pauses_time(&self) -> bool {
+        self.progress.pauses_time && self.unpaused_goals != self.progress.open_goals(self.task())
     }
 
-    /// Whether the last frame shows the cluster as the learner got it. An earlier frame may still
-    /// show its preparation.
-    fn is_shown(&self, lab: &Lab) -> bool {
-        let is_open = self.has_goals() && !self.is_done() && self.direction.phase == Phase::Free;
-        self.cluster == Cluster::Ready && lab.time > self.player.ready_at && is_open
+    /// Whether goals should be checked against this frame: some are unreached, and the frame is
+    /// from after the step's preparation.
+    fn can_check_goals(&self, lab: &Lab) -> bool {
+        let is_open = self.has_goals()
+            && !self.is_done()
+            && self.script_state.phase == ScriptPhase::Interactive;
+        self.cluster == ClusterStatus::Ready && lab.time > self.player.ready_at && is_open
     }
 
     /// Returns the change in the learner's progress that the cluster and the commands cause, if
     /// any.
-    pub(crate) fn look(&self, lab: &Lab, runs: &Runs, facts: &Facts) -> Option<Change> {
-        if !self.is_shown(lab) {
+    pub(crate) fn check_progress(
+        &self,
+        lab: &Lab,
+        runs: &CommandRuns,
+        facts: &NodeFacts,
+    ) -> Option<ClassroomMsg> {
+        if !self.can_check_goals(lab) {
             return None;
         }
-        let runs = typed(runs, self.first_run);
+        let runs = commands_after(runs, self.first_run);
         let mut progress = self.progress.clone();
-        progress.look(self.task(), lab, &runs, facts);
-        (progress != self.progress).then(|| Change::Progress(progress.into()))
+        progress.update(self.task(), lab, &runs, facts);
+        (progress != self.progress).then(|| ClassroomMsg::Progress(progress.into()))
     }
 }
 
@@ -524,28 +539,34 @@ mod tests {
         let steps = vec![Step { id: "one".into(), ..Step::default() }, Step::default()];
         let lesson = Rc::new(Lesson { steps, ..Lesson::default() });
         let mut classroom = Classroom::default();
-        classroom.change(Change::View(View::Lesson(Open::new("keys".into(), lesson, 0).into())), 0);
+        classroom.change(
+            ClassroomMsg::View(ClassroomView::Lesson(
+                OpenLesson::new("keys".into(), lesson, 0).into(),
+            )),
+            0,
+        );
         classroom
     }
 
     #[test]
-    fn a_late_cluster_does_not_belong_to_the_next_step() {
+    fn a_stale_preparation_result_is_ignored() {
         let mut classroom = classroom();
-        classroom.change(Change::Step(0), 7);
+        classroom.change(ClassroomMsg::Step(0), 7);
         let attempt = classroom.attempt;
-        classroom.change(Change::Step(1), 9);
-        classroom.change(Change::Prepared { attempt, result: Ok(Player::default()) }, 9);
+        classroom.change(ClassroomMsg::Step(1), 9);
+        classroom
+            .change(ClassroomMsg::Prepared { attempt, result: Ok(ScriptPlayer::default()) }, 9);
         let open = classroom.lesson().unwrap();
-        assert_eq!((&open.cluster, open.first_run), (&Cluster::Preparing, 9));
+        assert_eq!((&open.cluster, open.first_run), (&ClusterStatus::Preparing, 9));
     }
 
     #[test]
     fn a_shown_solution_or_a_link_earns_no_credit_until_the_step_begins_again() {
         let mut classroom = classroom();
-        for change in [Change::Hint, Change::Linked] {
+        for change in [ClassroomMsg::Hint, ClassroomMsg::RunFromLink] {
             classroom.change(change, 0);
             assert!(!classroom.lesson().unwrap().earns_credit());
-            classroom.change(Change::Step(0), 0);
+            classroom.change(ClassroomMsg::Step(0), 0);
             assert!(classroom.lesson().unwrap().earns_credit());
         }
     }

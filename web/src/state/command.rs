@@ -4,22 +4,22 @@ use std::fmt::Write;
 
 /// Builds a command line. A value with spaces or quotes remains one word.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Line {
+pub(crate) struct CommandLine {
     flags: String,
     arguments: Vec<String>,
 }
 
-impl Line {
-    pub(crate) fn new(command: &str) -> Line {
-        Line { flags: command.into(), arguments: Vec::new() }
+impl CommandLine {
+    pub(crate) fn new(command: &str) -> CommandLine {
+        CommandLine { flags: command.into(), arguments: Vec::new() }
     }
 
-    pub(crate) fn argument(mut self, value: &str) -> Line {
+    pub(crate) fn argument(mut self, value: &str) -> CommandLine {
         self.arguments.push(value.into());
         self
     }
 
-    pub(crate) fn switch(mut self, name: &str, on: bool) -> Line {
+    pub(crate) fn switch(mut self, name: &str, on: bool) -> CommandLine {
         if on {
             // Writing to a string cannot fail.
             let _ = write!(self.flags, " --{name}");
@@ -28,7 +28,7 @@ impl Line {
     }
 
     /// Adds a flag with a value. An empty value is omitted.
-    pub(crate) fn flag(mut self, name: &str, value: &str) -> Line {
+    pub(crate) fn flag(mut self, name: &str, value: &str) -> CommandLine {
         if !value.is_empty() {
             let _ = write!(self.flags, " --{name}={}", quote(value));
         }
@@ -36,7 +36,7 @@ impl Line {
     }
 
     pub(crate) fn finish(self) -> String {
-        let Line { flags: mut line, arguments } = self;
+        let CommandLine { flags: mut line, arguments } = self;
         // After `--`, a word that begins with `-` is an argument.
         if arguments.iter().any(|argument| argument.starts_with('-')) {
             line.push_str(" --");
@@ -49,7 +49,8 @@ impl Line {
     }
 }
 
-/// A value as one word of a command line. It is quoted as in Go, unless it has only plain letters.
+/// Quotes a value as in Go, so that it is one word of a command line. Plain values are left
+/// unquoted.
 pub(crate) fn quote(value: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-./:@%+=,".contains(letter);
     if !value.is_empty() && value.chars().all(is_plain) {
@@ -78,14 +79,14 @@ pub(crate) fn quote_always(value: &str) -> String {
     quoted
 }
 
-/// The global flags that the Tab key offers. The others are for TLS and gRPC, which the page does
-/// not have.
+/// The global flags that the Tab key offers. The others are for TLS and gRPC, which the laboratory
+/// does not use.
 const GLOBAL_FLAGS: [&str; 6] =
     ["command-timeout", "endpoints", "hex", "password", "user", "write-out"];
 const FORMATS: [&str; 5] = ["fields", "json", "protobuf", "simple", "table"];
 
-/// Completes the last word of a line, as the Tab key does. If several words fit, returns the line
-/// with what they have in common, and the words.
+/// Tab-completes the last word of a line. If several candidates match, returns the line extended by
+/// their common prefix, and the candidates.
 pub(crate) fn complete(line: &str) -> (String, Vec<String>) {
     let start = line.rfind(' ').map_or(0, |space| space + 1);
     let (before, word) = line.split_at(start);
@@ -157,11 +158,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_remains_one_word() {
-        let line = Line::new("put").flag("lease", "").argument("a key").argument("say \"hi\"\n");
+    fn values_are_quoted_as_single_arguments() {
+        let line =
+            CommandLine::new("put").flag("lease", "").argument("a key").argument("say \"hi\"\n");
         assert_eq!(line.finish(), r#"put "a key" "say \"hi\"\n""#);
-        assert_eq!(Line::new("put").argument("k").argument("").finish(), "put k \"\"");
-        let line = Line::new("put").switch("prev-kv", true).argument("-k").argument("v");
+        assert_eq!(CommandLine::new("put").argument("k").argument("").finish(), "put k \"\"");
+        let line = CommandLine::new("put").switch("prev-kv", true).argument("-k").argument("v");
         assert_eq!(line.finish(), "put --prev-kv -- -k v");
     }
 

@@ -1,23 +1,24 @@
-//! The engine's answers about the store, which the pictures show.
+//! The results of querying the store, which the pictures show.
 
 use std::rc::Rc;
 
-use coracle_lab::looks::activity::Activity;
-use coracle_lab::looks::history::History;
-use coracle_lab::looks::{Key, Lease};
+use coracle_lab::queries::activity::Activity;
+use coracle_lab::queries::history::StoreHistory;
+use coracle_lab::queries::{Key, Lease};
 
-/// The answers of the engine.
+/// The latest query results for the pictures.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Contents {
-    pub(crate) history: Rc<History>,
+pub(crate) struct StoreContents {
+    pub(crate) history: Rc<StoreHistory>,
     pub(crate) activity: Activity,
     pub(crate) leases: Vec<Lease>,
-    /// What the comparisons of the latest transaction saw: a key, a revision, and the key's fields
-    /// then, unless it did not exist.
-    pub(crate) compared: Vec<(Vec<u8>, i64, Option<Key>)>,
-    /// The keys of the step's buttons that the store has had. `history` forgets a deleted key after
-    /// a few revisions.
-    pub(crate) written: Vec<Vec<u8>>,
-    /// Whether no node with the latest data runs, so that `history` is the last known state.
-    pub(crate) is_outdated: bool,
+    /// The keys that the latest transaction compared: each key, the revision, and its fields at
+    /// that revision if it existed.
+    pub(crate) compared_keys: Vec<(Vec<u8>, i64, Option<Key>)>,
+    /// The keys that the step's buttons put and that have existed in the store. `history` forgets a
+    /// deleted key after a few revisions.
+    pub(crate) written_keys: Vec<Vec<u8>>,
+    /// Whether `history` is only the last known state, because no node with the latest data is
+    /// running.
+    pub(crate) is_stale: bool,
 }

@@ -1,20 +1,20 @@
-//! Which pictures and controls the page shows. A lesson and the tour show only those that they
-//! need, and the laboratory has all.
+//! Which pictures and controls are shown. A lesson and the tour show only those that they need; the
+//! laboratory shows all.
 
-use coracle_lab::outlook::{Outlook, outlook};
+use coracle_lab::outlook::{WriteOutlook, write_outlook};
 use coracle_lab::protocol::{Condition, Lab, SlowMotion, Speed};
 use coracle_lessons::lesson::{Picture, Task};
 use coracle_lessons::script::Instruction;
 
 use super::State;
-use super::classroom::{Cluster, Phase, View};
-use super::workspace::Change;
-use crate::cluster_view::Popover;
-use crate::model::{Tab, Tour};
+use super::classroom::{ClassroomView, ClusterStatus, ScriptPhase};
+use super::workspace::WorkspaceMsg;
+use crate::cluster_view::PopoverMode;
+use crate::model::{Tab, TourStep};
 
-/// The visitor's choices. They end with the step of a lesson.
+/// The visitor's display choices. They are reset with each step of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Display {
+pub(crate) struct DisplayOptions {
     /// Whether the step's cluster is shown in the laboratory.
     is_in_laboratory: bool,
     /// Whether the visitor has asked for the terminal in a step that does not need it.
@@ -22,9 +22,9 @@ pub(crate) struct Display {
     pub(crate) is_terminal_large: bool,
 }
 
-/// The controls of a step, besides the actions in the picture.
+/// Which controls a step shows, in addition to the actions in the picture.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Controls {
+pub(crate) struct VisibleControls {
     pub(crate) terminal: bool,
     pub(crate) time: bool,
     pub(crate) repair: bool,
@@ -33,26 +33,27 @@ pub(crate) struct Controls {
 
 /// Whether the solution of a step uses an action with this name.
 pub(crate) fn solution_uses(task: &Task, action: &str) -> bool {
-    let is_it = |text: &String| text.split('"').nth(1) == Some(action);
+    let is_action = |text: &String| text.split('"').nth(1) == Some(action);
     task.solution.iter().any(|instruction| match instruction {
-        Instruction::Act(text) => is_it(text),
-        Instruction::Acts(texts) => texts.iter().any(is_it),
+        Instruction::Act(text) => is_action(text),
+        Instruction::Acts(texts) => texts.iter().any(is_action),
         _ => false,
     })
 }
 
-fn controls_of(task: &Task) -> Controls {
+fn controls_of(task: &Task) -> VisibleControls {
     let is_command = |it: &Instruction| matches!(it, Instruction::Exec(_) | Instruction::Stop(_));
-    Controls {
+    VisibleControls {
         terminal: task.solution.iter().any(is_command),
-        // The learner acts on the cluster or waits for it.
+        // A solution with anything but commands needs the time controls.
         time: !task.solution.iter().all(is_command),
         repair: solution_uses(task, "heal"),
         delay: solution_uses(task, "network"),
     }
 }
 
-/// The pictures of a step. If its author has chosen none, its commands select one.
+/// The pictures of a step. If its author has chosen none, they are inferred from the solution's
+/// commands.
 fn pictures_of(task: &Task) -> Vec<Picture> {
     if !task.show.is_empty() {
         return task.show.clone();
@@ -77,10 +78,11 @@ fn pictures_of(task: &Task) -> Vec<Picture> {
 }
 
 impl State {
-    /// Whether the page shows only the picture and the controls that it needs.
+    /// Whether the site is in focused mode, with only the pictures and controls that the text
+    /// needs, rather than the full laboratory.
     pub(crate) fn is_focused(&self) -> bool {
         match self.classroom.view {
-            View::Closed => false,
+            ClassroomView::Closed => false,
             _ => !(self.display.is_in_laboratory && self.classroom.offers_laboratory()),
         }
     }
@@ -90,19 +92,19 @@ impl State {
     }
 
     pub(super) fn show_in_laboratory(&mut self, is_wanted: bool) {
-        // A lesson has no way back from an earlier moment.
-        self.playback.look_back(&mut self.view.lab, None);
-        self.display = Display::default();
-        self.change_workspace(Change::Tab(Tab::of(&self.pictures())));
-        self.change_workspace(Change::SidePanel(false));
-        (self.display.is_in_laboratory, self.view.popover) = (is_wanted, Popover::Closed);
+        // Return to the present, because a lesson has no control for leaving a rewound view.
+        self.playback.rewind(&mut self.view.lab, None);
+        self.display = DisplayOptions::default();
+        self.change_workspace(WorkspaceMsg::Tab(Tab::for_pictures(&self.pictures())));
+        self.change_workspace(WorkspaceMsg::SidePanel(false));
+        (self.display.is_in_laboratory, self.view.popover) = (is_wanted, PopoverMode::Closed);
     }
 
     pub(super) fn show_terminal(&mut self) {
         self.display.has_terminal = true;
-        self.guide.iter_mut().for_each(|guide| guide.is_folded = true);
+        self.guide.iter_mut().for_each(|guide| guide.is_collapsed = true);
         if self.is_compact() && self.is_laboratory() {
-            self.change_workspace(Change::Tab(Tab::Client));
+            self.change_workspace(WorkspaceMsg::Tab(Tab::Client));
         }
     }
 
@@ -114,55 +116,57 @@ impl State {
         }
     }
 
-    /// The controls beside the picture while the page [is focused](State::is_focused).
-    pub(crate) fn controls(&self) -> Controls {
+    /// The controls next to the picture while the site [is focused](State::is_focused).
+    pub(crate) fn controls(&self) -> VisibleControls {
         if self.classroom.is_directed() {
-            return Controls::default();
+            return VisibleControls::default();
         }
         let (mut controls, is_ready) = match &self.classroom.view {
-            View::Lesson(open) => (controls_of(open.task()), open.cluster == Cluster::Ready),
-            view => (Controls::default(), *view != View::Loading),
+            ClassroomView::Lesson(open) => {
+                (controls_of(open.task()), open.cluster == ClusterStatus::Ready)
+            }
+            view => (VisibleControls::default(), *view != ClassroomView::Loading),
         };
         // The tour's own commands are shown in the picture.
-        let has_commands = self.runs.newest() > 0 && self.classroom.view != View::Tour;
+        let has_commands = self.runs.newest_id() > 0 && self.classroom.view != ClassroomView::Tour;
         controls.terminal |= self.display.has_terminal || has_commands;
         // The controls must not depend on the solution of an incident.
-        if self.classroom.is_concealed() {
-            controls = Controls { terminal: true, time: true, ..Controls::default() };
+        if self.classroom.is_incident_hidden() {
+            controls = VisibleControls { terminal: true, time: true, ..VisibleControls::default() };
         }
         // Keys, scripts and a click on a message can also change the speed.
         controls.time |= is_ready && self.playback.speed != Speed::Rate(1.0);
         controls
     }
 
-    /// Time slows down only if the messages are visible.
+    /// Which events trigger slow motion. Time slows down only if messages are visible.
     pub(crate) fn slow_motion(&self) -> SlowMotion {
         let is_visible = !self.view.geometry.plan.is_row
             && self.guide.is_none()
-            && !self.classroom.is_concealed();
+            && !self.classroom.is_incident_hidden();
         match self.classroom.lesson().map(|open| &open.cluster) {
             _ if !self.playback.wants_slow_motion || !is_visible => SlowMotion::Off,
-            _ if self.classroom.phase() != Phase::Free => SlowMotion::Off,
-            Some(Cluster::Ready) => SlowMotion::All,
+            _ if self.classroom.phase() != ScriptPhase::Interactive => SlowMotion::Off,
+            Some(ClusterStatus::Ready) => SlowMotion::All,
             Some(_) => SlowMotion::Off,
-            None if matches!(self.classroom.view, View::Check(_)) => SlowMotion::Off,
+            None if matches!(self.classroom.view, ClassroomView::LessonCheck(_)) => SlowMotion::Off,
             None => SlowMotion::Writes,
         }
     }
 }
 
-fn is_whole(lab: &Lab) -> bool {
+fn is_fault_free(lab: &Lab) -> bool {
     let works = |condition: &Condition| matches!(condition, Condition::Up | Condition::Starting);
     lab.nodes.iter().all(|node| works(&node.condition)) && !lab.links.iter().any(|link| link.cut)
 }
 
-/// Whether the tour cannot go on before a repair.
+/// Whether the tour cannot continue until the cluster is repaired.
 pub(crate) fn needs_repair(state: &State) -> bool {
-    let is_blocked = matches!(outlook(&state.view.lab), Outlook::Blocked { .. });
+    let is_blocked = matches!(write_outlook(&state.view.lab), WriteOutlook::NoQuorum { .. });
     match state.classroom.tour {
-        Tour::Written { .. } => !is_whole(&state.view.lab),
-        Tour::Done { .. } => false,
-        _ => is_blocked && !is_whole(&state.view.lab),
+        TourStep::Written { .. } => !is_fault_free(&state.view.lab),
+        TourStep::Done { .. } => false,
+        _ => is_blocked && !is_fault_free(&state.view.lab),
     }
 }
 
@@ -179,12 +183,15 @@ mod tests {
     #[test]
     fn the_solution_selects_controls_and_pictures() {
         let mut task = Task { solution: vec![exec("watch a"), exec("get a")], ..Task::default() };
-        assert_eq!(controls_of(&task), Controls { terminal: true, ..Controls::default() });
+        assert_eq!(
+            controls_of(&task),
+            VisibleControls { terminal: true, ..VisibleControls::default() }
+        );
         assert_eq!(pictures_of(&task), [Picture::Cluster, Picture::Watchers]);
         task.solution = vec![Instruction::Act(r#"{"heal":true}"#.into())];
         assert_eq!(
             controls_of(&task),
-            Controls { time: true, repair: true, ..Controls::default() }
+            VisibleControls { time: true, repair: true, ..VisibleControls::default() }
         );
         task.show = vec![Picture::Keys];
         assert_eq!(pictures_of(&task), [Picture::Keys]);

@@ -1,15 +1,15 @@
-//! The beginning of another experiment, and what the page then forgets.
+//! Starting another experiment, and the state that is discarded then.
 
 use std::rc::Rc;
 
 use coracle_lab::protocol::{NodeNumber, StorageKind};
 
 use super::State;
-use crate::model::Tour;
+use crate::model::TourStep;
 
-/// An experiment to begin, which deletes the current data.
+/// An experiment to start. Starting it deletes the current data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Beginning {
+pub(crate) enum ExperimentStart {
     New {
         seed: u64,
         nodes: NodeNumber,
@@ -20,46 +20,48 @@ pub(crate) enum Beginning {
 }
 
 impl State {
-    pub(super) fn begin_anew(&mut self) {
-        self.runs.abandon();
-        self.forget();
-        self.classroom.found = None;
-        // The visitor may be choosing an action in a held picture.
-        self.view.selection.take_if(|_| self.playback.held.is_none());
+    pub(super) fn start_experiment(&mut self) {
+        self.runs.cancel_running();
+        self.clear_run_data();
+        self.classroom.incident_start = None;
+        // Keep the selection in a pinned view: the visitor may be choosing an action in it.
+        self.view.selection.take_if(|_| self.playback.pinned.is_none());
         self.workspace.details = None;
-        self.playing = None;
+        self.running_preset = None;
         self.guide = None;
         self.attempt += 1;
         self.fatal = None;
-        self.asked = None;
-        // The remaining notices are about the loaded experiment.
+        self.pending_start = None;
+        // Drop the persistent warnings, which are about the previously loaded experiment.
         self.view.notices.retain(|notice| notice.expires);
     }
 
     pub(super) fn reset(&mut self) {
         let old = std::mem::take(self);
-        self.view.lab = old.present().clone();
-        (self.is_alive, self.storage, self.fatal) = (old.is_alive, old.storage, old.fatal);
-        // Tasks that are still running recognise by these numbers that they are outdated.
+        self.view.lab = old.current_lab().clone();
+        (self.has_frame, self.storage, self.fatal) = (old.has_frame, old.storage, old.fatal);
+        // Bump the counters, so that tasks that are still running see that they are stale.
         (self.attempt, self.classroom.attempt) = (old.attempt + 1, old.classroom.attempt + 1);
-        self.view.notice_number = old.view.notice_number;
+        self.view.last_notice_id = old.view.last_notice_id;
         self.scenarios = old.scenarios;
     }
 
     /// Removes the data of the previous run.
-    pub(super) fn forget(&mut self) {
-        if let (Some(_), Some((_, flights))) = (&self.playback.held, &mut self.playback.present) {
+    pub(super) fn clear_run_data(&mut self) {
+        if let (Some(_), Some((_, flights))) =
+            (&self.playback.pinned, &mut self.playback.stashed_present)
+        {
             flights.clear();
         } else {
             self.playback.flights.clear();
-            self.playback.present = None;
+            self.playback.stashed_present = None;
         }
         self.feed.clear();
-        self.playback.past.clear();
-        (self.playback.marks, self.playback.sought) = Default::default();
-        self.runs.begin_anew();
+        self.playback.rewind_buffer.clear();
+        (self.playback.marks, self.playback.seek_time) = Default::default();
+        self.runs.reset_checkpoints();
         self.contents = Rc::default();
-        (self.actions, self.has_broken_rule) = (0, false);
-        self.classroom.tour = Tour::default();
+        (self.action_count, self.has_broken_rule) = (0, false);
+        self.classroom.tour = TourStep::default();
     }
 }

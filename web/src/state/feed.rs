@@ -1,26 +1,28 @@
 //! The event feed: the latest lines of the trace in plain words.
 //!
-//! Frequent lines (messages, log, disk), faults and the others (elections, clients) are stored
-//! separately, so that one kind cannot displace another. Consecutive heartbeats are combined into
-//! one line with their number.
+//! Frequent lines (messages, log, disk), faults and the rest (elections, clients) have separate
+//! buffers, so that one kind cannot evict another. Consecutive heartbeats are merged into one line
+//! with a count.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use coracle_core::trace::{Change, Event, Note, Role};
-use coracle_lab::protocol::{Action, Frame, MessageKind, Nanos, NodeNumber, Record, What};
+use coracle_lab::protocol::{
+    Action, Frame, MessageKind, Nanos, NodeNumber, Record, TraceEventKind,
+};
 
-use super::affected::{Affected, Routes};
-use super::causes::Causes;
-use crate::words::labels::feed as text;
-use crate::words::{Names, trace};
+use super::affected::{AffectedNodes, MessageRoutes};
+use super::causes::RoleChangeCauses;
+use crate::strings::labels::feed as text;
+use crate::strings::{MemberNames, trace};
 
-const STORY_MAX: usize = 600;
+const NOTABLE_MAX: usize = 600;
 const NOISE_MAX: usize = 400;
 const FAULTS_MAX: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Topic {
+pub(crate) enum FeedTopic {
     Election,
     Fault,
     Log,
@@ -30,99 +32,102 @@ pub(crate) enum Topic {
     Heartbeat,
 }
 
-impl Topic {
-    pub(crate) const ALL: [Topic; 7] = [
-        Topic::Election,
-        Topic::Fault,
-        Topic::Log,
-        Topic::Client,
-        Topic::Disk,
-        Topic::Message,
-        Topic::Heartbeat,
+impl FeedTopic {
+    pub(crate) const ALL: [FeedTopic; 7] = [
+        FeedTopic::Election,
+        FeedTopic::Fault,
+        FeedTopic::Log,
+        FeedTopic::Client,
+        FeedTopic::Disk,
+        FeedTopic::Message,
+        FeedTopic::Heartbeat,
     ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Topic::Election => text::ELECTIONS,
-            Topic::Fault => text::FAULTS,
-            Topic::Log => text::LOG,
-            Topic::Client => text::CLIENTS,
-            Topic::Disk => text::DISK,
-            Topic::Message => text::MESSAGES,
-            Topic::Heartbeat => text::HEARTBEATS,
+            FeedTopic::Election => text::ELECTIONS,
+            FeedTopic::Fault => text::FAULTS,
+            FeedTopic::Log => text::LOG,
+            FeedTopic::Client => text::CLIENTS,
+            FeedTopic::Disk => text::DISK,
+            FeedTopic::Message => text::MESSAGES,
+            FeedTopic::Heartbeat => text::HEARTBEATS,
         }
     }
 
-    /// The name for style sheets and tests.
+    /// The topic's ID, for style sheets and tests.
     pub(crate) fn id(self) -> &'static str {
         match self {
-            Topic::Election => "elections",
-            Topic::Fault => "faults",
-            Topic::Log => "log",
-            Topic::Client => "clients",
-            Topic::Disk => "disk",
-            Topic::Message => "messages",
-            Topic::Heartbeat => "heartbeats",
+            FeedTopic::Election => "elections",
+            FeedTopic::Fault => "faults",
+            FeedTopic::Log => "log",
+            FeedTopic::Client => "clients",
+            FeedTopic::Disk => "disk",
+            FeedTopic::Message => "messages",
+            FeedTopic::Heartbeat => "heartbeats",
         }
     }
 
     fn is_noise(self) -> bool {
-        matches!(self, Topic::Log | Topic::Disk | Topic::Message | Topic::Heartbeat)
+        matches!(self, FeedTopic::Log | FeedTopic::Disk | FeedTopic::Message | FeedTopic::Heartbeat)
     }
 
     /// The topic of a record, or `None` if another record says the same.
-    fn of(what: &What) -> Option<Topic> {
+    fn for_event(what: &TraceEventKind) -> Option<FeedTopic> {
         Some(match what {
-            What::Sent { message, .. } if message.kind == MessageKind::Heartbeat => {
-                Topic::Heartbeat
+            TraceEventKind::Sent { message, .. } if message.kind == MessageKind::Heartbeat => {
+                FeedTopic::Heartbeat
             }
-            What::Sent { .. } | What::Lost { .. } => Topic::Message,
-            What::Delivered { .. } => return None,
-            What::Acted(
+            TraceEventKind::Sent { .. } | TraceEventKind::Lost { .. } => FeedTopic::Message,
+            TraceEventKind::Delivered { .. } => return None,
+            TraceEventKind::Acted(
                 Action::Exec { .. }
                 | Action::Burst(_)
                 | Action::Input { .. }
                 | Action::Interrupt { .. },
-            ) => Topic::Client,
-            What::Acted(_) | What::Failed(_) | What::Violation(_) => Topic::Fault,
-            What::Node(event) => match event {
-                // A new node does not belong to a cluster yet. Other events describe changes of
-                // roles better.
+            ) => FeedTopic::Client,
+            TraceEventKind::Acted(_) | TraceEventKind::Failed(_) | TraceEventKind::Violation(_) => {
+                FeedTopic::Fault
+            }
+            TraceEventKind::Node(event) => match event {
+                // Treat these as noise: a new node is not in a cluster yet, and other events
+                // describe role changes better.
                 Event::Role { role: Role::Learner, leader: None, .. }
-                | Event::Voted { committed: true, .. } => Topic::Log,
+                | Event::Voted { committed: true, .. } => FeedTopic::Log,
                 Event::Started { .. }
                 | Event::Stopped { .. }
                 | Event::Role { .. }
-                | Event::Voted { .. } => Topic::Election,
+                | Event::Voted { .. } => FeedTopic::Election,
                 Event::Appended { .. }
                 | Event::Truncated { .. }
                 | Event::Purged { .. }
                 | Event::Committed { .. }
                 | Event::SnapshotBuilt { .. }
-                | Event::SnapshotInstalled { .. } => Topic::Log,
-                Event::Applied { change, .. } => Topic::of_change(change),
-                Event::ReadIndex { .. } => Topic::Log,
+                | Event::SnapshotInstalled { .. } => FeedTopic::Log,
+                Event::Applied { change, .. } => FeedTopic::for_change(change),
+                Event::ReadIndex { .. } => FeedTopic::Log,
                 Event::Read { .. }
                 | Event::LeaseExpired { .. }
                 | Event::LeaseKeptAlive { .. }
                 | Event::WatchCreated { .. }
                 | Event::WatchCanceled { .. }
-                | Event::WatchSent { .. } => Topic::Client,
-                Event::LogSynced { .. } | Event::StateFlushed { .. } => Topic::Disk,
-                Event::Note(Note::VoteRefused { .. }) => Topic::Election,
-                Event::Note(Note::SelfHealing { .. }) => Topic::Fault,
-                Event::Note(Note::LeasesPassedOn { .. }) => Topic::Client,
+                | Event::WatchSent { .. } => FeedTopic::Client,
+                Event::LogSynced { .. } | Event::StateFlushed { .. } => FeedTopic::Disk,
+                Event::Note(Note::VoteRefused { .. }) => FeedTopic::Election,
+                Event::Note(Note::SelfHealing { .. }) => FeedTopic::Fault,
+                Event::Note(Note::LeasesPassedOn { .. }) => FeedTopic::Client,
                 // These events are not shown as lines.
                 Event::Note(_) => return None,
-                // An arc shows this timer. It changes with every heartbeat, so there would be too
-                // many lines.
+                // The arc shows this timer. It changes with every heartbeat, which would flood the
+                // feed.
                 Event::ElectionTimeout { .. } => return None,
             },
         })
     }
 
-    /// The entries of clients and operators have another topic than Raft's own entries.
-    fn of_change(change: &Change) -> Topic {
+    /// The topic of an applied entry: client and operator entries are separated from Raft's
+    /// internal ones.
+    fn for_change(change: &Change) -> FeedTopic {
         match change {
             Change::Blank
             | Change::Membership { .. }
@@ -133,8 +138,8 @@ impl Topic {
             | Change::AlarmList
             | Change::Auth
             | Change::ClusterVersionSet { .. }
-            | Change::Other => Topic::Log,
-            Change::MemberRemove { .. } | Change::MemberPromote { .. } => Topic::Election,
+            | Change::Other => FeedTopic::Log,
+            Change::MemberRemove { .. } | Change::MemberPromote { .. } => FeedTopic::Election,
             Change::Put { .. }
             | Change::DeleteRange { .. }
             | Change::Txn { .. }
@@ -142,15 +147,15 @@ impl Topic {
             | Change::LeaseGrant { .. }
             | Change::LeaseRevoke { .. }
             | Change::Alarm
-            | Change::Downgrade { .. } => Topic::Client,
+            | Change::Downgrade { .. } => FeedTopic::Client,
         }
     }
 }
 
-/// Whether a log has lost entries or a node has received a snapshot. Scenarios explain these rare
-/// events, so the frequent ones must not displace them.
-pub(crate) fn changes_log(record: &Record) -> bool {
-    let What::Node(event) = &record.what else { return false };
+/// Whether a log was truncated or purged, or a node installed a snapshot. Scenarios explain these
+/// rare events, so frequent ones must not evict them.
+pub(crate) fn is_log_rewrite(record: &Record) -> bool {
+    let TraceEventKind::Node(event) = &record.what else { return false };
     matches!(
         event,
         Event::Truncated { .. } | Event::Purged { .. } | Event::SnapshotInstalled { .. }
@@ -158,97 +163,97 @@ pub(crate) fn changes_log(record: &Record) -> bool {
 }
 
 /// Whether the timeline shows this record.
-pub(crate) fn is_event(record: &Record) -> bool {
-    Topic::of(&record.what).is_some_and(|topic| !topic.is_noise())
+pub(crate) fn is_timeline_event(record: &Record) -> bool {
+    FeedTopic::for_event(&record.what).is_some_and(|topic| !topic.is_noise())
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Line {
-    /// Increases with each line.
+pub(crate) struct FeedLine {
+    /// A sequence number that increases with each line.
     pub(crate) number: u64,
     pub(crate) at: Nanos,
     pub(crate) node: NodeNumber,
-    /// The other nodes among whose events it is listed.
-    affected: Affected,
-    pub(crate) topic: Topic,
+    /// The other nodes under which the node filter lists this line.
+    affected: AffectedNodes,
+    pub(crate) topic: FeedTopic,
     pub(crate) text: String,
     /// The number of consecutive heartbeats.
     pub(crate) count: u32,
 }
 
-impl Line {
-    fn new(at: Nanos, node: NodeNumber, topic: Topic, text: String) -> Line {
-        Line { number: 0, at, node, affected: Affected::None, topic, text, count: 1 }
+impl FeedLine {
+    fn new(at: Nanos, node: NodeNumber, topic: FeedTopic, text: String) -> FeedLine {
+        FeedLine { number: 0, at, node, affected: AffectedNodes::None, topic, text, count: 1 }
     }
 }
 
-/// Selects lines.
+/// Selects the feed's lines by topic and node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Filter {
-    pub(crate) topics: Vec<Topic>,
+pub(crate) struct FeedFilter {
+    pub(crate) topics: Vec<FeedTopic>,
     pub(crate) node: Option<NodeNumber>,
 }
 
-impl Default for Filter {
-    fn default() -> Filter {
-        let topics = vec![Topic::Election, Topic::Fault, Topic::Client];
-        Filter { topics, node: None }
+impl Default for FeedFilter {
+    fn default() -> FeedFilter {
+        let topics = vec![FeedTopic::Election, FeedTopic::Fault, FeedTopic::Client];
+        FeedFilter { topics, node: None }
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Feed {
+pub(crate) struct EventFeed {
     /// Increases when a line is added or changes.
     pub(crate) version: u64,
-    story: VecDeque<Rc<Line>>,
-    noise: VecDeque<Rc<Line>>,
-    faults: VecDeque<Rc<Line>>,
-    causes: Causes,
-    names: Names,
-    routes: Routes,
+    notable: VecDeque<Rc<FeedLine>>,
+    noise: VecDeque<Rc<FeedLine>>,
+    faults: VecDeque<Rc<FeedLine>>,
+    causes: RoleChangeCauses,
+    names: MemberNames,
+    routes: MessageRoutes,
 }
 
-impl Feed {
-    pub(crate) fn absorb(&mut self, frame: &Frame) {
-        self.names.learn(&frame.lab);
+impl EventFeed {
+    pub(crate) fn ingest(&mut self, frame: &Frame) {
+        self.names.update(&frame.lab);
         let names = self.names.clone();
         if frame.omitted > 0 {
-            // The omitted records may explain later ones.
-            self.causes = Causes::default();
+            // Reset the causes, because the omitted records may be what explains later ones.
+            self.causes = RoleChangeCauses::default();
             let at = frame.records.first().map_or(frame.lab.time, |record| record.at);
             let text = trace::omitted(frame.omitted);
-            self.push(Line::new(at, 0, Topic::Log, text), true);
+            self.push(FeedLine::new(at, 0, FeedTopic::Log, text), true);
         }
         for record in &frame.records {
-            self.record(record, &names);
+            self.add_record(record, &names);
         }
     }
 
     pub(crate) fn clear(&mut self) {
-        *self = Feed { version: self.version + 1, ..Feed::default() };
+        *self = EventFeed { version: self.version + 1, ..EventFeed::default() };
     }
 
-    fn record(&mut self, record: &Record, names: &Names) {
-        self.routes.note(record);
-        let is_known = self.causes.is_told_by_vote(record);
+    fn add_record(&mut self, record: &Record, names: &MemberNames) {
+        self.routes.observe(record);
+        let is_known = self.causes.is_implied_by_vote(record);
         let explained = self.causes.explain(record, names);
-        let Some(topic) = Topic::of(&record.what) else { return };
-        // A candidate votes for itself, which one line describes sufficiently.
-        let is_own_vote = matches!(record.what, What::Node(Event::Voted { candidate, .. })
-            if names.is(candidate, record.node));
-        let topic = if is_own_vote || is_known { Topic::Log } else { topic };
-        if topic == Topic::Heartbeat {
-            return self.heartbeat(record);
+        let Some(topic) = FeedTopic::for_event(&record.what) else { return };
+        // A candidate's vote for itself is noise: the line about its campaign is enough.
+        let is_own_vote = matches!(record.what, TraceEventKind::Node(Event::Voted { candidate, .. })
+            if names.is_on_node(candidate, record.node));
+        let topic = if is_own_vote || is_known { FeedTopic::Log } else { topic };
+        if topic == FeedTopic::Heartbeat {
+            return self.add_heartbeat(record);
         }
         let text = explained.unwrap_or_else(|| trace::sentence(record, names));
-        let affected = Affected::by(&record.what, &self.routes);
-        let line = Line { affected, ..Line::new(record.at, record.node, topic, text) };
-        self.push(line, topic.is_noise() && !changes_log(record));
+        let affected = AffectedNodes::by_event(&record.what, &self.routes);
+        let line = FeedLine { affected, ..FeedLine::new(record.at, record.node, topic, text) };
+        self.push(line, topic.is_noise() && !is_log_rewrite(record));
     }
 
-    /// Adds a heartbeat, or counts it in the last line if that is one too.
-    fn heartbeat(&mut self, record: &Record) {
-        let is_last = self.noise.back().is_some_and(|line| line.topic == Topic::Heartbeat);
+    /// Adds a heartbeat line, or increments the count of the last line if that is a heartbeat too.
+    fn add_heartbeat(&mut self, record: &Record) {
+        let is_last = self.noise.back().is_some_and(|line| line.topic == FeedTopic::Heartbeat);
         let version = self.version + 1;
         if let Some(last) = self.noise.back_mut().filter(|_| is_last) {
             let last = Rc::make_mut(last);
@@ -258,29 +263,29 @@ impl Feed {
             return;
         }
         let text = trace::heartbeats(record.node, 1);
-        self.push(Line::new(record.at, record.node, Topic::Heartbeat, text), true);
+        self.push(FeedLine::new(record.at, record.node, FeedTopic::Heartbeat, text), true);
     }
 
-    fn push(&mut self, line: Line, is_noise: bool) {
+    fn push(&mut self, line: FeedLine, is_noise: bool) {
         self.version += 1;
         let (lines, max) = match is_noise {
             true => (&mut self.noise, NOISE_MAX),
-            false if line.topic == Topic::Fault => (&mut self.faults, FAULTS_MAX),
-            false => (&mut self.story, STORY_MAX),
+            false if line.topic == FeedTopic::Fault => (&mut self.faults, FAULTS_MAX),
+            false => (&mut self.notable, NOTABLE_MAX),
         };
-        lines.push_back(Rc::new(Line { number: self.version, ..line }));
+        lines.push_back(Rc::new(FeedLine { number: self.version, ..line }));
         if lines.len() > max {
             lines.pop_front();
         }
     }
 
     /// The lines that the filter selects, oldest first.
-    pub(crate) fn lines(&self, filter: &Filter) -> Vec<Rc<Line>> {
-        let wanted = |line: &&Rc<Line>| {
+    pub(crate) fn lines(&self, filter: &FeedFilter) -> Vec<Rc<FeedLine>> {
+        let wanted = |line: &&Rc<FeedLine>| {
             let is_about = |node| line.node == node || line.affected.contains(node);
             filter.topics.contains(&line.topic) && filter.node.is_none_or(is_about)
         };
-        let all = self.story.iter().chain(&self.noise).chain(&self.faults);
+        let all = self.notable.iter().chain(&self.noise).chain(&self.faults);
         let mut lines: Vec<_> = all.filter(wanted).cloned().collect();
         lines.sort_unstable_by_key(|line| line.number);
         lines
@@ -293,48 +298,55 @@ mod tests {
 
     use super::*;
 
-    fn record(node: NodeNumber, what: What) -> Record {
+    fn record(node: NodeNumber, what: TraceEventKind) -> Record {
         Record { at: 5, node, what }
     }
 
-    fn sent(kind: MessageKind) -> What {
-        What::Sent { id: 1, to: 2, message: Message { kind, answer: false, fields: vec![] } }
+    fn sent(kind: MessageKind) -> TraceEventKind {
+        TraceEventKind::Sent {
+            id: 1,
+            to: 2,
+            message: Message { kind, answer: false, fields: vec![] },
+        }
     }
 
     fn elected(node: NodeNumber) -> Record {
-        record(node, What::Node(Event::Role { role: Role::Leader, term: 1, leader: None }))
+        record(
+            node,
+            TraceEventKind::Node(Event::Role { role: Role::Leader, term: 1, leader: None }),
+        )
     }
 
-    fn absorb(feed: &mut Feed, records: Vec<Record>) {
-        feed.absorb(&Frame { records, ..Frame::default() });
+    fn ingest(feed: &mut EventFeed, records: Vec<Record>) {
+        feed.ingest(&Frame { records, ..Frame::default() });
     }
 
     #[test]
     fn heartbeats_are_combined_and_can_be_hidden() {
-        let mut feed = Feed::default();
-        absorb(&mut feed, (0..5).map(|_| record(1, sent(MessageKind::Heartbeat))).collect());
-        assert!(feed.lines(&Filter::default()).is_empty());
-        let all = Filter { topics: Topic::ALL.to_vec(), node: None };
+        let mut feed = EventFeed::default();
+        ingest(&mut feed, (0..5).map(|_| record(1, sent(MessageKind::Heartbeat))).collect());
+        assert!(feed.lines(&FeedFilter::default()).is_empty());
+        let all = FeedFilter { topics: FeedTopic::ALL.to_vec(), node: None };
         let lines = feed.lines(&all);
         assert_eq!(lines.len(), 1);
         assert_eq!(lines[0].text, "5 heartbeats and replies.");
     }
 
     #[test]
-    fn messages_do_not_replace_the_compaction_of_a_log() {
-        let mut feed = Feed::default();
-        absorb(&mut feed, vec![record(2, What::Node(Event::Purged { upto: 14 }))]);
-        absorb(&mut feed, (0..5000).map(|_| record(1, sent(MessageKind::Append))).collect());
-        assert_eq!(feed.lines(&Filter { topics: vec![Topic::Log], node: None }).len(), 1);
+    fn messages_do_not_evict_a_log_compaction() {
+        let mut feed = EventFeed::default();
+        ingest(&mut feed, vec![record(2, TraceEventKind::Node(Event::Purged { upto: 14 }))]);
+        ingest(&mut feed, (0..5000).map(|_| record(1, sent(MessageKind::Append))).collect());
+        assert_eq!(feed.lines(&FeedFilter { topics: vec![FeedTopic::Log], node: None }).len(), 1);
     }
 
     #[test]
-    fn messages_do_not_replace_other_events() {
-        let mut feed = Feed::default();
-        absorb(&mut feed, vec![elected(3)]);
-        absorb(&mut feed, (0..5000).map(|_| record(1, sent(MessageKind::Append))).collect());
-        assert_eq!(feed.lines(&Filter::default()).len(), 1);
-        let all = Filter { topics: Topic::ALL.to_vec(), node: None };
+    fn messages_do_not_evict_other_events() {
+        let mut feed = EventFeed::default();
+        ingest(&mut feed, vec![elected(3)]);
+        ingest(&mut feed, (0..5000).map(|_| record(1, sent(MessageKind::Append))).collect());
+        assert_eq!(feed.lines(&FeedFilter::default()).len(), 1);
+        let all = FeedFilter { topics: FeedTopic::ALL.to_vec(), node: None };
         assert_eq!(feed.lines(&all).len(), NOISE_MAX + 1);
     }
 
@@ -344,7 +356,7 @@ mod tests {
             nodes: vec![NodeView { id: 1, member: 7, ..NodeView::default() }],
             ..Lab::default()
         };
-        let node = |event| record(1, What::Node(event));
+        let node = |event| record(1, TraceEventKind::Node(event));
         let role = |role, leader| node(Event::Role { role, term: 2, leader });
         let voted = |committed| node(Event::Voted { term: 2, candidate: 7, committed });
         let records = vec![
@@ -354,27 +366,27 @@ mod tests {
             voted(true),
             role(Role::Leader, Some(7)),
         ];
-        let mut feed = Feed::default();
-        feed.absorb(&Frame { lab, records, ..Frame::default() });
-        let told: Vec<_> =
-            feed.lines(&Filter::default()).iter().map(|line| line.text.clone()).collect();
+        let mut feed = EventFeed::default();
+        feed.ingest(&Frame { lab, records, ..Frame::default() });
+        let texts: Vec<_> =
+            feed.lines(&FeedFilter::default()).iter().map(|line| line.text.clone()).collect();
         let story = ["Node 1 campaigns in term 2.", "Node 1 is elected leader of term 2."];
-        assert_eq!(told, story);
+        assert_eq!(texts, story);
     }
 
     #[test]
     fn a_candidate_has_a_reason_only_after_its_timeout() {
-        let mut feed = Feed::default();
-        let asks = |at| {
+        let mut feed = EventFeed::default();
+        let campaigns = |at| {
             let role = Event::Role { role: Role::Candidate, term: 2, leader: None };
-            Record { at, node: 1, what: What::Node(role) }
+            Record { at, node: 1, what: TraceEventKind::Node(role) }
         };
-        let wait = What::Node(Event::ElectionTimeout { millis: 700 });
-        absorb(&mut feed, vec![Record { at: 0, node: 1, what: wait }]);
-        // This node was told to stand for election.
-        absorb(&mut feed, vec![asks(100 * MILLISECOND), asks(700 * MILLISECOND)]);
+        let wait = TraceEventKind::Node(Event::ElectionTimeout { millis: 700 });
+        ingest(&mut feed, vec![Record { at: 0, node: 1, what: wait }]);
+        // The first campaign comes before the timeout, as if the node was told to campaign.
+        ingest(&mut feed, vec![campaigns(100 * MILLISECOND), campaigns(700 * MILLISECOND)]);
         let texts: Vec<_> =
-            feed.lines(&Filter::default()).iter().map(|line| line.text.clone()).collect();
+            feed.lines(&FeedFilter::default()).iter().map(|line| line.text.clone()).collect();
         assert_eq!(
             texts,
             [
@@ -386,28 +398,29 @@ mod tests {
 
     #[test]
     fn the_events_of_a_node_include_its_faults() {
-        let mut feed = Feed::default();
+        let mut feed = EventFeed::default();
         let partition = Action::Partition(vec![vec![1], vec![2, 3]]);
         let actions = [Action::Crash(1), Action::Cut(1, 3), partition, Action::DropMessage(1)];
-        absorb(&mut feed, vec![record(1, sent(MessageKind::Append))]);
-        absorb(&mut feed, actions.map(|action| record(0, What::Acted(action))).into());
-        let count = |node| feed.lines(&Filter { node: Some(node), ..Filter::default() }).len();
+        ingest(&mut feed, vec![record(1, sent(MessageKind::Append))]);
+        ingest(&mut feed, actions.map(|action| record(0, TraceEventKind::Acted(action))).into());
+        let count =
+            |node| feed.lines(&FeedFilter { node: Some(node), ..FeedFilter::default() }).len();
         assert_eq!([1, 2, 3].map(count), [4, 2, 2]);
     }
 
     #[test]
     fn elections_do_not_displace_the_fault_that_causes_them() {
-        let mut feed = Feed::default();
-        absorb(&mut feed, vec![record(0, What::Acted(Action::Crash(1)))]);
-        absorb(&mut feed, (0..2 * STORY_MAX).map(|_| elected(2)).collect());
-        assert_eq!(feed.lines(&Filter::default())[0].topic, Topic::Fault);
+        let mut feed = EventFeed::default();
+        ingest(&mut feed, vec![record(0, TraceEventKind::Acted(Action::Crash(1)))]);
+        ingest(&mut feed, (0..2 * NOTABLE_MAX).map(|_| elected(2)).collect());
+        assert_eq!(feed.lines(&FeedFilter::default())[0].topic, FeedTopic::Fault);
     }
 
     #[test]
     fn lines_can_be_filtered_by_node() {
-        let mut feed = Feed::default();
-        absorb(&mut feed, vec![elected(1), elected(2)]);
-        let only = Filter { node: Some(2), ..Filter::default() };
+        let mut feed = EventFeed::default();
+        ingest(&mut feed, vec![elected(1), elected(2)]);
+        let only = FeedFilter { node: Some(2), ..FeedFilter::default() };
         assert_eq!(feed.lines(&only).len(), 1);
     }
 }

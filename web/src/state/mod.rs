@@ -4,13 +4,13 @@
 //! | module | holds |
 //! |---|---|
 //! | [`reduce`], [`reports`] | the effects of messages, and of the engine's reports |
-//! | [`playback`], [`time`] | speed and earlier moments; the moment that is shown |
+//! | [`playback`], [`time`] | speed and rewinding; the displayed time |
 //! | [`classroom`] | the open lesson, and the learner's progress |
-//! | [`presentation`], [`symbols`] | what the cluster view gets; which messages are drawn |
+//! | [`presentation`], [`symbols`] | the cluster view's options; which messages are drawn |
 //! | [`display`], [`workspace`] | the pictures and controls; the open parts of the laboratory |
-//! | [`experiment`] | the beginning of another experiment |
+//! | [`experiment`] | starting another experiment |
 //! | [`feed`], [`causes`] | the lines of the event feed; why a node's role changes |
-//! | [`runs`], [`typed`] | commands and their output; their form for goals |
+//! | [`runs`], [`typed`] | commands and their output; their adapter for goal checks |
 //! | [`command`], [`operation`] | builds and completes command lines; the forms' fields |
 //! | [`contents`] | the store's content for the pictures |
 //! | [`presets`], [`guide`] | faults for the visitor's own cluster; the open scenario |
@@ -44,19 +44,19 @@ use coracle_lab::protocol::StorageReason;
 use coracle_lessons::lesson::Entry;
 
 use self::classroom::Classroom;
-use self::contents::Contents;
-use self::display::Display;
-pub(crate) use self::experiment::Beginning;
-use self::feed::Feed;
-use self::guide::Guide;
+use self::contents::StoreContents;
+use self::display::DisplayOptions;
+pub(crate) use self::experiment::ExperimentStart;
+use self::feed::EventFeed;
+use self::guide::ScenarioGuide;
 use self::playback::Playback;
 pub(crate) use self::playback::PlaybackMsg;
-use self::presets::Playing;
+use self::presets::RunningPreset;
 pub(crate) use self::reduce::Msg;
-use self::runs::Runs;
+use self::runs::CommandRuns;
 use self::workspace::Workspace;
 use crate::cluster_view::ClusterView;
-use crate::model::Room;
+use crate::model::Viewport;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct State {
@@ -64,32 +64,32 @@ pub(crate) struct State {
     pub(crate) playback: Playback,
     pub(crate) classroom: Classroom,
     /// Whether a frame has arrived.
-    pub(crate) is_alive: bool,
-    pub(crate) feed: Feed,
-    pub(crate) runs: Runs,
-    pub(crate) display: Display,
-    pub(crate) contents: Rc<Contents>,
+    pub(crate) has_frame: bool,
+    pub(crate) feed: EventFeed,
+    pub(crate) runs: CommandRuns,
+    pub(crate) display: DisplayOptions,
+    pub(crate) contents: Rc<StoreContents>,
     pub(crate) workspace: Workspace,
     pub(crate) storage: Option<StorageReason>,
     pub(crate) fatal: Option<String>,
-    /// The room for the whole site.
-    pub(crate) window: Room,
-    /// Whether everything is large enough for a lecture hall.
-    pub(crate) is_projected: bool,
+    /// The size of the browser window.
+    pub(crate) window: Viewport,
+    /// Whether projector mode is on, which enlarges everything for a lecture hall.
+    pub(crate) is_projector_mode: bool,
     pub(crate) is_help_open: bool,
-    /// The experiment that begins if the visitor agrees to delete the data.
-    pub(crate) asked: Option<Beginning>,
-    pub(crate) playing: Option<Playing>,
-    pub(crate) guide: Option<Guide>,
+    /// The experiment to start once the visitor confirms that the data may be deleted.
+    pub(crate) pending_start: Option<ExperimentStart>,
+    pub(crate) running_preset: Option<RunningPreset>,
+    pub(crate) guide: Option<ScenarioGuide>,
     /// The scenarios of this site, after they are loaded.
     pub(crate) scenarios: Rc<Vec<Entry>>,
-    /// How many experiments have begun: a late answer belongs to an earlier one.
+    /// How many experiments have started. Used to discard late responses from an earlier one.
     pub(crate) attempt: u32,
     /// The number of commands and faults of the visitor or a script in this experiment.
-    pub(crate) actions: usize,
-    /// How many of them have prepared the open step.
+    pub(crate) action_count: usize,
+    /// How many of the `actions` belong to the open step's preparation.
     prepared_actions: usize,
-    /// Whether one of them has disabled a rule of Raft, or made a node forget what it had synced.
+    /// Whether an action has disabled a rule of Raft, or made a node lose data that it had synced.
     pub(crate) has_broken_rule: bool,
     /// Whether the run is from a link, and not from the visitor's own disks.
     pub(crate) is_linked: bool,

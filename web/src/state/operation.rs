@@ -1,7 +1,7 @@
-//! The fields of the form of each operation, and the command line that they make.
+//! The form fields of each operation, and the command line built from them.
 
-use super::command::{Line, quote_always};
-use crate::words::labels::client as label;
+use super::command::{CommandLine, quote_always};
+use crate::strings::labels::client as label;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -15,75 +15,75 @@ pub(crate) enum Operation {
     Watch,
 }
 
-/// The values of a form by the names of the fields. A ticked box has any value.
+/// A form's values by field name. A ticked checkbox has any non-empty value.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Values(pub(crate) Vec<(&'static str, String)>);
+pub(crate) struct FormValues(pub(crate) Vec<(&'static str, String)>);
 
-impl Values {
-    pub(crate) fn of(&self, name: &str) -> &str {
+impl FormValues {
+    pub(crate) fn get(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(field, _)| *field == name);
         found.map_or("", |(_, value)| value)
     }
 
     /// Replaces the value of one field.
-    pub(crate) fn with(&self, name: &'static str, value: &str) -> Values {
+    pub(crate) fn with(&self, name: &'static str, value: &str) -> FormValues {
         let change = |(field, old): &(&'static str, String)| {
             (*field, if *field == name { value.into() } else { old.clone() })
         };
-        Values(self.0.iter().map(change).collect())
+        FormValues(self.0.iter().map(change).collect())
     }
 }
 
-pub(crate) enum Kind {
+pub(crate) enum FieldKind {
     Text,
-    Tick,
+    Checkbox,
     Choice(&'static [(&'static str, &'static str)]),
 }
 
-pub(crate) struct Field {
+pub(crate) struct FormField {
     pub(crate) name: &'static str,
     pub(crate) label: &'static str,
     pub(crate) preset: &'static str,
-    pub(crate) kind: Kind,
+    pub(crate) kind: FieldKind,
 }
 
-const fn text(name: &'static str, label: &'static str, preset: &'static str) -> Field {
-    Field { name, label, preset, kind: Kind::Text }
+const fn text(name: &'static str, label: &'static str, preset: &'static str) -> FormField {
+    FormField { name, label, preset, kind: FieldKind::Text }
 }
 
-const fn tick(name: &'static str, label: &'static str) -> Field {
-    Field { name, label, preset: "", kind: Kind::Tick }
+const fn checkbox(name: &'static str, label: &'static str) -> FormField {
+    FormField { name, label, preset: "", kind: FieldKind::Checkbox }
 }
 
-const PUT: [Field; 4] = [
+const PUT: [FormField; 4] = [
     text("key", label::KEY, "greeting"),
     text("value", label::VALUE, "hello"),
     text("lease", label::LEASE, ""),
-    tick("prev", label::PREVIOUS),
+    checkbox("prev", label::PREVIOUS),
 ];
-const GET: [Field; 4] = [
+const GET: [FormField; 4] = [
     text("key", label::KEY, "greeting"),
-    Field {
+    FormField {
         name: "consistency",
         label: label::CONSISTENCY,
         preset: "",
-        kind: Kind::Choice(&[("", label::LINEARIZABLE), ("s", label::SERIALIZABLE)]),
+        kind: FieldKind::Choice(&[("", label::LINEARIZABLE), ("s", label::SERIALIZABLE)]),
     },
     text("rev", label::AT_REVISION, ""),
-    tick("prefix", label::PREFIX),
+    checkbox("prefix", label::PREFIX),
 ];
-const DELETE: [Field; 3] = [
+const DELETE: [FormField; 3] = [
     text("key", label::KEY, "greeting"),
-    tick("prefix", label::PREFIX),
-    tick("prev", label::PREVIOUS),
+    checkbox("prefix", label::PREFIX),
+    checkbox("prev", label::PREVIOUS),
 ];
-const TXN: [Field; 6] = [
+const TXN: [FormField; 6] = [
     text("key", label::TXN_IF, "greeting"),
-    Field {
+    FormField {
         name: "target",
         label: label::TXN_HAS,
         preset: "",
-        kind: Kind::Choice(&[
+        kind: FieldKind::Choice(&[
             ("", label::TXN_VALUE),
             ("version", label::TXN_VERSION),
             ("mod", label::TXN_REVISION),
@@ -94,14 +94,14 @@ const TXN: [Field; 6] = [
     text("then-value", label::TXN_THEN_VALUE, "goodbye"),
     text("else-key", label::TXN_ELSE, "greeting"),
 ];
-const LEASE: [Field; 1] = [text("ttl", label::SECONDS, "10")];
-const KEEP_ALIVE: [Field; 2] = [text("lease", label::LEASE, ""), tick("once", label::ONCE)];
-const REVOKE: [Field; 1] = [text("lease", label::LEASE, "")];
-const WATCH: [Field; 4] = [
+const LEASE: [FormField; 1] = [text("ttl", label::SECONDS, "10")];
+const KEEP_ALIVE: [FormField; 2] = [text("lease", label::LEASE, ""), checkbox("once", label::ONCE)];
+const REVOKE: [FormField; 1] = [text("lease", label::LEASE, "")];
+const WATCH: [FormField; 4] = [
     text("key", label::KEY, "greeting"),
     text("rev", label::FROM_REVISION, ""),
-    tick("prefix", label::PREFIX),
-    tick("prev", label::PREVIOUS),
+    checkbox("prefix", label::PREFIX),
+    checkbox("prev", label::PREVIOUS),
 ];
 
 impl Operation {
@@ -136,7 +136,7 @@ impl Operation {
         }
     }
 
-    pub(crate) fn fields(self) -> &'static [Field] {
+    pub(crate) fn fields(self) -> &'static [FormField] {
         match self {
             Operation::Put => &PUT,
             Operation::Get => &GET,
@@ -150,45 +150,45 @@ impl Operation {
     }
 
     /// The command line, and the lines of its input.
-    pub(crate) fn compose(self, values: &Values) -> (String, Vec<String>) {
-        let of = |name: &str| values.of(name);
+    pub(crate) fn to_command(self, values: &FormValues) -> (String, Vec<String>) {
+        let of = |name: &str| values.get(name);
         let is = |name: &str| !of(name).is_empty();
         let line = match self {
-            Operation::Put => Line::new("put")
+            Operation::Put => CommandLine::new("put")
                 .switch("prev-kv", is("prev"))
                 .flag("lease", of("lease"))
                 .argument(of("key"))
                 .argument(of("value")),
-            Operation::Get => Line::new("get")
+            Operation::Get => CommandLine::new("get")
                 .flag("consistency", of("consistency"))
                 .flag("rev", of("rev"))
                 .switch("prefix", is("prefix"))
                 .argument(of("key")),
-            Operation::Delete => Line::new("del")
+            Operation::Delete => CommandLine::new("del")
                 .switch("prefix", is("prefix"))
                 .switch("prev-kv", is("prev"))
                 .argument(of("key")),
-            Operation::Watch => Line::new("watch")
+            Operation::Watch => CommandLine::new("watch")
                 .flag("rev", of("rev"))
                 .switch("prefix", is("prefix"))
                 .switch("prev-kv", is("prev"))
                 .argument(of("key")),
-            Operation::Lease => Line::new("lease grant").argument(of("ttl")),
-            Operation::KeepAlive => {
-                Line::new("lease keep-alive").switch("once", is("once")).argument(of("lease"))
-            }
-            Operation::Revoke => Line::new("lease revoke").argument(of("lease")),
-            Operation::Txn => Line::new("txn"),
+            Operation::Lease => CommandLine::new("lease grant").argument(of("ttl")),
+            Operation::KeepAlive => CommandLine::new("lease keep-alive")
+                .switch("once", is("once"))
+                .argument(of("lease")),
+            Operation::Revoke => CommandLine::new("lease revoke").argument(of("lease")),
+            Operation::Txn => CommandLine::new("txn"),
         };
         let typed = if self == Operation::Txn { txn_input(values) } else { Vec::new() };
         (line.finish(), typed)
     }
 }
 
-/// The comparisons, the operations if they hold, and the other operations. An empty line ends each
-/// part.
-fn txn_input(values: &Values) -> Vec<String> {
-    let of = |name: &str| values.of(name);
+/// The standard input of `txn`: the comparisons, the success operations and the failure operations.
+/// An empty line terminates each section.
+fn txn_input(values: &FormValues) -> Vec<String> {
+    let of = |name: &str| values.get(name);
     let target = match of("target") {
         "" => "value",
         target => target,
@@ -196,12 +196,12 @@ fn txn_input(values: &Values) -> Vec<String> {
     let compare = format!("{target}({}) = {}", quote_always(of("key")), quote_always(of("value")));
     let mut lines = vec![compare, String::new()];
     if !of("then-key").is_empty() {
-        let put = Line::new("put").argument(of("then-key")).argument(of("then-value"));
+        let put = CommandLine::new("put").argument(of("then-key")).argument(of("then-value"));
         lines.push(put.finish());
     }
     lines.push(String::new());
     if !of("else-key").is_empty() {
-        lines.push(Line::new("get").argument(of("else-key")).finish());
+        lines.push(CommandLine::new("get").argument(of("else-key")).finish());
     }
     lines.push(String::new());
     lines
@@ -211,26 +211,26 @@ fn txn_input(values: &Values) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn values(pairs: &[(&'static str, &str)]) -> Values {
-        Values(pairs.iter().map(|(name, value)| (*name, value.to_string())).collect())
+    fn values(pairs: &[(&'static str, &str)]) -> FormValues {
+        FormValues(pairs.iter().map(|(name, value)| (*name, value.to_string())).collect())
     }
 
     #[test]
     fn forms_build_commands_of_etcdctl() {
         let get = values(&[("key", "a b"), ("consistency", "s"), ("rev", "3"), ("prefix", "yes")]);
-        let (line, typed) = Operation::Get.compose(&get);
+        let (line, typed) = Operation::Get.to_command(&get);
         assert_eq!(line, "get --consistency=s --rev=3 --prefix \"a b\"");
         assert!(typed.is_empty());
         let put = values(&[("key", "k"), ("value", "v"), ("lease", "7587")]);
-        assert_eq!(Operation::Put.compose(&put).0, "put --lease=7587 k v");
+        assert_eq!(Operation::Put.to_command(&put).0, "put --lease=7587 k v");
         let alive = values(&[("lease", "7587")]);
-        assert_eq!(Operation::KeepAlive.compose(&alive).0, "lease keep-alive 7587");
+        assert_eq!(Operation::KeepAlive.to_command(&alive).0, "lease keep-alive 7587");
     }
 
     #[test]
     fn a_transaction_becomes_the_commands_input() {
         let txn = values(&[("key", "k"), ("value", "a"), ("then-key", "k"), ("then-value", "b")]);
-        let (line, typed) = Operation::Txn.compose(&txn);
+        let (line, typed) = Operation::Txn.to_command(&txn);
         assert_eq!(line, "txn");
         assert_eq!(typed, ["value(\"k\") = \"a\"", "", "put k b", "", ""]);
     }

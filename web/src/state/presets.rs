@@ -6,20 +6,20 @@
 use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
 
 use crate::cluster_view::cluster::leader;
-use crate::words::labels::scenarios;
+use crate::strings::labels::scenarios;
 
 /// How many times the leader is disconnected.
 const FLAPS: u32 = 4;
-const CUT_OFF: Nanos = 2_500 * MILLISECOND;
-const CONNECTED: Nanos = 2_000 * MILLISECOND;
-/// The duration for which a node is down in a rolling restart, and the time limit for its return.
-const DOWN: Nanos = 700 * MILLISECOND;
-const RECOVERY: Nanos = 1_500 * MILLISECOND;
+const ISOLATED_FOR: Nanos = 2_500 * MILLISECOND;
+const CONNECTED_FOR: Nanos = 2_000 * MILLISECOND;
+/// How long a node is down in a rolling restart, and how long it is given to recover.
+const DOWN_FOR: Nanos = 700 * MILLISECOND;
+const RECOVERY_TIME: Nanos = 1_500 * MILLISECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Preset {
-    /// The leader and at most a minority. It cannot commit entries, and the majority elects another
-    /// leader.
+    /// Partitions the leader into a minority. It cannot commit entries, and the majority elects
+    /// another leader.
     LeaderInMinority,
     /// The leader keeps the majority.
     LeaderInMajority,
@@ -36,7 +36,7 @@ impl Preset {
     ];
 
     /// The name and the description.
-    pub(crate) fn words(self) -> (&'static str, &'static str) {
+    pub(crate) fn texts(self) -> (&'static str, &'static str) {
         match self {
             Preset::LeaderInMinority => scenarios::MINORITY,
             Preset::LeaderInMajority => scenarios::MAJORITY,
@@ -45,7 +45,7 @@ impl Preset {
         }
     }
 
-    /// The name for tests and identifiers.
+    /// The preset's ID, for tests and element IDs.
     pub(crate) fn id(self) -> &'static str {
         match self {
             Preset::LeaderInMinority => "minority",
@@ -58,90 +58,93 @@ impl Preset {
 
 /// A running preset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Playing {
+pub(crate) struct RunningPreset {
     pub(crate) preset: Preset,
     /// The next step, and its earliest time.
-    next: Next,
+    next: PresetStep,
     at: Nanos,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Next {
+enum PresetStep {
     Partition,
-    CutLeader { left: u32 },
-    Reconnect { node: NodeNumber, left: u32 },
-    Crash { left: Vec<NodeNumber> },
-    Restart { node: NodeNumber, left: Vec<NodeNumber> },
+    IsolateLeader { remaining: u32 },
+    Reconnect { node: NodeNumber, remaining: u32 },
+    Crash { remaining: Vec<NodeNumber> },
+    Restart { node: NodeNumber, remaining: Vec<NodeNumber> },
     End,
 }
 
-impl Playing {
-    pub(crate) fn new(preset: Preset, lab: &Lab) -> Playing {
+impl RunningPreset {
+    pub(crate) fn new(preset: Preset, lab: &Lab) -> RunningPreset {
         let next = match preset {
-            Preset::LeaderInMinority | Preset::LeaderInMajority => Next::Partition,
-            Preset::FlappingLeader => Next::CutLeader { left: FLAPS },
+            Preset::LeaderInMinority | Preset::LeaderInMajority => PresetStep::Partition,
+            Preset::FlappingLeader => PresetStep::IsolateLeader { remaining: FLAPS },
             // The leader is last, so that leadership changes only once.
             Preset::RollingRestart => {
                 let leader = leader(lab);
-                let mut left = up(lab);
-                left.retain(|node| Some(*node) != leader);
-                left.extend(leader);
-                left.reverse();
-                Next::Crash { left }
+                let mut remaining = up(lab);
+                remaining.retain(|node| Some(*node) != leader);
+                remaining.extend(leader);
+                remaining.reverse();
+                PresetStep::Crash { remaining }
             }
         };
-        Playing { preset, next, at: lab.time }
+        RunningPreset { preset, next, at: lab.time }
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.next == Next::End
+        self.next == PresetStep::End
     }
 
-    /// The actions to carry out now.
+    /// Advances the preset, and returns the actions to execute now.
     pub(crate) fn advance(&mut self, lab: &Lab) -> Vec<Action> {
         if lab.time < self.at {
             return Vec::new();
         }
         match self.next.clone() {
-            Next::Partition => {
+            PresetStep::Partition => {
                 let Some(groups) = groups(lab, self.preset == Preset::LeaderInMajority) else {
                     return Vec::new();
                 };
-                self.next = Next::End;
+                self.next = PresetStep::End;
                 vec![Action::Partition(groups)]
             }
-            Next::CutLeader { left: 0 } => {
-                self.next = Next::End;
+            PresetStep::IsolateLeader { remaining: 0 } => {
+                self.next = PresetStep::End;
                 Vec::new()
             }
-            Next::CutLeader { left } => {
+            PresetStep::IsolateLeader { remaining } => {
                 let Some(node) = leader(lab) else { return Vec::new() };
-                self.then(Next::Reconnect { node, left: left - 1 }, lab.time + CUT_OFF);
+                self.schedule(
+                    PresetStep::Reconnect { node, remaining: remaining - 1 },
+                    lab.time + ISOLATED_FOR,
+                );
                 vec![Action::Isolate(node)]
             }
-            Next::Reconnect { node, left } => {
-                self.then(Next::CutLeader { left }, lab.time + CONNECTED);
+            PresetStep::Reconnect { node, remaining } => {
+                self.schedule(PresetStep::IsolateLeader { remaining }, lab.time + CONNECTED_FOR);
                 let others = lab.nodes.iter().filter(|other| other.id != node);
                 others.map(|other| Action::Mend(node, other.id)).collect()
             }
-            Next::Crash { mut left } => {
-                // The next node is not stopped before the last one has returned.
-                let Some(node) = left.pop() else {
-                    self.next = Next::End;
+            PresetStep::Crash { mut remaining } => {
+                // The previous node has had its recovery time, so crash the next one.
+                let Some(node) = remaining.pop() else {
+                    self.next = PresetStep::End;
                     return Vec::new();
                 };
-                self.then(Next::Restart { node, left }, lab.time + DOWN);
+                self.schedule(PresetStep::Restart { node, remaining }, lab.time + DOWN_FOR);
                 vec![Action::Crash(node)]
             }
-            Next::Restart { node, left } => {
-                self.then(Next::Crash { left }, lab.time + RECOVERY);
+            PresetStep::Restart { node, remaining } => {
+                self.schedule(PresetStep::Crash { remaining }, lab.time + RECOVERY_TIME);
                 vec![Action::Restart(node)]
             }
-            Next::End => Vec::new(),
+            PresetStep::End => Vec::new(),
         }
     }
 
-    fn then(&mut self, next: Next, at: Nanos) {
+    fn schedule(&mut self, next: PresetStep, at: Nanos) {
         self.next = next;
         self.at = at;
     }
@@ -157,7 +160,7 @@ fn groups(lab: &Lab, leader_in_majority: bool) -> Option<Vec<Vec<NodeNumber>>> {
     let leader = leader(lab)?;
     let present = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
     let mut others: Vec<_> = present.map(|node| node.id).filter(|node| *node != leader).collect();
-    // The groups begin after the leader, so that each consists of neighbours on the ring.
+    // Start the groups after the leader, so that each is contiguous on the ring.
     let behind = others.iter().position(|node| *node > leader).unwrap_or(0);
     others.rotate_left(behind);
     let majority = others.len().div_ceil(2) + 1;
@@ -189,42 +192,42 @@ mod tests {
     #[test]
     fn partitions_follow_the_leader() {
         let five = lab(5, 4, 0);
-        let acts = Playing::new(Preset::LeaderInMinority, &five).advance(&five);
+        let acts = RunningPreset::new(Preset::LeaderInMinority, &five).advance(&five);
         assert_eq!(acts, [Action::Partition(vec![vec![4, 5], vec![1, 2, 3]])]);
-        let acts = Playing::new(Preset::LeaderInMajority, &five).advance(&five);
+        let acts = RunningPreset::new(Preset::LeaderInMajority, &five).advance(&five);
         assert_eq!(acts, [Action::Partition(vec![vec![4, 5, 1], vec![2, 3]])]);
     }
 
     #[test]
     fn a_partition_waits_for_a_leader() {
-        let mut playing = Playing::new(Preset::LeaderInMinority, &lab(3, 0, 0));
-        assert!(playing.advance(&lab(3, 0, 1)).is_empty() && !playing.is_over());
-        assert_eq!(playing.advance(&lab(3, 1, 2)).len(), 1);
-        assert!(playing.is_over());
+        let mut running = RunningPreset::new(Preset::LeaderInMinority, &lab(3, 0, 0));
+        assert!(running.advance(&lab(3, 0, 1)).is_empty() && !running.is_over());
+        assert_eq!(running.advance(&lab(3, 1, 2)).len(), 1);
+        assert!(running.is_over());
     }
 
     #[test]
-    fn the_unstable_leader_is_the_one_that_leads() {
-        let mut playing = Playing::new(Preset::FlappingLeader, &lab(3, 1, 0));
-        assert_eq!(playing.advance(&lab(3, 1, 0)), [Action::Isolate(1)]);
-        assert!(playing.advance(&lab(3, 2, CUT_OFF / 2)).is_empty());
-        let mended = playing.advance(&lab(3, 2, CUT_OFF));
+    fn flapping_isolates_the_current_leader() {
+        let mut running = RunningPreset::new(Preset::FlappingLeader, &lab(3, 1, 0));
+        assert_eq!(running.advance(&lab(3, 1, 0)), [Action::Isolate(1)]);
+        assert!(running.advance(&lab(3, 2, ISOLATED_FOR / 2)).is_empty());
+        let mended = running.advance(&lab(3, 2, ISOLATED_FOR));
         assert_eq!(mended, [Action::Mend(1, 2), Action::Mend(1, 3)]);
-        assert_eq!(playing.advance(&lab(3, 2, CUT_OFF + CONNECTED)), [Action::Isolate(2)]);
+        assert_eq!(running.advance(&lab(3, 2, ISOLATED_FOR + CONNECTED_FOR)), [Action::Isolate(2)]);
     }
 
     #[test]
     fn a_rolling_restart_takes_the_leader_last() {
-        let mut playing = Playing::new(Preset::RollingRestart, &lab(3, 2, 0));
+        let mut running = RunningPreset::new(Preset::RollingRestart, &lab(3, 2, 0));
         let mut acts = Vec::new();
         for step in 0..100 {
-            acts.extend(playing.advance(&lab(3, 2, step * 300 * MILLISECOND)));
+            acts.extend(running.advance(&lab(3, 2, step * 300 * MILLISECOND)));
         }
         let order = [1, 1, 3, 3, 2, 2].iter().enumerate().map(|(index, node)| match index % 2 {
             0 => Action::Crash(*node),
             _ => Action::Restart(*node),
         });
         assert_eq!(acts, order.collect::<Vec<_>>());
-        assert!(playing.is_over());
+        assert!(running.is_over());
     }
 }

@@ -1,67 +1,67 @@
-//! The messages that change the state, and the function that applies them without side effects.
+//! The messages that change the state, and the side-effect-free reducer that applies them.
 
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, NodeNumber, PacketId, Report, Speed};
 
-use super::classroom::Change;
-use super::contents::Contents;
-use super::display::Display;
+use super::classroom::ClassroomMsg;
+use super::contents::StoreContents;
+use super::display::DisplayOptions;
 use super::guide::GuideMsg;
-use super::playback::held::Hold;
+use super::playback::pinned::PinMsg;
 use super::presentation::presentation;
-use super::presets::Playing;
-use super::runs::{self, Source};
-use super::workspace::{self, Details, Workspace};
-use super::{Beginning, PlaybackMsg, State};
-use crate::cluster_view::{Popover, Selection, ViewMsg};
-use crate::model::Room;
+use super::presets::RunningPreset;
+use super::runs::{self, OutputSource};
+use super::workspace::{self, SidePanelContent, Workspace};
+use super::{ExperimentStart, PlaybackMsg, State};
+use crate::cluster_view::{PopoverMode, Selection, ViewMsg};
+use crate::model::Viewport;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Msg {
     View(ViewMsg),
     Playback(PlaybackMsg),
-    Classroom(Change),
-    /// A report of the engine, and its arrival in real milliseconds.
-    Reported(Report, f64),
-    /// What the terminal shows in place of a command whose output goes into a pipe.
-    Piped(u64, runs::Piped),
+    Classroom(ClassroomMsg),
+    /// A report from the engine, and its arrival time in wall-clock milliseconds.
+    EngineReport(Report, f64),
+    /// A pipeline's output, which the terminal shows instead of the command's own.
+    PipeOutput(u64, runs::PipeOutput),
     SelectMessage(PacketId),
     /// The selection of a message has paused time.
     PausedForMessage,
     /// Shows the cluster of a lesson in the laboratory, or returns to the lesson.
     InLaboratory(bool),
-    Workspace(workspace::Change),
+    Workspace(workspace::WorkspaceMsg),
     /// The visitor is about to type a command.
     ShowTerminal,
-    Contents(Rc<Contents>),
+    Contents(Rc<StoreContents>),
     LargeTerminal(bool),
-    WindowResized(Room),
+    WindowResized(Viewport),
     Help(bool),
-    Ask(Option<Beginning>),
-    Projected(bool),
-    Began {
+    ConfirmStart(Option<ExperimentStart>),
+    ProjectorMode(bool),
+    CommandStarted {
         id: u64,
         line: String,
         node: Option<NodeNumber>,
     },
-    Typed {
+    CommandInput {
         id: u64,
         text: String,
     },
     ClearRuns,
     /// Removes this number of the oldest commands.
-    ForgetRuns(usize),
-    Playing(Option<Playing>),
+    DropOldestRuns(usize),
+    RunningPreset(Option<RunningPreset>),
     Guide(GuideMsg),
     /// A new experiment was requested, so the data of the current one is not needed.
-    Restarted,
-    /// Discards everything that the engine has not reported.
+    NewExperiment,
+    /// Discards all state that does not come from the engine.
     Reset,
-    /// Shows the cluster at the beginning of an incident, if there is one, like an earlier moment.
-    Reveal,
-    /// A run from a link begins.
-    Linked,
+    /// Shows an incident's initial cluster state, if there is one, as a rewound view.
+    RevealIncident,
+    /// The current run comes from a link.
+    RunFromLink,
 }
 
 impl From<ViewMsg> for Msg {
@@ -76,14 +76,14 @@ impl From<PlaybackMsg> for Msg {
     }
 }
 
-impl From<Hold> for Msg {
-    fn from(hold: Hold) -> Msg {
-        Msg::Playback(PlaybackMsg::Hold(hold))
+impl From<PinMsg> for Msg {
+    fn from(msg: PinMsg) -> Msg {
+        Msg::Playback(PlaybackMsg::Pin(msg))
     }
 }
 
-impl From<Change> for Msg {
-    fn from(change: Change) -> Msg {
+impl From<ClassroomMsg> for Msg {
+    fn from(change: ClassroomMsg) -> Msg {
         Msg::Classroom(change)
     }
 }
@@ -91,7 +91,7 @@ impl From<Change> for Msg {
 impl State {
     pub(crate) fn reduce(&mut self, msg: Msg) {
         self.change(msg);
-        self.view.present(presentation(self));
+        self.view.set_presentation(presentation(self));
     }
 
     fn change(&mut self, msg: Msg) {
@@ -99,70 +99,80 @@ impl State {
             Msg::View(msg) => self.change_view(msg),
             Msg::Playback(msg) => self.playback.change(&mut self.view.lab, msg),
             Msg::Classroom(change) => self.change_classroom(change),
-            Msg::Reported(report, real) => self.report(report, real),
-            Msg::Piped(id, piped) => self.runs.pipe(id, piped),
+            Msg::EngineReport(report, real) => self.apply_report(report, real),
+            Msg::PipeOutput(id, piped) => self.runs.pipe(id, piped),
             Msg::SelectMessage(id) => {
                 if let Some(flight) = self.playback.flights.get(id).cloned() {
                     self.change_view(ViewMsg::Select(Some(Selection::Message(flight))));
                 }
             }
-            // In the laboratory, the visitor goes on to step through the messages.
+            // Resume automatically only outside the laboratory, where the visitor may step through
+            // messages.
             Msg::PausedForMessage => self.playback.is_paused_for_message = self.is_focused(),
             Msg::InLaboratory(is_wanted) => self.show_in_laboratory(is_wanted),
             Msg::Workspace(change) => self.change_workspace(change),
             Msg::ShowTerminal => self.show_terminal(),
             Msg::Contents(contents) => self.contents = contents,
             Msg::LargeTerminal(is_large) => self.display.is_terminal_large = is_large,
-            Msg::WindowResized(room) => self.window = room,
+            Msg::WindowResized(viewport) => self.window = viewport,
             Msg::Help(open) => self.is_help_open = open,
-            Msg::Ask(beginning) => self.asked = beginning,
-            Msg::Projected(is_projected) => self.is_projected = is_projected,
-            Msg::Began { id, line, node } => self.runs.begin(id, line, node),
-            Msg::Typed { id, text } => self.runs.push(id, Source::Typed, text.as_bytes()),
+            Msg::ConfirmStart(experiment) => self.pending_start = experiment,
+            Msg::ProjectorMode(is_projected) => self.is_projector_mode = is_projected,
+            Msg::CommandStarted { id, line, node } => self.runs.begin(id, line, node),
+            Msg::CommandInput { id, text } => {
+                self.runs.push(id, OutputSource::Stdin, text.as_bytes())
+            }
             Msg::ClearRuns => self.runs.clear(),
-            Msg::ForgetRuns(count) => self.runs.forget(count),
-            Msg::Playing(playing) => self.playing = playing,
+            Msg::DropOldestRuns(count) => self.runs.drop_oldest(count),
+            Msg::RunningPreset(playing) => self.running_preset = playing,
             Msg::Guide(msg) => self.change_guide(msg),
             Msg::Reset => self.reset(),
-            Msg::Restarted => self.begin_anew(),
-            Msg::Reveal => {
-                if let Some(found) = &self.classroom.found {
-                    self.playback.show_moment(&mut self.view.lab, Lab::clone(found), &[]);
+            Msg::NewExperiment => self.start_experiment(),
+            Msg::RevealIncident => {
+                if let Some(found) = &self.classroom.incident_start {
+                    self.playback.show_state(&mut self.view.lab, Lab::clone(found), &[]);
                 }
             }
-            Msg::Linked => self.is_linked = true,
+            Msg::RunFromLink => self.is_linked = true,
         }
     }
 
-    /// The laboratory shows most selections in its side panel, and not in a popover.
+    /// Applies a view message. The laboratory shows most selections in its side panel rather than
+    /// in a popover.
     fn change_view(&mut self, msg: ViewMsg) {
         let selects = matches!(msg, ViewMsg::Select(_) | ViewMsg::SelectByKey(_));
         self.view.change(msg);
-        // Links and messages have their actions on the ring, and so do the moves of a challenge.
+        // Links, messages and a challenge's moves use a popover on the ring.
         let is_for_side_panel = match self.view.selection {
-            Some(Selection::Node(_) | Selection::Client(_)) => !self.classroom.takes_moves(),
+            Some(Selection::Node(_) | Selection::Client(_)) => !self.classroom.only_accepts_moves(),
             Some(Selection::Command(_)) | None => true,
             Some(Selection::Link(..) | Selection::Message(_)) => false,
         };
         if selects && is_for_side_panel && self.is_laboratory() {
-            self.workspace.details = self.view.selection.clone().map(Details::Of);
-            self.view.popover = Popover::Closed;
+            self.workspace.details = self.view.selection.clone().map(SidePanelContent::Selected);
+            self.view.popover = PopoverMode::Closed;
         }
     }
 
-    fn change_classroom(&mut self, change: Change) {
-        if matches!(change, Change::Step(_) | Change::View(_) | Change::Left | Change::Rewind) {
-            self.playback.hold(&mut self.view.lab, Hold::Release);
+    fn change_classroom(&mut self, change: ClassroomMsg) {
+        if matches!(
+            change,
+            ClassroomMsg::Step(_)
+                | ClassroomMsg::View(_)
+                | ClassroomMsg::AbandonCluster
+                | ClassroomMsg::RestartChallenge
+        ) {
+            self.playback.apply_pin(&mut self.view.lab, PinMsg::Unpin);
         }
-        if matches!(change, Change::Step(_) | Change::View(_)) {
-            self.display = Display::default();
-            (self.workspace, self.view.popover) = (Workspace::default(), Popover::Closed);
+        if matches!(change, ClassroomMsg::Step(_) | ClassroomMsg::View(_)) {
+            self.display = DisplayOptions::default();
+            (self.workspace, self.view.popover) = (Workspace::default(), PopoverMode::Closed);
         }
-        if matches!(change, Change::Step(_)) {
+        if matches!(change, ClassroomMsg::Step(_)) {
             self.view.notices.clear();
             self.view.selection = None;
             self.playback.choose_speed(Speed::Rate(1.0));
         }
-        self.classroom.change(change, self.runs.newest());
+        self.classroom.change(change, self.runs.newest_id());
     }
 }

@@ -1,41 +1,49 @@
 //! Applies the engine's reports to the state.
 
 use coracle_lab::protocol::{
-    Action, Answer, Fault, Frame, Outcome, Record, Report, Speed, StorageReason, What,
+    Action, Fault, Frame, LabResponse, Record, ReplayOutcome, Report, Speed, StorageReason,
+    TraceEventKind,
 };
 
-use super::classroom::{Cluster, Phase};
-use super::runs::Source;
+use super::classroom::{ClusterStatus, ScriptPhase};
+use super::runs::OutputSource;
 use super::{State, feed};
 use crate::cluster_view::Selection;
-use crate::words::{engine, moments, raft};
+use crate::strings::{engine, moments, raft};
 
 impl State {
-    pub(super) fn report(&mut self, report: Report, real: f64) {
+    pub(super) fn apply_report(&mut self, report: Report, real: f64) {
         match report {
-            Report::Frame(frame) => self.frame(*frame, real),
+            Report::Frame(frame) => self.apply_frame(*frame, real),
             Report::Began { id, line, node } => self.runs.begin(id, line, node),
-            Report::Typed { id, text } => self.runs.push(id, Source::Typed, text.as_bytes()),
+            Report::Typed { id, text } => self.runs.push(id, OutputSource::Stdin, text.as_bytes()),
             Report::Output { id, stream, data } => self.runs.push(id, stream.into(), &data),
-            Report::Packet { id, node, at, body } => self.runs.packet(id, node, at, &body),
+            Report::Packet { id, node, at, body } => self.runs.record_packet(id, node, at, &body),
             Report::Exit { id, code } => {
                 self.runs.end(id, code);
-                // At full speed, the last frame is too old to tell.
-                if !self.playback.is_racing
+                // At full speed, the last frame is too stale to compute the lag.
+                if !self.playback.is_fast_forward
                     && self.view.lab.speed != Speed::Paused
-                    && !self.playback.is_looking_back()
+                    && !self.playback.is_rewound()
                 {
-                    self.runs.note_lag(id, &self.view.lab);
+                    self.runs.record_lag(id, &self.view.lab);
                 }
             }
             Report::Done { result: Err(sentence), .. } => self.view.notice(sentence, true),
-            Report::Done { result: Ok(Answer::OtherCourse(course)), .. } => match course.outcome {
-                Outcome::Same => {}
-                Outcome::ProbablySame => self.view.notice(moments::OLDER.to_owned(), true),
-                // A repetition can take long, and the visitor may be absent at its end.
-                Outcome::Changed => self.view.notice(moments::changed(course.left_out), false),
-                Outcome::Doubtful => self.view.notice(course.to_string(), false),
-            },
+            Report::Done { result: Ok(LabResponse::OtherCourse(course)), .. } => {
+                match course.outcome {
+                    ReplayOutcome::Same => {}
+                    ReplayOutcome::ProbablySame => {
+                        self.view.notice(moments::OLDER_RELEASE.to_owned(), true)
+                    }
+                    // Keep this notice until it is closed: a replay can take long, and the visitor may
+                    // be away when it ends.
+                    ReplayOutcome::Changed => {
+                        self.view.notice(moments::replay_diverged(course.left_out), false)
+                    }
+                    ReplayOutcome::Doubtful => self.view.notice(course.to_string(), false),
+                }
+            }
             Report::Done { result: Ok(_), .. } => {}
             Report::Storage(reason) => {
                 if reason == StorageReason::Lost {
@@ -44,8 +52,8 @@ impl State {
                 }
                 self.storage = Some(reason);
             }
-            Report::Fatal(end) => self.fatal = Some(engine::ending(&end)),
-            // The page has already offered the download, and the command prints a message.
+            Report::Fatal(end) => self.fatal = Some(engine::stop_reason(&end)),
+            // The controller has already offered the download, and the command prints a message.
             Report::File { .. } => {}
         }
     }
@@ -53,67 +61,71 @@ impl State {
     /// Whether the frames of the open step's preparation have all arrived.
     pub(crate) fn is_step_prepared(&self) -> bool {
         self.classroom.lesson().is_some_and(|open| {
-            open.cluster == Cluster::Ready && self.present().time >= open.player.ready_at
+            open.cluster == ClusterStatus::Ready && self.current_lab().time >= open.player.ready_at
         })
     }
 
     /// Whether the learner has run a command or injected a fault in the open step.
     pub(crate) fn has_acted(&self) -> bool {
-        self.actions > self.prepared_actions
+        self.action_count > self.prepared_actions
     }
 
-    fn frame(&mut self, frame: Frame, real: f64) {
-        let before = self.present();
-        let is_another = frame.lab.time < before.time || frame.lab.seed != before.seed;
-        if self.is_alive && is_another {
-            self.forget();
+    fn apply_frame(&mut self, frame: Frame, real: f64) {
+        let before = self.current_lab();
+        let is_new_run = frame.lab.time < before.time || frame.lab.seed != before.seed;
+        if self.has_frame && is_new_run {
+            self.clear_run_data();
         }
-        self.is_alive = true;
-        // A recording plays smoothly while the cluster catches up behind it.
+        self.has_frame = true;
+        // A recording keeps playing smoothly while the cluster catches up in the background.
         let is_fast = frame.is_hurried || frame.lab.speed == Speed::Full;
-        self.playback.is_racing = is_fast && self.playback.clip().is_none();
-        let is_event = frame.records.iter().any(feed::is_event);
+        self.playback.is_fast_forward = is_fast && self.playback.clip().is_none();
+        let is_event = frame.records.iter().any(feed::is_timeline_event);
         let is_prepared = self.is_step_prepared();
         for Record { node, what, .. } in &frame.records {
-            self.actions += usize::from(matches!(what, What::Acted(_)));
-            self.has_broken_rule |=
-                matches!(what, What::Acted(Action::RuleOff(_) | Action::Fault(_, Fault::PutBack)));
-            if matches!(what, What::Failed(_))
+            self.action_count += usize::from(matches!(what, TraceEventKind::Acted(_)));
+            self.has_broken_rule |= matches!(
+                what,
+                TraceEventKind::Acted(Action::RuleOff(_) | Action::Fault(_, Fault::PutBack))
+            );
+            if matches!(what, TraceEventKind::Failed(_))
                 && self.view.node(*node).is_some_and(|it| it.is_joining)
             {
                 self.view.notice(raft::not_joined(*node), false);
             }
         }
         if !is_prepared {
-            self.prepared_actions = self.actions;
+            self.prepared_actions = self.action_count;
         }
-        self.feed.absorb(&frame);
-        self.playback.marks.absorb(&frame);
-        let flights = match &mut self.playback.present {
+        self.feed.ingest(&frame);
+        self.playback.marks.ingest(&frame);
+        let flights = match &mut self.playback.stashed_present {
             Some((_, flights)) => flights,
             None => &mut self.playback.flights,
         };
-        flights.absorb(&frame, real);
-        if self.classroom.is_story() && self.classroom.phase() != Phase::Free {
+        flights.ingest(&frame, real);
+        if self.classroom.is_story() && self.classroom.phase() != ScriptPhase::Interactive {
             flights.draw_exactly();
         }
-        // The messages of a step's preparation would all be drawn at once when the step begins.
+        // Drop a preparation's finished messages, or they would all be drawn at once when the step
+        // starts.
         if self.classroom.is_preparing() {
-            flights.settle();
+            flights.remove_finished();
         }
         let time = frame.lab.time;
-        self.runs.note_isolation(&frame.lab);
-        self.runs.mark(time);
-        self.playback.past.keep(&frame.lab, is_event, || flights.under_way(time, true));
-        if let Some((present, _)) = &mut self.playback.present {
+        self.runs.record_isolation(&frame.lab);
+        self.runs.checkpoint(time);
+        self.playback.rewind_buffer.record(&frame.lab, is_event, || flights.in_flight(time, true));
+        if let Some((present, _)) = &mut self.playback.stashed_present {
             *present = frame.lab;
             return;
         }
         let mut slow_rate = frame.slow_rate;
-        // No frame has a speed from before the page's latest choice: `Engine` replaces it.
+        // A frame's speed is never older than the UI's latest choice, because `Engine` overwrites
+        // it.
         match frame.lab.speed {
             speed if speed == self.playback.speed => {}
-            speed if !self.is_guided() => self.playback.choose_speed(speed),
+            speed if !self.is_scenario_playing() => self.playback.choose_speed(speed),
             // A scenario's pauses and slow motion do not replace the visitor's speed.
             Speed::Rate(rate) => slow_rate = Some(rate),
             Speed::Paused | Speed::Full => {}

@@ -1,33 +1,34 @@
-//! Which messages the picture of the cluster has, and whether it shows a preparation.
+//! Which messages the cluster picture draws, and whether it shows a step's preparation.
 
 use coracle_lab::protocol::{CLIENT, Flight, Lab, MessageKind, NodeNumber};
 use coracle_lessons::symbol::Symbol;
 
 use super::State;
-use super::classroom::View;
-use super::playback::flights::Dot;
+use super::classroom::ClassroomView;
+use super::playback::flights::MessageDot;
 use crate::cluster_view::Selection;
-use crate::words::raft;
+use crate::strings::raft;
 
 impl State {
     /// Whether the nodes in the picture are not yet in the state that the text describes.
-    pub(crate) fn shows_set_up(&self) -> bool {
+    pub(crate) fn shows_preparation(&self) -> bool {
         let classroom = &self.classroom;
-        let has_restarted = classroom.lesson().is_some_and(|open| open.direction.has_restarted);
-        let continues = classroom.is_story() && !classroom.is_disturbed() && !has_restarted;
-        let is_preparing = classroom.is_preparing() && !continues && self.playback.held.is_none();
-        classroom.view == View::Loading || is_preparing
+        let has_restarted = classroom.lesson().is_some_and(|open| open.script_state.has_restarted);
+        let continues = classroom.is_story() && !classroom.is_story_modified() && !has_restarted;
+        let is_preparing = classroom.is_preparing() && !continues && self.playback.pinned.is_none();
+        classroom.view == ClassroomView::Loading || is_preparing
     }
 
-    /// The messages that the picture has, oldest first.
-    pub(crate) fn dots(&self) -> Vec<&Dot> {
-        // A recording has chosen its messages already.
+    /// The messages to draw, oldest first.
+    pub(crate) fn dots(&self) -> Vec<&MessageDot> {
+        // A recording's messages are already filtered.
         let is_recorded = self.playback.clip().is_some();
-        let mut dots: Vec<&Dot> =
-            self.playback.flights.dots(self.playback.heartbeats || is_recorded).collect();
+        let mut dots: Vec<&MessageDot> =
+            self.playback.flights.dots(self.playback.shows_heartbeats || is_recorded).collect();
         if !is_recorded {
             let symbols = self.view.symbols();
-            // The last frame of a preparation can arrive after its end.
+            // Filter out the preparation's messages: its last frame can arrive after it has
+            // finished.
             dots.retain(|dot| dot.flight.arrives > self.classroom.prepared_at());
             let selected = match &self.view.selection {
                 Some(Selection::Message(flight)) => Some(flight.id),
@@ -41,19 +42,19 @@ impl State {
     }
 }
 
-/// Whether a picture with these symbols has this message. Messages of the set-up are in none.
+/// Whether a picture with these symbols draws this message. Bootstrap messages are never drawn.
 pub(super) fn is_drawn(flight: &Flight, lab: &Lab, symbols: &[Symbol]) -> bool {
     let has = |symbol| symbols.contains(&symbol);
     let message = &flight.message;
     match message.kind {
-        _ if message.is_probe() || flight.label == raft::SET_UP => false,
+        _ if message.is_probe() || flight.label == raft::BOOTSTRAP => false,
         MessageKind::Heartbeat => has(Symbol::Heartbeats) && !message.answer,
         MessageKind::PreVote | MessageKind::Vote | MessageKind::TransferLeader => {
             has(Symbol::Votes)
         }
         MessageKind::Append => {
             let leader = if message.answer { flight.to } else { flight.from };
-            has(Symbol::Logs) && ends_visibly(lab, leader, has(Symbol::Indexes))
+            has(Symbol::Logs) && is_last_entry_visible(lab, leader, has(Symbol::Indexes))
         }
         MessageKind::Propose => has(Symbol::Logs) && !flight.label.is_empty(),
         MessageKind::Snapshot => has(Symbol::Logs),
@@ -66,10 +67,10 @@ pub(super) fn is_drawn(flight: &Flight, lab: &Lab, symbols: &[Symbol]) -> bool {
     }
 }
 
-/// Whether the picture has the last entry of a node's log.
-fn ends_visibly(lab: &Lab, node: NodeNumber, has_internal: bool) -> bool {
+/// Whether the last entry of a node's log is visible in the picture.
+fn is_last_entry_visible(lab: &Lab, node: NodeNumber, has_internal: bool) -> bool {
     lab.nodes.iter().find(|view| view.id == node).is_some_and(|view| {
         let is_write = view.tail.last().is_some_and(|label| !raft::is_internal(label));
-        view.log.next() > lab.set_up && (has_internal || is_write)
+        view.log.next_index() > lab.set_up && (has_internal || is_write)
     })
 }

@@ -1,14 +1,14 @@
 //! Tests of how messages change the state.
 
-use coracle_lab::protocol::{Answer, Frame, Lab, MILLISECOND, NodeView, Report, Speed};
+use coracle_lab::protocol::{Frame, Lab, LabResponse, MILLISECOND, NodeView, Report, Speed};
 
 use super::*;
-use crate::cluster_view::{Popover, Selection, ViewMsg};
+use crate::cluster_view::{PopoverMode, Selection, ViewMsg};
 
 fn frame(time: u64, speed: Speed) -> Msg {
     let nodes = vec![NodeView { id: 1, ..NodeView::default() }];
     let lab = Lab { time, speed, nodes, ..Lab::default() };
-    Msg::Reported(Report::Frame(Box::new(Frame { lab, ..Frame::default() })), 100.0)
+    Msg::EngineReport(Report::Frame(Box::new(Frame { lab, ..Frame::default() })), 100.0)
 }
 
 #[test]
@@ -27,16 +27,16 @@ fn a_pause_remembers_the_speed() {
     let mut state = State::default();
     state.reduce(PlaybackMsg::Speed(Speed::Rate(0.1)).into());
     state.reduce(PlaybackMsg::Speed(Speed::Paused).into());
-    assert_eq!(state.playback.resume, Speed::Rate(0.1));
+    assert_eq!(state.playback.resume_speed, Speed::Rate(0.1));
 }
 
 #[test]
-fn the_page_adopts_the_engines_speed() {
+fn the_ui_adopts_the_engines_speed() {
     let mut state = State::default();
     state.reduce(frame(0, Speed::Full));
     assert_eq!(state.playback.speed, Speed::Full);
     state.reduce(frame(100, Speed::Paused));
-    assert_eq!((state.playback.speed, state.playback.resume), (Speed::Paused, Speed::Full));
+    assert_eq!((state.playback.speed, state.playback.resume_speed), (Speed::Paused, Speed::Full));
 }
 
 #[test]
@@ -44,11 +44,11 @@ fn selecting_a_node_opens_its_panel_and_hides_the_hint() {
     let mut state = State::default();
     state.reduce(frame(0, Speed::Rate(1.0)));
     state.reduce(ViewMsg::Select(Some(Selection::Node(1))).into());
-    assert!(state.view.is_greeted && state.has_side_panel());
-    assert_eq!(state.view.popover, Popover::Closed);
+    assert!(state.view.has_selected_node && state.has_side_panel());
+    assert_eq!(state.view.popover, PopoverMode::Closed);
     state.reduce(ViewMsg::Select(Some(Selection::Link(1, 2))).into());
     assert!(state.has_side_panel(), "the ring must not move under the link's popover");
-    assert_eq!(state.view.popover, Popover::Actions);
+    assert_eq!(state.view.popover, PopoverMode::Actions);
     state.reduce(ViewMsg::Select(None).into());
     assert!(!state.has_side_panel());
 }
@@ -57,26 +57,26 @@ fn selecting_a_node_opens_its_panel_and_hides_the_hint() {
 fn failures_are_shown() {
     let mut state = State::default();
     let result = Err("node 9 does not exist".to_string());
-    state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
+    state.reduce(Msg::EngineReport(Report::Done { id: 1, result }, 0.0));
     assert_eq!(state.view.notices[0].text, "node 9 does not exist");
-    state.reduce(ViewMsg::Unnotice(state.view.notices[0].number).into());
+    state.reduce(ViewMsg::DismissNotice(state.view.notices[0].number).into());
     assert!(state.view.notices.is_empty());
 }
 
 #[test]
 fn only_a_warning_about_another_outcome_remains_until_it_is_closed() {
-    use coracle_lab::protocol::{OtherCourse, Outcome};
+    use coracle_lab::protocol::{ReplayDivergence, ReplayOutcome};
     for (outcome, expires) in [
-        (Outcome::Same, None),
-        (Outcome::ProbablySame, Some(true)),
-        (Outcome::Changed, Some(false)),
-        (Outcome::Doubtful, Some(false)),
+        (ReplayOutcome::Same, None),
+        (ReplayOutcome::ProbablySame, Some(true)),
+        (ReplayOutcome::Changed, Some(false)),
+        (ReplayOutcome::Doubtful, Some(false)),
     ] {
         let mut state = State::default();
-        let result = Ok(Answer::OtherCourse(OtherCourse { outcome, left_out: 0 }));
-        state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
+        let result = Ok(LabResponse::OtherCourse(ReplayDivergence { outcome, left_out: 0 }));
+        state.reduce(Msg::EngineReport(Report::Done { id: 1, result }, 0.0));
         assert_eq!(state.view.notices.first().map(|notice| notice.expires), expires, "{outcome:?}");
-        state.reduce(Msg::Restarted);
+        state.reduce(Msg::NewExperiment);
         assert!(state.view.notices.iter().all(|notice| notice.expires), "{outcome:?}");
     }
 }

@@ -1,60 +1,63 @@
-//! The moment that the page shows.
+//! The virtual time that the UI displays.
 
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, Speed};
 
 use super::State;
-use super::playback::flights::Moment;
-use super::runs::Run;
-use crate::cluster_view::{Popover, Selection};
+use super::playback::flights::FrameTime;
+use super::runs::CommandRun;
+use crate::cluster_view::{PopoverMode, Selection};
 
-/// How far the page may draw ahead of the last frame, in real milliseconds.
-const AHEAD_MS: f64 = 17.0;
+/// How far drawing may extrapolate beyond the last frame, in wall-clock milliseconds.
+const EXTRAPOLATION_MS_MAX: f64 = 17.0;
 
 impl State {
-    /// The current moment. It is slightly ahead of the last frame, so that dots move smoothly.
-    pub(crate) fn now(&self, real: f64) -> Moment {
+    /// The time to draw. It is extrapolated slightly beyond the last frame, so that dots move
+    /// smoothly.
+    pub(crate) fn now(&self, wall_ms: f64) -> FrameTime {
         let rate = match self.playback.speed {
             Speed::Paused => 0.0,
             _ if self.view.lab.is_paused() => 0.0,
             Speed::Rate(rate) => self.playback.slow_rate.unwrap_or(rate),
             Speed::Full => f64::INFINITY,
         };
-        let ahead_ms = (real - self.playback.frame_at).clamp(0.0, AHEAD_MS);
+        let ahead_ms = (wall_ms - self.playback.frame_at).clamp(0.0, EXTRAPOLATION_MS_MAX);
         let ahead =
             if rate.is_finite() && !self.playback.is_waiting { ahead_ms * 1e6 * rate } else { 0.0 };
-        Moment {
+        FrameTime {
             time: self.view.lab.time + ahead as u64,
-            real,
+            wall_ms,
             rate,
-            // A recording moves only when the reader asks for that.
-            is_still: self.playback.prefers_reduced_motion && self.playback.held.is_none(),
+            // Reduced motion does not apply to a recording, which plays only on request.
+            is_motion_reduced: self.playback.prefers_reduced_motion
+                && self.playback.pinned.is_none(),
         }
     }
 
-    /// The speed with which time must continue, if a message has paused it and its card is closed.
+    /// The speed at which to resume, if selecting a message paused time and its popover is now
+    /// closed.
     pub(crate) fn speed_after_message(&self) -> Option<Speed> {
-        let is_open = self.view.popover != Popover::Closed
+        let is_open = self.view.popover != PopoverMode::Closed
             && matches!(self.view.selection, Some(Selection::Message(_)));
-        (self.playback.is_paused_for_message && !is_open && !self.playback.is_looking_back())
-            .then_some(self.playback.resume)
+        (self.playback.is_paused_for_message && !is_open && !self.playback.is_rewound())
+            .then_some(self.playback.resume_speed)
     }
 
-    /// The cluster in the present, even if an earlier moment is visible.
-    pub(crate) fn present(&self) -> &Lab {
-        self.playback.present.as_ref().map_or(&self.view.lab, |(lab, _)| lab)
+    /// The cluster's current state, even while the view is rewound.
+    pub(crate) fn current_lab(&self) -> &Lab {
+        self.playback.stashed_present.as_ref().map_or(&self.view.lab, |(lab, _)| lab)
     }
 
     /// Whether the picture shows the cause of an incident that is solved.
-    pub(crate) fn is_revealing(&self) -> bool {
-        self.playback.is_looking_back() && self.classroom.found.is_some() && self.is_focused()
+    pub(crate) fn shows_incident_cause(&self) -> bool {
+        self.playback.is_rewound() && self.classroom.incident_start.is_some() && self.is_focused()
     }
 
-    /// The commands in the terminal, at the moment that is shown.
-    pub(crate) fn shown_runs(&self) -> Vec<Rc<Run>> {
-        // The repair of an incident remains visible beside its cause.
-        match self.playback.is_looking_back() && !self.is_revealing() {
+    /// The commands in the terminal at the displayed time.
+    pub(crate) fn shown_runs(&self) -> Vec<Rc<CommandRun>> {
+        // While an incident's cause is shown, keep the commands that repaired it visible.
+        match self.playback.is_rewound() && !self.shows_incident_cause() {
             true => self.runs.at(self.view.lab.time),
             false => self.runs.all(),
         }

@@ -1,22 +1,22 @@
-//! The terminal's commands, in the form that the goals of a step need.
+//! Adapts the terminal's commands to the interface that goal checks use.
 
 use std::rc::Rc;
 
 use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::play::Transcript;
-use coracle_lessons::play::goals::Ran;
+use coracle_lessons::play::goals::ExecutedCommand;
 
-use super::runs::{Run, Runs, Source};
+use super::runs::{CommandRun, CommandRuns, OutputSource};
 
 /// A command that the learner has run.
-pub(crate) struct Typed(Rc<Run>);
+pub(crate) struct TypedCommand(Rc<CommandRun>);
 
-/// The commands after this one.
-pub(crate) fn typed(runs: &Runs, after: u64) -> Vec<Typed> {
-    runs.all().into_iter().filter(|run| run.id > after).map(Typed).collect()
+/// The commands with an ID above `after`.
+pub(crate) fn commands_after(runs: &CommandRuns, after: u64) -> Vec<TypedCommand> {
+    runs.all().into_iter().filter(|run| run.id > after).map(TypedCommand).collect()
 }
 
-impl Ran for Typed {
+impl ExecutedCommand for TypedCommand {
     fn id(&self) -> u64 {
         self.0.id
     }
@@ -29,7 +29,7 @@ impl Ran for Typed {
         self.0.node
     }
 
-    fn code(&self) -> Option<i32> {
+    fn exit_code(&self) -> Option<i32> {
         self.0.code
     }
 
@@ -37,11 +37,11 @@ impl Ran for Typed {
         &self.0.transcript
     }
 
-    fn printed(&self, errors: bool) -> String {
-        let is_wanted = |source: &Source| match source {
-            Source::Stdout => true,
-            Source::Stderr => errors,
-            Source::Typed => false,
+    fn output(&self, errors: bool) -> String {
+        let is_wanted = |source: &OutputSource| match source {
+            OutputSource::Stdout => true,
+            OutputSource::Stderr => errors,
+            OutputSource::Stdin => false,
         };
         let pieces = self.0.output.iter().filter(|(source, _)| is_wanted(source));
         let bytes: Vec<u8> = pieces.flat_map(|(_, data)| data.iter().copied()).collect();

@@ -1,33 +1,33 @@
-//! A table that explains its cells. The visitor selects a cell by pointing, tapping, or with the
-//! Tab and arrow keys.
+//! A table with selectable cells. The visitor selects a cell by hovering, tapping, or with the Tab
+//! and arrow keys.
 
 use yew::prelude::*;
 
 use crate::dom;
 
 /// The attribute that contains the position of a cell.
-const PLACE: &str = "data-cell";
+const POSITION_ATTRIBUTE: &str = "data-cell";
 
 /// The row and column of a cell, as numbered by the table.
-pub(crate) type Place = (u64, u64);
+pub(crate) type CellPosition = (u64, u64);
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    /// The beginning of the cells' ids.
+    /// The prefix of the cells' element IDs.
     pub(crate) name: &'static str,
     pub(crate) label: &'static str,
     #[prop_or("cells")]
     pub(crate) class: &'static str,
     #[prop_or_default]
     pub(crate) style: Option<AttrValue>,
-    pub(crate) onpick: Callback<Place>,
+    pub(crate) onpick: Callback<CellPosition>,
     /// The next cell in the direction of an arrow key.
-    pub(crate) beside: Callback<(Place, Arrow), Option<Place>>,
+    pub(crate) beside: Callback<(CellPosition, ArrowKey), Option<CellPosition>>,
     pub(crate) children: Html,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Arrow {
+pub(crate) enum ArrowKey {
     Left,
     Right,
     Up,
@@ -35,10 +35,10 @@ pub(crate) enum Arrow {
 }
 
 #[component]
-pub(crate) fn Cells(props: &Props) -> Html {
+pub(crate) fn CellTable(props: &Props) -> Html {
     let Props { name, label, class, ref style, ref onpick, ref beside, ref children } = *props;
-    let pick = |onpick: &Callback<Place>, event: &Event| {
-        if let Some(place) = place(event) {
+    let pick = |onpick: &Callback<CellPosition>, event: &Event| {
+        if let Some(place) = position(event) {
             onpick.emit(place);
         }
     };
@@ -46,13 +46,13 @@ pub(crate) fn Cells(props: &Props) -> Html {
     let beside = beside.clone();
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         let arrow = match event.key().as_str() {
-            "ArrowLeft" => Arrow::Left,
-            "ArrowRight" => Arrow::Right,
-            "ArrowUp" => Arrow::Up,
-            "ArrowDown" => Arrow::Down,
+            "ArrowLeft" => ArrowKey::Left,
+            "ArrowRight" => ArrowKey::Right,
+            "ArrowUp" => ArrowKey::Up,
+            "ArrowDown" => ArrowKey::Down,
             _ => return,
         };
-        let Some(from) = place(&event) else { return };
+        let Some(from) = position(&event) else { return };
         event.prevent_default();
         if let Some(next) = beside.emit((from, arrow)) {
             dom::focus(&id(name, next));
@@ -70,23 +70,23 @@ pub(crate) fn Cells(props: &Props) -> Html {
     }
 }
 
-/// The button in a cell. The Tab key reaches only one in each table.
-pub(crate) fn cell(name: &str, place: Place, is_reached: bool, content: Html) -> Html {
-    let mark = format!("{}-{}", place.0, place.1);
-    let tabindex = if is_reached { "0" } else { "-1" };
+/// The button in a cell. Only one cell in each table is a tab stop.
+pub(crate) fn cell(name: &str, position: CellPosition, is_tab_stop: bool, content: Html) -> Html {
+    let mark = format!("{}-{}", position.0, position.1);
+    let tabindex = if is_tab_stop { "0" } else { "-1" };
     html! {
-        <button id={id(name, place)} data-cell={mark} {tabindex}>
+        <button id={id(name, position)} data-cell={mark} {tabindex}>
             { content }
         </button>
     }
 }
 
-fn id(name: &str, (row, column): Place) -> String {
+fn id(name: &str, (row, column): CellPosition) -> String {
     format!("{name}-{row}-{column}")
 }
 
-fn place(event: &Event) -> Option<Place> {
-    let mark = dom::marked(event, PLACE)?;
+fn position(event: &Event) -> Option<CellPosition> {
+    let mark = dom::closest_attribute(event, POSITION_ATTRIBUTE)?;
     let (row, column) = mark.split_once('-')?;
     Some((row.parse().ok()?, column.parse().ok()?))
 }

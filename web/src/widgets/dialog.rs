@@ -3,11 +3,11 @@
 use yew::prelude::*;
 
 use crate::dom;
-use crate::words::labels::CLOSE;
+use crate::strings::labels::CLOSE;
 
 #[derive(Properties, PartialEq)]
 pub struct Props {
-    /// Tests also use it.
+    /// The dialog's element ID, which is also its test ID.
     pub id: &'static str,
     pub title: &'static str,
     pub is_open: bool,
@@ -20,11 +20,11 @@ pub fn Dialog(props: &Props) -> Html {
     let Props { id, title, is_open, ref onclose, ref children } = *props;
     use_effect_with(is_open, move |is_open| dom::open_dialog(id, *is_open));
     let close = onclose.reform(|_: MouseEvent| ());
-    let beside = {
+    let on_backdrop_click = {
         let onclose = onclose.clone();
         Callback::from(move |event: MouseEvent| {
-            // A click beside the dialog has the dialog itself as its target; a click in it has an
-            // element in it.
+            // A click on the backdrop targets the dialog itself; a click inside targets one of its
+            // children.
             if dom::is_target(&event, id) {
                 onclose.emit(());
             }
@@ -33,7 +33,7 @@ pub fn Dialog(props: &Props) -> Html {
     let heading = format!("{id}-title");
     html! {
         <dialog {id} class="dialog" data-testid={id} aria-labelledby={heading.clone()}
-            onclick={beside} onclose={onclose.reform(|_: Event| ())}>
+            onclick={on_backdrop_click} onclose={onclose.reform(|_: Event| ())}>
             <div class="dialog-content">
                 <div class="dialog-head">
                     <h2 id={heading}>{ title }</h2>

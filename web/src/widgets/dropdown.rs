@@ -5,15 +5,15 @@ use yew::prelude::*;
 use crate::dom;
 use crate::icon::{Icon, icon};
 
-/// A click on one of these closes the menu.
-const CLOSERS: &str = "a, button:not([data-stays])";
+/// The selector for the elements that close the menu when clicked.
+const CLOSING_ELEMENTS: &str = "a, button:not([data-stays])";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    /// The id of the button. Tests also use it.
+    /// The button's element ID, which is also its test ID.
     pub(crate) id: &'static str,
     pub(crate) label: Html,
-    /// The name of a button whose label is only an icon, or can be hidden.
+    /// The accessible name of a button whose label is only an icon, or can be hidden.
     #[prop_or_default]
     pub(crate) name: Option<&'static str>,
     #[prop_or("quiet")]
@@ -23,7 +23,7 @@ pub(crate) struct Props {
     pub(crate) class: Classes,
     #[prop_or_default]
     pub(crate) disabled: bool,
-    /// They exist only while the menu is open.
+    /// The menu's rows, which are rendered only while it is open.
     pub(crate) children: Html,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn Dropdown(props: &Props) -> Html {
         })
     };
     let chosen = Callback::from(move |event: MouseEvent| {
-        if dom::is_within(&event, CLOSERS) {
+        if dom::is_within(&event, CLOSING_ELEMENTS) {
             close();
         }
     });
@@ -80,11 +80,11 @@ pub(crate) fn Dropdown(props: &Props) -> Html {
 }
 
 /// The label of a button that opens a menu.
-pub(crate) fn opener(text: impl Into<AttrValue>) -> Html {
+pub(crate) fn dropdown_label(text: impl Into<AttrValue>) -> Html {
     html! { <><span>{ text.into() }</span>{ icon(Icon::Down) }</> }
 }
 
-/// A row that is a button. `aside` stands at its end.
+/// A menu row that is a button. `aside` is shown at its end.
 pub(crate) fn option(id: &str, label: &str, aside: Html, onclick: Callback<MouseEvent>) -> Html {
     html! {
         <button type="button" class="option" data-testid={id.to_owned()} {onclick}>

@@ -1,4 +1,4 @@
-//! Controls that depend on none of the page's state.
+//! Controls that do not depend on the site's state.
 
 pub(crate) mod cells;
 pub mod dialog;

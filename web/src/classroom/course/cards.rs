@@ -3,32 +3,36 @@
 use coracle_lessons::lesson::Entry;
 use yew::prelude::*;
 
-use crate::components::progress::{self, Progress};
+use crate::components::progress::{self, StepProgress};
 use crate::icon::icon;
 use crate::library::load;
-use crate::library::record::Solved;
-use crate::words::course::{self as words, Link};
+use crate::library::record::SolvedStep;
+use crate::strings::course::{self as strings, LinkCard};
 
-/// A lesson, and how far the visitor has come in it.
-pub(super) struct Standing<'a> {
+/// A lesson, and the visitor's progress in it.
+pub(super) struct LessonProgress<'a> {
     pub(super) entry: &'a Entry,
-    /// For each step that counts, whether it is solved.
+    /// For each step that counts towards progress, whether it is solved.
     solved: Vec<bool>,
-    /// Whether it has no tasks, and the visitor has reached its end.
+    /// Whether the lesson has no tasks, and the visitor has read it to the end.
     is_read: bool,
 }
 
-impl<'a> Standing<'a> {
-    pub(super) fn new(entry: &'a Entry, done: &[Solved], read: &[String]) -> Standing<'a> {
+impl<'a> LessonProgress<'a> {
+    pub(super) fn new(
+        entry: &'a Entry,
+        done: &[SolvedStep],
+        read: &[String],
+    ) -> LessonProgress<'a> {
         let is_solved = |(step, _): &(String, String)| {
             done.iter().any(|solved| solved.lesson_and_step() == (&entry.id, step))
         };
         let is_read = entry.steps.is_empty() && read.contains(&entry.id);
-        Standing { entry, solved: entry.steps.iter().map(is_solved).collect(), is_read }
+        LessonProgress { entry, solved: entry.steps.iter().map(is_solved).collect(), is_read }
     }
 
-    /// Whether some of its steps are solved, but not all.
-    pub(super) fn is_begun(&self) -> bool {
+    /// Whether some of the lesson's steps are solved, but not all.
+    pub(super) fn is_started(&self) -> bool {
         self.solved.contains(&true) && self.solved.contains(&false)
     }
 
@@ -36,9 +40,10 @@ impl<'a> Standing<'a> {
         self.is_read || self.solved.contains(&true) && !self.solved.contains(&false)
     }
 
-    /// A lesson that is begun continues with its first step that is not solved.
+    /// The link to the lesson, or to its first unsolved step if the visitor has started it.
     pub(super) fn link(&self) -> String {
-        let next = self.solved.iter().position(|is_solved| !is_solved).filter(|_| self.is_begun());
+        let next =
+            self.solved.iter().position(|is_solved| !is_solved).filter(|_| self.is_started());
         load::link(&self.entry.id, next.map_or("", |step| &self.entry.steps[step].0))
     }
 
@@ -51,11 +56,11 @@ impl<'a> Standing<'a> {
                 <a href={self.link()} data-testid="lesson-link">{ &entry.title }</a>
                 <p>{ with_code(&entry.about) }</p>
                 <p class="course-facts">
-                    <span>{ words::minutes(entry.minutes) }{ " " }</span>
+                    <span>{ strings::minutes(entry.minutes) }{ " " }</span>
                     if self.is_finished() {
-                        <b>{ words::DONE }</b>{ progress::mark(Progress::Reached) }
+                        <b>{ strings::DONE }</b>{ progress::mark(StepProgress::Reached) }
                     } else if !self.solved.is_empty() {
-                        { words::steps(count, self.solved.len()) }
+                        { strings::steps(count, self.solved.len()) }
                         <span class="progress-bar">{ for self.solved.iter().map(part) }</span>
                     }
                 </p>
@@ -64,7 +69,7 @@ impl<'a> Standing<'a> {
     }
 }
 
-pub(super) fn link(link: &Link) -> Html {
+pub(super) fn link(link: &LinkCard) -> Html {
     html! {
         <li class="card">
             <a href={link.address}>{ for link.icon.map(icon) }{ link.title }</a>
@@ -74,7 +79,7 @@ pub(super) fn link(link: &Link) -> Html {
     }
 }
 
-/// A text in which backticks enclose code.
+/// Renders text in which backticks enclose code.
 pub(crate) fn with_code(text: &str) -> Html {
     let piece = |(number, piece): (usize, &str)| match number % 2 {
         0 => html! { { piece } },

@@ -1,11 +1,11 @@
-//! The small pictures in the course. They decorate it, and show no real cluster.
+//! Decorative drawings for the course overview. They show no real cluster.
 
 use yew::prelude::*;
 
 use crate::shapes::{CROSS, CROWN};
-use crate::words::course::Track;
+use crate::strings::course::Track;
 
-/// A leader that sends an entry to two followers.
+/// Draws a leader that sends an entry to two followers.
 pub(super) fn story() -> Html {
     let follower = |x: u32, number: u32, arc: &'static str| {
         html! {

@@ -1,8 +1,9 @@
-//! The course: one lesson to start with, four tracks of cards, and the ways for teachers.
+//! The course overview: a lesson to start with, four tracks of lesson cards, and the links for
+//! teachers.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`cards`] | the card of a lesson with its progress, and that of a link |
+//! | [`cards`] | cards for lessons, with their progress, and for links |
 //! | [`drawings`] | the small pictures of the tracks and of the story |
 //! | [`teach`] | the view for teachers |
 
@@ -14,76 +15,77 @@ use coracle_lessons::lesson::Entry;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use self::cards::Standing;
-use super::actions::{HEADING, use_classroom};
+use self::cards::LessonProgress;
+use super::actions::{HEADING_ID, use_classroom};
 use super::reading;
-use super::report::{self, OpenedReport};
-use crate::components::progress::{self, Progress};
+use super::report::{self, ProgressFilePanel};
+use crate::components::progress::{self, StepProgress};
 use crate::control::use_slice;
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::library::load::link;
-use crate::words::classroom;
-use crate::words::course::{self as words, Track};
+use crate::strings::classroom;
+use crate::strings::course::{self as strings, Track};
 
 /// The name of the lesson to start with.
-const START: &str = "raft";
+const FIRST_LESSON: &str = "raft";
 
 #[component]
 pub(super) fn Course() -> Html {
-    let (course, done) =
-        use_slice((), |state, ()| (state.classroom.course.clone(), state.classroom.done.clone()));
-    let read = reading::finished();
-    let all: Vec<Standing> =
-        course.iter().map(|entry| Standing::new(entry, &done, &read)).collect();
-    let current = all.iter().find(|lesson| lesson.is_begun());
+    let (course, done) = use_slice((), |state, ()| {
+        (state.classroom.course.clone(), state.classroom.solved_steps.clone())
+    });
+    let read = reading::read_lessons();
+    let all: Vec<LessonProgress> =
+        course.iter().map(|entry| LessonProgress::new(entry, &done, &read)).collect();
+    let current = all.iter().find(|lesson| lesson.is_started());
     let finished = all.iter().filter(|lesson| lesson.is_finished()).count();
     let track = |name: &str| {
-        let is_in = |it: &&Standing| it.entry.part == name && it.entry.id != START;
+        let is_in = |it: &&LessonProgress| it.entry.part == name && it.entry.id != FIRST_LESSON;
         track(name, &all.iter().filter(is_in).collect::<Vec<_>>(), current)
     };
     html! {
         <div class="course-page">
             <div class="hero">
                 <div>
-                    <h2 id={HEADING} tabindex="-1">{ words::TITLE }</h2>
-                    <p class="lead">{ words::ABOUT }</p>
+                    <h2 id={HEADING_ID} tabindex="-1">{ strings::TITLE }</h2>
+                    <p class="lead">{ strings::ABOUT }</p>
                     <p class="hero-progress">
                         if finished > 0 || !done.is_empty() {
-                            { words::finished(finished, all.len()) }
+                            { strings::finished(finished, all.len()) }
                         }
                         if let Some(lesson) = current {
                             <a href={lesson.link()} data-testid="continue">
-                                { words::continue_with(&lesson.entry.title) }{ icon(Icon::Forward) }
+                                { strings::continue_with(&lesson.entry.title) }{ icon(Icon::Forward) }
                             </a>
                         }
                     </p>
                 </div>
-                { for all.iter().find(|lesson| lesson.entry.id == START).map(start) }
+                { for all.iter().find(|lesson| lesson.entry.id == FIRST_LESSON).map(first_lesson_card) }
             </div>
             { for parts(&course).into_iter().map(track) }
-            { teach::invitation() }
-            <Files />
+            { teach::teachers_section() }
+            <FileControls />
         </div>
     }
 }
 
-fn start(lesson: &Standing) -> Html {
+fn first_lesson_card(lesson: &LessonProgress) -> Html {
     let entry = lesson.entry;
     html! {
         <div class="card start">
             <div>
-                <p class="label">{ words::START }</p>
+                <p class="label">{ strings::START }</p>
                 <h3>{ &entry.title }</h3>
                 <p>{ &entry.about }</p>
                 <p class="actions">
                     <a class="button primary" href={link(&entry.id, "")} data-testid="lesson-link">
-                        { icon(Icon::Play) }{ words::PLAY }
+                        { icon(Icon::Play) }{ strings::PLAY }
                     </a>
-                    <span class="faint">{ words::minutes(entry.minutes) }</span>
+                    <span class="faint">{ strings::minutes(entry.minutes) }</span>
                     if lesson.is_finished() {
                         <span class="course-facts">
-                            <b>{ words::DONE }</b>{ progress::mark(Progress::Reached) }
+                            <b>{ strings::DONE }</b>{ progress::mark(StepProgress::Reached) }
                         </span>
                     }
                 </p>
@@ -93,34 +95,35 @@ fn start(lesson: &Standing) -> Html {
     }
 }
 
-/// The lessons of one part. A part that is none of the tracks has only its name.
-fn track(name: &str, lessons: &[&Standing], current: Option<&Standing>) -> Html {
+/// Renders the lessons of one part of the course. A part that is not a built-in track has only a
+/// heading.
+fn track(name: &str, lessons: &[&LessonProgress], current: Option<&LessonProgress>) -> Html {
     if lessons.is_empty() {
         return html! {};
     }
     let known = Track::ALL.into_iter().find(|track| track.name() == name);
     let minutes = lessons.iter().map(|lesson| lesson.entry.minutes).sum();
     let finished = lessons.iter().filter(|lesson| lesson.is_finished()).count();
-    let card = |lesson: &&Standing| {
+    let card = |lesson: &&LessonProgress| {
         lesson.card(current.is_some_and(|current| current.entry.id == lesson.entry.id))
     };
     html! {
         <section class="course-track">
             <div>
                 { for known.map(drawings::track) }
-                <h3>{ if name.is_empty() { words::OTHERS } else { name } }</h3>
+                <h3>{ if name.is_empty() { strings::OTHERS } else { name } }</h3>
                 if let Some(track) = known { <p>{ track.about() }</p> }
-                <p class="faint">{ words::totals(lessons.len(), minutes, finished) }</p>
+                <p class="faint">{ strings::totals(lessons.len(), minutes, finished) }</p>
             </div>
             <ol class="course">
                 { for lessons.iter().map(card) }
-                if known == Some(Track::Further) { { for words::PRACTICE.iter().map(cards::link) } }
+                if known == Some(Track::Further) { { for strings::PRACTICE.iter().map(cards::link) } }
             </ol>
         </section>
     }
 }
 
-/// The names of the parts in their order. Other names than those of the tracks follow these.
+/// The names of the course's parts: the built-in tracks first, then any others.
 fn parts(course: &[Entry]) -> Vec<&str> {
     let mut names = Track::ALL.map(Track::name).to_vec();
     for entry in course {
@@ -135,15 +138,16 @@ fn parts(course: &[Entry]) -> Vec<&str> {
 pub fn in_order(course: &[Entry]) -> Vec<&Entry> {
     let parts = parts(course);
     let mut lessons: Vec<&Entry> = course.iter().collect();
-    lessons.sort_by_key(|it| (it.id != START, parts.iter().position(|part| *part == it.part)));
+    lessons
+        .sort_by_key(|it| (it.id != FIRST_LESSON, parts.iter().position(|part| *part == it.part)));
     lessons
 }
 
 /// Opens a lesson from a file, and exports and imports progress.
 #[component]
-fn Files() -> Html {
+fn FileControls() -> Html {
     let control = use_classroom();
-    let has_progress = use_slice((), |state, ()| !state.classroom.done.is_empty());
+    let has_progress = use_slice((), |state, ()| !state.classroom.solved_steps.is_empty());
     let progress = report::buttons(&control, has_progress);
     let open = Callback::from(move |event: Event| {
         let control = control.clone();
@@ -155,8 +159,8 @@ fn Files() -> Html {
         });
     });
     html! {
-        <section class="course-files" aria-label={words::FILES}>
-            <p>{ words::ABOUT_FILES }</p>
+        <section class="course-files" aria-label={strings::FILES}>
+            <p>{ strings::ABOUT_FILES }</p>
             <p class="actions">
                 <label class="button">
                     { classroom::OPEN_FILE }
@@ -165,7 +169,7 @@ fn Files() -> Html {
                 </label>
                 { progress }
             </p>
-            <OpenedReport />
+            <ProgressFilePanel />
         </section>
     }
 }

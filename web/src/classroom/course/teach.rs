@@ -1,23 +1,23 @@
-//! The view for teachers: the links of a lecture, homework and grading.
+//! The view for teachers: links for a lecture, homework and grading.
 
 use yew::prelude::*;
 
 use super::cards;
-use crate::classroom::actions::HEADING;
+use crate::classroom::actions::HEADING_ID;
 use crate::icon::{Icon, icon};
-use crate::words::teach::{self as words, Activity};
+use crate::strings::teach::{self as strings, LectureActivity};
 
-/// The end of the course, which leads to this view.
-pub(super) fn invitation() -> Html {
+/// The last section of the course overview, which links to the view for teachers.
+pub(super) fn teachers_section() -> Html {
     html! {
         <section class="course-track is-for-teachers">
             <div>
-                <h3>{ words::FOR_TEACHERS }</h3>
-                <p>{ words::ONLY_A_LINK }</p>
-                <a href="#teach">{ words::GUIDE }{ icon(Icon::Forward) }</a>
+                <h3>{ strings::FOR_TEACHERS }</h3>
+                <p>{ strings::ONLY_A_LINK }</p>
+                <a href="#teach">{ strings::GUIDE }{ icon(Icon::Forward) }</a>
             </div>
             <ul class="course">
-                { for [words::LECTURE, words::HOMEWORK, words::GRADE].iter().map(cards::link) }
+                { for [strings::LECTURE, strings::HOMEWORK, strings::GRADE].iter().map(cards::link) }
             </ul>
         </section>
     }
@@ -32,10 +32,10 @@ pub(crate) fn Teach() -> Html {
             </section>
         }
     };
-    let activity = |Activity { minutes, title, address, task }: &Activity| {
+    let activity = |LectureActivity { minutes, title, address, task }: &LectureActivity| {
         html! {
             <li>
-                <span class="faint">{ crate::words::course::minutes(*minutes) }</span>
+                <span class="faint">{ crate::strings::course::minutes(*minutes) }</span>
                 if address.is_empty() {
                     <span>{ *title }</span>
                 } else {
@@ -46,24 +46,24 @@ pub(crate) fn Teach() -> Html {
         }
     };
     let plan =
-        html! { <ol class="card lecture-plan">{ for words::PLAN.iter().map(activity) }</ol> };
+        html! { <ol class="card lecture-plan">{ for strings::PLAN.iter().map(activity) }</ol> };
     let links =
         |links: &[_]| html! { <ul class="course">{ for links.iter().map(cards::link) }</ul> };
     html! {
         <div class="course-page" data-testid="teach">
             <div class="hero">
                 <div>
-                    <h2 id={HEADING} tabindex="-1">{ words::TITLE }</h2>
-                    <p class="lead">{ words::ABOUT }</p>
+                    <h2 id={HEADING_ID} tabindex="-1">{ strings::TITLE }</h2>
+                    <p class="lead">{ strings::ABOUT }</p>
                     <p class="hero-progress">
-                        { manual_link("teaching.html", words::MANUAL) }
-                        { manual_link("lessons.html", words::WRITE_LESSON) }
+                        { manual_link("teaching.html", strings::MANUAL) }
+                        { manual_link("lessons.html", strings::WRITE_LESSON) }
                     </p>
                 </div>
             </div>
-            { section(words::LECTURE.title, words::ABOUT_PLAN, plan) }
-            { section(words::SHOW, words::ABOUT_SHOW, links(&words::PROJECTED)) }
-            { section(words::AFTER, words::ABOUT_AFTER, links(&[words::HOMEWORK, words::GRADE])) }
+            { section(strings::LECTURE.title, strings::ABOUT_PLAN, plan) }
+            { section(strings::SHOW, strings::ABOUT_SHOW, links(&strings::DEMONSTRATIONS)) }
+            { section(strings::AFTER, strings::ABOUT_AFTER, links(&[strings::HOMEWORK, strings::GRADE])) }
         </div>
     }
 }
@@ -71,7 +71,7 @@ pub(crate) fn Teach() -> Html {
 /// A link to a page of the manual, if this copy of the site includes the manual.
 fn manual_link(page: &str, label: &'static str) -> Html {
     html! {
-        if let Some(href) = crate::dom::manual(page) {
+        if let Some(href) = crate::dom::manual_url(page) {
             <a {href}>{ label }{ icon(Icon::Forward) }</a>
         }
     }

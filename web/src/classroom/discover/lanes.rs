@@ -1,28 +1,31 @@
 //! One election in detail: a lane for each node, and a sentence for each term.
 
 use coracle_lab::protocol::NodeNumber;
-use coracle_lessons::discover::election::{CRASHED, Election, LIMIT_MS, NODES, Round, Vote};
+use coracle_lessons::discover::election::{
+    Election, ElectionRound, FIRST_LEADER, NODES, TRIAL_TIMEOUT_MS, Vote,
+};
 use yew::prelude::*;
 
-use super::separate;
+use super::spread_apart;
 use crate::cluster_view::components::node::term_class;
 use crate::icon::{Icon, icon};
 use crate::shapes::CROSS;
-use crate::words::discover::timeouts as words;
-use crate::words::raft::short_term;
+use crate::strings::discover::timeouts as strings;
+use crate::strings::raft::short_term;
 
-/// The lanes' left and right ends, the first one's height, and their distance.
+/// The left and right ends of the lanes, the y coordinate of the first lane, and the spacing
+/// between lanes.
 const LEFT: f64 = 32.0;
 const RIGHT: f64 = 262.0;
 const TOP: f64 = 54.0;
-const PITCH: f64 = 38.0;
+const LANE_PITCH: f64 = 38.0;
 /// The widths of a term's badge, and of the longest label on a lane.
-const BADGE: f64 = 26.0;
-const LABEL: f64 = 66.0;
+const BADGE_WIDTH: f64 = 26.0;
+const LABEL_WIDTH: f64 = 66.0;
 
-struct Lanes<'a> {
+struct ElectionLanes<'a> {
     election: &'a Election,
-    /// The time at the right end.
+    /// The time at the right end of the axis.
     span_ms: f64,
 }
 
@@ -30,10 +33,10 @@ pub(super) fn draw(election: &Election) -> Html {
     let span_ms = match election.winner {
         // The new leader's term needs room for its badge.
         Some(winner) => (winner.at_ms * 1.15 / 100.0).ceil() * 100.0,
-        None => LIMIT_MS.into(),
+        None => TRIAL_TIMEOUT_MS.into(),
     };
-    let lanes = Lanes { election, span_ms };
-    let term = |line: words::TermLine| {
+    let lanes = ElectionLanes { election, span_ms };
+    let term = |line: strings::TermLine| {
         html! {
             <li>
                 <b class={term_class(line.term, true)}>{ line.name }</b><span>{ line.text }</span>
@@ -43,17 +46,17 @@ pub(super) fn draw(election: &Election) -> Html {
     html! {
         <>
             <header>
-                <h3>{ words::run(election.seed) }</h3>
-                <a href={format!("./{}", election.link)} target="_blank" title={words::REPLAY_ABOUT}
-                    data-testid="replay">{ icon(Icon::Play) }{ words::REPLAY }</a>
+                <h3>{ strings::run(election.seed) }</h3>
+                <a href={format!("./{}", election.link)} target="_blank" title={strings::REPLAY_ABOUT}
+                    data-testid="replay">{ icon(Icon::Play) }{ strings::REPLAY }</a>
             </header>
-            <p>{ words::result(election) }</p>
+            <p>{ strings::result(election) }</p>
             <svg class="election-lanes" viewBox="0 0 262 250" aria-hidden="true">
                 { lanes.badges() }
                 <>{ for (1..=NODES).map(|node| lanes.lane(node)) }</>
                 { lanes.axis() }
             </svg>
-            <ol class="election-terms">{ for words::terms(election).into_iter().map(term) }</ol>
+            <ol class="election-terms">{ for strings::terms(election).into_iter().map(term) }</ol>
         </>
     }
 }
@@ -66,7 +69,7 @@ fn text(class: &'static str, x: f64, y: f64, content: String) -> Html {
     html! { <text {class} transform={at(x, y)}>{ content }</text> }
 }
 
-impl Lanes<'_> {
+impl ElectionLanes<'_> {
     fn x(&self, at_ms: f64) -> f64 {
         LEFT + (RIGHT - LEFT) * at_ms / self.span_ms
     }
@@ -77,7 +80,7 @@ impl Lanes<'_> {
         let starts = rounds.iter().map(|round| self.x(round.votes[0].at_ms));
         let edges: Vec<f64> = [LEFT].into_iter().chain(starts).chain([RIGHT]).collect();
         let mut middles: Vec<f64> = edges.windows(2).map(|it| it[0].midpoint(it[1])).collect();
-        separate(&mut middles, BADGE + 2.0, (LEFT, RIGHT - BADGE / 2.0));
+        spread_apart(&mut middles, BADGE_WIDTH + 2.0, (LEFT, RIGHT - BADGE_WIDTH / 2.0));
         let terms = [self.election.first_term].into_iter().chain(rounds.iter().map(|it| it.term));
         let badge = |(term, x): (u64, f64)| {
             html! {
@@ -93,27 +96,27 @@ impl Lanes<'_> {
     fn lane(&self, node: NodeNumber) -> Html {
         let has_won = self.election.winner.is_some_and(|winner| winner.node == node);
         let class =
-            classes!(has_won.then_some("has-won"), (node == CRASHED).then_some("is-crashed"));
+            classes!(has_won.then_some("has-won"), (node == FIRST_LEADER).then_some("is-crashed"));
         html! {
-            <g {class} transform={at(0.0, TOP + PITCH * f64::from(node - 1))}>
+            <g {class} transform={at(0.0, TOP + LANE_PITCH * f64::from(node - 1))}>
                 <circle class="lane-node" cx="12" r="11" />
                 { text("lane-number", 12.0, 0.0, node.to_string()) }
-                if node == CRASHED {
+                if node == FIRST_LEADER {
                     <path class="lane-dead" d={format!("M{LEFT} 0H{RIGHT}")} />
                     <g class="node-badge" transform={at(LEFT + 6.0, 0.0)}>
                         <circle r="8" /><path d={CROSS} transform="scale(3.2)" />
                     </g>
                 } else {
-                    { self.life(node) }
+                    { self.node_timeline(node) }
                 }
             </g>
         }
     }
 
-    /// A node's terms, its campaigns, and the label of its first vote.
-    fn life(&self, node: NodeNumber) -> Html {
+    /// Draws a node's timeline: its terms, its campaigns, and the label of its first vote.
+    fn node_timeline(&self, node: NodeNumber) -> Html {
         let Election { first_term, rounds, winner, .. } = self.election;
-        let vote = |round: &Round| round.votes.iter().find(|it| it.voter == node).copied();
+        let vote = |round: &ElectionRound| round.votes.iter().find(|it| it.voter == node).copied();
         let votes: Vec<(u64, Vote)> =
             rounds.iter().filter_map(|round| Some((round.term, vote(round)?))).collect();
         // Each term is painted over the ones before it.
@@ -126,11 +129,11 @@ impl Lanes<'_> {
         });
         let won = winner.filter(|winner| winner.node == node);
         let first = votes.first().map(|(_, vote)| {
-            let limit = RIGHT - LABEL - if won.is_some() { 44.0 } else { 0.0 };
+            let limit = RIGHT - LABEL_WIDTH - if won.is_some() { 44.0 } else { 0.0 };
             let x = (self.x(vote.at_ms) + 8.0).min(limit);
             match vote.candidate == node {
-                true => text("is-strong", x, -14.0, words::CANDIDATE.into()),
-                false => text("", x, -14.0, words::votes_for(vote.candidate)),
+                true => text("is-strong", x, -14.0, strings::CANDIDATE.into()),
+                false => text("", x, -14.0, strings::votes_for(vote.candidate)),
             }
         });
         html! {
@@ -139,7 +142,7 @@ impl Lanes<'_> {
                 <>{ for votes.iter().map(|(number, vote)| term(*number, vote.at_ms)) }</>
                 if let Some(winner) = won {
                     { from("lane-leads".into(), winner.at_ms) }
-                    { text("is-strong is-end", RIGHT, -14.0, words::LEADER.into()) }
+                    { text("is-strong is-end", RIGHT, -14.0, strings::LEADER.into()) }
                 }
                 <>{ for campaigns }</>
                 { first }
@@ -150,11 +153,11 @@ impl Lanes<'_> {
     fn axis(&self) -> Html {
         let middle = LEFT.midpoint(RIGHT);
         html! {
-            <g transform={at(0.0, TOP + PITCH * f64::from(NODES) - 16.0)}>
+            <g transform={at(0.0, TOP + LANE_PITCH * f64::from(NODES) - 16.0)}>
                 <path class="lane-axis" d={format!("M{LEFT} 4V0H{RIGHT}v4M{middle} 0v4")} />
                 { text("is-middle", LEFT, 14.0, "0".into()) }
                 { text("is-middle", middle, 14.0, (self.span_ms / 2.0).to_string()) }
-                { text("is-end", RIGHT, 14.0, words::millis(self.span_ms as u32)) }
+                { text("is-end", RIGHT, 14.0, strings::millis(self.span_ms as u32)) }
             </g>
         }
     }

@@ -1,5 +1,5 @@
 //! The experiment on majorities: the learner picks two groups of nodes, and tries to keep them
-//! apart.
+//! disjoint.
 
 use std::rc::Rc;
 
@@ -9,7 +9,7 @@ use yew::prelude::*;
 
 use super::{ExperimentProps, prediction};
 use crate::icon::{Icon, icon};
-use crate::words::discover::majorities as words;
+use crate::strings::discover::majorities as strings;
 
 #[derive(Clone, PartialEq)]
 struct Puzzles {
@@ -19,7 +19,7 @@ struct Puzzles {
 }
 
 #[derive(Clone, Copy)]
-enum Change {
+enum PuzzleMsg {
     Show(usize),
     Resize(NodeNumber),
     Toggle(Side, NodeNumber),
@@ -27,22 +27,22 @@ enum Change {
 }
 
 impl Reducible for Puzzles {
-    type Action = Change;
+    type Action = PuzzleMsg;
 
-    fn reduce(mut self: Rc<Self>, change: Change) -> Rc<Self> {
+    fn reduce(mut self: Rc<Self>, change: PuzzleMsg) -> Rc<Self> {
         let Puzzles { all, shown } = Rc::make_mut(&mut self);
         match change {
-            Change::Show(cluster) => *shown = cluster,
-            Change::Resize(size) => all[*shown].resize(size),
-            Change::Toggle(side, node) => all[*shown].toggle(side, node),
-            Change::Answer => all[*shown].answer(),
+            PuzzleMsg::Show(cluster) => *shown = cluster,
+            PuzzleMsg::Resize(size) => all[*shown].resize(size),
+            PuzzleMsg::Toggle(side, node) => all[*shown].toggle(side, node),
+            PuzzleMsg::Answer => all[*shown].submit(),
         }
         self
     }
 }
 
 /// Makes the click handler for a change.
-type Handler<'a> = &'a dyn Fn(Change) -> Callback<MouseEvent>;
+type ClickHandler<'a> = &'a dyn Fn(PuzzleMsg) -> Callback<MouseEvent>;
 
 #[component]
 pub(super) fn Majorities(props: &ExperimentProps) -> Html {
@@ -52,7 +52,7 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
     use_effect_with((solved, props.on_goal.clone()), |(solved, on_goal)| {
         solved.iter().for_each(|goal| on_goal.emit(*goal));
     });
-    let on = |change: Change| {
+    let on = |change: PuzzleMsg| {
         let changes = puzzles.dispatcher();
         Callback::from(move |_| changes.dispatch(change))
     };
@@ -64,10 +64,15 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
     };
     let clusters = CLUSTERS.iter().enumerate().map(|(place, nodes)| {
         let id = format!("cluster-{nodes}");
-        segment(words::cluster(*nodes), id, place == puzzles.shown, Change::Show(place))
+        segment(strings::cluster(*nodes), id, place == puzzles.shown, PuzzleMsg::Show(place))
     });
     let sizes = (1..=puzzle.nodes).map(|size| {
-        segment(size.to_string(), format!("size-{size}"), size == puzzle.size, Change::Resize(size))
+        segment(
+            size.to_string(),
+            format!("size-{size}"),
+            size == puzzle.size,
+            PuzzleMsg::Resize(size),
+        )
     });
     let choice = |title: &'static str, segments: Html| {
         html! {
@@ -79,20 +84,20 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
     html! {
         <div class="wide-scene majorities">
             <section class="card experiment-card group-settings">
-                { choice(words::CLUSTER, clusters.collect()) }
-                { choice(words::SIZE, sizes.collect()) }
+                { choice(strings::CLUSTER, clusters.collect()) }
+                { choice(strings::SIZE, sizes.collect()) }
             </section>
             <section class="card experiment-card">
-                <h3>{ words::heading(puzzle) }</h3>
-                <p>{ words::HOW_TO_PICK }</p>
+                <h3>{ strings::heading(puzzle) }</h3>
+                <p>{ strings::HOW_TO_PICK }</p>
                 { groups(puzzle, &on) }
                 <p class="overlap" role="status" data-testid="overlap">
-                    { words::overlap(puzzle) }
+                    { strings::overlap(puzzle) }
                 </p>
             </section>
             <section class="card experiment-card">
-                <h3>{ words::FINDINGS }</h3>
-                <p>{ words::FINDINGS_ABOUT }</p>
+                <h3>{ strings::FINDINGS }</h3>
+                <p>{ strings::FINDINGS_ABOUT }</p>
                 { findings(puzzle) }
                 { answer(&puzzles, &on) }
             </section>
@@ -100,23 +105,23 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
     }
 }
 
-/// The nodes in a row, between the seats of group A above them and those of group B below.
-fn groups(puzzle: &Puzzle, on: Handler) -> Html {
+/// The nodes in a row, with the toggle buttons for group A above them and for group B below.
+fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
     let shared = puzzle.shared();
     let seats = |side: Side| {
         let seat = |node: NodeNumber| {
             let is_in = puzzle.group(side).contains(&node);
             html! {
-                <button aria-pressed={is_in.to_string()} aria-label={words::seat(side, node)}
-                    data-testid={format!("seat-{}{node}", words::letter(side))}
-                    onclick={on(Change::Toggle(side, node))}>
+                <button aria-pressed={is_in.to_string()} aria-label={strings::toggle_label(side, node)}
+                    data-testid={format!("seat-{}{node}", strings::letter(side))}
+                    onclick={on(PuzzleMsg::Toggle(side, node))}>
                     { icon(if is_in { Icon::Check } else { Icon::Plus }) }
                 </button>
             }
         };
         html! {
             <div class={classes!("seats", if side == Side::A { "is-a" } else { "is-b" })}>
-                <b>{ words::group(side) }<small>{ words::picked(puzzle, side) }</small></b>
+                <b>{ strings::group(side) }<small>{ strings::picked(puzzle, side) }</small></b>
                 { for (1..=puzzle.nodes).map(seat) }
             </div>
         }
@@ -145,19 +150,19 @@ fn findings(puzzle: &Puzzle) -> Html {
         let fewest = puzzle.fewest_shared.get(&size).copied();
         html! {
             <li class={classes!(fewest.is_none().then_some("is-absent"))}>
-                <b>{ words::groups_of(size) }</b>{ " " }<span>{ words::fewest(fewest) }</span>
+                <b>{ strings::groups_of(size) }</b>{ " " }<span>{ strings::smallest_overlap(fewest) }</span>
             </li>
         }
     };
     html! { <ol class="overlaps" data-testid="findings">{ for (1..=puzzle.nodes).map(row) }</ol> }
 }
 
-fn answer(puzzles: &Puzzles, on: Handler) -> Html {
+fn answer(puzzles: &Puzzles, on: ClickHandler) -> Html {
     let puzzle = &puzzles.all[puzzles.shown];
     let next = CLUSTERS.get(puzzles.shown + 1).filter(|_| puzzle.verdict == Some(Verdict::Right));
     let (label, change) = match next {
-        Some(nodes) => (words::try_cluster(*nodes), Change::Show(puzzles.shown + 1)),
-        None => (words::claim(puzzle.size), Change::Answer),
+        Some(nodes) => (strings::try_cluster(*nodes), PuzzleMsg::Show(puzzles.shown + 1)),
+        None => (strings::claim(puzzle.size), PuzzleMsg::Answer),
     };
     html! {
         <div class="claim">
@@ -165,7 +170,7 @@ fn answer(puzzles: &Puzzles, on: Handler) -> Html {
                 if let Some(verdict) = puzzle.verdict {
                     <p class="outcome-row">
                         { prediction::mark(verdict == Verdict::Right) }
-                        <span>{ words::verdict(puzzle, verdict) }</span>
+                        <span>{ strings::verdict(puzzle, verdict) }</span>
                     </p>
                 }
             </div>

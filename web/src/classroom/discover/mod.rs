@@ -4,7 +4,7 @@
 //! |---|---|
 //! | this file | the text, the goals and the buttons around an experiment |
 //! | [`timeouts`], [`trials`] | the slider for election timeouts; its results so far |
-//! | [`plot`], [`lanes`] | the distribution of election times; one election |
+//! | [`plot`], [`lanes`] | the distribution of election times; one election's timeline |
 //! | [`majorities`] | two groups of nodes |
 
 mod lanes;
@@ -18,18 +18,18 @@ use yew::prelude::*;
 
 use self::majorities::Majorities;
 use self::timeouts::Timeouts;
-pub use self::trials::work;
-use super::actions::{HEADING, PANE, use_classroom};
-use super::lesson::{End, Props, hints, state};
-use super::pane::MoreBelow;
+pub use self::trials::run_trial;
+use super::actions::{HEADING_ID, PANE_ID, use_classroom};
+use super::lesson::{Props, StepFooter, hints, state};
+use super::pane::ScrollHint;
 use super::text::texts;
 use super::{prediction, predictions};
-use crate::components::progress::{self, Progress};
+use crate::components::progress::{self, StepProgress};
 use crate::dom::layout;
-use crate::words::{classroom, discover as words};
+use crate::strings::{classroom, discover as strings};
 
 /// Whether each of an experiment's two goals is reached.
-type Reached = [bool; 2];
+type GoalsReached = [bool; 2];
 
 #[derive(Properties, PartialEq)]
 struct ExperimentProps {
@@ -38,7 +38,7 @@ struct ExperimentProps {
 }
 
 #[derive(Default, PartialEq)]
-struct Goals(Reached);
+struct Goals(GoalsReached);
 
 impl Reducible for Goals {
     type Action = usize;
@@ -56,14 +56,14 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
     let reached = use_reducer_eq(Goals::default);
     let on_goal = use_callback(reached.dispatcher(), |goal, reached| reached.dispatch(goal));
     let is_done = !reached.0.contains(&false);
-    use_effect_with((open.hints, is_done), {
+    use_effect_with((open.hints_shown, is_done), {
         let open = open.clone();
         move |_| {
             if is_done {
-                predictions::note(&open);
+                predictions::record(&open);
             }
-            if let Some(newest) = layout::all("is-revealed").last() {
-                layout::reveal(PANE, newest);
+            if let Some(newest) = layout::by_class("is-revealed").last() {
+                layout::scroll_into_view(PANE_ID, newest);
             }
         }
     });
@@ -79,8 +79,8 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
         <article class="lesson wide-step discovery" data-testid="lesson" data-step={step.id.clone()}
             data-state={if is_done { "done" } else { state(open) }}>
             <div class="wide-body">
-                <div id={PANE} class="lesson-pane" tabindex="0">
-                    <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
+                <div id={PANE_ID} class="lesson-pane" tabindex="0">
+                    <h2 id={HEADING_ID} tabindex="-1">{ &step.title }</h2>
                     <div class="lesson-text">{ texts(&step.text, open) }</div>
                     if is_done {
                         <div class="lesson-text lesson-after is-revealed"
@@ -96,15 +96,16 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
                 </div>
                 <>{ experiment }</>
             </div>
-            <MoreBelow />
-            { goals(words::goals(discovery), reached.0) }
-            <End open={open.clone()} {is_done} />
+            <ScrollHint />
+            { goals(strings::goals(discovery), reached.0) }
+            <StepFooter open={open.clone()} {is_done} />
         </article>
     }
 }
 
-/// Moves ascending positions apart until they are `gap` apart, and keeps them within the limits.
-fn separate(positions: &mut [f64], gap: f64, (mut least, mut most): (f64, f64)) {
+/// Spreads sorted positions so that neighbours are at least `gap` apart, and keeps them within the
+/// limits.
+fn spread_apart(positions: &mut [f64], gap: f64, (mut least, mut most): (f64, f64)) {
     for position in positions.iter_mut() {
         *position = position.max(least);
         least = *position + gap;
@@ -115,13 +116,13 @@ fn separate(positions: &mut [f64], gap: f64, (mut least, mut most): (f64, f64)) 
     }
 }
 
-fn goals(sentences: [String; 2], reached: Reached) -> Html {
+fn goals(sentences: [String; 2], reached: GoalsReached) -> Html {
     let current = reached.iter().position(|it| !it).unwrap_or(reached.len() - 1);
     let goal = |(index, text): (usize, &String)| {
         let progress = match reached[index] {
-            true => Progress::Reached,
-            false if index == current => Progress::Current,
-            false => Progress::Open,
+            true => StepProgress::Reached,
+            false if index == current => StepProgress::Current,
+            false => StepProgress::Pending,
         };
         let class = classes!(progress.class(), (index == current).then_some("is-current"));
         html! { <li {class} data-testid="goal">{ progress::mark(progress) }{ text }</li> }

@@ -1,46 +1,46 @@
 //! The distribution of election times. Each election is a bar, and the bars are sorted, so their
 //! ends trace the cumulative distribution of the paper's Figure 16.
 //!
-//! Shapes are drawn in a square of 100 by 100 that is stretched, and labels are HTML at percentages
-//! of it, so the plot fits any room without being measured.
+//! Shapes are drawn in a stretched 100 by 100 view box, and labels are HTML elements positioned in
+//! percent, so the plot fits any size without being measured.
 
 use std::fmt::Write;
 use std::rc::Rc;
 
-use coracle_lessons::discover::election::{Election, LIMIT_MS, TRIALS};
+use coracle_lessons::discover::election::{Election, TRIAL_TIMEOUT_MS, TRIALS};
 use yew::prelude::*;
 
-use super::separate;
+use super::spread_apart;
 use super::trials::Trials;
 use crate::dom::{self, layout};
-use crate::words::discover::timeouts as words;
+use crate::strings::discover::timeouts as strings;
 
-const AREA: &str = "elections-plot";
+const AREA_ID: &str = "elections-plot";
 const TICKS: u32 = 4;
-/// The height of one election, and the height that a label needs, in percent.
-const ROW: f64 = 100.0 / TRIALS as f64;
+/// The height of one election's bar, and of a label, in percent.
+const BAR_HEIGHT: f64 = 100.0 / TRIALS as f64;
 const LABEL_HEIGHT: f64 = 8.0;
-/// The approximate width of a label's character, and the least length of the line from the picked
-/// election to its label, in percent.
-const LETTER: f64 = 2.0;
-const POINTER: f64 = 8.0;
+/// The approximate width of a label's character, and the minimum length of the line from the
+/// selected election to its label, in percent.
+const CHAR_WIDTH: f64 = 2.0;
+const POINTER_MIN: f64 = 8.0;
 const PICKED: &str = "is-picked";
 
-struct Label {
+struct PlotLabel {
     class: &'static str,
     text: String,
-    /// In percent, from the left and from the top.
+    /// The position in percent, from the left and from the top.
     x: f64,
     y: f64,
 }
 
 fn x(election: &Election) -> f64 {
-    election.duration_ms() / f64::from(LIMIT_MS) * 100.0
+    election.duration_ms() / f64::from(TRIAL_TIMEOUT_MS) * 100.0
 }
 
-/// The middle of the bar with this rank.
+/// The y coordinate of the centre of the bar with this rank.
 fn y(rank: usize) -> f64 {
-    100.0 - (rank as f64 + 0.5) * ROW
+    100.0 - (rank as f64 + 0.5) * BAR_HEIGHT
 }
 
 fn sorted(elections: &[Rc<Election>]) -> Vec<&Election> {
@@ -51,15 +51,16 @@ fn sorted(elections: &[Rc<Election>]) -> Vec<&Election> {
 
 pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
     let bars = sorted(trials.current());
-    let shown = trials.shown().and_then(|it| bars.iter().position(|bar| bar.seed == it.seed));
+    let shown =
+        trials.selected_election().and_then(|it| bars.iter().position(|bar| bar.seed == it.seed));
     let path = |is_wanted: &dyn Fn(usize) -> bool| {
         (0..bars.len()).filter(|rank| is_wanted(*rank)).fold(String::new(), |mut path, rank| {
             _ = write!(
                 path,
                 "M0 {:.2}h{:.2}v{:.2}H0z",
-                y(rank) - ROW / 2.0,
+                y(rank) - BAR_HEIGHT / 2.0,
                 x(bars[rank]),
-                ROW / 1.5
+                BAR_HEIGHT / 1.5
             );
             path
         })
@@ -74,15 +75,16 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
     let pointer = shown.zip(labels.iter().find(|it| it.class == PICKED)).map(|(rank, label)| {
         format!("M{:.2} {:.2}L{:.2} {:.2}", x(bars[rank]), y(rank), label.x.min(100.0), label.y)
     });
-    let (onclick, onkeydown) = pickers(bars.iter().map(|it| it.seed).collect(), shown, on_pick);
+    let (onclick, onkeydown) =
+        pick_handlers(bars.iter().map(|it| it.seed).collect(), shown, on_pick);
     html! {
         <div class="cdf">
-            <span class="cdf-title" aria-hidden="true">{ words::Y_AXIS }</span>
-            <div id={AREA} class="cdf-area" role="slider" tabindex="0" data-scrubs=""
-                aria-label={words::PICK} aria-orientation="vertical" aria-valuemin="1"
+            <span class="cdf-title" aria-hidden="true">{ strings::Y_AXIS }</span>
+            <div id={AREA_ID} class="cdf-area" role="slider" tabindex="0" data-scrubs=""
+                aria-label={strings::PICK} aria-orientation="vertical" aria-valuemin="1"
                 aria-valuemax={bars.len().max(1).to_string()}
                 aria-valuenow={(shown.unwrap_or(0) + 1).to_string()}
-                aria-valuetext={shown.map(|rank| words::spoken(bars[rank]))}
+                aria-valuetext={shown.map(|rank| strings::aria_label(bars[rank]))}
                 data-testid="plot" {onclick} {onkeydown}>
                 <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
                     <path class="cdf-grid" d={grid} />
@@ -98,13 +100,13 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
                     <>{ for labels.into_iter().map(label) }</>
                 </div>
             </div>
-            <span class="cdf-axis" aria-hidden="true">{ words::X_AXIS }</span>
+            <span class="cdf-axis" aria-hidden="true">{ strings::X_AXIS }</span>
         </div>
     }
 }
 
-/// The handlers that pick an election. `seeds` are in the order of the bars.
-fn pickers(
+/// The click and key handlers that select an election. `seeds` are in the order of the bars.
+fn pick_handlers(
     seeds: Rc<[u64]>,
     shown: Option<usize>,
     on_pick: &Callback<u64>,
@@ -113,8 +115,8 @@ fn pickers(
     let onclick = {
         let pick = pick.clone();
         Callback::from(move |event: MouseEvent| {
-            let Some(area) = dom::element(AREA) else { return };
-            let above = 1.0 - dom::mouse(&event, AREA).y / layout::rect(&area).height;
+            let Some(area) = dom::element(AREA_ID) else { return };
+            let above = 1.0 - dom::mouse_position(&event, AREA_ID).y / layout::rect(&area).height;
             pick.emit((above * TRIALS as f64) as usize);
         })
     };
@@ -132,7 +134,7 @@ fn pickers(
     (onclick, onkeydown)
 }
 
-/// The share of finished elections over time, as a staircase.
+/// The SVG path of the cumulative distribution: the fraction of finished elections over time.
 fn curve(elections: &[Rc<Election>]) -> String {
     let step = 100.0 / elections.len() as f64;
     let finished = sorted(elections).into_iter().filter(|it| it.winner.is_some());
@@ -153,7 +155,7 @@ fn ticks() -> Html {
                     { format!("{percent}%") }
                 </span>
                 <span class="cdf-x" style={place(percent.into(), 100.0)}>
-                    { LIMIT_MS * tick / TICKS }
+                    { TRIAL_TIMEOUT_MS * tick / TICKS }
                 </span>
             </>
         }
@@ -161,8 +163,8 @@ fn ticks() -> Html {
     (0..=TICKS).map(tick).collect()
 }
 
-/// A label starts at its position, unless it would cross the right edge.
-fn label(Label { class, text, x, y }: Label) -> Html {
+/// Renders a label. It starts at its position, unless it would cross the right edge.
+fn label(PlotLabel { class, text, x, y }: PlotLabel) -> Html {
     html! {
         <p class={classes!("cdf-label", class)} style={format!("top:{y:.1}%;--x:{x:.1}%")}>
             <span>{ text }</span>
@@ -170,45 +172,50 @@ fn label(Label { class, text, x, y }: Label) -> Html {
     }
 }
 
-fn labels(trials: &Trials, bars: &[&Election], shown: Option<usize>) -> Vec<Label> {
+fn labels(trials: &Trials, bars: &[&Election], shown: Option<usize>) -> Vec<PlotLabel> {
     let mut labels = Vec::new();
-    let mut add = |class, text, y| labels.push(Label { class, text, x: 0.0, y });
+    let mut add = |class, text, y| labels.push(PlotLabel { class, text, x: 0.0, y });
     let split = trials.with_split_votes();
     let clean = bars.len() - split;
     if clean > 0 {
-        // Earlier, slower curves leave the most room near the top of this group.
-        add("is-clean", words::clean(clean), y(clean * 7 / 8));
+        // The curves of earlier, slower spreads leave the most space near the top of this group.
+        add("is-clean", strings::without_split_vote(clean), y(clean * 7 / 8));
     }
     if split > 0 {
-        add("is-split", words::split(split), y(clean + split / 2));
+        add("is-split", strings::split(split), y(clean + split / 2));
     }
     if let Some(rank) = shown {
-        add(PICKED, words::run(bars[rank].seed), y(rank));
+        add(PICKED, strings::run(bars[rank].seed), y(rank));
     }
     for (place, (spread_ms, elections)) in trials.earlier().enumerate() {
         let finished = elections.iter().filter(|it| it.winner.is_some()).count();
         // A curve only rises, so it never crosses a label above its end.
         let y = 100.0 - 100.0 * finished as f64 / elections.len() as f64 - LABEL_HEIGHT / 2.0;
         let class = if place == 0 { "is-earlier" } else { "is-earlier is-older" };
-        labels.push(Label { class, text: words::earlier(spread_ms, finished > 0), x: 100.0, y });
+        labels.push(PlotLabel {
+            class,
+            text: strings::earlier(spread_ms, finished > 0),
+            x: 100.0,
+            y,
+        });
     }
     labels.sort_by(|one, other| one.y.total_cmp(&other.y));
     let mut heights: Vec<f64> = labels.iter().map(|label| label.y).collect();
-    separate(&mut heights, LABEL_HEIGHT, (-LABEL_HEIGHT / 2.0, 100.0 - LABEL_HEIGHT / 2.0));
+    spread_apart(&mut heights, LABEL_HEIGHT, (-LABEL_HEIGHT / 2.0, 100.0 - LABEL_HEIGHT / 2.0));
     let curves: Vec<_> = trials.earlier().map(|(_, elections)| sorted(elections)).collect();
     for (label, height) in labels.iter_mut().zip(heights) {
-        // Each label stands clear of the longest bar beside it, and then of the curves.
+        // Move each label past the longest bar in its row, and then past the curves.
         let beside = (0..bars.len()).rfind(|rank| y(*rank) >= height - LABEL_HEIGHT / 2.0);
         let least = beside.map_or(0.0, |rank| x(bars[rank]));
-        let least = if label.class == PICKED { least + POINTER } else { least };
+        let least = if label.class == PICKED { least + POINTER_MIN } else { least };
         let crossings = curves.iter().filter_map(|curve| crossing(curve, height)).collect();
-        let width = LETTER * label.text.chars().count() as f64;
+        let width = CHAR_WIDTH * label.text.chars().count() as f64;
         (label.x, label.y) = (label.x.max(first_gap(least, width, crossings)), height);
     }
     labels
 }
 
-/// From where to where the curve of sorted elections passes through the row of a label.
+/// The x range in which the curve of the sorted `elections` crosses a label's row.
 fn crossing(elections: &[&Election], height: f64) -> Option<(f64, f64)> {
     let reaches = |height: f64| {
         let rank = ((100.0 - height) / 100.0 * elections.len() as f64) as usize;
@@ -218,8 +225,8 @@ fn crossing(elections: &[&Election], height: f64) -> Option<(f64, f64)> {
     Some((enters, reaches(height - LABEL_HEIGHT / 2.0).unwrap_or(100.0)))
 }
 
-/// The first position from `least` on at which this width avoids all obstacles. If the plot has no
-/// such room, it is `least`.
+/// The first x position, from `least` on, at which a label of this width avoids all obstacles.
+/// Falls back to `least`.
 fn first_gap(least: f64, width: f64, mut obstacles: Vec<(f64, f64)>) -> f64 {
     obstacles.sort_by(|one, other| one.0.total_cmp(&other.0));
     let pass = |x: f64, &(from, to): &(f64, f64)| if from < x + width { x.max(to) } else { x };

@@ -6,7 +6,7 @@ use crate::cluster_view::notices::Notice;
 use crate::cluster_view::{ViewControl, ViewMsg, use_view, use_view_control};
 use crate::dom::Theme;
 use crate::icon::{Icon, icon};
-use crate::words::labels::{CLOSE, header as text};
+use crate::strings::labels::{CLOSE, header as text};
 
 #[component]
 pub fn Notices() -> Html {
@@ -16,7 +16,7 @@ pub fn Notices() -> Html {
         html! {
             <div class="notice" key={number} data-testid="notice">
                 <p>{ text }</p>
-                <button class="quiet" onclick={control.on(ViewMsg::Unnotice(number))}
+                <button class="quiet" onclick={control.on(ViewMsg::DismissNotice(number))}
                     aria-label={CLOSE}>{ icon(Icon::Close) }</button>
             </div>
         }

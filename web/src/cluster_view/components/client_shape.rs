@@ -4,27 +4,27 @@ use coracle_lab::protocol::{ClientView, Condition};
 use yew::prelude::*;
 
 use super::node::badge;
-use crate::cluster_view::layout::geometry::Stand;
+use crate::cluster_view::layout::geometry::ClientSlot;
 use crate::cluster_view::{Selection, use_view, use_view_control};
-use crate::words::classroom;
+use crate::strings::classroom;
 
 /// Longer names are shortened in the picture. The panel shows the whole name.
 const NAME_MAX: usize = 12;
 /// The distance of the badge from the centre.
-const BADGE: f64 = 20.0;
+const BADGE_OFFSET: f64 = 20.0;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    pub(crate) stand: Stand,
+    pub(crate) stand: ClientSlot,
 }
 
 #[component]
 pub(crate) fn ClientShape(props: &Props) -> Html {
     let control = use_view_control();
-    let Stand { client, at, has_details, .. } = props.stand;
+    let ClientSlot { client, at, has_details, .. } = props.stand;
     let (view, is_selected) = use_view(client, |state, client| {
         let view = state.lab.clients.iter().find(|view| view.id == *client);
-        // Without its output, which changes more often.
+        // Omit the client's output, which would cause frequent re-renders.
         let view = view.map(|view| ClientView { lines: Vec::new(), ..view.clone() });
         (view, state.selection == Some(Selection::Client(*client)))
     });
@@ -37,8 +37,8 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             control.open_actions(Selection::Client(client));
         }
     });
-    let name = shortened(&if is_focused { view.name.clone() } else { named(&view) });
-    let doing = classroom::doing(&view);
+    let name = shortened(&if is_focused { view.name.clone() } else { name_with_number(&view) });
+    let doing = classroom::client_status(&view);
     let mut class = classes!("client", "is-program", format!("is-{}", view.condition.name()));
     class.extend(is_selected.then_some("is-selected"));
     html! {
@@ -48,7 +48,7 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             data-condition={view.condition.name()}>
             <rect x="-16" y="-16" width="32" height="32" rx="8" />
             <path d="M0 -10a4 4 0 1 1 -.01 0M-9 10a9 7 0 0 1 18 0" />
-            if view.condition != Condition::Up { { badge(&view.condition, BADGE) } }
+            if view.condition != Condition::Up { { badge(&view.condition, BADGE_OFFSET) } }
             <text x={geometry.inset(at.x, &name).to_string()} y="27">{ &name }{ " " }</text>
             if has_details {
                 <text x={geometry.inset(at.x, doing).to_string()} y="42">{ doing }{ " " }</text>
@@ -57,8 +57,8 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
     }
 }
 
-/// The name with the number, which the list of events uses.
-fn named(view: &ClientView) -> String {
+/// The client's name with its number, by which the event feed refers to it.
+fn name_with_number(view: &ClientView) -> String {
     let number = view.id.to_string();
     match view.name.contains(&number) {
         true => view.name.clone(),

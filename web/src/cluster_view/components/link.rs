@@ -5,11 +5,11 @@ use std::f64::consts::FRAC_PI_2;
 use coracle_lab::protocol::{LinkView, NodeNumber};
 use yew::prelude::*;
 
-use crate::cluster_view::layout::geometry::{Geometry, LETTER};
+use crate::cluster_view::layout::geometry::{CHAR_WIDTH, Geometry};
 use crate::cluster_view::{Selection, use_view, use_view_control};
 use crate::model::Point;
 use crate::shapes;
-use crate::words::{panels, raft};
+use crate::strings::{panels, raft};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -18,11 +18,11 @@ pub(crate) struct Props {
     pub(crate) b: NodeNumber,
     pub(crate) start: Point,
     pub(crate) end: Point,
-    /// Where it meets the line of a partition, which then stands for its cut.
+    /// Where the link crosses a partition line, which then replaces its cut mark.
     pub(crate) crossing: Option<Point>,
-    /// Its ends at nodes that lead.
+    /// The link's end points at nodes that are leaders.
     pub(crate) leaders: Vec<Point>,
-    /// Whether one of its nodes has crashed.
+    /// Whether one of the link's nodes has crashed.
     pub(crate) is_idle: bool,
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     let is_between = crossing.is_some();
     let (there, back, is_selected) = use_view((a, b), |state, (a, b)| {
         let is_selected = state.selection == Some(Selection::Link(*a, *b));
-        (state.way(*a, *b), state.way(*b, *a), is_selected)
+        (state.directed_link(*a, *b), state.directed_link(*b, *a), is_selected)
     });
     let network = use_view((), |state, ()| state.lab.network);
     let (measured, is_slow) = use_view((a, b), |state, link| state.round_trip(*link)).unzip();
@@ -51,7 +51,7 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
             control.open_actions(Selection::Link(a, b));
         }
     });
-    let middle = start.towards(end, 0.5);
+    let middle = start.lerp(end, 0.5);
     let line = |class: &'static str, from: Point, to: Point| {
         let [x1, y1, x2, y2] = [from.x, from.y, to.x, to.y].map(|value| value.to_string());
         html! { <line {class} {x1} {y1} {x2} {y2} /> }
@@ -59,8 +59,8 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     let network = own.unwrap_or(network);
     let place =
         use_view((start, end, measured.clone()), |state, (start, end, measured)| match measured {
-            Some(text) => beside(&state.geometry, *start, *end, text),
-            None => Some(start.towards(*end, 0.5)),
+            Some(text) => rtt_label_position(&state.geometry, *start, *end, text),
+            None => Some(start.lerp(*end, 0.5)),
         });
     let quality = measured.or_else(|| raft::link(network.delay_us, network.loss_ppm));
     let quality = quality.filter(|_| condition == "whole");
@@ -71,8 +71,8 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
             data-testid={format!("link-{a}-{b}")} data-condition={condition} {onkeydown}>
             { line("link-hit", start, end) }
             if there.cut && back.cut && !is_between {
-                { line("link-line", start, start.towards(end, 0.44)) }
-                { line("link-line", end, end.towards(start, 0.44)) }
+                { line("link-line", start, start.lerp(end, 0.44)) }
+                { line("link-line", end, end.lerp(start, 0.44)) }
             } else {
                 { line("link-line", start, end) }
             }
@@ -80,10 +80,10 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
                 { for leaders.iter().map(|leader| line("link-stub", *leader, at)) }
                 if !leaders.is_empty() {
                     <circle class="link-gap" r="9" cx={at.x.to_string()} cy={at.y.to_string()} />
-                    { mark(there, back, at, at) }
+                    { cut_mark(there, back, at, at) }
                 }
             } else {
-                { mark(there, back, start, end) }
+                { cut_mark(there, back, start, end) }
             }
             if let Some((quality, at)) = quality.zip(place) {
                 <text class="link-quality" x={at.x.to_string()} y={at.y.to_string()}>
@@ -102,21 +102,22 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     }
 }
 
-/// The place of a round trip's label, outside of the ring. With more than three nodes, it would
-/// cover other links or labels, so there is none.
-fn beside(ring: &Geometry, start: Point, end: Point, text: &str) -> Option<Point> {
-    let middle = start.towards(end, 0.5);
+/// The position of a link's round-trip time label, outside the ring. `None` with more than three
+/// nodes, because it would cover other links or labels.
+fn rtt_label_position(ring: &Geometry, start: Point, end: Point, text: &str) -> Option<Point> {
+    let middle = start.lerp(end, 0.5);
     let heading = start.heading(end) + FRAC_PI_2;
-    let half_width = text.chars().count() as f64 * LETTER / 2.0;
+    let half_width = text.chars().count() as f64 * CHAR_WIDTH / 2.0;
     let distance = 6.0 + half_width * heading.cos().abs() + 7.0 * heading.sin().abs();
-    let remoteness = |at: &Point| ring.seats.iter().map(|seat| seat.at.distance(*at)).sum::<f64>();
+    let remoteness =
+        |at: &Point| ring.node_slots.iter().map(|seat| seat.at.distance(*at)).sum::<f64>();
     let sides = [distance, -distance].map(|distance| middle.ahead(heading, distance));
     let outer =
         sides.into_iter().max_by(|one, other| remoteness(one).total_cmp(&remoteness(other)));
-    outer.filter(|_| ring.seats.len() <= 3)
+    outer.filter(|_| ring.node_slots.len() <= 3)
 }
 
-/// The name for style sheets and tests.
+/// The link's condition, as an ID for style sheets and tests.
 fn condition(there: LinkView, back: LinkView) -> &'static str {
     match (there.cut, back.cut) {
         (true, true) => "cut",
@@ -126,8 +127,8 @@ fn condition(there: LinkView, back: LinkView) -> &'static str {
 }
 
 /// A cross in the middle of a cut link, or an arrow if one direction works.
-fn mark(there: LinkView, back: LinkView, start: Point, end: Point) -> Html {
-    let middle = start.towards(end, 0.5);
+fn cut_mark(there: LinkView, back: LinkView, start: Point, end: Point) -> Html {
+    let middle = start.lerp(end, 0.5);
     let turn = (end.y - start.y).atan2(end.x - start.x).to_degrees();
     let place = |turn: f64, size: f64| {
         format!("translate({} {}) rotate({turn}) scale({size})", middle.x, middle.y)

@@ -1,12 +1,12 @@
-//! The panel of a link: cut it, make it slow or lossy, mend it.
+//! The panel for a link: cut it, make it slow or lossy, or repair it.
 
 use coracle_lab::protocol::{Action, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
 use crate::cluster_view::{use_actions, use_view};
+use crate::strings::labels::link as text;
+use crate::strings::{live, panels};
 use crate::widgets::dropdown::{option, row};
-use crate::words::labels::link as text;
-use crate::words::{live, panels};
 
 #[derive(Properties, PartialEq)]
 pub struct Props {
@@ -18,7 +18,9 @@ pub struct Props {
 pub fn LinkPanel(props: &Props) -> Html {
     let actions = use_actions();
     let Props { a, b } = *props;
-    let (there, back) = use_view((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
+    let (there, back) = use_view((a, b), |state, (a, b)| {
+        (state.directed_link(*a, *b), state.directed_link(*b, *a))
+    });
     let ends = use_view((a, b), |state, (a, b)| state.link_ends(*a, *b));
     let is_live = use_view((), |state, ()| state.live.is_some());
     let button = |id: &'static str, label: String, name: String, action: Action| {
@@ -28,7 +30,7 @@ pub fn LinkPanel(props: &Props) -> Html {
         }
     };
     let one_way = |id, from, to| {
-        let label = panels::way(from, to);
+        let label = panels::direction(from, to);
         button(id, label.clone(), format!("{} {label}", text::CUT), Action::CutOneWay(from, to))
     };
     let slow = |id, label: &str, delay_ms| {
@@ -49,9 +51,9 @@ pub fn LinkPanel(props: &Props) -> Html {
         <div class="options" data-testid="link-panel">
             <h2 class="options-heading">{ panels::link(&ends) }</h2>
             if is_live {
-                <p class="options-note">{ live::about_relay(there) }</p>
+                <p class="options-note">{ live::describe_relay(there) }</p>
             } else if is_changed {
-                <p class="options-note">{ panels::about_link(there, back) }</p>
+                <p class="options-note">{ panels::describe_link(there, back) }</p>
             }
             { row(text::CUT, cuts) }
             { row(text::SLOW, delays) }
@@ -59,7 +61,7 @@ pub fn LinkPanel(props: &Props) -> Html {
                 { option("action-lossy-link", text::LOSSY, html! {}, actions.on(lossy)) }
             }
             if is_changed {
-                { option("action-mend", text::MEND, html! {}, actions.on(Action::Mend(a, b))) }
+                { option("action-mend", text::REPAIR, html! {}, actions.on(Action::Mend(a, b))) }
             }
         </div>
     }

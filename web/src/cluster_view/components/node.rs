@@ -1,100 +1,101 @@
 //! A node on the ring. Its outline and its fill show its role, and an arc its election timer.
 //!
-//! The site's `paint` draws the length of the arc, which changes with every frame.
+//! The site's `paint` module updates the length of the arc, which changes with every frame.
 
 use std::rc::Rc;
 
 use coracle_core::trace::Role;
 use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
-use coracle_lessons::symbol::{Part, Symbol};
+use coracle_lessons::symbol::{FocusPart, Symbol};
 use yew::prelude::*;
 
-use super::node_label::{Note, NoteKind, Texts};
+use super::node_label::{NodeLabels, NodeNote, NoteKind};
 use super::tally::TWO_LINES_MIN;
 use crate::cluster_view::cluster::drawn_role;
-use crate::cluster_view::layout::geometry::{Call, Geometry, Seat};
-use crate::cluster_view::live::Label;
+use crate::cluster_view::layout::geometry::{CallSpace, Geometry, NodeSlot};
+use crate::cluster_view::live::MemberLabel;
 use crate::cluster_view::{ClusterView, Selection, use_view, use_view_control};
-use crate::model::logs::Pending;
+use crate::model::logs::PendingEntry;
 use crate::shapes;
-use crate::words::{self, panels, raft};
+use crate::strings::{self, panels, raft};
 
-/// The length of a complete arc, in its own units.
+/// The length of a full arc, in `pathLength` units.
 pub(crate) const ARC_LENGTH: f64 = 1000.0;
 /// The number of colours for terms. They repeat.
 const TERM_COLORS: u64 = 4;
-/// Beside a smaller node, the word "term" is shortened.
-const WORDY_RADIUS: f64 = 30.0;
-/// A smaller node has no room for its value.
+/// Below this node radius, the word "term" is abbreviated.
+const FULL_TERM_RADIUS: f64 = 30.0;
+/// Below this radius, a node is too small to show its last write.
 const VALUE_RADIUS: f64 = 20.0;
-/// The sign of a real member whose state is unknown.
-const QUESTION: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
+/// The badge of a real member whose state is unknown.
+const QUESTION_MARK: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
 const SERVER: &str = "M-1 -.9H1V.9H-1zM-1 0H1M-.55 -.45h.2M-.55 .45h.2";
 const ALERT: &str = "M0 -.9V.25M0 .8V.85";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    pub(crate) seat: Seat,
-    /// Whether the step is about other nodes.
+    pub(crate) seat: NodeSlot,
+    /// Whether the node is dimmed because the step focuses on other nodes.
     pub(crate) is_receded: bool,
 }
 
-/// The class with the colour of a term. A picture without terms has one colour.
+/// The CSS class for a term's colour. A picture without terms uses a single colour.
 pub(crate) fn term_class(term: u64, has_terms: bool) -> String {
     if has_terms { format!("term-{}", term % TERM_COLORS) } else { "term-none".to_owned() }
 }
 
 /// The displayed properties of a node.
 #[derive(Clone, PartialEq, Default)]
-struct Face {
-    /// Without the timer, which changes with every frame.
+struct NodeDisplay {
+    /// The node's state without its election timer, which changes with every frame.
     view: NodeView,
     voters: usize,
     is_selected: bool,
-    is_inviting: bool,
+    is_prompted: bool,
     symbols: Vec<Symbol>,
-    is_about_timer: bool,
-    /// A story has not introduced the reasons why a timer stalls.
-    has_stalls: bool,
-    pending: Option<Pending>,
+    is_timer_focused: bool,
+    /// Whether to show why the election timer is stalled. A story has not introduced those reasons.
+    shows_stalls: bool,
+    pending: Option<PendingEntry>,
     geometry: Rc<Geometry>,
-    /// Only for a real member.
-    live: Option<Label>,
+    /// The label of a real member. `None` in the laboratory.
+    live: Option<MemberLabel>,
 }
 
-impl Face {
+impl NodeDisplay {
     fn shows(&self, symbol: Symbol) -> bool {
         self.symbols.contains(&symbol)
     }
 
-    fn texts(&self) -> Texts {
+    fn texts(&self) -> NodeLabels {
         let view = &self.view;
         let is_running = matches!(view.condition, Condition::Up | Condition::Paused);
-        let is_wordy = self.geometry.plan.is_row
-            || self.geometry.radius >= WORDY_RADIUS && self.geometry.plan.call != Call::Omitted;
-        let term = if is_wordy { panels::term } else { raft::short_term };
-        if let Some(Label { short_name, is_trouble, .. }) = &self.live {
+        let has_full_term = self.geometry.plan.is_row
+            || self.geometry.radius >= FULL_TERM_RADIUS
+                && self.geometry.plan.call_space != CallSpace::Omitted;
+        let term = if has_full_term { panels::term } else { raft::short_term };
+        if let Some(MemberLabel { short_name, is_unhealthy, .. }) = &self.live {
             let name = Some(short_name.clone());
-            return match is_trouble {
+            return match is_unhealthy {
                 true => {
-                    let note = name.map(|text| Note { kind: NoteKind::Trouble, text });
-                    Texts { name: None, term: None, note }
+                    let note = name.map(|text| NodeNote { kind: NoteKind::Fault, text });
+                    NodeLabels { name: None, term: None, note }
                 }
-                false => Texts { name, term: None, note: None },
+                false => NodeLabels { name, term: None, note: None },
             };
         }
         let has_status = self.shows(Symbol::Roles) || view.condition != Condition::Up;
-        let status = has_status.then(|| words::role_or_condition(view).to_owned());
-        Texts {
+        let status = has_status.then(|| strings::role_or_condition(view).to_owned());
+        NodeLabels {
             name: status,
             term: (self.shows(Symbol::Terms) && is_running).then(|| term(view.term)),
             note: self.note(),
         }
     }
 
-    /// The last write that it has applied, as far as it fits into the node.
-    fn value(&self) -> Option<String> {
+    /// The last write that the node has applied, truncated to fit inside it.
+    fn last_write(&self) -> Option<String> {
         let radius = self.geometry.radius;
         let has_writes = [Symbol::Logs, Symbol::Revisions].iter().any(|it| self.shows(*it));
         let is_running = matches!(self.view.condition, Condition::Up | Condition::Paused);
@@ -107,12 +108,13 @@ impl Face {
         }
     }
 
-    /// What a leader's box with the count of copies has no room for.
-    fn rest_of_tally(&self) -> Option<String> {
+    /// The part of a leader's replica count that does not fit into its box, or all of it if there
+    /// is no box.
+    fn tally_overflow(&self) -> Option<String> {
         let entry = self.pending.as_ref()?;
         match (self.geometry.tally(entry.leader), entry.is_of_earlier_term) {
-            (None, false) => Some(raft::stored_briefly(entry)),
-            (None, true) => Some(raft::stored_of_earlier_term(entry)),
+            (None, false) => Some(raft::brief_replica_count(entry)),
+            (None, true) => Some(raft::earlier_term_replicas(entry)),
             (Some(area), true) if area.height < TWO_LINES_MIN => {
                 Some(raft::earlier_term(entry.term))
             }
@@ -120,40 +122,40 @@ impl Face {
         }
     }
 
-    /// The most important of what can stand after the role and the term.
-    fn note(&self) -> Option<Note> {
+    /// The most important note to show after the role and the term.
+    fn note(&self) -> Option<NodeNote> {
         let view = &self.view;
-        let note = |kind, text| Some(Note { kind, text });
-        let troubles = panels::troubles(view);
+        let note = |kind, text| Some(NodeNote { kind, text });
+        let troubles = panels::faults(view);
         let is_counting = view.role == Role::Candidate && view.condition == Condition::Up;
         match () {
             () if is_counting && !view.votes.is_empty() && self.shows(Symbol::Votes) => {
                 note(NoteKind::Votes, raft::votes(view.votes.len(), self.voters))
             }
-            () if !troubles.is_empty() => note(NoteKind::Trouble, troubles),
-            () if let Some(text) = self.rest_of_tally() => note(NoteKind::Progress, text),
-            () if let Some(stall) = view.stall.filter(|_| self.has_stalls) => {
-                note(NoteKind::Fact, raft::stall(stall).to_owned())
+            () if !troubles.is_empty() => note(NoteKind::Fault, troubles),
+            () if let Some(text) = self.tally_overflow() => note(NoteKind::Progress, text),
+            () if let Some(stall) = view.stall.filter(|_| self.shows_stalls) => {
+                note(NoteKind::Info, raft::stall_reason(stall).to_owned())
             }
-            () if self.shows(Symbol::Revisions) => note(NoteKind::Fact, panels::revision(view)),
-            () if self.is_about_timer => note(NoteKind::Fact, raft::TIMER_RUNS.to_owned()),
+            () if self.shows(Symbol::Revisions) => note(NoteKind::Info, panels::revision(view)),
+            () if self.is_timer_focused => note(NoteKind::Info, raft::TIMER_RUNS.to_owned()),
             () => None,
         }
     }
 }
 
-fn face(state: &ClusterView, node: &NodeNumber) -> Face {
-    let Some(view) = state.node(*node) else { return Face::default() };
-    Face {
+fn display(state: &ClusterView, node: &NodeNumber) -> NodeDisplay {
+    let Some(view) = state.node(*node) else { return NodeDisplay::default() };
+    NodeDisplay {
         view: NodeView { election: None, ..view.clone() },
         voters: outlook::voters(&state.lab).nodes.len(),
         is_selected: state.selection == Some(Selection::Node(*node)),
-        is_inviting: state.invited() == Some(*node),
+        is_prompted: state.prompted_node() == Some(*node),
         symbols: state.symbols().to_vec(),
-        is_about_timer: state.presentation.focus.part == Some(Part::Timers)
+        is_timer_focused: state.presentation.focus.part == Some(FocusPart::Timers)
             && view.election.is_some()
             && view.condition == Condition::Up,
-        has_stalls: state.shows(Symbol::Timers) && !state.presentation.is_narrated,
+        shows_stalls: state.shows(Symbol::Timers) && !state.presentation.is_narrated,
         pending: state.pending().into_iter().find(|entry| entry.leader == *node),
         geometry: state.geometry.clone(),
         live: state.label(*node).cloned(),
@@ -163,8 +165,8 @@ fn face(state: &ClusterView, node: &NodeNumber) -> Face {
 #[component]
 pub(crate) fn NodeShape(props: &Props) -> Html {
     let control = use_view_control();
-    let Seat { node, at, .. } = props.seat;
-    let face = use_view(node, face);
+    let NodeSlot { node, at, .. } = props.seat;
+    let face = use_view(node, display);
     let view = &face.view;
     let role = drawn_role(view, face.shows(Symbol::Roles));
     let condition = view.condition.name();
@@ -175,7 +177,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
         term_class(view.term, face.shows(Symbol::Terms)),
         props.is_receded.then_some("is-receded"),
         face.is_selected.then_some("is-selected"),
-        face.is_inviting.then_some("is-inviting"),
+        face.is_prompted.then_some("is-inviting"),
     );
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
@@ -187,15 +189,17 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let timer = face.geometry.timer_radius().to_string();
     let is_leader = role == Role::Leader;
     let has_timer = face.shows(Symbol::Timers) && view.condition != Condition::Down && !is_leader;
-    let value = face.value();
+    let value = face.last_write();
     let term = is_leader.then(|| raft::short_term(view.term));
     let spoken = match &face.live {
-        Some(label) => spoken_member(label, term.as_deref()),
-        None => texts.spoken(node, value.as_deref(), face.geometry.labels),
+        Some(label) => member_aria_label(label, term.as_deref()),
+        None => texts.aria_label(node, value.as_deref(), face.geometry.labels),
     };
     let badge = match &face.live {
-        Some(label) if label.is_unknown => sign(QUESTION, radius),
-        Some(label) if label.has_warning && view.condition == Condition::Up => sign(ALERT, radius),
+        Some(label) if label.is_unknown => badge_shape(QUESTION_MARK, radius),
+        Some(label) if label.has_warning && view.condition == Condition::Up => {
+            badge_shape(ALERT, radius)
+        }
         _ => badge(&view.condition, radius),
     };
     html! {
@@ -205,7 +209,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
             {onkeydown} data-testid={format!("node-{node}")} data-node={node.to_string()}
             data-role={view.role.name()} data-condition={condition}
             data-term={view.term.to_string()}>
-            { texts.bridge(&face.geometry, props.seat) }
+            { texts.hit_area(&face.geometry, props.seat) }
             <circle class="node-halo" r={timer.clone()} />
             if has_timer {
                 <circle class="node-track" r={timer.clone()} />
@@ -220,23 +224,26 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                 { number(node, radius, is_leader) }
             }
             { texts.draw(&face.geometry, props.seat) }
-            if face.live.is_some() { { member(term, radius) } }
+            if face.live.is_some() { { member_icon(term, radius) } }
             { badge }
         </g>
     }
 }
 
-/// The name of a real member for screen readers. It begins with the visible texts, so that people
-/// can select the member by voice.
-fn spoken_member(Label { name, short_name, status, .. }: &Label, term: Option<&str>) -> String {
+/// The accessible name of a real member. It starts with the visible text, so that voice control can
+/// select the member.
+fn member_aria_label(
+    MemberLabel { name, short_name, status, .. }: &MemberLabel,
+    term: Option<&str>,
+) -> String {
     let whole = (name != short_name).then_some(name.as_str());
     let parts = [Some(short_name.as_str()), term, Some(status.as_str()), whole];
     parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
-/// The inside of a real member, which has a name instead of a number: a leader's crown and term, or
-/// else a server.
-fn member(term: Option<String>, radius: f64) -> Html {
+/// Draws the inside of a real member's node, which has no number: a leader's crown and term, or
+/// else a server icon.
+fn member_icon(term: Option<String>, radius: f64) -> Html {
     let crown = format!("translate(0 {}) scale({})", -radius * 0.36, radius * 0.26);
     html! {
         <g class="node-member">
@@ -253,7 +260,7 @@ fn member(term: Option<String>, radius: f64) -> Html {
     }
 }
 
-/// The number of a node, below its crown if it leads.
+/// Draws a node's number, below a crown if it is the leader.
 fn number(node: NodeNumber, radius: f64, is_leader: bool) -> Html {
     let y = if is_leader { (radius * 0.2).max(4.0) } else { 0.0 };
     let crown = format!("translate(0 {}) scale({})", -radius * 0.43 - 1.0, radius * 0.24);
@@ -266,7 +273,7 @@ fn number(node: NodeNumber, radius: f64, is_leader: bool) -> Html {
     }
 }
 
-/// The number of a node after its crown, and its value below them.
+/// Draws a node's number after a leader's crown, and its last write below them.
 fn number_and_value(view: &NodeView, value: String, radius: f64, is_leader: bool) -> Html {
     let size = (radius * 0.58).max(14.0);
     let (y, x) = (-radius * 0.15 - 4.0, if is_leader { size * 0.45 } else { 0.0 });
@@ -284,7 +291,7 @@ fn number_and_value(view: &NodeView, value: String, radius: f64, is_leader: bool
     }
 }
 
-/// A sign beside a node that does not run.
+/// The status badge of a node that is not running.
 pub(super) fn badge(condition: &Condition, radius: f64) -> Html {
     let path = match condition {
         Condition::Up | Condition::Removed => return html! {},
@@ -293,12 +300,12 @@ pub(super) fn badge(condition: &Condition, radius: f64) -> Html {
         Condition::Stopped(_) => ALERT,
         Condition::Starting => "M.7 -.5A.85 .85 0 1 0 .85 .2",
     };
-    sign(path, radius)
+    badge_shape(path, radius)
 }
 
-fn sign(path: &'static str, radius: f64) -> Html {
+fn badge_shape(path: &'static str, radius: f64) -> Html {
     let size = (radius / 3.0).clamp(6.5, 11.0) / 9.0;
-    // On a small node, it stands further out, away from the number.
+    // On a small node, move the badge further out, away from the number.
     let offset = (radius * 0.74).max(radius * 0.5 + 5.0);
     let place = format!("translate({offset} -{offset}) scale({size})");
     html! {

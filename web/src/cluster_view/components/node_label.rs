@@ -1,88 +1,98 @@
-//! The texts of a node, outside of the ring: its role, its term, and a note.
+//! A node's labels, drawn outside the ring: its role, its term, and a note.
 
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use crate::cluster_view::layout::geometry::{Geometry, LETTER, Labels, ROLE_LINE, Seat, Side};
+use crate::cluster_view::layout::geometry::{
+    CHAR_WIDTH, Geometry, LabelDetail, LabelSide, NodeSlot, ROLE_LINE,
+};
 use crate::model::Point;
-use crate::words;
+use crate::strings;
 
-/// The room between the role and the term.
+/// The gap between the role and the term.
 const GAP: f64 = 6.0;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NoteKind {
-    Fact,
-    Trouble,
+    Info,
+    Fault,
     Votes,
     Progress,
 }
 
-pub(super) struct Note {
+pub(super) struct NodeNote {
     pub(super) kind: NoteKind,
     pub(super) text: String,
 }
 
-pub(super) struct Texts {
-    /// Its role or its condition, or the name of a real member.
+pub(super) struct NodeLabels {
+    /// The node's role or condition, or the name of a real member.
     pub(super) name: Option<String>,
     pub(super) term: Option<String>,
-    pub(super) note: Option<Note>,
+    pub(super) note: Option<NodeNote>,
 }
 
-impl Texts {
-    /// The node's name for screen readers. It has the order of the picture, so that people can
-    /// select the node by voice.
-    pub(super) fn spoken(&self, node: NodeNumber, value: Option<&str>, labels: Labels) -> String {
+impl NodeLabels {
+    /// The node's accessible name. It follows the order of the visible text, so that voice control
+    /// can select the node.
+    pub(super) fn aria_label(
+        &self,
+        node: NodeNumber,
+        value: Option<&str>,
+        labels: LabelDetail,
+    ) -> String {
         let name = self.name.as_ref();
         let term = self.term.as_ref();
         let note = self.note.as_ref().map(|note| &note.text);
         let parts = match labels {
-            Labels::Brief if self.has_urgent_note() => [note, name, term],
-            Labels::Brief => [term, name, note],
-            Labels::Full | Labels::None => [name, term, note],
+            LabelDetail::Brief if self.has_urgent_note() => [note, name, term],
+            LabelDetail::Brief => [term, name, note],
+            LabelDetail::Full | LabelDetail::None => [name, term, note],
         };
         let parts = value.into_iter().chain(parts.into_iter().flatten().map(String::as_str));
-        parts.fold(words::node_first(node), |label, part| format!("{label} {part}"))
+        parts.fold(strings::node_capitalized(node), |label, part| format!("{label} {part}"))
     }
 
-    /// Whether a brief label has the note in place of the term.
+    /// Whether a brief label shows the note instead of the term.
     fn has_urgent_note(&self) -> bool {
-        self.note.as_ref().is_some_and(|note| note.kind != NoteKind::Fact)
+        self.note.as_ref().is_some_and(|note| note.kind != NoteKind::Info)
     }
 
-    /// An invisible band from the node to its texts, so that a click between them selects the node.
-    pub(super) fn bridge(&self, ring: &Geometry, seat: Seat) -> Html {
+    /// An invisible hit area between the node and its labels, so that a click there selects the
+    /// node.
+    pub(super) fn hit_area(&self, ring: &Geometry, slot: NodeSlot) -> Html {
         let has_texts = self.name.is_some() || self.term.is_some() || self.note.is_some();
-        let Point { x, y } = ring.label(seat.side).centre();
+        let Point { x, y } = ring.label_box(slot.side).centre();
         html! {
-            if has_texts && ring.labels != Labels::None {
+            if has_texts && ring.labels != LabelDetail::None {
                 <path class="node-bridge" d={format!("M0 0L{x} {y}")} />
             }
         }
     }
 
-    pub(super) fn draw(&self, ring: &Geometry, seat: Seat) -> Html {
-        let area = ring.label(seat.side);
+    pub(super) fn draw(&self, ring: &Geometry, slot: NodeSlot) -> Html {
+        let area = ring.label_box(slot.side);
         let Point { x, y } = area.centre();
-        let note = |y: f64| self.note.as_ref().map(|it| note(it, ring, seat, Point { x, y }));
+        let note = |y: f64| self.note.as_ref().map(|it| note(it, ring, slot, Point { x, y }));
         let first = area.y + ROLE_LINE / 2.0;
-        match (ring.labels, seat.side) {
-            (Labels::None, _) => html! {},
-            _ if ring.plan.is_live => html! { <>{ self.line(Point { x, y }) }{ for note(y) }</> },
-            (Labels::Brief, _) if self.has_urgent_note() => html! { { for note(y) } },
-            (Labels::Brief, _) => {
+        match (ring.labels, slot.side) {
+            (LabelDetail::None, _) => html! {},
+            _ if ring.plan.is_live => {
+                html! { <>{ self.role_and_term(Point { x, y }) }{ for note(y) }</> }
+            }
+            (LabelDetail::Brief, _) if self.has_urgent_note() => html! { { for note(y) } },
+            (LabelDetail::Brief, _) => {
                 html! { { for self.term.iter().map(|it| term(it, Point { x, y })) } }
             }
-            (Labels::Full, Side::Above) => {
+            (LabelDetail::Full, LabelSide::Above) => {
                 let last = area.bottom() - ROLE_LINE / 2.0;
-                html! { <>{ self.line(Point { x, y: last }) }{ for note(first - 3.0) }</> }
+                html! { <>{ self.role_and_term(Point { x, y: last }) }{ for note(first - 3.0) }</> }
             }
-            (Labels::Full, Side::Below | Side::UpperRight) => {
-                let line = self.line(Point { x, y: first });
+            (LabelDetail::Full, LabelSide::Below | LabelSide::UpperRight) => {
+                let line = self.role_and_term(Point { x, y: first });
                 html! { <>{ line }{ for note(area.bottom() - 6.0) }</> }
             }
-            (Labels::Full, Side::Left | Side::Right) => {
+            (LabelDetail::Full, LabelSide::Left | LabelSide::Right) => {
                 // Without a term, the role is level with the node.
                 let lines = if self.term.is_some() { 1.0 } else { 0.5 };
                 let name_at = Point { x, y: first + (1.0 - lines) * ROLE_LINE };
@@ -98,8 +108,8 @@ impl Texts {
         }
     }
 
-    /// The role and the term side by side.
-    fn line(&self, centre: Point) -> Html {
+    /// Draws the role and the term side by side.
+    fn role_and_term(&self, centre: Point) -> Html {
         let Point { x, y } = centre;
         match (&self.name, &self.term) {
             (Some(role), Some(text)) => {
@@ -122,7 +132,7 @@ fn name(text: &str, at: Point, anchor: &str) -> Html {
 }
 
 fn term_width(text: &str) -> f64 {
-    text.chars().count() as f64 * LETTER + 14.0
+    text.chars().count() as f64 * CHAR_WIDTH + 14.0
 }
 
 fn term(text: &str, at: Point) -> Html {
@@ -136,22 +146,22 @@ fn term(text: &str, at: Point) -> Html {
     }
 }
 
-fn note(note: &Note, ring: &Geometry, seat: Seat, at: Point) -> Html {
+fn note(note: &NodeNote, ring: &Geometry, slot: NodeSlot, at: Point) -> Html {
     let kind = match note.kind {
-        NoteKind::Fact => "node-facts",
-        NoteKind::Trouble => "node-troubles",
+        NoteKind::Info => "node-facts",
+        NoteKind::Fault => "node-troubles",
         NoteKind::Votes | NoteKind::Progress => "node-votes",
     };
-    // A long note beside a node grows away from it.
-    let room = ring.label(seat.side).width + 10.0;
-    let excess = (note.text.chars().count() as f64 * LETTER - room).max(0.0) / 2.0;
-    let x = match seat.side {
-        Side::Left => at.x - excess,
-        Side::Right => at.x + excess,
-        Side::UpperRight if excess > 0.0 => at.x + excess + 6.0,
-        Side::Above | Side::Below | Side::UpperRight => at.x,
+    // A long note at the side of a node extends away from the node.
+    let room = ring.label_box(slot.side).width + 10.0;
+    let excess = (note.text.chars().count() as f64 * CHAR_WIDTH - room).max(0.0) / 2.0;
+    let x = match slot.side {
+        LabelSide::Left => at.x - excess,
+        LabelSide::Right => at.x + excess,
+        LabelSide::UpperRight if excess > 0.0 => at.x + excess + 6.0,
+        LabelSide::Above | LabelSide::Below | LabelSide::UpperRight => at.x,
     };
-    let x = x + ring.inset(seat.at.x + x, &note.text);
+    let x = x + ring.inset(slot.at.x + x, &note.text);
     html! {
         <text class={classes!("node-note", kind)} x={x.to_string()} y={at.y.to_string()}
             data-testid={(note.kind == NoteKind::Votes).then_some("votes")}>

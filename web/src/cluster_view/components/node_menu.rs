@@ -1,38 +1,40 @@
-//! The frequent actions of a node, as a menu beside it.
+//! The menu with a node's most common actions.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 use yew::prelude::*;
 
-use crate::cluster_view::{ClusterView, Popover, ViewMsg, use_actions, use_view, use_view_control};
+use crate::cluster_view::{
+    ClusterView, PopoverMode, ViewMsg, use_actions, use_view, use_view_control,
+};
 use crate::icon::{Icon, icon};
-use crate::words::labels::node as text;
-use crate::words::panels;
+use crate::strings::labels::node as text;
+use crate::strings::panels;
 
 #[derive(Properties, PartialEq)]
 pub struct Props {
     pub node: NodeNumber,
 }
 
-/// The node, and the ids of those [`roles`] that the step needs at once.
+/// The node's state, and the IDs of the role actions that its menu shows without "More".
 pub(crate) fn view(
     state: &ClusterView,
     node: &NodeNumber,
 ) -> Option<(NodeView, Vec<&'static str>)> {
     // The timer is omitted, because it changes with every frame. An arc on the ring shows it.
     let view = NodeView { election: None, ..state.node(*node)?.clone() };
-    Some((view, [&state.presentation.offered[..], &["promote"]].concat()))
+    Some((view, [&state.presentation.featured_actions[..], &["promote"]].concat()))
 }
 
 /// An action in the menu of a node.
-pub(crate) struct Item {
-    /// For tests.
+pub(crate) struct MenuItem {
+    /// The action's ID, for tests.
     pub(crate) id: &'static str,
     icon: Icon,
-    /// Its label and its explanation.
-    pub(crate) words: (&'static str, &'static str),
-    /// What it does, in a few words.
-    about: &'static str,
+    /// The action's label and tooltip.
+    pub(crate) texts: (&'static str, &'static str),
+    /// A short description of the action.
+    description: &'static str,
     key: &'static str,
     pub(crate) action: Action,
 }
@@ -41,23 +43,23 @@ pub(crate) struct Item {
 pub fn NodeActions(props: &Props) -> Html {
     let (control, actions) = (use_view_control(), use_actions());
     let (has_details, is_live) =
-        use_view((), |state, ()| (state.popover == Popover::Details, state.live.is_some()));
-    // The keys act only on a node that was selected with the keyboard.
-    let has_keys = use_view((), |state, ()| state.is_keyed);
+        use_view((), |state, ()| (state.popover == PopoverMode::Details, state.live.is_some()));
+    // Shortcuts apply only to a node that was selected with the keyboard.
+    let has_keys = use_view((), |state, ()| state.is_keyboard_selection);
     let Some((view, wanted)) = use_view(props.node, view) else { return html! {} };
-    let mut items = faults(&view);
-    items.extend(roles(&view, |id| !is_live && wanted.contains(&id)));
-    let item = |Item { id, icon: sign, words, about, key, action }: Item| {
+    let mut items = fault_actions(&view);
+    items.extend(role_actions(&view, |id| !is_live && wanted.contains(&id)));
+    let item = |MenuItem { id, icon: sign, texts, description, key, action }: MenuItem| {
         let onclick = actions.on(action);
         html! {
-            <button data-testid={format!("action-{id}")} title={words.1} {onclick}>
-                { icon(sign) }<span>{ words.0 }</span>
+            <button data-testid={format!("action-{id}")} title={texts.1} {onclick}>
+                { icon(sign) }<span>{ texts.0 }</span>
                 if has_keys { <kbd aria-hidden="true">{ key }</kbd> }
-                if !has_details { <small>{ about }</small> }
+                if !has_details { <small>{ description }</small> }
             </button>
         }
     };
-    let extent = if has_details { Popover::Actions } else { Popover::Details };
+    let extent = if has_details { PopoverMode::Actions } else { PopoverMode::Details };
     let onclick = control.on(ViewMsg::Popover(extent));
     html! {
         <div class="menu" data-testid="quick-actions" data-of={view.id.to_string()}>
@@ -69,7 +71,7 @@ pub fn NodeActions(props: &Props) -> Html {
                 </button>
             }
             if matches!(view.condition, Condition::Stopped(_)) && !has_details {
-                <p>{ panels::about_node(&view) }</p>
+                <p>{ panels::describe_node(&view) }</p>
             }
         </div>
     }
@@ -79,43 +81,59 @@ fn is_down(view: &NodeView) -> bool {
     matches!(view.condition, Condition::Down | Condition::Stopped(_))
 }
 
-/// The actions that stop a node or cut it off, and those that undo a stop.
-pub(crate) fn faults(view: &NodeView) -> Vec<Item> {
-    use text::briefly;
+/// The actions that crash, pause or isolate a node, and those that restart or resume it.
+pub(crate) fn fault_actions(view: &NodeView) -> Vec<MenuItem> {
+    use text::short;
     let node = view.id;
-    let item = |id, icon, words, about, key, action| Item { id, icon, words, about, key, action };
+    let item = |id, icon, texts, description, key, action| MenuItem {
+        id,
+        icon,
+        texts,
+        description,
+        key,
+        action,
+    };
     let restart = Action::Restart(node);
     let mut items = vec![match is_down(view) {
-        true => item("restart", Icon::Power, text::RESTART, briefly::RESTART, "C", restart),
-        false => item("crash", Icon::Power, text::CRASH, briefly::CRASH, "C", Action::Crash(node)),
+        true => item("restart", Icon::Power, text::RESTART, short::RESTART, "C", restart),
+        false => item("crash", Icon::Power, text::CRASH, short::CRASH, "C", Action::Crash(node)),
     }];
     if view.condition == Condition::Paused {
         let resume = Action::Resume(node);
-        items.push(item("resume", Icon::Play, text::RESUME, briefly::RESUME, "P", resume));
+        items.push(item("resume", Icon::Play, text::RESUME, short::RESUME, "P", resume));
     } else if !is_down(view) {
         let pause = Action::Pause(node);
-        items.push(item("pause", Icon::Pause, text::PAUSE, briefly::PAUSE, "P", pause));
+        items.push(item("pause", Icon::Pause, text::PAUSE, short::PAUSE, "P", pause));
     }
     let isolate = Action::Isolate(node);
-    items.push(item("isolate", Icon::Cut, text::ISOLATE, briefly::ISOLATE, "I", isolate));
+    items.push(item("isolate", Icon::Cut, text::ISOLATE, short::ISOLATE, "I", isolate));
     items
 }
 
-/// The actions that give a node another role, as far as `is_wanted` selects their ids.
-pub(crate) fn roles(view: &NodeView, is_wanted: impl Fn(&'static str) -> bool) -> Vec<Item> {
-    use text::briefly;
+/// The actions that change a node's role, filtered by `is_active` on their IDs.
+pub(crate) fn role_actions(
+    view: &NodeView,
+    is_wanted: impl Fn(&'static str) -> bool,
+) -> Vec<MenuItem> {
+    use text::short;
     let node = view.id;
-    let item =
-        |id, words, about, key, action| Item { id, icon: Icon::Crown, words, about, key, action };
+    let item = |id, texts, description, key, action| MenuItem {
+        id,
+        icon: Icon::Crown,
+        texts,
+        description,
+        key,
+        action,
+    };
     let mut items = Vec::new();
     if !is_down(view) && view.role != Role::Leader {
         let transfer = Action::Transfer(node);
-        items.push(item("elect", text::ELECT, briefly::ELECT, "E", Action::Elect(node)));
-        items.push(item("transfer", text::TRANSFER, briefly::TRANSFER, "L", transfer));
+        items.push(item("elect", text::ELECT, short::ELECT, "E", Action::Elect(node)));
+        items.push(item("transfer", text::TRANSFER, short::TRANSFER, "L", transfer));
     }
     if view.role == Role::Learner {
-        let promote = item("promote", text::PROMOTE, briefly::PROMOTE, "V", Action::Promote(node));
-        items.push(Item { icon: Icon::Check, ..promote });
+        let promote = item("promote", text::PROMOTE, short::PROMOTE, "V", Action::Promote(node));
+        items.push(MenuItem { icon: Icon::Check, ..promote });
     }
     items.retain(|item| is_wanted(item.id));
     items

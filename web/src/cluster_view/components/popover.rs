@@ -1,18 +1,20 @@
-//! The actions of the selected node, link, client or message, beside it.
+//! The popover with the actions for the selected node, link, client or message.
 
 use yew::prelude::*;
 
-use super::ring::AREA;
+use super::ring::STAGE_AREA;
 use crate::cluster_view::layout::placement;
-use crate::cluster_view::{ClusterView, Popover as Extent, Selection, use_view, use_view_control};
+use crate::cluster_view::{
+    ClusterView, PopoverMode as Extent, Selection, use_view, use_view_control,
+};
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
 use crate::model::{Point, Rect};
-use crate::words::labels::{CLOSE, stage as text};
+use crate::strings::labels::{CLOSE, stage as text};
 
 pub(crate) const POPOVER: &str = "popover";
-/// The classes of what the popover should not cover, each with the cost of one covered pixel.
-/// The stage has a negative cost, so that the popover stays within it.
+/// The CSS classes of elements that the popover should not cover, each with a cost per covered
+/// pixel. The stage has a negative cost, so that the popover stays within it.
 const OBSTACLES: [(&str, f64); 8] = [
     ("stage", -0.2),
     ("node-body", 20.0),
@@ -54,7 +56,7 @@ pub fn Popover(&Props { ref content, disabled }: &Props) -> Html {
     }
 }
 
-/// The selector of the selected element.
+/// The CSS selector of the selected element.
 pub(crate) fn selector(selection: &Selection) -> Option<String> {
     match selection {
         Selection::Node(node) => Some(format!(".ring [data-node='{node}']")),
@@ -66,16 +68,17 @@ pub(crate) fn selector(selection: &Selection) -> Option<String> {
 
 fn anchor(state: &ClusterView, message: Option<Point>) -> Option<Rect> {
     let selection = state.selection.as_ref()?;
-    let (area, ring) = (layout::rect(&dom::element(AREA)?), &state.geometry);
+    let (area, ring) = (layout::rect(&dom::element(STAGE_AREA)?), &state.geometry);
     let (at, radius) = match selection {
-        Selection::Node(node) => (ring.place(*node)?, ring.radius + 12.0),
-        Selection::Link(a, b) => (ring.place(*a)?.towards(ring.place(*b)?, 0.5), 8.0),
+        Selection::Node(node) => (ring.position(*node)?, ring.radius + 12.0),
+        Selection::Link(a, b) => (ring.position(*a)?.lerp(ring.position(*b)?, 0.5), 8.0),
         Selection::Message(flight) => {
-            let lane = ring.lane(flight.from, flight.to).map(|(from, to)| from.towards(to, 0.5));
+            let lane =
+                ring.message_path(flight.from, flight.to).map(|(from, to)| from.lerp(to, 0.5));
             (message.or(lane).unwrap_or_default(), 14.0)
         }
         _ => {
-            // Several pictures can show one client.
+            // Several pictures can show the same client. Prefer the focused or hovered element.
             let selector = selector(selection)?;
             let used = layout::find(&format!("{selector}:is(:focus, :hover)"));
             return Some(layout::rect(&used.or_else(|| layout::find(&selector))?));
@@ -85,14 +88,15 @@ fn anchor(state: &ClusterView, message: Option<Point>) -> Option<Rect> {
     Some(Rect { x, y, width: 2.0 * radius * ring.zoom, height: 2.0 * radius * ring.zoom })
 }
 
-/// The place of the popover. It is checked before each repaint, because its content can change its
+/// Positions the popover. It runs before each repaint, because the popover's content can change its
 /// size, and the page can scroll or rearrange its pictures.
 #[derive(Default)]
-pub struct Placer(Option<(Rect, (f64, f64))>);
+pub struct PopoverPlacer(Option<(Rect, (f64, f64))>);
 
-impl Placer {
-    /// `message` is the position of the selected message, while it moves.
-    pub fn place(&mut self, state: &ClusterView, message: Option<Point>) {
+impl PopoverPlacer {
+    /// Moves the popover next to the selected element. `message` is the position of the selected
+    /// message, if it is in flight.
+    pub fn update(&mut self, state: &ClusterView, message: Option<Point>) {
         let Some(popover) = dom::element(POPOVER) else { return self.0 = None };
         let Some(anchor) = anchor(state, message) else { return };
         let own = layout::rect(&popover);
@@ -102,10 +106,10 @@ impl Placer {
             return;
         }
         let boxes = |(class, cost): (&str, f64)| {
-            layout::all(class).into_iter().map(move |it| (layout::rect(&it), cost))
+            layout::by_class(class).into_iter().map(move |it| (layout::rect(&it), cost))
         };
         let obstacles: Vec<_> = OBSTACLES.into_iter().flat_map(boxes).collect();
-        let at = placement::beside(anchor, size, layout::window_size(), &obstacles);
+        let at = placement::place_popover(anchor, size, layout::window_size(), &obstacles);
         let arrow = anchor.centre().y - at.y;
         let side = match () {
             () if !(16.0..size.1 - 16.0).contains(&arrow) => "none",

@@ -1,44 +1,45 @@
 //! The ring: nodes, links, clients, and the canvas on which messages move.
 //!
-//! This file handles all clicks and drags, because a dot can be over a link, and a drag ends at
-//! another node than it began.
+//! This file handles all clicks and drags, because a message's dot can overlap a link, and a drag
+//! can start on one node and end on another.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, CLIENT, Condition, NodeNumber};
-use coracle_lessons::symbol::{Part, Symbol};
+use coracle_lessons::symbol::{FocusPart, Symbol};
 use yew::prelude::*;
 
 use super::client_shape::ClientShape;
-use super::division::Division;
 use super::link::LinkShape;
 use super::node::NodeShape;
+use super::partition::PartitionOverlay;
 use super::tally::Tallies;
 use super::terminal_shape::TerminalShape;
 use crate::cluster_view::layout::geometry::Geometry;
 use crate::cluster_view::layout::stroke;
 use crate::cluster_view::{
-    Actions, Selection, ViewControl, ViewMsg, use_actions, use_view, use_view_control,
+    ActionSink, Selection, ViewControl, ViewMsg, use_actions, use_view, use_view_control,
 };
 use crate::dom;
-use crate::model::{Point, Room};
-use crate::words::labels::faults::DRAW_ACROSS;
+use crate::model::{Point, Viewport};
+use crate::strings::labels::faults::DRAW_ACROSS;
 
-pub(super) const AREA: &str = "stage-area";
+pub(super) const STAGE_AREA: &str = "stage-area";
 pub(crate) const CANVAS: &str = "message-canvas";
-/// The element whose children show the labels, and their number.
+/// The container for message labels, and the number of label elements in it.
 pub(crate) const TAGS: &str = "message-tags";
 pub(crate) const TAGS_MAX: usize = 16;
-const RUBBER: &str = "rubber";
+const DRAG_LINE: &str = "rubber";
 /// A pointer that moves less than this is clicking, not dragging.
 const DRAG_MIN: f64 = 12.0;
 /// The maximum distance between a click and a dot, for a mouse and for a finger.
-const REACH: (f64, f64) = (12.0, 24.0);
+const HIT_RADIUS: (f64, f64) = (12.0, 24.0);
 
-/// The least distance between two points of a stroke, and their maximum number.
-const POINTS_APART: f64 = 4.0;
+/// The minimum distance between two points of a stroke, and the maximum number of points.
+const POINT_SPACING: f64 = 4.0;
 const POINTS_MAX: usize = 1_000;
 
-/// From a node, a drag cuts or mends a link. From elsewhere, it draws a partition.
+/// A drag that starts on a node cuts or repairs a link. One that starts elsewhere draws a
+/// partition.
 #[derive(Default)]
 struct Drag {
     from: Option<NodeNumber>,
@@ -48,19 +49,20 @@ struct Drag {
     is_touch: bool,
 }
 
-/// A click beside the nodes.
-pub struct Click {
+/// A click that did not hit a node.
+pub struct StageClick {
     pub(crate) event: MouseEvent,
     pub(crate) at: Point,
-    /// The maximum distance to a message that it hits.
-    pub(crate) reach: f64,
+    /// How close a message must be to count as hit.
+    pub(crate) hit_radius: f64,
 }
 
 #[derive(Properties, PartialEq)]
 pub struct Props {
-    /// Returns whether the click has hit something that only the page knows, such as a message.
+    /// Returns whether the click hit something that only the parent component knows about, such as
+    /// a message.
     #[prop_or_else(|| Callback::from(|_| false))]
-    pub intercept: Callback<Click, bool>,
+    pub intercept: Callback<StageClick, bool>,
 }
 
 #[component]
@@ -70,34 +72,40 @@ pub fn RingArea(props: &Props) -> Html {
     use_effect_with((), {
         let control = control.clone();
         move |()| {
-            let tell = move |width, height| {
-                control.dispatch(ViewMsg::Resized(Room { width, height, rem: dom::layout::rem() }));
+            let on_resize = move |width, height| {
+                control.dispatch(ViewMsg::Resized(Viewport {
+                    width,
+                    height,
+                    rem: dom::layout::rem(),
+                }));
             };
-            let watch = dom::SizeWatch::new(AREA, tell);
+            let watch = dom::SizeObserver::new(STAGE_AREA, on_resize);
             move || drop(watch)
         }
     });
     let drag = use_mut_ref(Drag::default);
     let down = {
         let (control, drag) = (control.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| *drag.borrow_mut() = begin(&control, &event))
+        Callback::from(move |event: PointerEvent| *drag.borrow_mut() = start_drag(&control, &event))
     };
     let moved = {
         let (control, drag) = (control.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| follow(&control, &mut drag.borrow_mut(), &event))
+        Callback::from(move |event: PointerEvent| {
+            update_drag(&control, &mut drag.borrow_mut(), &event)
+        })
     };
     let up = {
         let (control, drag) = (control.clone(), drag.clone());
         Callback::from(move |event: PointerEvent| {
-            end(&control, &actions, &mut drag.borrow_mut(), &event)
+            end_drag(&control, &actions, &mut drag.borrow_mut(), &event)
         })
     };
-    // The browser scrolls or shows a menu, which ends the drag.
+    // The browser cancels the drag when it scrolls or opens a context menu.
     let cancel = {
         let drag = drag.clone();
         Callback::from(move |_: PointerEvent| {
             drag.take();
-            draw_rubber(&[]);
+            draw_drag_line(&[]);
         })
     };
     let click = {
@@ -105,12 +113,12 @@ pub fn RingArea(props: &Props) -> Html {
         Callback::from(move |event: MouseEvent| {
             let Drag { is_moved, is_touch, .. } = drag.take();
             if !is_moved {
-                clicked(&control, &intercept, &event, is_touch);
+                handle_click(&control, &intercept, &event, is_touch);
             }
         })
     };
     html! {
-        <div id={AREA} class="stage-area" onpointerdown={down} onpointermove={moved}
+        <div id={STAGE_AREA} class="stage-area" onpointerdown={down} onpointermove={moved}
             onpointerup={up} onpointercancel={cancel} onclick={click}>
             <Ring />
             <canvas id={CANVAS} data-testid="message-canvas" aria-hidden="true" />
@@ -121,58 +129,58 @@ pub fn RingArea(props: &Props) -> Html {
     }
 }
 
-fn begin(control: &ViewControl, event: &PointerEvent) -> Drag {
-    let (start, is_touch) = dom::pointer(event, AREA);
+fn start_drag(control: &ViewControl, event: &PointerEvent) -> Drag {
+    let (start, is_touch) = dom::pointer(event, STAGE_AREA);
     let state = control.read();
     let start = state.geometry.unzoomed(start);
     let from = state.geometry.node_at(start).filter(|_| !state.is_read_only());
     if from.is_some() {
-        dom::capture(event, AREA);
+        dom::capture_pointer(event, STAGE_AREA);
     }
-    // In a lesson, a finger scrolls or turns the page.
+    // In a lesson, touch gestures scroll or switch stops instead of drawing.
     let may_draw =
         state.is_laboratory() || state.is_focused() && !is_touch && !state.geometry.plan.is_row;
     let is_drag = (from.is_some() || may_draw) && event.button() == 0;
     Drag { from, points: Vec::from_iter(is_drag.then_some(start)), is_moved: false, is_touch }
 }
 
-fn follow(control: &ViewControl, drag: &mut Drag, event: &PointerEvent) {
+fn update_drag(control: &ViewControl, drag: &mut Drag, event: &PointerEvent) {
     let Some((&start, &last)) = drag.points.first().zip(drag.points.last()) else { return };
     // The button was released outside of the picture, before the pointer was captured.
     if event.buttons() == 0 {
         return drag.points.clear();
     }
     let ring = control.read().geometry.clone();
-    let point = ring.unzoomed(dom::pointer(event, AREA).0);
-    if point.distance(last) >= POINTS_APART && drag.points.len() < POINTS_MAX {
+    let point = ring.unzoomed(dom::pointer(event, STAGE_AREA).0);
+    if point.distance(last) >= POINT_SPACING && drag.points.len() < POINTS_MAX {
         drag.points.push(point);
     }
     drag.is_moved |= point.distance(start) > DRAG_MIN;
     if drag.is_moved {
-        // An earlier capture would take a click away from its link.
-        dom::capture(event, AREA);
-        match drag.from.and_then(|node| ring.place(node)) {
-            Some(centre) => draw_rubber(&[centre, point]),
-            None => draw_rubber(&drag.points),
+        // Capturing the pointer any earlier would steal clicks from links.
+        dom::capture_pointer(event, STAGE_AREA);
+        match drag.from.and_then(|node| ring.position(node)) {
+            Some(centre) => draw_drag_line(&[centre, point]),
+            None => draw_drag_line(&drag.points),
         }
     }
 }
 
-/// Draws the line of a drag. Without points, removes it.
-fn draw_rubber(points: &[Point]) {
-    let Some(line) = dom::element(RUBBER) else { return };
+/// Draws the line of a drag, or removes it if `points` is empty.
+fn draw_drag_line(points: &[Point]) {
+    let Some(line) = dom::element(DRAG_LINE) else { return };
     let points: Vec<_> = points.iter().map(|it| format!("{:.0},{:.0}", it.x, it.y)).collect();
     dom::set_attribute(&line, "points", &points.join(" "));
 }
 
-fn end(control: &ViewControl, actions: &Actions, drag: &mut Drag, event: &PointerEvent) {
+fn end_drag(control: &ViewControl, actions: &ActionSink, drag: &mut Drag, event: &PointerEvent) {
     let mut points = std::mem::take(&mut drag.points);
-    draw_rubber(&[]);
+    draw_drag_line(&[]);
     if points.is_empty() || !drag.is_moved {
         return;
     }
     let ring = control.read().geometry.clone();
-    let point = ring.unzoomed(dom::pointer(event, AREA).0);
+    let point = ring.unzoomed(dom::pointer(event, STAGE_AREA).0);
     points.push(point);
     let Some(from) = drag.from else {
         return match stroke::groups(&ring, &points) {
@@ -181,27 +189,28 @@ fn end(control: &ViewControl, actions: &Actions, drag: &mut Drag, event: &Pointe
         };
     };
     if let Some(to) = ring.node_at(point).filter(|to| *to != from) {
-        let is_cut = |from, to| control.read().way(from, to).cut;
+        let is_cut = |from, to| control.read().directed_link(from, to).cut;
         let is_cut = is_cut(from, to) || is_cut(to, from);
         actions.act(if is_cut { Action::Mend(from, to) } else { Action::Cut(from, to) });
     }
 }
 
-fn clicked(
+fn handle_click(
     control: &ViewControl,
-    page: &Callback<Click, bool>,
+    page: &Callback<StageClick, bool>,
     event: &MouseEvent,
     is_touch: bool,
 ) {
-    let reach = if is_touch { REACH.1 } else { REACH.0 };
+    let hit_radius = if is_touch { HIT_RADIUS.1 } else { HIT_RADIUS.0 };
     let ring = control.read().geometry.clone();
-    let at = ring.unzoomed(dom::mouse(event, AREA));
+    let at = ring.unzoomed(dom::mouse_position(event, STAGE_AREA));
     if let Some(node) = ring.node_at(at) {
         control.select(Some(Selection::Node(node)));
-    } else if !page.emit(Click { event: event.clone(), at, reach }) {
-        let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
+    } else if !page.emit(StageClick { event: event.clone(), at, hit_radius }) {
+        let marked =
+            |name| dom::closest_attribute(event, name).and_then(|number| number.parse().ok());
         let client = marked("data-client").map(Selection::Client);
-        let link = dom::marked(event, "data-link").and_then(|link| parse_link(&link));
+        let link = dom::closest_attribute(event, "data-link").and_then(|link| parse_link(&link));
         control.select(client.or(marked("data-node").map(Selection::Node)).or(link));
     }
 }
@@ -223,15 +232,15 @@ fn Ring() -> Html {
         let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
         down.map(|node| node.id).collect::<Vec<_>>()
     });
-    // A scenario highlights rows of the logs instead.
+    // Only lessons dim nodes. A scenario highlights rows of the log table instead.
     let focus =
         use_view((), |state, ()| state.is_focused().then(|| state.presentation.focus.clone()));
     let focus = focus.unwrap_or_default();
     let is_receded = |node| !focus.nodes.is_empty() && !focus.nodes.contains(&node);
     let about = match focus.part {
-        Some(Part::Timers) => Some("is-about-timers"),
-        Some(Part::Terms) => Some("is-about-terms"),
-        Some(Part::Logs) | None => None,
+        Some(FocusPart::Timers) => Some("is-about-timers"),
+        Some(FocusPart::Terms) => Some("is-about-terms"),
+        Some(FocusPart::Logs) | None => None,
     };
     let Geometry { width, height, .. } = *ring;
     let pairs = nodes
@@ -240,10 +249,10 @@ fn Ring() -> Html {
         .flat_map(|(index, a)| nodes[index + 1..].iter().map(move |b| (*a.min(b), *a.max(b))));
     let is_known = |(a, b): &(_, _)| !(unknown.contains(a) && unknown.contains(b));
     let links = pairs.filter(|pair| !ring.plan.is_row && is_known(pair)).filter_map(|(a, b)| {
-        let (start, end) = (ring.place(a)?, ring.place(b)?);
+        let (start, end) = (ring.position(a)?, ring.position(b)?);
         let rim = (ring.timer_radius() + 3.0) / start.distance(end).max(1.0);
-        let (start, end) = (start.towards(end, rim), end.towards(start, rim));
-        let crossing = ring.crossing(start, end).map(|part| start.towards(end, part));
+        let (start, end) = (start.lerp(end, rim), end.lerp(start, rim));
+        let crossing = ring.crossing(start, end).map(|part| start.lerp(end, part));
         let ends = [(a, start), (b, end)].into_iter();
         let leaders: Vec<_> = ends.filter(|it| leaders.contains(&it.0)).map(|it| it.1).collect();
         let is_idle = down.contains(&a) || down.contains(&b);
@@ -252,18 +261,18 @@ fn Ring() -> Html {
                 {is_idle} />
         })
     });
-    let shapes = ring.seats.iter().map(|seat| {
+    let shapes = ring.node_slots.iter().map(|seat| {
         html! { <NodeShape key={seat.node} seat={*seat} is_receded={is_receded(seat.node)} /> }
     });
-    let programs = ring.stands.iter().filter(|stand| stand.client != CLIENT);
+    let programs = ring.client_slots.iter().filter(|stand| stand.client != CLIENT);
     let clients = programs.map(|it| html! { <ClientShape key={it.client} stand={*it} /> });
     html! {
         <svg class={classes!("ring", about, ring.is_crowded().then_some("is-crowded"))}
             viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
             <TerminalShape />
-            <Division />
+            <PartitionOverlay />
             <g class="links">{ for links }</g>
-            <polyline id={RUBBER} class="rubber" />
+            <polyline id={DRAG_LINE} class="rubber" />
             <g>{ for clients }</g>
             <g>{ for shapes }</g>
             <Tallies />

@@ -1,38 +1,38 @@
-//! The terminal as a client in the picture: its latest call, the node that it has asked, and the
-//! answer.
+//! The terminal as a client in the picture: its latest request, the node that received it, and the
+//! response.
 
 use coracle_lab::protocol::CLIENT;
 use yew::prelude::*;
 
-use crate::cluster_view::presentation::Terminal;
+use crate::cluster_view::presentation::TerminalDisplay;
 use crate::cluster_view::{ClusterView, use_view};
 use crate::model::Point;
-use crate::words::pictures::clipped;
-use crate::words::raft as text;
+use crate::strings::pictures::clipped;
+use crate::strings::raft as text;
 
 /// The width of a character of the labels.
-const LETTER: f64 = 7.25;
+const CHAR_WIDTH: f64 = 7.25;
 
-/// Both ends of the line from the terminal to the node that it has asked last.
+/// The end points of the line from the terminal to the node that received its latest request.
 pub(super) fn call_line(state: &ClusterView, (): &()) -> Option<(Point, Point)> {
-    state.geometry.stand(CLIENT)?;
-    state.geometry.lane(CLIENT, state.presentation.terminal.call.as_ref()?.origin.node)
+    state.geometry.client_slot(CLIENT)?;
+    state.geometry.message_path(CLIENT, state.presentation.terminal.call.as_ref()?.origin.node)
 }
 
 #[component]
 pub(crate) fn TerminalShape() -> Html {
-    let (ring, Terminal { is_shown, has_source, call, is_running }) =
+    let (ring, TerminalDisplay { is_shown, shows_responder, call, is_running }) =
         use_view((), |state, ()| (state.geometry.clone(), state.presentation.terminal.clone()));
-    let (top, line_height) = if has_source { (-60, 16) } else { (-53, 20) };
-    let Some(stand) = ring.stand(CLIENT).filter(|_| is_shown) else { return html! {} };
-    let letters = (stand.area.width / LETTER) as usize;
-    let line = call.as_ref().and_then(|it| ring.lane(CLIENT, it.origin.node));
+    let (top, line_height) = if shows_responder { (-60, 16) } else { (-53, 20) };
+    let Some(stand) = ring.client_slot(CLIENT).filter(|_| is_shown) else { return html! {} };
+    let letters = (stand.area.width / CHAR_WIDTH) as usize;
+    let line = call.as_ref().and_then(|it| ring.message_path(CLIENT, it.origin.node));
     let line = line.map(|(from, to)| arrow(from, to.ahead(to.heading(from), 4.0)));
     let is_error = call
         .as_ref()
         .is_some_and(|it| it.reply.as_ref().map_or(!is_running, |reply| reply.is_error));
     let lines = call.map(|it| text::call(&it, is_running)).unwrap_or_default();
-    let [request, answer, source] = lines.map(|line| clipped(&line, letters));
+    let [request, response, source] = lines.map(|line| clipped(&line, letters));
     html! {
         <>
             if let Some(d) = line { <path class="call-line" {d} /> }
@@ -48,16 +48,16 @@ pub(crate) fn TerminalShape() -> Html {
                     <text class="call" y={top.to_string()}>{ request }{ " " }</text>
                     <text class={classes!("call", "is-answer", is_error.then_some("is-error"))}
                         y={(top + line_height).to_string()}>
-                        { answer }{ " " }
+                        { response }{ " " }
                     </text>
-                    if has_source { <text y="-29">{ source }</text> }
+                    if shows_responder { <text y="-29">{ source }</text> }
                 }
             </g>
         </>
     }
 }
 
-/// The path of a line with a tip.
+/// The SVG path of an arrow.
 fn arrow(from: Point, to: Point) -> String {
     let [left, right] = [-0.6, 0.6].map(|turn| to.ahead(to.heading(from) + turn, 7.0));
     let point = |point: Point| format!("{} {}", point.x, point.y);

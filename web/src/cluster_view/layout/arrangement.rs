@@ -1,34 +1,35 @@
-//! Chooses the size and the places of the nodes and the clients.
+//! Chooses the size and the positions of the nodes and the clients.
 //!
-//! Nodes are on a circle in the order of their numbers, with their labels outside of it. Clients
-//! take the free places at the edges. The layout is the first one of [`SIZES`] in which nothing
-//! overlaps, so that it fills phones and projectors alike. `www/first-picture.js` repeats a part of
-//! this.
+//! Nodes are on a circle in numerical order, with their labels outside it. Clients take the free
+//! space at the edges. The layout is the first one in [`SIZES`] in which nothing overlaps, so that
+//! it fills phones and projectors alike. `www/first-picture.js` duplicates part of this.
 
 use std::f64::consts::{PI, TAU};
 
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
 use super::cut;
-use super::geometry::{Call, Geometry, Labels, Plan, SMALL, Seat, Side, Stand};
-use crate::model::{Point, Rect, Room};
+use super::geometry::{
+    CallSpace, ClientSlot, Geometry, LabelDetail, LabelSide, LayoutPlan, NodeSlot, SMALL_RADIUS,
+};
+use crate::model::{Point, Rect, Viewport};
 
-/// The radius of a node and its labels, from the best layout.
-const SIZES: [(f64, Labels); 12] = [
-    (38.0, Labels::Full),
-    (32.0, Labels::Full),
-    (27.0, Labels::Full),
-    (24.0, Labels::Full),
-    (20.0, Labels::Full),
-    (17.0, Labels::Full),
-    (20.0, Labels::Brief),
-    (17.0, Labels::Brief),
-    (14.0, Labels::Brief),
-    (17.0, Labels::None),
-    (14.0, Labels::None),
-    (11.0, Labels::None),
+/// The candidate layouts, best first: a node's radius, and the level of detail of its labels.
+const SIZES: [(f64, LabelDetail); 12] = [
+    (38.0, LabelDetail::Full),
+    (32.0, LabelDetail::Full),
+    (27.0, LabelDetail::Full),
+    (24.0, LabelDetail::Full),
+    (20.0, LabelDetail::Full),
+    (17.0, LabelDetail::Full),
+    (20.0, LabelDetail::Brief),
+    (17.0, LabelDetail::Brief),
+    (14.0, LabelDetail::Brief),
+    (17.0, LabelDetail::None),
+    (14.0, LabelDetail::None),
+    (11.0, LabelDetail::None),
 ];
-/// The picture is enlarged if its room is wider and higher than this.
+/// The picture is scaled up if the available space is wider and taller than this.
 const NATURAL_WIDTH: f64 = 520.0;
 const NATURAL_HEIGHT: f64 = 400.0;
 /// The height of a row of nodes.
@@ -36,44 +37,49 @@ const ROW_HEIGHT: f64 = 46.0;
 const MARGIN: f64 = 2.0;
 /// The largest distance between two neighbours, in radii of a node.
 const SPREAD_MAX: f64 = 8.0;
-/// From this width on, a single node has the terminal at its left.
-const PAIR_WIDTH: f64 = 330.0;
+/// At or above this width, a single node has the terminal to its left.
+const SIDE_BY_SIDE_WIDTH: f64 = 330.0;
 
-/// The width and the height of a leader's count of copies, in two lines and in one.
+/// The width and height of a leader's tally, with two lines and with one.
 const TALLY: (f64, f64) = (118.0, 46.0);
 const SMALL_TALLY: (f64, f64) = (100.0, 24.0);
 
 /// The box of a client, around the centre of its icon.
-struct Size {
+struct ClientSize {
     area: Rect,
     has_details: bool,
 }
 
-const fn size(width: f64, above: f64, below: f64, has_details: bool) -> Size {
-    Size { area: Rect { x: -width / 2.0, y: -above, width, height: above + below }, has_details }
+const fn size(width: f64, above: f64, below: f64, has_details: bool) -> ClientSize {
+    ClientSize {
+        area: Rect { x: -width / 2.0, y: -above, width, height: above + below },
+        has_details,
+    }
 }
 
-/// The terminal has its call above it, and a program its name and its activity below it.
-const TERMINAL_SIZES: [Size; 4] = [
+/// The candidate sizes for clients. The terminal shows its call above it; a program shows its name
+/// and status below it.
+const TERMINAL_SIZES: [ClientSize; 4] = [
     size(200.0, 68.0, 18.0, true),
     size(150.0, 68.0, 18.0, true),
     size(112.0, 68.0, 18.0, true),
     size(46.0, 14.0, 14.0, false),
 ];
-const PROGRAM_SIZES: [Size; 2] = [size(92.0, 18.0, 50.0, true), size(48.0, 17.0, 35.0, false)];
+const PROGRAM_SIZES: [ClientSize; 2] =
+    [size(92.0, 18.0, 50.0, true), size(48.0, 17.0, 35.0, false)];
 
-/// Where the labels are: outside of the ring in all directions, or above and below the nodes, which
-/// needs less width, or beside them, which needs less height.
+/// Where the labels go: all around the ring; above and below the nodes, which needs less width; or
+/// left and right of them, which needs less height.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Sides {
+enum LabelSides {
     Around,
-    Upright,
-    Beside,
+    AboveBelow,
+    LeftRight,
 }
 
 impl Geometry {
-    pub(crate) fn new(plan: Plan) -> Geometry {
-        let Room { width, height, rem } = plan.room;
+    pub(crate) fn new(plan: LayoutPlan) -> Geometry {
+        let Viewport { width, height, rem } = plan.viewport;
         let zoom = match plan.is_row {
             true => (height / ROW_HEIGHT).min(rem / 16.0),
             false => f64::min(width / NATURAL_WIDTH, height / NATURAL_HEIGHT).max(rem / 16.0),
@@ -82,74 +88,81 @@ impl Geometry {
         let empty =
             Geometry { plan, zoom, width: width / zoom, height: height / zoom, ..Self::default() };
         let mut ring = match empty.plan.nodes[..] {
-            _ if empty.plan.is_row => return empty.row(),
-            [node] => empty.alone(node),
+            _ if empty.plan.is_row => return empty.row_layout(),
+            [node] => empty.single_node(node),
             _ => empty.best_ring(),
         };
-        ring.cut = cut::between(&ring, &ring.plan.groups);
+        ring.partition_line = cut::partition_line(&ring, &ring.plan.groups);
         if !ring.plan.is_live {
             ring.place_tallies();
         }
         ring
     }
 
-    /// Finds a free place beside each node. The best is outside of the ring and clockwise.
+    /// Finds free space for a tally next to each node, preferably outside the ring and clockwise.
     fn place_tallies(&mut self) {
-        let mut taken = self.taken();
-        taken.extend(self.cut.into_iter().flat_map(|cut| cut::along(cut.start, cut.end, 14.0)));
-        taken.extend(self.cut.and_then(|cut| cut.name));
-        let solid = taken.len();
-        for (one, next) in self.seats.iter().zip(self.seats.iter().cycle().skip(1)) {
-            taken.extend(cut::along(one.at, next.at, 6.0));
+        let mut occupied = self.occupied();
+        occupied.extend(
+            self.partition_line
+                .into_iter()
+                .flat_map(|cut| cut::line_boxes(cut.start, cut.end, 14.0)),
+        );
+        occupied.extend(self.partition_line.and_then(|cut| cut.label_area));
+        let solid = occupied.len();
+        for (one, next) in self.node_slots.iter().zip(self.node_slots.iter().cycle().skip(1)) {
+            occupied.extend(cut::line_boxes(one.at, next.at, 6.0));
         }
-        let centre = cut::middle(self, &self.plan.nodes);
-        let place = |seat: &Seat, (width, height): (f64, f64), is_outside: bool| {
+        let centre = cut::centroid(self, &self.plan.nodes);
+        let place = |slot: &NodeSlot, (width, height): (f64, f64), is_outside: bool| {
             let turns = [4, 3, 5, 2, -4, -3, -5, -2, 1, -1, 0, 6, -6, 7, -7, 8];
-            let (turns, taken) =
-                if is_outside { (&turns[..11], &taken[..]) } else { (&turns[..], &taken[..solid]) };
-            let (at, rim) = (seat.at, self.timer_radius());
+            let (turns, occupied) = if is_outside {
+                (&turns[..11], &occupied[..])
+            } else {
+                (&turns[..], &occupied[..solid])
+            };
+            let (at, rim) = (slot.at, self.timer_radius());
             let around = |gap: f64| {
                 turns.iter().map(move |&turn| {
                     let heading = centre.heading(at) + f64::from(turn) * TAU / 16.0;
                     let edge = f64::min(width / heading.cos().abs(), height / heading.sin().abs());
                     let distance = rim + gap + edge / 2.0;
-                    Rect::around(at.ahead(heading, distance), width, height)
+                    Rect::centred(at.ahead(heading, distance), width, height)
                 })
             };
             let mut areas = [18.0, 8.0, 32.0].into_iter().flat_map(around);
-            areas.find(|area| self.is_free(*area, taken))
+            areas.find(|area| self.is_free(*area, occupied))
         };
-        // A large ring also has room inside, over its links.
+        // As a last resort, a large ring has space inside, over its links.
         let choices = [(TALLY, true), (SMALL_TALLY, true), (SMALL_TALLY, !self.is_crowded())];
         let best =
-            |seat| choices.iter().find_map(|(size, is_outside)| place(seat, *size, *is_outside));
-        let areas: Vec<_> = self.seats.iter().map(best).collect();
-        self.seats.iter_mut().zip(areas).for_each(|(seat, area)| seat.tally = area);
+            |slot| choices.iter().find_map(|(size, is_outside)| place(slot, *size, *is_outside));
+        let areas: Vec<_> = self.node_slots.iter().map(best).collect();
+        self.node_slots.iter_mut().zip(areas).for_each(|(slot, area)| slot.tally = area);
     }
 
     fn has_terminal(&self) -> bool {
-        !self.plan.is_live && self.plan.call != Call::Omitted
+        !self.plan.is_live && self.plan.call_space != CallSpace::Omitted
     }
 
-    fn row(mut self) -> Geometry {
+    fn row_layout(mut self) -> Geometry {
         let step = self.width / self.plan.nodes.len().max(1) as f64;
-        let seat = |(index, node): (usize, &NodeNumber)| {
+        let slot = |(index, node): (usize, &NodeNumber)| {
             let at = Point { x: step * (index as f64 + 0.5), y: self.height / 2.0 };
-            Seat { node: *node, at, ..Seat::default() }
+            NodeSlot { node: *node, at, ..NodeSlot::default() }
         };
-        self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
+        self.node_slots = self.plan.nodes.iter().enumerate().map(slot).collect();
         self.radius = (step / 2.0 - 6.0).clamp(6.0, 15.0);
-        self.reach = step / 2.0 - 1.0;
+        self.shade_radius = step / 2.0 - 1.0;
         self
     }
 
-    fn alone(mut self, node: NodeNumber) -> Geometry {
+    fn single_node(mut self, node: NodeNumber) -> Geometry {
         self.radius = (self.width.min(self.height) / 6.0).clamp(14.0, 38.0);
-        self.labels = if self.height >= 120.0 { Labels::Full } else { Labels::Brief };
-        let is_pair = self.width >= PAIR_WIDTH && self.has_terminal();
+        self.labels = if self.height >= 120.0 { LabelDetail::Full } else { LabelDetail::Brief };
+        let is_pair = self.width >= SIDE_BY_SIDE_WIDTH && self.has_terminal();
         let shift = if is_pair { 85.0 } else { 0.0 };
         let at = Point { x: self.width / 2.0 + shift, y: self.height / 2.0 };
-        self.seats = vec![Seat { node, at, ..Seat::default() }];
+        self.node_slots = vec![NodeSlot { node, at, ..NodeSlot::default() }];
         self.place_clients(if is_pair {
             Point { x: at.x - 170.0, ..at }
         } else {
@@ -167,14 +180,16 @@ impl Geometry {
             4 | 5 if self.plan.is_live => 4,
             _ if self.plan.is_live => 6,
             ..=4 => 0,
-            5 | 6 if self.plan.call == Call::Omitted => 1,
+            5 | 6 if self.plan.call_space == CallSpace::Omitted => 1,
             5 | 6 => 2,
             _ => 3,
         };
         for (radius, labels) in SIZES.into_iter().skip(largest) {
-            for sides in [Sides::Around, Sides::Upright, Sides::Beside] {
+            for sides in [LabelSides::Around, LabelSides::AboveBelow, LabelSides::LeftRight] {
                 // With more nodes, links would cross these labels.
-                if sides == Sides::Upright && (self.has_terminal() || self.plan.nodes.len() > 6) {
+                if sides == LabelSides::AboveBelow
+                    && (self.has_terminal() || self.plan.nodes.len() > 6)
+                {
                     continue;
                 }
                 ring = Geometry { radius, labels, ..self.clone() };
@@ -186,133 +201,154 @@ impl Geometry {
         ring
     }
 
-    /// Places everything. Returns whether it fits without overlaps.
-    fn arrange(&mut self, sides: Sides) -> bool {
+    /// Positions the nodes and the clients. Returns whether they fit without overlaps.
+    fn arrange(&mut self, sides: LabelSides) -> bool {
         let count = self.plan.nodes.len();
-        let seat = |(index, node): (usize, &NodeNumber)| {
+        let slot = |(index, node): (usize, &NodeNumber)| {
             let at = direction(index, count);
-            Seat { node: *node, at, side: self.side(at, sides), tally: None }
+            NodeSlot { node: *node, at, side: self.label_side(at, sides), tally: None }
         };
-        self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
+        self.node_slots = self.plan.nodes.iter().enumerate().map(slot).collect();
         // A message with a label needs room between two nodes.
-        let radii = match (count <= 3 && !self.plan.is_live, self.radius > SMALL) {
-            _ if self.plan.call == Call::Omitted && self.is_crowded() => 3.4,
-            _ if self.plan.call == Call::Omitted => 4.2,
+        let radii = match (count <= 3 && !self.plan.is_live, self.radius > SMALL_RADIUS) {
+            _ if self.plan.call_space == CallSpace::Omitted && self.is_crowded() => 3.4,
+            _ if self.plan.call_space == CallSpace::Omitted => 4.2,
             (true, true) => 6.0,
             (true, false) | (false, true) => 4.6,
-            (false, false) if self.plan.is_live && count > 3 && self.labels == Labels::Full => 3.9,
+            (false, false)
+                if self.plan.is_live && count > 3 && self.labels == LabelDetail::Full =>
+            {
+                3.9
+            }
             (false, false) => 3.3,
         };
-        // Without labels above and below, a large ring would touch its neighbours on the page.
-        let is_bare = sides == Sides::Beside && self.radius > SMALL;
-        let distance = self.spread(if is_bare { radii + 0.8 } else { SPREAD_MAX });
-        let shade = if self.is_crowded() && sides == Sides::Around { 12.0 } else { 9.0 };
-        self.reach = (self.radius + shade).min(distance / 2.0 - 3.0);
+        // Without labels above and below, a large ring would touch the adjacent elements on the
+        // page.
+        let is_bare = sides == LabelSides::LeftRight && self.radius > SMALL_RADIUS;
+        let distance = self.scale_to_fit(if is_bare { radii + 0.8 } else { SPREAD_MAX });
+        let shade = if self.is_crowded() && sides == LabelSides::Around { 12.0 } else { 9.0 };
+        self.shade_radius = (self.radius + shade).min(distance / 2.0 - 3.0);
 
-        let taken = self.taken();
-        let is_clear = (0..taken.len()).all(|at| self.is_free(taken[at], &taken[..at]));
-        let first = self.seats.first().map_or_else(Point::default, |seat| seat.at);
+        let occupied = self.occupied();
+        let is_clear = (0..occupied.len()).all(|at| self.is_free(occupied[at], &occupied[..at]));
+        let first = self.node_slots.first().map_or_else(Point::default, |slot| slot.at);
         let has_clients = self.place_clients(Point { x: first.x - 190.0, y: first.y });
         is_clear && has_clients && distance >= radii * self.radius
     }
 
     /// The side of the label for a node in this direction from the centre of the ring.
-    fn side(&self, direction: Point, sides: Sides) -> Side {
+    fn label_side(&self, direction: Point, sides: LabelSides) -> LabelSide {
         let count = self.plan.nodes.len();
         let is_upright = match sides {
             _ if self.plan.is_live => count != 5 || direction.y.abs() > 0.7,
-            Sides::Around => self.labels != Labels::Full || count <= 3 || direction.y.abs() > 0.7,
-            Sides::Upright => true,
-            // In a large ring, the links of these nodes are nearly level.
-            Sides::Beside => count > 5 && direction.y.abs() > 0.95,
+            LabelSides::Around => {
+                self.labels != LabelDetail::Full || count <= 3 || direction.y.abs() > 0.7
+            }
+            LabelSides::AboveBelow => true,
+            // In a large ring, the links of these nodes are nearly horizontal.
+            LabelSides::LeftRight => count > 5 && direction.y.abs() > 0.95,
         };
         match is_upright {
-            true if direction.y < -0.1 => Side::Above,
-            true => Side::Below,
-            false if direction.y < -0.99 && !self.has_terminal() && self.labels == Labels::Full => {
-                Side::UpperRight
+            true if direction.y < -0.1 => LabelSide::Above,
+            true => LabelSide::Below,
+            false
+                if direction.y < -0.99
+                    && !self.has_terminal()
+                    && self.labels == LabelDetail::Full =>
+            {
+                LabelSide::UpperRight
             }
-            false if direction.x < -0.01 => Side::Left,
-            false => Side::Right,
+            false if direction.x < -0.01 => LabelSide::Left,
+            false => LabelSide::Right,
         }
     }
 
-    /// Enlarges the circle of the seats from the radius 1 as far as the edges permit, and centres
-    /// it. Returns the distance between two neighbours, which is at most `radii` of a node.
-    fn spread(&mut self, radii: f64) -> f64 {
+    /// Scales the node positions up from the unit circle as far as the edges permit, and centres
+    /// them. Returns the distance between neighbours, which is at most `radii` node radii.
+    fn scale_to_fit(&mut self, radii: f64) -> f64 {
         let rim = self.timer_radius() + 1.0;
-        let extents = |seat: &Seat| {
-            let label = self.label(seat.side);
-            let extent = |direction, low: f64, high: f64| Extent {
+        let extents = |slot: &NodeSlot| {
+            let label = self.label_box(slot.side);
+            let extent = |direction, low: f64, high: f64| AxisExtent {
                 direction,
                 low: low.min(-rim),
                 high: high.max(rim),
             };
-            (extent(seat.at.x, label.x, label.right()), extent(seat.at.y, label.y, label.bottom()))
+            (extent(slot.at.x, label.x, label.right()), extent(slot.at.y, label.y, label.bottom()))
         };
-        let (across, down): (Vec<_>, Vec<_>) = self.seats.iter().map(extents).unzip();
-        let chord = 2.0 * (PI / self.seats.len().max(2) as f64).sin();
-        let radius = widest(&across, self.width).min(widest(&down, self.height));
+        let (across, down): (Vec<_>, Vec<_>) = self.node_slots.iter().map(extents).unzip();
+        let chord = 2.0 * (PI / self.node_slots.len().max(2) as f64).sin();
+        let radius = max_radius(&across, self.width).min(max_radius(&down, self.height));
         let radius = radius.min(radii * self.radius / chord).max(10.0);
         let x = centre(&across, radius, self.width);
         let y = centre(&down, radius, self.height);
-        for seat in &mut self.seats {
-            seat.at = Point { x: x + radius * seat.at.x, y: y + radius * seat.at.y };
+        for slot in &mut self.node_slots {
+            slot.at = Point { x: x + radius * slot.at.x, y: y + radius * slot.at.y };
         }
         radius * chord
     }
 
-    /// Gives each client a free place, the terminal at `favourite` if possible. Returns whether all
-    /// have found one.
-    fn place_clients(&mut self, favourite: Point) -> bool {
+    /// Finds a free position for each client, with the terminal at `preferred` if possible. Returns
+    /// whether all clients fit.
+    fn place_clients(&mut self, preferred: Point) -> bool {
         if self.plan.is_live {
             return true;
         }
-        let mut taken = self.taken();
-        for (one, next) in self.seats.iter().zip(self.seats.iter().cycle().skip(1)) {
-            let on_link = |part| Rect::around(one.at.towards(next.at, part), 8.0, 8.0);
-            taken.push(Rect::around(one.at, 2.0 * self.timer_radius(), 2.0 * self.timer_radius()));
-            taken.extend([0.3, 0.4, 0.5, 0.6, 0.7].map(on_link));
+        let mut occupied = self.occupied();
+        for (one, next) in self.node_slots.iter().zip(self.node_slots.iter().cycle().skip(1)) {
+            let on_link = |part| Rect::centred(one.at.lerp(next.at, part), 8.0, 8.0);
+            occupied.push(Rect::centred(
+                one.at,
+                2.0 * self.timer_radius(),
+                2.0 * self.timer_radius(),
+            ));
+            occupied.extend([0.3, 0.4, 0.5, 0.6, 0.7].map(on_link));
         }
         let mut fits = true;
         let terminal = self.has_terminal().then_some(CLIENT);
         for client in terminal.into_iter().chain(self.plan.clients.clone()) {
             let sizes = if client == CLIENT { &TERMINAL_SIZES[..] } else { &PROGRAM_SIZES };
-            let favourite = (client == CLIENT).then_some(favourite);
-            let spots = sizes.iter().flat_map(|size| self.spots(client, size, favourite));
+            let preferred = (client == CLIENT).then_some(preferred);
+            let spots = sizes.iter().flat_map(|size| self.candidate_slots(client, size, preferred));
             let covered =
-                |it: &Stand| taken.iter().map(|other| other.overlap(it.area)).sum::<f64>();
-            // Of equally good places, this is the first one.
+                |it: &ClientSlot| occupied.iter().map(|other| other.overlap(it.area)).sum::<f64>();
+            // `min_by` picks the first of equally good positions.
             let best = spots.min_by(|one, other| covered(one).total_cmp(&covered(other)));
-            let Some(stand) = best else { continue };
+            let Some(slot) = best else { continue };
             let lacks_call =
-                client == CLIENT && self.plan.call == Call::Needed && !stand.has_details;
-            fits &= self.is_free(stand.area, &taken) && !lacks_call;
-            taken.push(stand.area);
-            self.stands.push(stand);
+                client == CLIENT && self.plan.call_space == CallSpace::Needed && !slot.has_details;
+            fits &= self.is_free(slot.area, &occupied) && !lacks_call;
+            occupied.push(slot.area);
+            self.client_slots.push(slot);
         }
         fits
     }
 
-    /// The places for a client of this size: its favourite, the left edge, and the right edge.
-    fn spots(&self, client: NodeNumber, size: &Size, favourite: Option<Point>) -> Vec<Stand> {
-        let Size { area, has_details } = *size;
+    /// The candidate positions for a client of this size: the preferred one, then the left edge,
+    /// then the right edge.
+    fn candidate_slots(
+        &self,
+        client: NodeNumber,
+        size: &ClientSize,
+        preferred: Option<Point>,
+    ) -> Vec<ClientSlot> {
+        let ClientSize { area, has_details } = *size;
         if area.width + 2.0 > self.width && has_details {
             return Vec::new();
         }
         let level = |row: u32| self.height * f64::from(row) / 12.0;
         let edge = |x: f64| (0..=12).map(move |row| Point { x, y: level(row) });
-        let stand = |wanted: Point| {
+        let slot = |wanted: Point| {
             let x = wanted.x.min(self.width - area.right() - 1.0).max(1.0 - area.x);
             let y = wanted.y.min(self.height - area.bottom() - 1.0).max(1.0 - area.y);
             let at = Point { x, y };
-            Stand { client, at, area: area.moved(at), has_details }
+            ClientSlot { client, at, area: area.translated(at), has_details }
         };
-        favourite.into_iter().chain(edge(0.0)).chain(edge(self.width)).map(stand).collect()
+        preferred.into_iter().chain(edge(0.0)).chain(edge(self.width)).map(slot).collect()
     }
 }
 
-/// The place of a node on a circle with radius 1.
+/// A node's position on the unit circle.
 fn direction(index: usize, count: usize) -> Point {
     // Two nodes are side by side, and four are a square; otherwise the first one is at the top.
     let start = match count {
@@ -323,16 +359,17 @@ fn direction(index: usize, count: usize) -> Point {
     Point::default().ahead((start + index as f64 / count as f64) * TAU, 1.0)
 }
 
-/// A node on one axis: its direction, and the ends of its boxes around its centre.
-struct Extent {
+/// A node projected onto one axis: its direction, and the bounds of its shape and label relative to
+/// its centre.
+struct AxisExtent {
     direction: f64,
     low: f64,
     high: f64,
 }
 
-/// The largest radius of the ring at which all nodes fit into `room`.
-fn widest(extents: &[Extent], room: f64) -> f64 {
-    let limit = |first: &Extent, last: &Extent| {
+/// The largest radius of the ring at which all nodes fit into `viewport`.
+fn max_radius(extents: &[AxisExtent], room: f64) -> f64 {
+    let limit = |first: &AxisExtent, last: &AxisExtent| {
         let apart = last.direction - first.direction;
         (apart > 0.01).then(|| (room - 2.0 * MARGIN + first.low - last.high) / apart)
     };
@@ -340,8 +377,8 @@ fn widest(extents: &[Extent], room: f64) -> f64 {
     limits.fold(f64::MAX, f64::min)
 }
 
-/// The position of the ring's centre at which the picture is in the middle of `room`.
-fn centre(extents: &[Extent], radius: f64, room: f64) -> f64 {
+/// The coordinate of the ring's centre that centres the picture in `viewport`.
+fn centre(extents: &[AxisExtent], radius: f64, room: f64) -> f64 {
     let low = extents.iter().map(|it| it.direction * radius + it.low).fold(0.0, f64::min);
     let high = extents.iter().map(|it| it.direction * radius + it.high).fold(0.0, f64::max);
     (room - low - high) / 2.0
@@ -353,10 +390,10 @@ mod tests {
     use super::*;
 
     fn assert_apart(ring: &Geometry, gap: f64) {
-        for (index, Seat { at: one, .. }) in ring.seats.iter().enumerate() {
+        for (index, NodeSlot { at: one, .. }) in ring.node_slots.iter().enumerate() {
             assert!(one.x > ring.radius && one.x + ring.radius < ring.width, "{:?}", ring.plan);
             assert!(one.y > ring.radius && one.y + ring.radius < ring.height, "{:?}", ring.plan);
-            for other in &ring.seats[index + 1..] {
+            for other in &ring.node_slots[index + 1..] {
                 assert!(one.distance(other.at) > 2.0 * ring.radius + gap, "{:?}", ring.plan);
             }
         }
@@ -381,7 +418,7 @@ mod tests {
         for (size, count) in phones.chain((1..=9).map(|count| ((540.0, 490.0), count))) {
             let ring = ring(size, count, &[]);
             assert_apart(&ring, 8.0);
-            assert_eq!(ring.labels, Labels::Full, "{count} in {size:?}");
+            assert_eq!(ring.labels, LabelDetail::Full, "{count} in {size:?}");
         }
     }
 
@@ -389,15 +426,15 @@ mod tests {
     fn five_nodes_have_their_terms_beside_the_logs_of_a_phone() {
         let ring = ring((150.0, 176.0), 5, &[]);
         assert_apart(&ring, 8.0);
-        assert_eq!(ring.labels, Labels::Brief);
+        assert_eq!(ring.labels, LabelDetail::Brief);
     }
 
     #[test]
-    fn the_ring_is_a_circle_in_a_wide_room() {
+    fn the_ring_is_a_circle_in_a_wide_viewport() {
         for count in 3..=9 {
-            let seats = ring((1200.0, 300.0), count, &[]).seats;
-            let side = |at: usize| seats[at].at.distance(seats[(at + 1) % seats.len()].at);
-            assert!((0..seats.len()).all(|at| (side(at) - side(0)).abs() < 1e-6), "{count}");
+            let slots = ring((1200.0, 300.0), count, &[]).node_slots;
+            let side = |at: usize| slots[at].at.distance(slots[(at + 1) % slots.len()].at);
+            assert!((0..slots.len()).all(|at| (side(at) - side(0)).abs() < 1e-6), "{count}");
         }
     }
 
@@ -408,7 +445,8 @@ mod tests {
             let ring = ring(size, 3, &clients);
             for node in [1, 2, 3] {
                 for client in clients {
-                    let distance = ring.place(node).unwrap().distance(ring.place(client).unwrap());
+                    let distance =
+                        ring.position(node).unwrap().distance(ring.position(client).unwrap());
                     assert!(distance > ring.radius + 24.0, "{client} and {node} in {size:?}");
                 }
             }

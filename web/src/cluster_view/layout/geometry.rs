@@ -5,49 +5,49 @@ use std::f64::consts::TAU;
 
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
-use super::cut::Cut;
-use crate::model::{Point, Rect, Room};
+use super::cut::PartitionLine;
+use crate::model::{Point, Rect, Viewport};
 
-/// The mean width of a character of a label with 12 px.
-pub(crate) const LETTER: f64 = 6.2;
-/// The height of a label's line with the role and the term, and that of its note.
+/// The average width of a character in a 12 px label.
+pub(crate) const CHAR_WIDTH: f64 = 6.2;
+/// The height of a label's line for the role and the term, and of its line for the note.
 pub(crate) const ROLE_LINE: f64 = 20.0;
 pub(crate) const NOTE_LINE: f64 = 15.0;
-/// Nodes up to this radius have less room around them.
-pub(super) const SMALL: f64 = 20.0;
-/// How far the label of a real member leans outwards, away from the link to the top node.
-const LEAN: f64 = 14.0;
+/// Nodes up to this radius get less padding.
+pub(super) const SMALL_RADIUS: f64 = 20.0;
+/// How far a real member's label is shifted outwards, away from the link to the top node.
+const LABEL_SHIFT: f64 = 14.0;
 
-/// What the layout depends on.
+/// The inputs of the layout.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Plan {
-    pub(crate) room: Room,
+pub(crate) struct LayoutPlan {
+    pub(crate) viewport: Viewport,
     pub(crate) nodes: Vec<NodeNumber>,
-    /// The clients besides the terminal.
+    /// The clients other than the terminal.
     pub(crate) clients: Vec<NodeNumber>,
     /// Whether the nodes are only a small row below other pictures.
     pub(crate) is_row: bool,
-    pub(crate) call: Call,
+    pub(crate) call_space: CallSpace,
     /// The groups of a partitioned network.
     pub(crate) groups: Vec<Vec<NodeNumber>>,
-    /// Whether the nodes are real members, which have a table and no terminal beside them.
+    /// Whether the nodes are real members, which are shown with a table and without a terminal.
     pub(crate) is_live: bool,
 }
 
-/// Whether the picture shows the reader's latest command and its answer.
+/// Whether the layout reserves space for the terminal's latest request and response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Call {
-    /// The page has no terminal that would show them.
+pub(crate) enum CallSpace {
+    /// Always, because no terminal panel shows them.
     Needed,
     #[default]
-    IfRoom,
-    /// The laboratory has its client beside the picture.
+    IfItFits,
+    /// Never, because the laboratory shows its client next to the picture.
     Omitted,
 }
 
-/// How much is written at each node.
+/// The level of detail of the nodes' labels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Labels {
+pub(crate) enum LabelDetail {
     /// The role, the term and a note.
     Full,
     /// A fault, or else the votes, or else the term.
@@ -58,54 +58,56 @@ pub(crate) enum Labels {
 
 /// Where a node has its label.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Side {
+pub(crate) enum LabelSide {
     Above,
     #[default]
     Below,
     Left,
     Right,
-    /// For the top node of a low ring: as wide as a label above, and clear of the next node.
+    /// For the top node of a short ring: as wide as a label above the node, and clear of the next
+    /// node.
     UpperRight,
 }
 
-/// The place of a node.
+/// A node's position in the layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Seat {
+pub(crate) struct NodeSlot {
     pub(crate) node: NodeNumber,
     pub(crate) at: Point,
-    pub(crate) side: Side,
-    /// The free place for its count of copies, for the time in which it leads.
+    pub(crate) side: LabelSide,
+    /// The area reserved for the node's tally, used while it is the leader.
     pub(crate) tally: Option<Rect>,
 }
 
-/// The place of a client.
+/// A client's position in the layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Stand {
+pub(crate) struct ClientSlot {
     pub(crate) client: NodeNumber,
-    /// The centre of its icon.
+    /// The centre of the client's icon.
     pub(crate) at: Point,
-    /// The icon with its texts.
+    /// The bounding box of the icon and its labels.
     pub(crate) area: Rect,
-    /// Whether it has room to say what it does.
+    /// Whether there is space to show what the client is doing.
     pub(crate) has_details: bool,
 }
 
-/// All lengths are in units of `zoom` CSS pixels.
+/// The layout of the cluster picture. All lengths are in units of `zoom` CSS pixels.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Geometry {
-    pub(crate) plan: Plan,
+    pub(crate) plan: LayoutPlan,
     pub(crate) zoom: f64,
     pub(crate) width: f64,
     pub(crate) height: f64,
     /// The radius of a node.
     pub(crate) radius: f64,
-    pub(crate) labels: Labels,
-    /// The radius of a group's shade around a node. It does not touch that of the next node.
-    pub(crate) reach: f64,
-    pub(crate) seats: Vec<Seat>,
+    pub(crate) labels: LabelDetail,
+    /// The radius of a partition group's shading around a node. It does not touch the next node's
+    /// shading.
+    pub(crate) shade_radius: f64,
+    pub(crate) node_slots: Vec<NodeSlot>,
     /// The terminal and the other clients.
-    pub(crate) stands: Vec<Stand>,
-    pub(crate) cut: Option<Cut>,
+    pub(crate) client_slots: Vec<ClientSlot>,
+    pub(crate) partition_line: Option<PartitionLine>,
 }
 
 impl Geometry {
@@ -116,56 +118,71 @@ impl Geometry {
 
     /// The radius of a node's timer.
     pub(crate) fn timer_radius(&self) -> f64 {
-        self.radius + if self.radius > SMALL { 6.0 } else { 4.0 }
+        self.radius + if self.radius > SMALL_RADIUS { 6.0 } else { 4.0 }
     }
 
-    /// The box of a node's label, around the node's centre.
-    pub(crate) fn label(&self, side: Side) -> Rect {
-        let is_beside = matches!(side, Side::Left | Side::Right);
+    /// The bounding box of a node's label, relative to the node's centre.
+    pub(crate) fn label_box(&self, side: LabelSide) -> Rect {
+        let is_beside = matches!(side, LabelSide::Left | LabelSide::Right);
         let (width, height) = match self.labels {
-            // A real member has one line, because the table beside the ring has the rest.
-            Labels::Full if self.plan.is_live && self.plan.nodes.len() > 3 => (66.0, ROLE_LINE),
-            Labels::Full if self.plan.is_live => (80.0, ROLE_LINE),
-            Labels::Full if is_beside => (70.0, 2.0 * ROLE_LINE + NOTE_LINE),
-            Labels::Full => (98.0, ROLE_LINE + NOTE_LINE),
-            Labels::Brief if self.plan.is_live => (64.0, ROLE_LINE),
-            Labels::Brief => (30.0, ROLE_LINE),
-            Labels::None => (0.0, 0.0),
+            // A real member's label has one line, because the table next to the ring shows the
+            // rest.
+            LabelDetail::Full if self.plan.is_live && self.plan.nodes.len() > 3 => {
+                (66.0, ROLE_LINE)
+            }
+            LabelDetail::Full if self.plan.is_live => (80.0, ROLE_LINE),
+            LabelDetail::Full if is_beside => (70.0, 2.0 * ROLE_LINE + NOTE_LINE),
+            LabelDetail::Full => (98.0, ROLE_LINE + NOTE_LINE),
+            LabelDetail::Brief if self.plan.is_live => (64.0, ROLE_LINE),
+            LabelDetail::Brief => (30.0, ROLE_LINE),
+            LabelDetail::None => (0.0, 0.0),
         };
-        // The box beside a node is wider than most of its texts.
-        let air = if is_beside { 6.0 } else { 10.0 };
-        let has_air = self.radius > SMALL && !self.plan.is_live;
-        let gap = self.timer_radius() + if has_air { air } else { 1.0 };
+        // A label's box at the side is wider than most of its text, so it needs less padding.
+        let padding = if is_beside { 6.0 } else { 10.0 };
+        let has_padding = self.radius > SMALL_RADIUS && !self.plan.is_live;
+        let gap = self.timer_radius() + if has_padding { padding } else { 1.0 };
         // The role and the term are level with the node, and the note is below them.
-        let y = if self.labels == Labels::Full { NOTE_LINE / 2.0 } else { 0.0 };
+        let y = if self.labels == LabelDetail::Full { NOTE_LINE / 2.0 } else { 0.0 };
         let centre = match side {
-            Side::Above => Point { x: 0.0, y: -gap - height / 2.0 },
-            Side::Below => Point { x: 0.0, y: gap + height / 2.0 },
-            Side::Left if self.plan.is_live => Point { x: -LEAN, y: -gap - height / 2.0 },
-            Side::Right if self.plan.is_live => Point { x: LEAN, y: -gap - height / 2.0 },
-            Side::UpperRight => Point { x: gap + width / 2.0 - 4.0, y: height / 2.0 - self.radius },
-            Side::Left => Point { x: -gap - width / 2.0, y },
-            Side::Right => Point { x: gap + width / 2.0, y },
+            LabelSide::Above => Point { x: 0.0, y: -gap - height / 2.0 },
+            LabelSide::Below => Point { x: 0.0, y: gap + height / 2.0 },
+            LabelSide::Left if self.plan.is_live => {
+                Point { x: -LABEL_SHIFT, y: -gap - height / 2.0 }
+            }
+            LabelSide::Right if self.plan.is_live => {
+                Point { x: LABEL_SHIFT, y: -gap - height / 2.0 }
+            }
+            LabelSide::UpperRight => {
+                Point { x: gap + width / 2.0 - 4.0, y: height / 2.0 - self.radius }
+            }
+            LabelSide::Left => Point { x: -gap - width / 2.0, y },
+            LabelSide::Right => Point { x: gap + width / 2.0, y },
         };
-        Rect::around(centre, width, height)
+        Rect::centred(centre, width, height)
     }
 
-    /// The boxes of all nodes, labels and clients.
-    pub(super) fn taken(&self) -> Vec<Rect> {
+    /// The bounding boxes of all nodes, labels and clients.
+    pub(super) fn occupied(&self) -> Vec<Rect> {
         let size = 2.0 * self.radius;
-        let boxes = |it: &Seat| [Rect::around(it.at, size, size), self.label(it.side).moved(it.at)];
-        self.seats.iter().flat_map(boxes).chain(self.stands.iter().map(|it| it.area)).collect()
+        let boxes = |it: &NodeSlot| {
+            [Rect::centred(it.at, size, size), self.label_box(it.side).translated(it.at)]
+        };
+        self.node_slots
+            .iter()
+            .flat_map(boxes)
+            .chain(self.client_slots.iter().map(|it| it.area))
+            .collect()
     }
 
-    pub(super) fn is_free(&self, wanted: Rect, taken: &[Rect]) -> bool {
+    pub(super) fn is_free(&self, wanted: Rect, occupied: &[Rect]) -> bool {
         let is_inside = wanted.x >= 0.0 && wanted.right() <= self.width;
         let is_inside = is_inside && wanted.y >= 0.0 && wanted.bottom() <= self.height;
-        is_inside && taken.iter().all(|other| other.overlap(wanted) < 1.0)
+        is_inside && occupied.iter().all(|other| other.overlap(wanted) < 1.0)
     }
 
     /// How far a text that is centred at `x` must move to the right to be inside the picture.
     pub(crate) fn inset(&self, x: f64, text: &str) -> f64 {
-        let half = text.chars().count() as f64 * LETTER / 2.0 + 5.0;
+        let half = text.chars().count() as f64 * CHAR_WIDTH / 2.0 + 5.0;
         x.min(self.width - half).max(half) - x
     }
 
@@ -175,28 +192,28 @@ impl Geometry {
     }
 
     pub(crate) fn tally(&self, node: NodeNumber) -> Option<Rect> {
-        self.seats.iter().find(|seat| seat.node == node)?.tally
+        self.node_slots.iter().find(|slot| slot.node == node)?.tally
     }
 
-    pub(crate) fn stand(&self, client: NodeNumber) -> Option<Stand> {
-        self.stands.iter().find(|stand| stand.client == client).copied()
+    pub(crate) fn client_slot(&self, client: NodeNumber) -> Option<ClientSlot> {
+        self.client_slots.iter().find(|stand| stand.client == client).copied()
     }
 
     /// The centre of a node or of a client.
-    pub(crate) fn place(&self, node: NodeNumber) -> Option<Point> {
-        let seat = self.seats.iter().find(|seat| seat.node == node);
-        seat.map(|seat| seat.at).or_else(|| Some(self.stand(node)?.at))
+    pub(crate) fn position(&self, node: NodeNumber) -> Option<Point> {
+        let slot = self.node_slots.iter().find(|slot| slot.node == node);
+        slot.map(|slot| slot.at).or_else(|| Some(self.client_slot(node)?.at))
     }
 
-    /// Both ends of the way from one node to another, at their edges. A row has no room for
-    /// messages.
-    pub(crate) fn lane(&self, from: NodeNumber, to: NodeNumber) -> Option<(Point, Point)> {
-        // A terminal that is not drawn is in the direction of the client's card.
+    /// The end points of a message's path between two nodes, at their edges. `None` in the row
+    /// layout, which has no space for messages.
+    pub(crate) fn message_path(&self, from: NodeNumber, to: NodeNumber) -> Option<(Point, Point)> {
+        // If the terminal is not drawn, its messages head for the corner where the client panel is.
         let corner = |node| (node == CLIENT).then_some(Point { x: self.width, y: self.height });
-        let start = self.place(from).or(corner(from)).filter(|_| !self.plan.is_row)?;
-        let end = self.place(to).or(corner(to))?;
+        let start = self.position(from).or(corner(from)).filter(|_| !self.plan.is_row)?;
+        let end = self.position(to).or(corner(to))?;
         let heading = start.heading(end);
-        let rim = |node| match self.stand(node) {
+        let rim = |node| match self.client_slot(node) {
             Some(_) if node == CLIENT => 22.0 + 13.0 * heading.cos().abs(),
             Some(_) => 20.0,
             None => self.timer_radius() + 3.0,
@@ -204,39 +221,45 @@ impl Geometry {
         Some((start.ahead(heading, rim(from)), end.ahead(heading, -rim(to))))
     }
 
-    /// The part of the way from `start` to `end` at which it meets the line of a partition.
+    /// The fraction of the way from `start` to `end` at which it crosses the partition line, if it
+    /// does.
     pub(crate) fn crossing(&self, start: Point, end: Point) -> Option<f64> {
-        let cut = self.cut?;
+        let cut = self.partition_line?;
         let [before, after] = [start, end].map(|point| point.offset_from(cut.start, cut.end));
         (before * after < 0.0).then(|| before / (before - after))
     }
 
-    /// The place nearest to `wanted` that covers no node, no label and none of the `others`, if
+    /// The free area nearest to `wanted` that covers no node, no label and none of the `others`, if
     /// there is one within `distance`.
-    pub(crate) fn room_near(&self, wanted: Rect, distance: u32, others: &[Rect]) -> Option<Rect> {
-        let mut taken = self.taken();
-        taken.extend(others);
+    pub(crate) fn free_area_near(
+        &self,
+        wanted: Rect,
+        distance: u32,
+        others: &[Rect],
+    ) -> Option<Rect> {
+        let mut occupied = self.occupied();
+        occupied.extend(others);
         let around = |by: u32| {
             let heading = |turn: u32| f64::from(turn) * TAU / 16.0;
             (0..16).map(move |turn| Point::default().ahead(heading(turn), f64::from(by)))
         };
         let shifts = (0..=distance).step_by(5).flat_map(around);
-        shifts.map(|by| wanted.moved(by)).find(|it| self.is_free(*it, &taken))
+        shifts.map(|by| wanted.translated(by)).find(|it| self.is_free(*it, &occupied))
     }
 
     /// The node at a point, if there is one.
     pub(crate) fn node_at(&self, point: Point) -> Option<NodeNumber> {
-        let hit = self.seats.iter().find(|seat| seat.at.distance(point) <= self.radius + 8.0);
-        hit.map(|seat| seat.node)
+        let hit = self.node_slots.iter().find(|slot| slot.at.distance(point) <= self.radius + 8.0);
+        hit.map(|slot| slot.node)
     }
 }
 
 #[cfg(test)]
 pub(crate) fn ring(size: (f64, f64), count: NodeNumber, clients: &[NodeNumber]) -> Geometry {
-    let room = Room { width: size.0, height: size.1, rem: 16.0 };
+    let viewport = Viewport { width: size.0, height: size.1, rem: 16.0 };
     let nodes = (1..=count).collect();
     let clients = clients.to_vec();
-    Geometry::new(Plan { room, nodes, clients, ..Plan::default() })
+    Geometry::new(LayoutPlan { viewport, nodes, clients, ..LayoutPlan::default() })
 }
 
 #[cfg(test)]
@@ -246,9 +269,9 @@ mod tests {
     #[test]
     fn the_first_node_is_at_the_top_and_is_found_there() {
         let ring = ring((800.0, 600.0), 3, &[]);
-        let first = ring.place(1).unwrap();
+        let first = ring.position(1).unwrap();
         assert!((first.x - ring.width / 2.0).abs() < 1e-6);
-        assert!(first.y < ring.place(2).unwrap().y);
+        assert!(first.y < ring.position(2).unwrap().y);
         assert_eq!(ring.node_at(first), Some(1));
         assert_eq!(ring.node_at(Point { x: 0.0, y: 0.0 }), None);
     }

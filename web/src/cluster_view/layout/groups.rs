@@ -1,4 +1,4 @@
-//! Determines whether cut links divide the network into groups.
+//! Determines whether the cut links partition the network into groups.
 
 use coracle_lab::protocol::{LinkView, NodeNumber};
 
@@ -28,7 +28,7 @@ pub(crate) fn groups(nodes: &[NodeNumber], links: &[LinkView]) -> Vec<Vec<NodeNu
 }
 
 /// Whether the nodes of each group are neighbours on the ring.
-pub(crate) fn are_side_by_side(nodes: &[NodeNumber], groups: &[Vec<NodeNumber>]) -> bool {
+pub(crate) fn are_contiguous(nodes: &[NodeNumber], groups: &[Vec<NodeNumber>]) -> bool {
     let group_of = |node: &NodeNumber| groups.iter().position(|group| group.contains(node));
     let next = nodes.iter().cycle().skip(1);
     let borders = nodes.iter().zip(next).filter(|(one, next)| group_of(one) != group_of(next));
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_complete_division_has_groups() {
+    fn only_a_complete_partition_has_groups() {
         let nodes = [1, 2, 3, 4];
         let whole: [Vec<NodeNumber>; 0] = [];
         assert_eq!(groups(&nodes, &[]), whole);
@@ -59,10 +59,10 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_side_by_side_or_interleaved() {
+    fn groups_are_contiguous_or_interleaved() {
         let nodes = [1, 2, 3, 4];
-        assert!(are_side_by_side(&nodes, &[vec![1, 4], vec![2, 3]]));
-        assert!(!are_side_by_side(&nodes, &[vec![1, 3], vec![2, 4]]));
-        assert!(are_side_by_side(&nodes, &[vec![1], vec![2], vec![3, 4]]));
+        assert!(are_contiguous(&nodes, &[vec![1, 4], vec![2, 3]]));
+        assert!(!are_contiguous(&nodes, &[vec![1, 3], vec![2, 4]]));
+        assert!(are_contiguous(&nodes, &[vec![1], vec![2], vec![3, 4]]));
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the place of a popover: beside its anchor, inside the window, and over as little of the
+//! Positions a popover: next to its anchor, inside the window, and covering as little of the
 //! picture as possible.
 
 use crate::model::{Point, Rect};
@@ -6,11 +6,12 @@ use crate::model::{Point, Rect};
 /// The distance from the anchor, and from the edges of the window.
 const GAP: f64 = 10.0;
 const EDGE: f64 = 12.0;
-/// How far it moves up or down beside its anchor to avoid something.
+/// How far the popover may shift up or down to avoid an obstacle.
 const SHIFT: f64 = 24.0;
 
-/// Returns the upper left corner. Each obstacle has a weight: the cost of covering one pixel of it.
-pub(crate) fn beside(
+/// Returns the popover's top left corner. Each obstacle has a weight: the cost of covering one
+/// pixel of it.
+pub(crate) fn place_popover(
     anchor: Rect,
     (width, height): (f64, f64),
     window: (f64, f64),
@@ -56,17 +57,18 @@ mod tests {
     }
 
     #[test]
-    fn it_avoids_other_nodes_and_the_edges() {
-        let place =
-            |anchor, obstacles: &[_]| beside(anchor, (200.0, 40.0), (900.0, 600.0), obstacles);
+    fn the_popover_avoids_other_nodes_and_the_edges() {
+        let place = |anchor, obstacles: &[_]| {
+            place_popover(anchor, (200.0, 40.0), (900.0, 600.0), obstacles)
+        };
         assert_eq!(place(square(400.0, 300.0), &[]), Point { x: 470.0, y: 310.0 });
         assert_eq!(place(square(400.0, 300.0), &[(square(500.0, 300.0), 1.0)]).x, 190.0);
         assert_eq!(place(square(820.0, 300.0), &[]).x, 610.0);
     }
 
     #[test]
-    fn on_a_phone_it_is_above_or_below() {
-        let place = beside(square(165.0, 10.0), (320.0, 50.0), (390.0, 844.0), &[]);
+    fn on_a_phone_the_popover_is_above_or_below() {
+        let place = place_popover(square(165.0, 10.0), (320.0, 50.0), (390.0, 844.0), &[]);
         assert_eq!(place, Point { x: 35.0, y: 80.0 });
     }
 }

@@ -2,35 +2,37 @@
 
 use coracle_lab::protocol::NodeNumber;
 
-use super::geometry::{Geometry, Seat};
+use super::geometry::{Geometry, NodeSlot};
 use crate::model::Point;
 
-/// Longer than any picture.
-const FAR: f64 = 10_000.0;
+/// How far a stroke is extended: further than any picture is wide.
+const EXTENSION_LENGTH: f64 = 10_000.0;
 
 /// Returns the two groups that the stroke separates. It may also enclose one of them. A stroke that
 /// ends too early is extended, if it has crossed most links between the groups.
 pub(crate) fn groups(ring: &Geometry, stroke: &[Point]) -> Option<Vec<Vec<NodeNumber>>> {
     let (first, last) = (*stroke.first()?, *stroke.last()?);
-    let before = first.ahead(last.heading(first), FAR);
-    let extended = [&[before], stroke, &[last.ahead(first.heading(last), FAR)]].concat();
-    separated(ring, stroke, stroke, 1.0).or_else(|| separated(ring, &extended, stroke, 0.51))
+    let before = first.ahead(last.heading(first), EXTENSION_LENGTH);
+    let extended =
+        [&[before], stroke, &[last.ahead(first.heading(last), EXTENSION_LENGTH)]].concat();
+    split_groups(ring, stroke, stroke, 1.0).or_else(|| split_groups(ring, &extended, stroke, 0.51))
 }
 
-/// The groups on the sides of `line`, if `stroke` crosses this share of the links between them.
-fn separated(
+/// The groups on either side of `line`, if `stroke` crosses at least the fraction `share` of the
+/// links between them.
+fn split_groups(
     ring: &Geometry,
     line: &[Point],
     stroke: &[Point],
     share: f64,
 ) -> Option<Vec<Vec<NodeNumber>>> {
-    let origin = ring.seats.first()?.at;
-    let (other, own): (Vec<&Seat>, Vec<&Seat>) =
-        ring.seats.iter().partition(|seat| separates(line, origin, seat.at));
+    let origin = ring.node_slots.first()?.at;
+    let (other, own): (Vec<&NodeSlot>, Vec<&NodeSlot>) =
+        ring.node_slots.iter().partition(|seat| separates(line, origin, seat.at));
     let links = own.iter().flat_map(|one| other.iter().map(move |it| (one.at, it.at)));
     let crossed = links.filter(|(from, to)| separates(stroke, *from, *to)).count();
     let is_enough = crossed > 0 && crossed as f64 >= share * (own.len() * other.len()) as f64;
-    let numbers = |seats: &[&Seat]| seats.iter().map(|seat| seat.node).collect();
+    let numbers = |seats: &[&NodeSlot]| seats.iter().map(|seat| seat.node).collect();
     is_enough.then(|| vec![numbers(&own), numbers(&other)])
 }
 
@@ -53,16 +55,16 @@ mod tests {
     #[test]
     fn a_line_or_a_loop_partitions_the_ring_and_a_short_stroke_does_not() {
         let ring = ring((540.0, 490.0), 5, &[]);
-        let between = |a, b| ring.place(a).unwrap().towards(ring.place(b).unwrap(), 0.5);
+        let between = |a, b| ring.position(a).unwrap().lerp(ring.position(b).unwrap(), 0.5);
         let (top, bottom) = (between(1, 5), between(3, 4));
-        let across = |from, to| groups(&ring, &[from, to].map(|it| top.towards(bottom, it)));
+        let across = |from, to| groups(&ring, &[from, to].map(|it| top.lerp(bottom, it)));
         let expected = Some(vec![vec![1, 2, 3], vec![4, 5]]);
         assert_eq!(across(-0.2, 1.2), expected);
         assert_eq!(across(1.2, 0.1), expected, "it ends before the last link");
         assert_eq!(across(-0.2, 0.05), None);
         assert_eq!(across(-0.4, -0.2), None);
 
-        let node = ring.place(3).unwrap();
+        let node = ring.position(3).unwrap();
         let around: Vec<_> =
             (0..=12).map(|it| node.ahead(f64::from(it) * TAU / 12.0, 60.0)).collect();
         assert_eq!(groups(&ring, &around), Some(vec![vec![1, 2, 4, 5], vec![3]]));

@@ -8,120 +8,127 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Lab, Nanos};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::{Entry, Step};
-use coracle_lessons::play::Player;
+use coracle_lessons::play::ScriptPlayer;
 
 use super::{State, workspace};
 use crate::model::Tab;
 
-/// The text of a stop holds for this much virtual time.
-const VALID_FOR: Nanos = 200_000_000;
+/// How much virtual time a stop's text remains valid for.
+const STOP_TEXT_LIFETIME: Nanos = 200_000_000;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Guide {
-    /// Its name in links.
+pub(crate) struct ScenarioGuide {
+    /// The scenario's name in links.
     pub(crate) name: String,
     pub(crate) story: Rc<Lesson>,
-    /// The cluster at each stop that has been reached, and the player at the last one.
-    pub(crate) told: Vec<Rc<Lab>>,
-    pub(crate) player: Player,
-    pub(crate) phase: Phase,
-    /// Whether it has made room for the client.
-    pub(crate) is_folded: bool,
-    /// Whether it is the story of a question, whose page shows the texts.
+    /// The cluster state at each stop reached so far. `player` is the script player at the last
+    /// one.
+    pub(crate) stop_states: Vec<Rc<Lab>>,
+    pub(crate) player: ScriptPlayer,
+    pub(crate) phase: GuidePhase,
+    /// Whether the panel is collapsed to make space for the client.
+    pub(crate) is_collapsed: bool,
+    /// Whether this is a question's embedded figure, whose text the embedding page shows.
     pub(crate) is_figure: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
-    /// On the way to the next stop.
-    Moving,
+pub(crate) enum GuidePhase {
+    /// Playing to the next stop.
+    Playing,
     Stopped,
     /// The next stop was not reached.
-    Lost,
+    Failed,
 }
 
-impl Phase {
-    /// Its name in the document, for scripts.
+impl GuidePhase {
+    /// The phase's name in a DOM attribute, for scripts.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Phase::Moving => "moving",
-            Phase::Stopped => "stopped",
-            Phase::Lost => "lost",
+            GuidePhase::Playing => "moving",
+            GuidePhase::Stopped => "stopped",
+            GuidePhase::Failed => "lost",
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum GuideMsg {
-    Listed(Vec<Entry>),
-    Set(Option<Box<Guide>>),
+    ScenariosLoaded(Vec<Entry>),
+    Set(Option<Box<ScenarioGuide>>),
     /// Shows a stop that has been reached, and its text.
-    Revisited(usize),
+    Revisit(usize),
 }
 
-impl Guide {
+impl ScenarioGuide {
     /// The index of the stop that was reached last, or of the one that is being played.
-    pub(crate) fn current(&self) -> usize {
-        self.told.len() - usize::from(self.phase == Phase::Stopped)
+    pub(crate) fn current_stop(&self) -> usize {
+        self.stop_states.len() - usize::from(self.phase == GuidePhase::Stopped)
     }
 
     /// Whether the visitor has let time pass since the last stop.
     pub(crate) fn has_left_stop(&self, present: &Lab) -> bool {
-        self.told.last().is_some_and(|told| present.time > told.time)
+        self.stop_states.last().is_some_and(|stop_state| present.time > stop_state.time)
     }
 }
 
 impl State {
-    /// The story of a question, until the reader takes over its cluster.
-    pub(crate) fn figure(&self) -> Option<&Guide> {
+    /// The story of a question's embedded figure, until the reader takes control of its cluster.
+    pub(crate) fn figure(&self) -> Option<&ScenarioGuide> {
         self.guide.as_ref().filter(|guide| guide.is_figure)
     }
 
-    /// The index of the stop whose text describes the visible moment.
-    pub(crate) fn stop(&self) -> Option<usize> {
-        let guide = self.guide.as_ref().filter(|guide| guide.phase == Phase::Stopped)?;
-        let (time, is_past) = (self.view.lab.time, self.playback.is_looking_back());
-        // In the present, the last frame before a stop can still be on its way.
-        let stop = guide.told.iter().rposition(|told| !is_past || told.time <= time)?;
-        (time <= guide.told[stop].time + VALID_FOR).then_some(stop)
+    /// The index of the stop whose text describes the displayed time.
+    pub(crate) fn visible_stop(&self) -> Option<usize> {
+        let guide = self.guide.as_ref().filter(|guide| guide.phase == GuidePhase::Stopped)?;
+        let (time, is_past) = (self.view.lab.time, self.playback.is_rewound());
+        // In the present, the last frame before a stop may still be in flight.
+        let stop =
+            guide.stop_states.iter().rposition(|stop_state| !is_past || stop_state.time <= time)?;
+        (time <= guide.stop_states[stop].time + STOP_TEXT_LIFETIME).then_some(stop)
     }
 
-    /// Whether a scenario takes the client's place. Away from its stops, it has nothing to say.
+    /// Whether the scenario's panel replaces the client panel. It is hidden when no stop's text
+    /// applies.
     pub(crate) fn shows_guide(&self) -> bool {
-        let has_text = |guide: &Guide| guide.phase != Phase::Stopped || self.stop().is_some();
-        self.guide.as_ref().is_some_and(|guide| !guide.is_folded && has_text(guide))
+        let has_text = |guide: &ScenarioGuide| {
+            guide.phase != GuidePhase::Stopped || self.visible_stop().is_some()
+        };
+        self.guide.as_ref().is_some_and(|guide| !guide.is_collapsed && has_text(guide))
     }
 
     /// Whether a scenario's script controls time.
-    pub(crate) fn is_guided(&self) -> bool {
-        self.guide.as_ref().is_some_and(|guide| guide.phase == Phase::Moving)
+    pub(crate) fn is_scenario_playing(&self) -> bool {
+        self.guide.as_ref().is_some_and(|guide| guide.phase == GuidePhase::Playing)
     }
 
     /// The stop whose text is on the screen.
-    pub(crate) fn told(&self) -> Option<&Step> {
-        self.guide.as_ref().filter(|_| self.shows_guide())?.story.steps.get(self.stop()?)
+    pub(crate) fn visible_step(&self) -> Option<&Step> {
+        self.guide.as_ref().filter(|_| self.shows_guide())?.story.steps.get(self.visible_stop()?)
     }
 
     pub(super) fn change_guide(&mut self, msg: GuideMsg) {
         match msg {
-            GuideMsg::Listed(scenarios) => return self.scenarios = Rc::new(scenarios),
+            GuideMsg::ScenariosLoaded(scenarios) => return self.scenarios = Rc::new(scenarios),
             GuideMsg::Set(guide) => self.guide = guide.map(|it| *it),
-            GuideMsg::Revisited(stop) => {
+            GuideMsg::Revisit(stop) => {
                 let has_left =
-                    self.guide.as_ref().is_some_and(|it| it.has_left_stop(self.present()));
+                    self.guide.as_ref().is_some_and(|it| it.has_left_stop(self.current_lab()));
                 let Some(guide) = &mut self.guide else { return };
-                guide.is_folded = false;
+                guide.is_collapsed = false;
                 let (shown, is_past) =
-                    (&mut self.view.lab, has_left || stop + 1 < guide.told.len());
-                match guide.told.get(stop).filter(|_| is_past) {
-                    Some(told) => self.playback.show_moment(shown, Lab::clone(told), &[]),
-                    None => self.playback.look_back(shown, None),
+                    (&mut self.view.lab, has_left || stop + 1 < guide.stop_states.len());
+                match guide.stop_states.get(stop).filter(|_| is_past) {
+                    Some(stop_state) => {
+                        self.playback.show_state(shown, Lab::clone(stop_state), &[])
+                    }
+                    None => self.playback.rewind(shown, None),
                 }
             }
         }
-        if let Some(step) = self.told() {
-            let tab = Tab::of(&step.task.show);
-            self.change_workspace(workspace::Change::Tab(tab));
+        if let Some(step) = self.visible_step() {
+            let tab = Tab::for_pictures(&step.task.show);
+            self.change_workspace(workspace::WorkspaceMsg::Tab(tab));
         }
     }
 }

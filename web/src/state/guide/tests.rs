@@ -1,63 +1,65 @@
-//! Plays every scenario without a browser, and compares what the page says at each stop with the
-//! texts in `tests/data/scenarios`. With `UPDATE=1` the texts are written anew: read them then.
+//! Plays every scenario without a browser, and compares the text at each stop with the golden files
+//! in `tests/data/scenarios`. `UPDATE=1` regenerates them; review the result.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::fs;
 
 use coracle_core::trace::{Event, Note};
-use coracle_lab::looks::{EventsOf, Look, Seen};
-use coracle_lab::protocol::{Frame, Record, Settings, What};
+use coracle_lab::protocol::{Frame, Record, Settings, TraceEventKind};
+use coracle_lab::queries::{EventsQuery, Query, QueryResult};
 use coracle_lessons::lesson::{Text, id, plain};
 use coracle_lessons::play::check::Terminal;
-use coracle_lessons::play::goals::Ran;
-use coracle_lessons::play::local::Local;
+use coracle_lessons::play::goals::ExecutedCommand;
+use coracle_lessons::play::local::LocalLab;
 use coracle_lessons::play::{Laboratory, story};
 use coracle_lessons::read::read;
 use futures_util::FutureExt;
 
 use super::*;
-use crate::state::feed::{Feed, Filter, changes_log, is_event};
-use crate::words::timeline::format_clock;
-use crate::words::{Names, exit_code, trace};
+use crate::state::feed::{EventFeed, FeedFilter, is_log_rewrite, is_timeline_event};
+use crate::strings::timeline::format_clock;
+use crate::strings::{MemberNames, exit_code, trace};
 
-/// More than happen between two stops.
+/// An upper bound on the number of events between two stops.
 const EVENTS_MAX: u32 = 5_000;
 
 /// Lists the events between the stops, so that a reader of the texts can check what they claim.
 #[derive(Default)]
 struct Narrator {
     /// The number of the last event that was listed.
-    told: u64,
-    feed: Feed,
-    names: Names,
+    last_event: u64,
+    feed: EventFeed,
+    names: MemberNames,
 }
 
 impl Narrator {
-    /// What has happened since the last call, and what a visitor asks about of it.
-    async fn events(&mut self, local: &Local) -> Result<Vec<(Nanos, String)>, String> {
-        let of = EventsOf { after: Some(self.told), node: None, limit: EVENTS_MAX };
-        let Seen::Events(events) = local.look(Look::Events(of)).await? else { unreachable!() };
-        self.told = events.last;
+    /// The notable events since the last call, as sentences with their times.
+    async fn events(&mut self, local: &LocalLab) -> Result<Vec<(Nanos, String)>, String> {
+        let of = EventsQuery { after: Some(self.last_event), node: None, limit: EVENTS_MAX };
+        let QueryResult::Events(events) = local.query(Query::Events(of)).await? else {
+            unreachable!()
+        };
+        self.last_event = events.last;
         let records: Vec<Record> = events.events.into_iter().map(|told| told.record).collect();
-        Ok(self.tell(&local.state().await?, records))
+        Ok(self.describe(&local.state().await?, records))
     }
 
-    /// The sentences for these records, in the order of their times.
-    fn tell(&mut self, lab: &Lab, records: Vec<Record>) -> Vec<(Nanos, String)> {
-        let of_logs: Vec<_> = records.iter().filter(|it| changes_log(it)).cloned().collect();
+    /// The sentences for these records, sorted by time.
+    fn describe(&mut self, lab: &Lab, records: Vec<Record>) -> Vec<(Nanos, String)> {
+        let of_logs: Vec<_> = records.iter().filter(|it| is_log_rewrite(it)).cloned().collect();
         let mut applied = BTreeSet::new();
-        // That one node applies an entry is enough to know.
+        // Report each entry only for the first node that applies it.
         let is_news = |record: &Record| match record.what {
-            What::Node(Event::Applied { index, .. }) => applied.insert(index),
-            _ => is_event(record) || explains_candidacy(record),
+            TraceEventKind::Node(Event::Applied { index, .. }) => applied.insert(index),
+            _ => is_timeline_event(record) || explains_candidacy(record),
         };
         let before = self.feed.version;
         let records = records.into_iter().filter(is_news).collect();
-        self.feed.absorb(&Frame { lab: lab.clone(), records, ..Frame::default() });
-        let lines = self.feed.lines(&Filter::default()).into_iter();
+        self.feed.ingest(&Frame { lab: lab.clone(), records, ..Frame::default() });
+        let lines = self.feed.lines(&FeedFilter::default()).into_iter();
         let fresh = lines.filter(|line| line.number > before);
-        self.names.learn(lab);
+        self.names.update(lab);
         let names = &self.names;
         let mut told: Vec<_> = fresh.map(|line| (line.at, line.text.clone())).collect();
         told.extend(of_logs.iter().map(|it| (it.at, trace::sentence(it, names))));
@@ -66,10 +68,10 @@ impl Narrator {
     }
 }
 
-/// Whether this tells why a node becomes a candidate later: it begins to wait for a leader, or the
-/// leader asks it to take over.
+/// Whether `record` explains a later campaign: a node's election timer is reset, or the leader
+/// transfers leadership to it.
 fn explains_candidacy(record: &Record) -> bool {
-    let What::Node(event) = &record.what else { return false };
+    let TraceEventKind::Node(event) = &record.what else { return false };
     matches!(event, Event::ElectionTimeout { .. } | Event::Note(Note::AskedToLead))
 }
 
@@ -84,7 +86,7 @@ fn source(text: &Text) -> String {
 
 /// What a visitor reads at all stops of a scenario.
 async fn transcript(scenario: &Lesson) -> Result<String, String> {
-    let (local, mut narrator) = (Local::new(Settings::default()), Narrator::default());
+    let (local, mut narrator) = (LocalLab::new(Settings::default()), Narrator::default());
     let mut player = story::prepare(&local, &scenario.steps[..1]).await?;
     narrator.events(&local).await?;
     let mut text = format!("{}\n{}\n", scenario.title, scenario.about);
@@ -100,14 +102,14 @@ async fn transcript(scenario: &Lesson) -> Result<String, String> {
     text.push_str("\nTerminal\n");
     for run in local.runs() {
         let node = run.node().map_or("any".to_owned(), |node| node.to_string());
-        let _ = write!(text, "{node} $ {}\n{}", run.line(), run.printed(true));
-        text.extend(run.code().filter(|code| *code != 0).map(exit_code));
+        let _ = write!(text, "{node} $ {}\n{}", run.line(), run.output(true));
+        text.extend(run.exit_code().filter(|code| *code != 0).map(exit_code));
     }
     Ok(text)
 }
 
 #[test]
-fn every_stop_says_what_the_texts_in_the_tests_say() {
+fn every_scenario_matches_its_golden_transcript() {
     let mut different = Vec::new();
     for entry in fs::read_dir("../www/scenarios/en").unwrap() {
         let path = entry.unwrap().path();

@@ -1,9 +1,10 @@
-//! The messages on the canvas: those that have not arrived, and for a moment those that have
-//! arrived or were lost.
+//! The messages on the canvas: those in flight, and briefly those that have just arrived or were
+//! lost.
 //!
 //! The position of a dot depends on virtual time. If a message arrives too fast to be seen, its dot
-//! takes [`SHOWN_MS`] of real time instead, and remains visible after the arrival. Heartbeats
-//! that fast would be a swarm, so only one round of them is drawn in each [`PULSE_EVERY_MS`].
+//! takes [`VISIBLE_MS_MIN`] of wall-clock time instead, and remains visible after the arrival.
+//! Heartbeats at that speed would clutter the picture, so only one round of them, a pulse, is drawn
+//! per [`PULSE_EVERY_MS`].
 
 use std::collections::BTreeMap;
 
@@ -12,64 +13,67 @@ use coracle_lab::protocol::{Flight, Frame, LinkView, MILLISECOND, MessageKind, N
 use crate::cluster_view::layout::geometry::Geometry;
 use crate::model::Point;
 
-/// The shortest time for which a flight is drawn, in real milliseconds.
-pub(crate) const SHOWN_MS: f64 = 320.0;
-/// How long a round of heartbeats travels, and the time between two, in real milliseconds.
+/// The minimum time for which a message is drawn, in wall-clock milliseconds.
+pub(crate) const VISIBLE_MS_MIN: f64 = 320.0;
+/// How long a round of heartbeats travels, and the interval between rounds, in wall-clock
+/// milliseconds.
 const PULSE_MS: f64 = 900.0;
 const PULSE_EVERY_MS: f64 = 1_600.0;
-/// How long a lost message's cross fades, in real milliseconds.
+/// How long a lost message's cross fades, in wall-clock milliseconds.
 const FADE_MS: f64 = 900.0;
 /// The maximum number of dots. More would not be readable, and would take time.
 const DOTS_MAX: usize = 400;
-/// The part of the way after which lost messages stop, unless they meet the line of a partition.
-const LOST_AT: f64 = 0.5;
+/// The fraction of its path at which a lost message stops, unless it crosses a partition line.
+const LOST_FRACTION: f64 = 0.5;
 
-/// A moment: the virtual time, the real time in milliseconds, and the speed in virtual seconds per
-/// real second (0 while paused, infinite at full speed).
+/// The time of a repaint: the virtual time, the wall-clock time in milliseconds, and the speed in
+/// virtual seconds per real second (0 while paused, infinite at full speed).
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Moment {
+pub(crate) struct FrameTime {
     pub(crate) time: Nanos,
-    pub(crate) real: f64,
+    pub(crate) wall_ms: f64,
     pub(crate) rate: f64,
-    /// Whether messages stand in the middle of their ways, for visitors who prefer reduced motion.
-    pub(crate) is_still: bool,
+    /// Whether messages are drawn motionless at the middle of their paths, for visitors who prefer
+    /// reduced motion.
+    pub(crate) is_motion_reduced: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Dot {
+pub(crate) struct MessageDot {
     pub(crate) flight: Flight,
-    /// When the network lost it.
-    lost: Option<Nanos>,
-    /// When the page received the message, and its end, in real milliseconds.
-    seen: f64,
-    ended: Option<f64>,
-    /// Whether it was sent in slow motion.
+    /// When the network lost the message, in virtual time.
+    lost_at: Option<Nanos>,
+    /// When the UI learned of the message, and when it arrived or was lost, in wall-clock
+    /// milliseconds.
+    seen_ms: f64,
+    ended_ms: Option<f64>,
+    /// Whether the message was sent in slow motion.
     is_slow: bool,
-    /// Whether it is a heartbeat that is drawn at any speed.
+    /// Whether the message is part of a round of heartbeats that is drawn at any speed.
     is_pulse: bool,
-    /// Whether its link was cut in the last frame.
+    /// Whether the message's link was cut in the last frame.
     is_cut: bool,
 }
 
 /// The position and style of a dot.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Placed {
+pub(crate) struct DotPosition {
     pub(crate) at: Point,
-    /// How much of its way it has travelled, from 0 to 1.
-    pub(crate) part: f64,
+    /// The fraction of its path that the message has travelled, from 0 to 1.
+    pub(crate) fraction: f64,
     pub(crate) alpha: f64,
     /// Draw the cross of a lost message.
     pub(crate) is_lost: bool,
 }
 
-impl Dot {
-    fn new(flight: &Flight) -> Dot {
+impl MessageDot {
+    fn new(flight: &Flight) -> MessageDot {
         let flight = flight.clone();
-        Dot {
+        MessageDot {
             flight,
-            lost: None,
-            seen: 0.0,
-            ended: None,
+            lost_at: None,
+            seen_ms: 0.0,
+            ended_ms: None,
             is_slow: false,
             is_pulse: false,
             is_cut: false,
@@ -77,7 +81,7 @@ impl Dot {
     }
 
     fn is_in_pulse(&self, real: f64) -> bool {
-        self.is_pulse && real - self.seen < PULSE_EVERY_MS
+        self.is_pulse && real - self.seen_ms < PULSE_EVERY_MS
     }
 
     fn progress(&self, time: Nanos) -> f64 {
@@ -86,39 +90,39 @@ impl Dot {
         (time.saturating_sub(sent) as f64 / total).clamp(0.0, 1.0)
     }
 
-    fn is_under_way(&self, time: Nanos) -> bool {
-        self.lost.is_none() && time < self.flight.arrives
+    fn is_in_flight(&self, time: Nanos) -> bool {
+        self.lost_at.is_none() && time < self.flight.arrives
     }
 
-    /// The position at this moment, or `None` if the message is not visible.
-    pub(crate) fn place(&self, now: Moment, ring: &Geometry) -> Option<Placed> {
-        let (start, end) = ring.lane(self.flight.from, self.flight.to)?;
-        let last = reach(&self.flight, ring);
-        let seen = |part: f64| {
-            let part = if now.is_still { last.min(0.5) } else { part.min(last) };
-            Placed { at: start.towards(end, part), part, alpha: 1.0, is_lost: false }
+    /// The dot's position at time `now`, or `None` if the message is not visible.
+    pub(crate) fn position(&self, now: FrameTime, ring: &Geometry) -> Option<DotPosition> {
+        let (start, end) = ring.message_path(self.flight.from, self.flight.to)?;
+        let last = travel_fraction(&self.flight, ring);
+        let seen = |fraction: f64| {
+            let fraction = if now.is_motion_reduced { last.min(0.5) } else { fraction.min(last) };
+            DotPosition { at: start.lerp(end, fraction), fraction, alpha: 1.0, is_lost: false }
         };
         let duration_ms = self.flight.arrives.saturating_sub(self.flight.sent) as f64
             / MILLISECOND as f64
             / now.rate.max(1e-9);
-        let stretched = ((now.real - self.seen) / SHOWN_MS).max(0.0);
+        let stretched = ((now.wall_ms - self.seen_ms) / VISIBLE_MS_MIN).max(0.0);
         // A message that has arrived in slow motion must not travel again at the normal speed.
-        let is_stretched = duration_ms < SHOWN_MS && !self.is_slow;
+        let is_stretched = duration_ms < VISIBLE_MS_MIN && !self.is_slow;
         if is_stretched && is_heartbeat(&self.flight) {
-            let part = (now.real - self.seen) / PULSE_MS;
-            return (self.is_pulse && part < last).then(|| seen(part.max(0.0)));
+            let fraction = (now.wall_ms - self.seen_ms) / PULSE_MS;
+            return (self.is_pulse && fraction < last).then(|| seen(fraction.max(0.0)));
         }
-        if let Some(lost) = self.lost.or_else(|| {
+        if let Some(lost) = self.lost_at.or_else(|| {
             let over = self.flight.lost && now.time >= self.flight.arrives;
             over.then_some(self.flight.arrives)
         }) {
-            let part = self.progress(lost) * last;
-            if is_stretched && stretched < part {
+            let fraction = self.progress(lost) * last;
+            if is_stretched && stretched < fraction {
                 return Some(seen(stretched));
             }
-            let since = now.real - self.ended.unwrap_or(now.real);
+            let since = now.wall_ms - self.ended_ms.unwrap_or(now.wall_ms);
             let alpha = 1.0 - (since / FADE_MS).clamp(0.0, 1.0);
-            return Some(Placed { alpha, is_lost: true, ..seen(part) });
+            return Some(DotPosition { alpha, is_lost: true, ..seen(fraction) });
         }
         if is_stretched {
             return (stretched < 1.0).then(|| seen(stretched));
@@ -129,18 +133,23 @@ impl Dot {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Flights(BTreeMap<PacketId, Dot>);
+pub(crate) struct InFlightMessages(BTreeMap<PacketId, MessageDot>);
 
-impl Flights {
-    /// Adds the messages of a frame that arrived at `real` milliseconds.
-    pub(crate) fn absorb(&mut self, frame: &Frame, real: f64) {
+impl InFlightMessages {
+    /// Adds the messages of a frame that arrived at the wall-clock time `wall_ms`, in milliseconds.
+    pub(crate) fn ingest(&mut self, frame: &Frame, real: f64) {
         for flight in &frame.sent {
             let is_slow = frame.slow_rate.is_some_and(|rate| {
-                (flight.arrives - flight.sent) as f64 / rate >= SHOWN_MS * MILLISECOND as f64
+                (flight.arrives - flight.sent) as f64 / rate >= VISIBLE_MS_MIN * MILLISECOND as f64
             });
-            let pulse = self.pulse_for(flight, real);
-            let seen = pulse.unwrap_or(real);
-            let dot = Dot { seen, is_slow, is_pulse: pulse.is_some(), ..Dot::new(flight) };
+            let pulse = self.pulse_start(flight, real);
+            let seen_ms = pulse.unwrap_or(real);
+            let dot = MessageDot {
+                seen_ms,
+                is_slow,
+                is_pulse: pulse.is_some(),
+                ..MessageDot::new(flight)
+            };
             self.0.insert(flight.id, dot);
         }
         for (id, arrives) in &frame.delayed {
@@ -150,50 +159,55 @@ impl Flights {
         }
         for (id, at) in &frame.lost {
             if let Some(dot) = self.0.get_mut(id) {
-                dot.lost = Some(*at);
+                dot.lost_at = Some(*at);
             }
         }
         for dot in self.0.values_mut() {
-            // The network decides on arrival, so a cut or a repair changes a message's fate.
+            // Loss is decided on arrival, so cutting or repairing a link affects messages in
+            // flight.
             let is_its_link = |it: &LinkView| (it.from, it.to) == (dot.flight.from, dot.flight.to);
             let is_cut = frame.lab.links.iter().any(|link| link.cut && is_its_link(link));
-            if dot.ended.is_none() && is_cut != dot.is_cut {
+            if dot.ended_ms.is_none() && is_cut != dot.is_cut {
                 (dot.is_cut, dot.flight.lost) = (is_cut, is_cut);
             }
-            if dot.ended.is_none() && !dot.is_under_way(frame.lab.time) {
-                dot.ended = Some(real);
+            if dot.ended_ms.is_none() && !dot.is_in_flight(frame.lab.time) {
+                dot.ended_ms = Some(real);
             }
         }
         self.0.retain(|_, dot| {
-            dot.is_in_pulse(real) || dot.ended.is_none_or(|ended| real - ended < FADE_MS)
+            dot.is_in_pulse(real) || dot.ended_ms.is_none_or(|ended| real - ended < FADE_MS)
         });
         while self.0.len() > DOTS_MAX {
             self.0.pop_first();
         }
     }
 
-    /// If the message belongs to the round of heartbeats that is drawn: when that has begun.
-    fn pulse_for(&self, flight: &Flight, real: f64) -> Option<f64> {
+    /// The start time of the drawn round of heartbeats, if this message belongs to it.
+    fn pulse_start(&self, flight: &Flight, real: f64) -> Option<f64> {
         if !is_heartbeat(flight) || flight.message.answer {
             return None;
         }
-        let is_of_round = |dot: &&Dot| dot.is_in_pulse(real) && dot.flight.from == flight.from;
+        let is_of_round =
+            |dot: &&MessageDot| dot.is_in_pulse(real) && dot.flight.from == flight.from;
         let mut round = self.0.values().filter(is_of_round).peekable();
-        let begun = round.peek().map_or(real, |dot| dot.seen);
-        round.all(|dot| dot.flight.to != flight.to).then_some(begun)
+        let start = round.peek().map_or(real, |dot| dot.seen_ms);
+        round.all(|dot| dot.flight.to != flight.to).then_some(start)
     }
 
-    /// The messages of an earlier moment, which do not move.
-    pub(crate) fn still(flights: &[Flight]) -> Flights {
-        Flights(flights.iter().map(|flight| (flight.id, Dot::new(flight))).collect())
+    /// Motionless dots for the messages of a recorded state.
+    pub(crate) fn frozen(flights: &[Flight]) -> InFlightMessages {
+        InFlightMessages(
+            flights.iter().map(|flight| (flight.id, MessageDot::new(flight))).collect(),
+        )
     }
 
-    /// Removes the messages that are only drawn after their end.
-    pub(crate) fn settle(&mut self) {
-        self.0.retain(|_, dot| dot.ended.is_none());
+    /// Removes the messages that have already arrived or were lost.
+    pub(crate) fn remove_finished(&mut self) {
+        self.0.retain(|_, dot| dot.ended_ms.is_none());
     }
 
-    /// Draws all messages where they are, however fast time runs, and omits the nodes' probes.
+    /// Draws all messages at their true positions, however fast time runs, and omits the nodes'
+    /// probes.
     pub(crate) fn draw_exactly(&mut self) {
         self.0.retain(|_, dot| !dot.flight.message.is_probe());
         self.0.values_mut().for_each(|dot| dot.is_slow = true);
@@ -208,19 +222,19 @@ impl Flights {
     }
 
     /// Where a message is drawn, if it is visible.
-    pub(crate) fn place(&self, id: PacketId, now: Moment, ring: &Geometry) -> Option<Point> {
-        Some(self.0.get(&id)?.place(now, ring)?.at)
+    pub(crate) fn position(&self, id: PacketId, now: FrameTime, ring: &Geometry) -> Option<Point> {
+        Some(self.0.get(&id)?.position(now, ring)?.at)
     }
 
     /// All dots. Heartbeats can be omitted.
-    pub(crate) fn dots(&self, heartbeats: bool) -> impl DoubleEndedIterator<Item = &Dot> {
-        let wanted = move |dot: &&Dot| heartbeats || !is_heartbeat(&dot.flight);
+    pub(crate) fn dots(&self, heartbeats: bool) -> impl DoubleEndedIterator<Item = &MessageDot> {
+        let wanted = move |dot: &&MessageDot| heartbeats || !is_heartbeat(&dot.flight);
         self.0.values().filter(wanted)
     }
 
-    /// The messages that have not arrived, in the order of their arrival.
-    pub(crate) fn under_way(&self, time: Nanos, heartbeats: bool) -> Vec<Flight> {
-        let flying = self.dots(heartbeats).filter(|dot| dot.is_under_way(time));
+    /// The messages in flight, in order of arrival.
+    pub(crate) fn in_flight(&self, time: Nanos, heartbeats: bool) -> Vec<Flight> {
+        let flying = self.dots(heartbeats).filter(|dot| dot.is_in_flight(time));
         let mut flights: Vec<_> = flying.map(|dot| dot.flight.clone()).collect();
         flights.sort_unstable_by_key(|flight| (flight.arrives, flight.id));
         flights
@@ -229,29 +243,29 @@ impl Flights {
 
 /// The message with the dot closest to a point, within a distance that depends on the pointer.
 pub(crate) fn nearest(
-    dots: &[&Dot],
+    dots: &[&MessageDot],
     point: Point,
-    reach: f64,
-    now: Moment,
+    travel_fraction: f64,
+    now: FrameTime,
     ring: &Geometry,
 ) -> Option<PacketId> {
     // While time runs, heartbeats cover a leader's links, which could then not be clicked.
     let clickable = dots.iter().filter(|dot| now.rate == 0.0 || !is_heartbeat(&dot.flight));
     let near = clickable.filter_map(|dot| {
-        let placed = dot.place(now, ring).filter(|placed| !placed.is_lost)?;
+        let placed = dot.position(now, ring).filter(|placed| !placed.is_lost)?;
         Some((dot.flight.id, placed.at.distance(point)))
     });
     let nearest = near.min_by(|one, other| one.1.total_cmp(&other.1));
-    nearest.filter(|(_, distance)| *distance <= reach).map(|(id, _)| id)
+    nearest.filter(|(_, distance)| *distance <= travel_fraction).map(|(id, _)| id)
 }
 
-/// The part of its way that a message travels.
-pub(crate) fn reach(flight: &Flight, ring: &Geometry) -> f64 {
+/// The fraction of its path that a message travels before it arrives or is lost.
+pub(crate) fn travel_fraction(flight: &Flight, ring: &Geometry) -> f64 {
     if !flight.lost {
         return 1.0;
     }
-    let lane = ring.lane(flight.from, flight.to);
-    lane.and_then(|(start, end)| ring.crossing(start, end)).unwrap_or(LOST_AT)
+    let lane = ring.message_path(flight.from, flight.to);
+    lane.and_then(|(start, end)| ring.crossing(start, end)).unwrap_or(LOST_FRACTION)
 }
 
 fn is_heartbeat(flight: &Flight) -> bool {
@@ -280,24 +294,34 @@ mod tests {
 
     #[test]
     fn a_slow_dot_follows_virtual_time() {
-        let mut flights = Flights::default();
-        flights.absorb(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
-        let now = Moment { time: 5 * MILLISECOND, real: 500.0, rate: 0.01, is_still: false };
-        let placed = flights.dots(true).next().unwrap().place(now, &ring()).unwrap();
-        let (start, end) = ring().lane(1, 2).unwrap();
+        let mut flights = InFlightMessages::default();
+        flights.ingest(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
+        let now = FrameTime {
+            time: 5 * MILLISECOND,
+            wall_ms: 500.0,
+            rate: 0.01,
+            is_motion_reduced: false,
+        };
+        let placed = flights.dots(true).next().unwrap().position(now, &ring()).unwrap();
+        let (start, end) = ring().message_path(1, 2).unwrap();
         assert!((placed.at.x - (start.x + end.x) / 2.0).abs() < 1e-6);
-        let dots: Vec<&Dot> = flights.dots(true).collect();
+        let dots: Vec<&MessageDot> = flights.dots(true).collect();
         assert_eq!(nearest(&dots, placed.at, 5.0, now, &ring()), Some(1));
     }
 
     #[test]
     fn ten_heartbeats_a_second_are_one_pulse_at_a_time() {
-        let mut flights = Flights::default();
+        let mut flights = InFlightMessages::default();
         let mut drawn = Vec::new();
         for id in 0..30 {
-            let now = Moment { time: 0, real: id as f64 * 100.0, rate: 1.0, is_still: false };
-            flights.absorb(&frame(0, vec![flight(id, MessageKind::Heartbeat, false)]), now.real);
-            let visible = flights.dots(true).filter(|dot| dot.place(now, &ring()).is_some());
+            let now = FrameTime {
+                time: 0,
+                wall_ms: id as f64 * 100.0,
+                rate: 1.0,
+                is_motion_reduced: false,
+            };
+            flights.ingest(&frame(0, vec![flight(id, MessageKind::Heartbeat, false)]), now.wall_ms);
+            let visible = flights.dots(true).filter(|dot| dot.position(now, &ring()).is_some());
             drawn.extend(visible.map(|dot| dot.flight.id));
         }
         drawn.dedup();
@@ -306,58 +330,71 @@ mod tests {
 
     #[test]
     fn a_fast_dot_remains_visible_for_a_moment() {
-        let mut flights = Flights::default();
-        flights.absorb(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
+        let mut flights = InFlightMessages::default();
+        flights.ingest(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
         let time = 100 * MILLISECOND;
         let dot = flights.dots(true).next().unwrap();
         assert!(
-            dot.place(Moment { time, real: 100.0, rate: 1.0, is_still: false }, &ring()).is_some()
+            dot.position(
+                FrameTime { time, wall_ms: 100.0, rate: 1.0, is_motion_reduced: false },
+                &ring()
+            )
+            .is_some()
         );
         assert!(
-            dot.place(Moment { time, real: 400.0, rate: 1.0, is_still: false }, &ring()).is_none()
+            dot.position(
+                FrameTime { time, wall_ms: 400.0, rate: 1.0, is_motion_reduced: false },
+                &ring()
+            )
+            .is_none()
         );
-        flights.absorb(&frame(time, vec![]), 100.0);
-        flights.absorb(&frame(time, vec![]), 2000.0);
-        assert_eq!(flights, Flights::default());
+        flights.ingest(&frame(time, vec![]), 100.0);
+        flights.ingest(&frame(time, vec![]), 2000.0);
+        assert_eq!(flights, InFlightMessages::default());
     }
 
     #[test]
     fn a_lost_message_ends_in_a_cross_half_way() {
-        let mut flights = Flights::default();
-        flights.absorb(&frame(0, vec![flight(1, MessageKind::Append, true)]), 0.0);
-        flights.absorb(&frame(10 * MILLISECOND, vec![]), 1000.0);
-        let now = Moment { time: 10 * MILLISECOND, real: 1100.0, rate: 0.01, is_still: false };
-        let placed = flights.dots(true).next().unwrap().place(now, &ring()).unwrap();
+        let mut flights = InFlightMessages::default();
+        flights.ingest(&frame(0, vec![flight(1, MessageKind::Append, true)]), 0.0);
+        flights.ingest(&frame(10 * MILLISECOND, vec![]), 1000.0);
+        let now = FrameTime {
+            time: 10 * MILLISECOND,
+            wall_ms: 1100.0,
+            rate: 0.01,
+            is_motion_reduced: false,
+        };
+        let placed = flights.dots(true).next().unwrap().position(now, &ring()).unwrap();
         assert!(placed.is_lost && placed.alpha < 1.0 && placed.alpha > 0.5);
         assert!((placed.at.x - ring().width / 2.0).abs() < 1.0);
     }
 
     #[test]
     fn a_cut_stops_a_message_in_flight_and_a_repair_lets_it_arrive() {
-        let mut flights = Flights::default();
-        flights.absorb(&frame(0, vec![flight(1, MessageKind::Append, false)]), 0.0);
+        let mut flights = InFlightMessages::default();
+        flights.ingest(&frame(0, vec![flight(1, MessageKind::Append, false)]), 0.0);
         let mut cut = frame(MILLISECOND, vec![]);
         cut.lab.links.push(LinkView { from: 1, to: 2, cut: true, own: None });
-        flights.absorb(&cut, 10.0);
+        flights.ingest(&cut, 10.0);
         assert!(flights.get(1).unwrap().lost);
-        flights.absorb(&frame(2 * MILLISECOND, vec![]), 20.0);
+        flights.ingest(&frame(2 * MILLISECOND, vec![]), 20.0);
         assert!(!flights.get(1).unwrap().lost);
     }
 
     #[test]
-    fn only_messages_that_have_not_arrived_are_listed() {
-        let mut flights = Flights::default();
+    fn only_messages_in_flight_are_listed() {
+        let mut flights = InFlightMessages::default();
         let sent =
             vec![flight(1, MessageKind::Heartbeat, false), flight(2, MessageKind::Vote, false)];
-        flights.absorb(&frame(0, sent), 0.0);
-        assert_eq!(flights.under_way(0, true).len(), 2);
-        assert_eq!(flights.under_way(0, false)[0].id, 2);
+        flights.ingest(&frame(0, sent), 0.0);
+        assert_eq!(flights.in_flight(0, true).len(), 2);
+        assert_eq!(flights.in_flight(0, false)[0].id, 2);
         let delayed = vec![(2, 30 * MILLISECOND)];
         let later = Frame { delayed, ..frame(20 * MILLISECOND, vec![]) };
-        flights.absorb(&later, 10.0);
-        assert_eq!(flights.under_way(20 * MILLISECOND, true)[0].id, 2);
+        flights.ingest(&later, 10.0);
+        assert_eq!(flights.in_flight(20 * MILLISECOND, true)[0].id, 2);
         let lost = Frame { lost: vec![(2, 0)], ..frame(21 * MILLISECOND, vec![]) };
-        flights.absorb(&lost, 11.0);
-        assert!(flights.under_way(21 * MILLISECOND, true).is_empty());
+        flights.ingest(&lost, 11.0);
+        assert!(flights.in_flight(21 * MILLISECOND, true).is_empty());
     }
 }

@@ -1,25 +1,26 @@
-//! The marks on the timeline: elections, faults and writes. They outlast the lines of the feed.
+//! The marks on the timeline: elections, faults and writes. They are kept longer than the event
+//! feed's lines.
 
 use std::rc::Rc;
 
 use coracle_core::trace::{Change, Event, Role};
-use coracle_lab::protocol::{Frame, Lab, Nanos, Record, What};
+use coracle_lab::protocol::{Frame, Lab, Nanos, Record, TraceEventKind};
 
 use crate::model::logs;
-use crate::words::pictures::clipped;
-use crate::words::{raft, timeline as text};
+use crate::strings::pictures::clipped;
+use crate::strings::{raft, timeline as text};
 
 const MARKS_MAX: usize = 2_000;
-const LETTERS_MAX: usize = 10;
-/// The least distance between two signs, the width of a label's character, and the room between two
-/// labels, in `rem`.
-const SIGN: f64 = 0.35;
-const LETTER: f64 = 0.46;
+const LABEL_CHARS_MAX: usize = 10;
+/// The minimum distance between two marks, the width of a label's character, and the gap between
+/// two labels, in `rem`.
+const MARK_SPACING: f64 = 0.35;
+const CHAR_WIDTH: f64 = 0.46;
 const GAP: f64 = 0.5;
 
-/// Where marks collide, the greater kind wins.
+/// The kind of a timeline mark. Where marks collide, the later variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum MarkKind {
     Write,
     Repair,
     Fault,
@@ -27,21 +28,22 @@ pub(crate) enum Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct TimelineMark {
     pub(crate) at: Nanos,
-    pub(crate) kind: Kind,
+    pub(crate) kind: MarkKind,
     pub(crate) label: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Marks {
-    pub(crate) all: Rc<Vec<Mark>>,
-    /// The highest revision that has a mark. Every node applies it, but only the first one counts.
+pub(crate) struct TimelineMarks {
+    pub(crate) all: Rc<Vec<TimelineMark>>,
+    /// The highest revision that has a mark. Every node applies each write, but only the first gets
+    /// a mark.
     revision: i64,
 }
 
-impl Marks {
-    pub(crate) fn absorb(&mut self, frame: &Frame) {
+impl TimelineMarks {
+    pub(crate) fn ingest(&mut self, frame: &Frame) {
         for record in &frame.records {
             if let Some(mark) = self.mark(record, &frame.lab) {
                 self.push(mark);
@@ -52,13 +54,13 @@ impl Marks {
         self.revision = self.revision.min(highest.unwrap_or(0));
     }
 
-    fn mark(&mut self, record: &Record, lab: &Lab) -> Option<Mark> {
-        let mark = |kind, label| Some(Mark { at: record.at, kind, label });
+    fn mark(&mut self, record: &Record, lab: &Lab) -> Option<TimelineMark> {
+        let mark = |kind, label| Some(TimelineMark { at: record.at, kind, label });
         match &record.what {
-            What::Node(Event::Role { role: Role::Leader, term, .. }) => {
-                mark(Kind::Election { term: *term }, raft::short_term(*term))
+            TraceEventKind::Node(Event::Role { role: Role::Leader, term, .. }) => {
+                mark(MarkKind::Election { term: *term }, raft::short_term(*term))
             }
-            What::Node(Event::Applied { index, revision, change, .. })
+            TraceEventKind::Node(Event::Applied { index, revision, change, .. })
                 if *revision > self.revision.max(1) =>
             {
                 self.revision = *revision;
@@ -68,26 +70,31 @@ impl Marks {
                     (_, Change::Put { key, .. }) => String::from_utf8_lossy(key).into_owned(),
                     _ => text::WRITE.to_owned(),
                 };
-                mark(Kind::Write, clipped(&raft::entry(&label, LETTERS_MAX), LETTERS_MAX))
+                mark(
+                    MarkKind::Write,
+                    clipped(&raft::entry(&label, LABEL_CHARS_MAX), LABEL_CHARS_MAX),
+                )
             }
-            What::Acted(action) => {
-                let fault = text::fault(action).map(|label| (Kind::Fault, label));
-                let (kind, label) = fault.or(text::repair(action).map(|it| (Kind::Repair, it)))?;
+            TraceEventKind::Acted(action) => {
+                let fault = text::fault(action).map(|label| (MarkKind::Fault, label));
+                let (kind, label) =
+                    fault.or(text::repair(action).map(|it| (MarkKind::Repair, it)))?;
                 mark(kind, label.to_owned())
             }
             _ => None,
         }
     }
 
-    fn push(&mut self, mark: Mark) {
+    fn push(&mut self, mark: TimelineMark) {
         let all = Rc::make_mut(&mut self.all);
         all.push(mark);
         if all.len() > MARKS_MAX {
             // Drops every second write, or every second mark if there are few writes.
-            let has_writes = all.iter().filter(|it| it.kind == Kind::Write).count() > MARKS_MAX / 4;
+            let has_writes =
+                all.iter().filter(|it| it.kind == MarkKind::Write).count() > MARKS_MAX / 4;
             let mut is_odd = false;
             all.retain(|mark| {
-                let is_spared = has_writes && mark.kind != Kind::Write;
+                let is_spared = has_writes && mark.kind != MarkKind::Write;
                 is_odd ^= !is_spared;
                 is_spared || is_odd
             });
@@ -95,37 +102,37 @@ impl Marks {
     }
 }
 
-/// A mark that has room on the track.
+/// A mark that fits on the track.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Placed<'a> {
-    pub(crate) mark: &'a Mark,
-    /// The distance of its label's centre from the sign in `rem`, if the label has room.
+pub(crate) struct PlacedMark<'a> {
+    pub(crate) mark: &'a TimelineMark,
+    /// The offset of the label's centre from the mark in `rem`, if the label fits.
     pub(crate) label: Option<f64>,
 }
 
-/// Selects the signs and labels that do not collide on a track of `width` in `rem`.
-pub(crate) fn place(marks: &[Mark], span: Nanos, width: f64) -> Vec<Placed<'_>> {
-    let x = |mark: &Mark| mark.at as f64 / span as f64 * width;
-    let half = |mark: &Mark| {
-        let pill = if matches!(mark.kind, Kind::Election { .. }) { GAP } else { 0.0 };
-        (mark.label.chars().count() as f64 * LETTER + pill + GAP) / 2.0
+/// Selects the marks and labels that fit without collisions on a track that is `width` `rem` wide.
+pub(crate) fn lay_out(marks: &[TimelineMark], span: Nanos, width: f64) -> Vec<PlacedMark<'_>> {
+    let x = |mark: &TimelineMark| mark.at as f64 / span as f64 * width;
+    let half = |mark: &TimelineMark| {
+        let pill = if matches!(mark.kind, MarkKind::Election { .. }) { GAP } else { 0.0 };
+        (mark.label.chars().count() as f64 * CHAR_WIDTH + pill + GAP) / 2.0
     };
-    let mut marks: Vec<&Mark> = marks.iter().collect();
+    let mut marks: Vec<&TimelineMark> = marks.iter().collect();
     marks.sort_by_key(|mark| std::cmp::Reverse(mark.kind));
-    let mut placed: Vec<Placed> = Vec::new();
+    let mut placed: Vec<PlacedMark> = Vec::new();
     for mark in marks {
-        let distance = |other: &Placed| (x(other.mark) - x(mark)).abs();
-        if placed.iter().all(|other| distance(other) >= SIGN) {
+        let distance = |other: &PlacedMark| (x(other.mark) - x(mark)).abs();
+        if placed.iter().all(|other| distance(other) >= MARK_SPACING) {
             let is_clear = |shift: &f64| {
                 placed.iter().all(|other| {
                     let apart = |by: f64| (x(other.mark) + by - x(mark) - shift).abs();
                     other.label.is_none_or(|by| apart(by) >= half(mark) + half(other.mark))
                 })
             };
-            // A label can move aside as long as it stays above its sign.
+            // A label can shift sideways as long as it stays above its mark.
             let aside = half(mark) - GAP / 2.0;
             let shifts = [0.0, -0.5, 0.5, -1.0, 1.0].map(|part| part * aside);
-            placed.push(Placed { mark, label: shifts.into_iter().find(is_clear) });
+            placed.push(PlacedMark { mark, label: shifts.into_iter().find(is_clear) });
         }
     }
     placed
@@ -135,25 +142,26 @@ pub(crate) fn place(marks: &[Mark], span: Nanos, width: f64) -> Vec<Placed<'_>> 
 mod tests {
     use super::*;
 
-    fn mark(at: Nanos, kind: Kind, label: &str) -> Mark {
-        Mark { at, kind, label: label.to_owned() }
+    fn mark(at: Nanos, kind: MarkKind, label: &str) -> TimelineMark {
+        TimelineMark { at, kind, label: label.to_owned() }
     }
 
     #[test]
     fn an_election_outlasts_many_writes() {
-        let mut marks = Marks::default();
-        marks.push(mark(0, Kind::Write, "x=0"));
-        marks.push(mark(1, Kind::Election { term: 2 }, "t2"));
-        (2..9_000).for_each(|at| marks.push(mark(at, Kind::Write, "x=1")));
+        let mut marks = TimelineMarks::default();
+        marks.push(mark(0, MarkKind::Write, "x=0"));
+        marks.push(mark(1, MarkKind::Election { term: 2 }, "t2"));
+        (2..9_000).for_each(|at| marks.push(mark(at, MarkKind::Write, "x=1")));
         assert!(marks.all.len() <= MARKS_MAX);
         assert!(marks.all.iter().any(|mark| mark.label == "t2"));
     }
 
     #[test]
-    fn a_write_yields_its_label_and_then_its_sign_to_a_fault() {
+    fn a_nearby_fault_hides_a_writes_label_and_then_its_mark() {
         let shown = |write_at| {
-            let marks = [mark(write_at, Kind::Write, "x=1"), mark(100, Kind::Fault, "Crash")];
-            place(&marks, 480, 48.0).iter().map(|it| it.label.is_some()).collect::<Vec<_>>()
+            let marks =
+                [mark(write_at, MarkKind::Write, "x=1"), mark(100, MarkKind::Fault, "Crash")];
+            lay_out(&marks, 480, 48.0).iter().map(|it| it.label.is_some()).collect::<Vec<_>>()
         };
         assert_eq!(shown(50), [true, true]);
         assert_eq!(shown(94), [true, false]);

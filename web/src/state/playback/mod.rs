@@ -1,16 +1,16 @@
-//! Playback: the speed of time, and the record from which the page shows earlier moments.
+//! Playback: the speed of virtual time, and the recorded states used for rewinding.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`past`], [`marks`] | the record of earlier moments; the marks on the timeline |
-//! | [`held`], [`clip`] | a recorded state in place of the engine's; its movement |
+//! | [`rewind`], [`marks`] | the recorded earlier states; the marks on the timeline |
+//! | [`pinned`], [`clip`] | a recorded state shown instead of the engine's; its animation |
 //! | [`flights`], [`speed`] | the messages on the canvas; the possible speeds |
 
 pub(crate) mod clip;
 pub(crate) mod flights;
-pub(crate) mod held;
 pub(crate) mod marks;
-pub(crate) mod past;
+pub(crate) mod pinned;
+pub(crate) mod rewind;
 pub(crate) mod speed;
 
 use std::collections::BTreeMap;
@@ -20,67 +20,68 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Flight, Lab, Nanos, Speed};
 use coracle_lessons::play::recording::Recording;
 
-use self::flights::Flights;
-use self::held::{Held, Hold, Turn};
-use self::marks::Marks;
-use self::past::Past;
+use self::flights::InFlightMessages;
+use self::marks::TimelineMarks;
+use self::pinned::{PinMsg, PinnedState, SavedTurn};
+use self::rewind::RewindBuffer;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Playback {
-    /// The present and its messages, while an earlier or a held moment is visible.
-    pub(crate) present: Option<(Lab, Flights)>,
-    pub(crate) past: Past,
-    pub(crate) marks: Marks,
-    /// The time that the visitor has chosen on the timeline. The visible moment can be earlier.
-    pub(crate) sought: Option<Nanos>,
-    pub(crate) held: Option<Held>,
-    /// How much of a recorded stop was shown last, also after the nodes have taken over.
-    pub(crate) stop_part: f64,
-    /// Of the lesson that was loaded last.
+    /// The current state and its messages, stashed while a rewound or pinned state is shown.
+    pub(crate) stashed_present: Option<(Lab, InFlightMessages)>,
+    pub(crate) rewind_buffer: RewindBuffer,
+    pub(crate) marks: TimelineMarks,
+    /// The time that the visitor has selected on the timeline. The displayed state can be earlier.
+    pub(crate) seek_time: Option<Nanos>,
+    pub(crate) pinned: Option<PinnedState>,
+    /// The last playback position in a recorded stop, from 0 to 1. It is kept after the nodes have
+    /// taken over.
+    pub(crate) stop_position: f64,
+    /// The recording of the lesson that was loaded last.
     pub(crate) recording: Option<Rc<Recording>>,
-    /// The open challenge after each number of moves.
-    pub(crate) turns: BTreeMap<usize, Turn>,
-    /// The arrival of the last frame, in real milliseconds.
+    /// The saved states of the open challenge, by number of moves played.
+    pub(crate) saved_turns: BTreeMap<usize, SavedTurn>,
+    /// When the last frame arrived, in wall-clock milliseconds.
     pub(crate) frame_at: f64,
     pub(crate) speed: Speed,
     /// The speed before the pause.
-    pub(crate) resume: Speed,
+    pub(crate) resume_speed: Speed,
     /// Whether time ran until the visitor selected a message, in a lesson or the tour.
     pub(crate) is_paused_for_message: bool,
     /// The rate of time while slow motion replaces `speed`.
     pub(crate) slow_rate: Option<f64>,
-    /// Whether time stands still, because a lesson waits for the learner.
+    /// Whether time is paused because a lesson is waiting for the learner.
     pub(crate) is_waiting: bool,
-    /// Whether time runs too fast to follow, and the cluster needs the processor.
-    pub(crate) is_racing: bool,
+    /// Whether time runs too fast to follow, and the cluster needs the CPU.
+    pub(crate) is_fast_forward: bool,
     pub(crate) wants_slow_motion: bool,
     pub(crate) prefers_reduced_motion: bool,
-    pub(crate) flights: Flights,
-    pub(crate) heartbeats: bool,
+    pub(crate) flights: InFlightMessages,
+    pub(crate) shows_heartbeats: bool,
 }
 
 impl Default for Playback {
     fn default() -> Playback {
         Playback {
-            present: None,
-            past: Past::default(),
-            marks: Marks::default(),
-            sought: None,
-            held: None,
-            stop_part: 1.0,
+            stashed_present: None,
+            rewind_buffer: RewindBuffer::default(),
+            marks: TimelineMarks::default(),
+            seek_time: None,
+            pinned: None,
+            stop_position: 1.0,
             recording: None,
-            turns: BTreeMap::new(),
+            saved_turns: BTreeMap::new(),
             frame_at: 0.0,
             speed: Speed::Rate(1.0),
-            resume: Speed::Rate(1.0),
+            resume_speed: Speed::Rate(1.0),
             is_paused_for_message: false,
             slow_rate: None,
             is_waiting: false,
-            is_racing: false,
+            is_fast_forward: false,
             wants_slow_motion: true,
             prefers_reduced_motion: false,
-            flights: Flights::default(),
-            heartbeats: true,
+            flights: InFlightMessages::default(),
+            shows_heartbeats: true,
         }
     }
 }
@@ -89,33 +90,34 @@ impl Default for Playback {
 pub(crate) enum PlaybackMsg {
     /// The visitor chose a speed.
     Speed(Speed),
-    /// Shows an earlier moment, or the present.
-    LookBack(Option<Nanos>),
-    /// Shows an earlier moment that the engine has recorded.
-    Moment(Box<(Lab, Vec<Flight>)>),
-    /// See [`Playback::sought`].
-    Sought(Nanos),
-    Hold(Hold),
+    /// Rewinds the view to this time, or returns to the present.
+    Rewind(Option<Nanos>),
+    /// Shows an earlier state that the engine has recorded.
+    ShowState(Box<(Lab, Vec<Flight>)>),
+    /// See [`Playback::seek_time`].
+    SeekTime(Nanos),
+    Pin(PinMsg),
     SlowMotion(bool),
     ReducedMotion(bool),
     Heartbeats(bool),
 }
 
 impl Playback {
-    /// `shown` is the cluster in the view.
+    /// Applies a playback message. `shown` is the cluster state in the view.
     pub(super) fn change(&mut self, shown: &mut Lab, msg: PlaybackMsg) {
         match msg {
             PlaybackMsg::Speed(speed) => self.choose_speed(speed),
-            PlaybackMsg::LookBack(time) => self.look_back(shown, time),
-            PlaybackMsg::Moment(moment) => self.show_moment(shown, moment.0, &moment.1),
-            PlaybackMsg::Sought(time) => self.sought = Some(time),
-            PlaybackMsg::Hold(hold) => self.hold(shown, hold),
+            PlaybackMsg::Rewind(time) => self.rewind(shown, time),
+            PlaybackMsg::ShowState(moment) => self.show_state(shown, moment.0, &moment.1),
+            PlaybackMsg::SeekTime(time) => self.seek_time = Some(time),
+            PlaybackMsg::Pin(hold) => self.apply_pin(shown, hold),
             PlaybackMsg::SlowMotion(is_wanted) => self.wants_slow_motion = is_wanted,
             PlaybackMsg::ReducedMotion(is_reduced) => {
-                // Heartbeats never stop. The visitor can show them again.
-                (self.prefers_reduced_motion, self.heartbeats) = (is_reduced, !is_reduced);
+                // Reduced motion hides heartbeats, which never stop. The visitor can enable them
+                // again.
+                (self.prefers_reduced_motion, self.shows_heartbeats) = (is_reduced, !is_reduced);
             }
-            PlaybackMsg::Heartbeats(is_shown) => self.heartbeats = is_shown,
+            PlaybackMsg::Heartbeats(is_shown) => self.shows_heartbeats = is_shown,
         }
     }
 
@@ -123,33 +125,33 @@ impl Playback {
         self.is_paused_for_message = false;
         self.speed = speed;
         if speed != Speed::Paused {
-            self.resume = speed;
+            self.resume_speed = speed;
         }
     }
 
-    pub(crate) fn is_looking_back(&self) -> bool {
-        self.present.is_some() && self.held.is_none()
+    pub(crate) fn is_rewound(&self) -> bool {
+        self.stashed_present.is_some() && self.pinned.is_none()
     }
 
-    pub(crate) fn look_back(&mut self, shown: &mut Lab, time: Option<Nanos>) {
-        if self.held.is_some() {
+    pub(crate) fn rewind(&mut self, shown: &mut Lab, time: Option<Nanos>) {
+        if self.pinned.is_some() {
             return;
         }
-        self.sought = None;
-        match time.and_then(|time| self.past.at(time)) {
-            Some(moment) => self.show_moment(shown, moment.lab.clone(), &moment.flights),
+        self.seek_time = None;
+        match time.and_then(|time| self.rewind_buffer.at(time)) {
+            Some(moment) => self.show_state(shown, moment.lab.clone(), &moment.flights),
             None => {
-                if let Some((lab, flights)) = self.present.take() {
+                if let Some((lab, flights)) = self.stashed_present.take() {
                     (*shown, self.flights) = (lab, flights);
                 }
             }
         }
     }
 
-    pub(crate) fn show_moment(&mut self, shown: &mut Lab, lab: Lab, flights: &[Flight]) {
-        self.sought = None;
+    pub(crate) fn show_state(&mut self, shown: &mut Lab, lab: Lab, flights: &[Flight]) {
+        self.seek_time = None;
         let lab = mem::replace(shown, lab);
-        let flights = mem::replace(&mut self.flights, Flights::still(flights));
-        self.present.get_or_insert((lab, flights));
+        let flights = mem::replace(&mut self.flights, InFlightMessages::frozen(flights));
+        self.stashed_present.get_or_insert((lab, flights));
     }
 }

@@ -2,9 +2,9 @@
 
 use coracle_lab::protocol::Speed;
 
-use crate::words::labels::time::FULL_SPEED;
+use crate::strings::labels::time::FULL_SPEED;
 
-/// The speeds from the slowest one, each with its label and its name for tests.
+/// The selectable speeds, slowest first, each with its label and its test ID.
 pub(crate) const SPEEDS: [(Speed, &str, &str); 8] = [
     (Speed::Rate(0.001), "0.001×", "0.001"),
     (Speed::Rate(0.01), "0.01×", "0.01"),
@@ -21,7 +21,7 @@ pub(crate) fn position(speed: Speed) -> usize {
     SPEEDS.iter().position(|(other, ..)| *other == speed).unwrap_or(4)
 }
 
-/// Scripts can choose any rate.
+/// The label of a speed, which need not be in the list: scripts can choose any rate.
 pub(crate) fn label(speed: Speed) -> String {
     match (SPEEDS[position(speed)], speed) {
         ((listed, ..), Speed::Rate(rate)) if listed != speed => format!("{rate}×"),
@@ -30,7 +30,7 @@ pub(crate) fn label(speed: Speed) -> String {
 }
 
 /// The next higher or lower speed.
-pub(crate) fn beside(speed: Speed, up: bool) -> Speed {
+pub(crate) fn adjacent(speed: Speed, up: bool) -> Speed {
     let at = position(speed);
     let next = if up { (at + 1).min(SPEEDS.len() - 1) } else { at.saturating_sub(1) };
     SPEEDS[next].0
@@ -42,8 +42,8 @@ mod tests {
 
     #[test]
     fn the_speed_does_not_exceed_its_limits() {
-        assert_eq!(beside(Speed::Rate(1.0), true), Speed::Rate(2.0));
-        assert_eq!(beside(Speed::Full, true), Speed::Full);
-        assert_eq!(beside(Speed::Rate(0.001), false), Speed::Rate(0.001));
+        assert_eq!(adjacent(Speed::Rate(1.0), true), Speed::Rate(2.0));
+        assert_eq!(adjacent(Speed::Full, true), Speed::Full);
+        assert_eq!(adjacent(Speed::Rate(0.001), false), Speed::Rate(0.001));
     }
 }

@@ -1,52 +1,52 @@
-//! One node's row in the table of logs. An entry is dashed until the node knows that it is
-//! committed, which can be later than the commit line passes it.
+//! One node's row in the log table. An entry is dashed until the node knows that it is committed,
+//! which can be after the commit line has passed it.
 
 use std::ops::Range;
 
 use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
-use super::Commands;
-use super::columns::{Columns, Variable};
-use super::picking::NAME;
+use super::EntryCommands;
+use super::columns::{Columns, RaftVariable};
+use super::selection::CELL_ID_PREFIX;
 use crate::cluster_view::components::node::term_class;
-use crate::cluster_view::log_sheet::{Row, Sheet};
+use crate::cluster_view::log_sheet::{LogRow, LogSheet};
 use crate::icon::{Icon, icon};
-use crate::model::logs::{Entry, Fate, Slot};
-use crate::widgets::cells::{Place, cell};
-use crate::words::pictures::clipped;
-use crate::words::{logs as text, raft};
+use crate::model::logs::{EntryState, LogEntry, LogSlot};
+use crate::strings::pictures::clipped;
+use crate::strings::{logs as text, raft};
+use crate::widgets::cells::{CellPosition, cell};
 
 /// What all rows have in common.
-pub(super) struct Table<'a> {
-    pub(super) sheet: &'a Sheet,
+pub(super) struct RowContext<'a> {
+    pub(super) sheet: &'a LogSheet,
     pub(super) columns: &'a Columns,
-    pub(super) commands: &'a Commands,
-    /// The cell that the Tab key reaches.
-    pub(super) reached: Option<Place>,
+    pub(super) commands: &'a EntryCommands,
+    /// The table's only tab stop.
+    pub(super) tab_stop: Option<CellPosition>,
 }
 
-impl Table<'_> {
-    /// The number of columns for entries before the commit line, if the table contains its place.
-    pub(super) fn line(&self) -> Option<u64> {
-        let Table { sheet, columns, .. } = self;
-        let has_entries = columns.has_set_up || !sheet.indexes.is_empty();
+impl RowContext<'_> {
+    /// The number of entry columns before the commit line, if the line falls within the table.
+    pub(super) fn commit_line(&self) -> Option<u64> {
+        let RowContext { sheet, columns, .. } = self;
+        let has_entries = columns.has_bootstrap || !sheet.indexes.is_empty();
         let has_line = sheet.shows(Symbol::Commits) && has_entries && sheet.commit > 0;
         (sheet.commit + 1).min(sheet.indexes.end).checked_sub(columns.first).filter(|_| has_line)
     }
 
-    pub(super) fn row(&self, row: &Row) -> Html {
+    pub(super) fn row(&self, row: &LogRow) -> Html {
         let class = classes!(
             format!("is-{}", row.role.name()),
             format!("is-{}", row.condition.name()),
-            row.is_receded.then_some("is-receded"),
-            (self.line() == Some(0) && !self.columns.has_set_up).then_some("ends-commit"),
+            row.is_dimmed.then_some("is-receded"),
+            (self.commit_line() == Some(0) && !self.columns.has_bootstrap).then_some("ends-commit"),
         );
-        let variable = |variable: &Variable| {
+        let variable = |variable: &RaftVariable| {
             let number = match variable {
-                Variable::Commit => Some(row.commit),
-                Variable::Next => row.progress.map(|it| it.next),
-                Variable::Match => row.progress.map(|it| it.matched),
+                RaftVariable::Commit => Some(row.commit),
+                RaftVariable::Next => row.progress.map(|it| it.next),
+                RaftVariable::Match => row.progress.map(|it| it.matched),
             };
             html! { <td class="variable">{ for number }</td> }
         };
@@ -65,34 +65,36 @@ impl Table<'_> {
                         }
                     </span>
                 </th>
-                if self.columns.has_set_up { { self.set_up(row) } }
+                if self.columns.has_bootstrap { { self.bootstrap_cell(row) } }
                 { self.entries(row) }
                 { for self.columns.variables.iter().map(variable) }
             </tr>
         }
     }
 
-    fn entries(&self, row: &Row) -> Html {
+    fn entries(&self, row: &LogRow) -> Html {
         let Columns { first, count, visible, .. } = *self.columns;
-        let has_dropped = first > self.sheet.beginning;
-        // A table that scrolls shows its newest columns, so the remark stands there.
+        let has_dropped = first > self.sheet.first_relevant;
+        // A scrolling table shows its newest columns, so put the remark there.
         let hidden = count.saturating_sub(visible);
         let remark_after = |filled: u64, text: String, columns: u64| {
             let end = count.min(hidden + columns);
             html! {
                 <>
-                    { for (filled..hidden).map(|column| self.vacant(column)) }
+                    { for (filled..hidden).map(|column| self.empty_cell(column)) }
                     { self.remark(hidden..end, "log-remark", text) }
-                    { for (end..count).map(|column| self.vacant(column)) }
+                    { for (end..count).map(|column| self.empty_cell(column)) }
                 </>
             }
         };
         let remark = |text, columns| remark_after(0, text, columns);
-        let ends = |end: u64| text::ends(self.sheet.shows(Symbol::Indexes).then(|| end - 1));
+        let ends = |end: u64| text::log_ends(self.sheet.shows(Symbol::Indexes).then(|| end - 1));
         match row.end {
             None => return remark(text::NO_REPORT.to_owned(), count),
-            Some(end) if self.columns.has_set_up && hidden == 0 && (1..=first).contains(&end) => {
-                return (0..count).map(|column| self.vacant(column)).collect();
+            Some(end)
+                if self.columns.has_bootstrap && hidden == 0 && (1..=first).contains(&end) =>
+            {
+                return (0..count).map(|column| self.empty_cell(column)).collect();
             }
             Some(end) if end == 0 || self.sheet.indexes.is_empty() && !has_dropped => {
                 return remark(
@@ -105,9 +107,10 @@ impl Table<'_> {
         }
         let replaced = row.snapshot.saturating_sub(first).min(count);
         let slots = row.slots.iter().filter(|slot| slot.index >= first + replaced);
-        let slots: Vec<&Slot> = slots.filter(|slot| Some(slot.index) < row.end).collect();
+        let slots: Vec<&LogSlot> = slots.filter(|slot| Some(slot.index) < row.end).collect();
         let unused = count - replaced - slots.len() as u64;
-        let is_lost = |slot: &&Slot| slot.entry.is_some_and(|it| it.fate == Fate::Overwritten);
+        let is_lost =
+            |slot: &&LogSlot| slot.entry.is_some_and(|it| it.state == EntryState::Overwritten);
         let has_remark = unused > 0
             && !self.columns.is_narrow
             && self.sheet.shows(Symbol::Commits)
@@ -121,20 +124,20 @@ impl Table<'_> {
                 } else if has_remark {
                     { self.remark(count - unused..count, "log-remark is-bad", text::LOST.into()) }
                 } else {
-                    { for (count - unused..count).map(|column| self.vacant(column)) }
+                    { for (count - unused..count).map(|column| self.empty_cell(column)) }
                 }
             </>
         }
     }
 
-    /// The entries that have bootstrapped the cluster, as one.
-    fn set_up(&self, row: &Row) -> Html {
+    /// The cell that represents all of the cluster's bootstrap entries.
+    fn bootstrap_cell(&self, row: &LogRow) -> Html {
         let has_some = row.end.is_some_and(|end| end > 0);
         html! {
-            <td class={classes!("is-snapshot", (self.line() == Some(0)).then_some("ends-commit"))}>
+            <td class={classes!("is-snapshot", (self.commit_line() == Some(0)).then_some("ends-commit"))}>
                 if has_some {
-                    <span class="entry is-internal" data-state="set-up" title={text::ABOUT_SET_UP}>
-                        <span class="entry-label">{ raft::SET_UP }</span>
+                    <span class="entry is-internal" data-state="set-up" title={text::ABOUT_BOOTSTRAP}>
+                        <span class="entry-label">{ raft::BOOTSTRAP }</span>
                     </span>
                 } else {
                     { missing() }
@@ -143,17 +146,17 @@ impl Table<'_> {
         }
     }
 
-    fn vacant(&self, column: u64) -> Html {
-        self.spanning(column..column + 1, "", missing())
+    fn empty_cell(&self, column: u64) -> Html {
+        self.spanning_cell(column..column + 1, "", missing())
     }
 
     fn remark(&self, columns: Range<u64>, class: &'static str, text: String) -> Html {
-        self.spanning(columns, class, html! { <span>{ text }</span> })
+        self.spanning_cell(columns, class, html! { <span>{ text }</span> })
     }
 
-    /// A cell over some columns, with its part of the commit line.
-    fn spanning(&self, columns: Range<u64>, class: &'static str, content: Html) -> Html {
-        let line = self.line().filter(|line| *line > columns.start && *line <= columns.end);
+    /// A cell that spans several columns, including its segment of the commit line.
+    fn spanning_cell(&self, columns: Range<u64>, class: &'static str, content: Html) -> Html {
+        let line = self.commit_line().filter(|line| *line > columns.start && *line <= columns.end);
         let style = line.map(|line| {
             format!("--line-at:{:.2}em", (columns.end - line) as f64 * self.columns.entry_width)
         });
@@ -163,22 +166,26 @@ impl Table<'_> {
         }
     }
 
-    fn snapshot(&self, row: &Row, columns: u64) -> Html {
+    fn snapshot(&self, row: &LogRow, columns: u64) -> Html {
         let content = html! {
             <span class="entry is-internal">
                 <span class="entry-label">{ text::SNAPSHOT }</span>
             </span>
         };
-        self.spanning(0..columns, "is-snapshot", self.selectable(row, row.snapshot - 1, content))
+        self.spanning_cell(
+            0..columns,
+            "is-snapshot",
+            self.selectable(row, row.snapshot - 1, content),
+        )
     }
 
-    fn slot(&self, row: &Row, slot: &Slot) -> Html {
-        let has_bar = self.line() == Some(slot.index + 1 - self.columns.first);
-        let fate = slot.entry.map(|entry| match entry.fate {
-            Fate::Applied => "is-applied",
-            Fate::Committed => "is-committed",
-            Fate::Waiting => "is-waiting",
-            Fate::Overwritten => "is-overwritten",
+    fn slot(&self, row: &LogRow, slot: &LogSlot) -> Html {
+        let has_bar = self.commit_line() == Some(slot.index + 1 - self.columns.first);
+        let fate = slot.entry.map(|entry| match entry.state {
+            EntryState::Applied => "is-applied",
+            EntryState::Committed => "is-committed",
+            EntryState::Uncommitted => "is-waiting",
+            EntryState::Overwritten => "is-overwritten",
         });
         html! {
             <td key={slot.index} class={classes!(fate, has_bar.then_some("ends-commit"))}>
@@ -191,30 +198,30 @@ impl Table<'_> {
         }
     }
 
-    fn selectable(&self, row: &Row, index: u64, content: Html) -> Html {
+    fn selectable(&self, row: &LogRow, index: u64, content: Html) -> Html {
         let place = (u64::from(row.node), index);
         match self.sheet.is_selectable {
-            true => cell(NAME, place, self.reached == Some(place), content),
+            true => cell(CELL_ID_PREFIX, place, self.tab_stop == Some(place), content),
             false => content,
         }
     }
 
-    fn entry(&self, entry: Entry, label: &str) -> Html {
+    fn entry(&self, entry: LogEntry, label: &str) -> Html {
         let has_commits = self.sheet.shows(Symbol::Commits);
         let has_terms = self.sheet.shows(Symbol::Terms);
-        let state = match entry.fate {
+        let state = match entry.state {
             _ if !has_commits => "stored",
-            Fate::Applied | Fate::Committed => "committed",
-            Fate::Waiting => "uncommitted",
-            Fate::Overwritten => "overwritten",
+            EntryState::Applied | EntryState::Committed => "committed",
+            EntryState::Uncommitted => "uncommitted",
+            EntryState::Overwritten => "overwritten",
         };
         // A node's view labels only its newest entries.
         let command = self.commands.get(&(entry.index, entry.term)).filter(|_| label.is_empty());
         let label = command.map_or(label, String::as_str);
         let is_internal = raft::is_internal(label);
-        let letters = self.columns.letters;
+        let letters = self.columns.label_chars;
         let shown = match label {
-            raft::NEW_LEADER => text::EMPTY_ENTRY.to_owned(),
+            raft::NEW_LEADER => text::NO_OP.to_owned(),
             _ if is_internal => label.to_owned(),
             _ => clipped(&raft::entry(label, letters), letters),
         };
@@ -228,16 +235,16 @@ impl Table<'_> {
             <span {class} data-state={state} title={label.to_owned()}>
                 if has_terms { <b class="entry-term">{ raft::short_term(entry.term) }{ " " }</b> }
                 <span class="entry-label">{ shown }</span>
-                if has_commits && entry.fate == Fate::Overwritten {
+                if has_commits && entry.state == EntryState::Overwritten {
                     <span class="entry-lost">{ icon(Icon::Close) }</span>
                 }
-                if has_commits { <span class="hidden">{ text::spoken(entry.fate) }</span> }
+                if has_commits { <span class="hidden">{ text::aria_suffix(entry.state) }</span> }
             </span>
         }
     }
 }
 
-/// The place of an entry that the node does not have.
+/// The placeholder for an entry that the node does not have.
 fn missing() -> Html {
     html! { <span class="entry is-missing" data-state="missing" /> }
 }

@@ -1,0 +1,95 @@
+//! The strings for the course.
+
+use super::{decide, plural};
+use crate::icon::Icon;
+
+pub(crate) const TITLE: &str = "Learn Raft and etcd on a real cluster.";
+pub(crate) const ABOUT: &str =
+    "Each step asks a question, and you find the answer on the cluster. No account needed.";
+pub(crate) const START: &str = "Start here";
+pub(crate) const PLAY: &str = "Play the story";
+pub(crate) const DONE: &str = "Done";
+pub const OTHERS: &str = "Other lessons";
+pub(crate) const FILES: &str = "Your files";
+pub(crate) const ABOUT_FILES: &str = "Your progress stays in this browser.";
+
+/// The parts of the course.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Track {
+    Raft,
+    Use,
+    Run,
+    Further,
+}
+
+impl Track {
+    pub(crate) const ALL: [Track; 4] = [Track::Raft, Track::Use, Track::Run, Track::Further];
+
+    /// The track's name, which is also the `part` in the front matter of its lessons.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Track::Raft => "How Raft works",
+            Track::Use => "Use etcd",
+            Track::Run => "Run it",
+            Track::Further => "Go further",
+        }
+    }
+
+    pub(crate) fn about(self) -> &'static str {
+        match self {
+            Track::Raft => "Elections, logs and commits, including the paper's hardest cases.",
+            Track::Use => "Keys, leases, watches and locks, with the real commands.",
+            Track::Run => "Size a cluster, and repair one that has failed.",
+            Track::Further => "Test yourself, write code, and compare.",
+        }
+    }
+}
+
+/// A card that leads to something other than a lesson.
+pub(crate) struct LinkCard {
+    pub(crate) icon: Option<Icon>,
+    pub(crate) title: &'static str,
+    pub(crate) address: &'static str,
+    pub(crate) about: &'static str,
+    /// A note shown where a lesson's card has its duration. It can be empty.
+    pub(crate) note: &'static str,
+}
+
+pub(crate) const PRACTICE: [LinkCard; 2] = [
+    LinkCard {
+        icon: None,
+        title: decide::TITLE,
+        address: "class.html#node=vote",
+        about: decide::ABOUT,
+        note: "Practice",
+    },
+    LinkCard {
+        icon: None,
+        title: "The laboratory",
+        address: "#laboratory",
+        about: "A cluster of your own, with fault injection, a terminal and a space-time diagram.",
+        note: "Free play",
+    },
+];
+
+pub fn minutes(minutes: u32) -> String {
+    format!("{minutes} min")
+}
+
+pub(crate) fn steps(solved: usize, steps: usize) -> String {
+    if solved == 0 { plural(steps as u64, "step") } else { format!("{solved} of {steps} steps") }
+}
+
+/// The line below the name of a track.
+pub(crate) fn totals(lessons: usize, minutes: u32, finished: usize) -> String {
+    let done = if finished > 0 { format!(" · {finished} done") } else { String::new() };
+    format!("{} · {minutes} min{done}", plural(lessons as u64, "lesson"))
+}
+
+pub(crate) fn finished(finished: usize, lessons: usize) -> String {
+    format!("{finished} of {lessons} lessons done")
+}
+
+pub(crate) fn continue_with(title: &str) -> String {
+    format!("Continue “{title}”")
+}

@@ -1,0 +1,293 @@
+//! The strings of the grading table, in the UI and in its CSV export.
+
+use coracle_lessons::homework::file::{BadArchive, BadFile, SkipReason, StudentAnswer};
+use coracle_lessons::homework::replay::ReplayVerdict;
+use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, Remark, Row, Table};
+use coracle_lessons::lesson::plain;
+
+use super::{plural, submission};
+
+pub const GRADE: &str = "Grade";
+pub const LINK: &str = "The link you gave your class";
+pub const USE_LINK: &str = "Use this link";
+pub const LINK_ABOUT: &str = "The tasks and variants come from your link, never from a student's \
+                              file. Files saved with “Export progress” need no link.";
+pub const DROP: &str = "Drop the students' files here, or a ZIP exported from Moodle or Canvas. \
+                        They stay on your computer.";
+pub const RESULTS: &str = "Results";
+pub const CHOOSE: &str = "Add files";
+pub const CANCEL: &str = "Cancel";
+pub const CONTINUE: &str = "Continue the replays";
+pub const RUN_CODE: &str = "Run the students' code";
+pub const CODE_ABOUT: &str = "Code runs only after this click, in an interpreter with no access \
+                              to the network or this site's storage.";
+pub const CSV: &str = "Export CSV";
+pub const CLEAR: &str = "Remove all files";
+pub const TABLE: &str = "Click an answer to see its replay.";
+pub const NAME: &str = "Student";
+pub const NEEDS_LINK: &str = "Homework files are not graded until you enter the homework's link.";
+pub const OTHER_LINK: &str =
+    "Some files were made with another link. Is this the one you gave out?";
+pub const ANSWER: &str = "The answer";
+pub const OPEN_RESULT: &str = "Open the result in a new tab";
+pub const MARKS: &str = "What the marks mean";
+pub const MEANINGS: [&str; 4] = [
+    "Solved: the answer was replayed on your set-up and solves the task. The CSV file calls this \
+     “checked”.",
+    "Failed: the answer does not solve the task, or the student did not finish it unaided.",
+    "Unverified: the file says that the task is solved, but no replay has confirmed it. The CSV \
+     file calls this “claimed”.",
+    "Not checkable: the answer cannot be judged here. Ask the student to solve the task again on \
+     this site.",
+];
+pub const LIMITS: &str = "What this cannot prevent";
+pub const NOT_PREVENTED: [&str; 4] = [
+    "A correct answer can come from a friend, an AI model, “Show me how” or the project's source.",
+    "A student can edit the name and the predictions, and can turn “failed” into “unverified” or \
+     “not checkable”. Give credit only for “solved”.",
+    "Only incidents have variants. Renaming a variable hides copied code, and short solutions can \
+     be identical by chance.",
+    "Code is tested on a fixed set of runs and may still fail on others.",
+];
+
+pub fn too_many(limit: usize) -> String {
+    format!("The table holds at most {limit} files. The rest were skipped.")
+}
+
+pub fn rejected_archive(name: &str, archive: BadArchive) -> String {
+    let reason = match archive {
+        BadArchive::Corrupt => {
+            return format!("{name} is corrupt or is not a ZIP. Download it again.");
+        }
+        BadArchive::TooLarge => "is too large",
+        BadArchive::TooManyFiles => "has too many files",
+        BadArchive::UnpacksTooLarge => "is too large when unpacked",
+    };
+    format!("{name} was rejected because it {reason}. Add only the homework files from it.")
+}
+
+pub fn skipped(count: usize) -> String {
+    format!("{} skipped", plural(count as u64, "file"))
+}
+
+pub fn skip(reason: SkipReason) -> &'static str {
+    match reason {
+        SkipReason::NotHomework => "not a homework file",
+        SkipReason::NestedArchive => "a ZIP inside the ZIP; unpack the outer one, and add this one",
+        SkipReason::Unreadable => {
+            "encrypted, or compressed with an unknown method; unpack it first"
+        }
+    }
+}
+
+/// The table's status line. `open` is the number of answers that are not checked yet.
+pub fn status(table: &Table, open: usize, is_running: bool) -> String {
+    let files = plural(table.rows.len() as u64, "file");
+    let answers = plural(open as u64, "answer");
+    let ungraded = table.rows.iter().filter(|row| !row.is_graded()).count();
+    match () {
+        () if table.rows.is_empty() => "No files yet. Nothing is uploaded.".to_owned(),
+        () if is_running => format!("{files}. Checking, {answers} left…"),
+        () if ungraded > 0 => format!("{files}. {ungraded} not graded without the link."),
+        () if open > 0 => format!("{files}. {answers} not checked yet."),
+        () => format!("{files}, graded in this browser. Nothing is uploaded."),
+    }
+}
+
+pub fn solved(solved: usize, all: usize) -> String {
+    format!("{solved} of {all} solved")
+}
+
+pub const LEGEND: [Mark; 5] =
+    [Mark::Checked, Mark::Failed, Mark::Claimed, Mark::NotCheckable, Mark::NotDone];
+
+/// The name of a mark in the UI.
+pub fn verdict(mark: Mark) -> &'static str {
+    match mark {
+        Mark::Checked => "solved",
+        Mark::Claimed => "unverified",
+        Mark::NotDone => "not attempted",
+        Mark::Failed | Mark::NotCheckable => self::mark(mark),
+    }
+}
+
+/// The name of a cell's mark. Code that never passed counts as an attempt, even before it is run
+/// here.
+pub fn verdict_of(cell: &Cell, outcomes: &Outcomes) -> &'static str {
+    match cell.mark(outcomes) {
+        Mark::NotDone if cell.check.is_some() || cell.work.prediction.is_some() => "unfinished",
+        mark => verdict(mark),
+    }
+}
+
+/// The name of a mark in the CSV file, which teachers' spreadsheets depend on.
+pub fn mark(mark: Mark) -> &'static str {
+    match mark {
+        Mark::Checked => "checked",
+        Mark::Failed => "failed",
+        Mark::Claimed => "claimed",
+        Mark::NotCheckable => "not checkable",
+        Mark::NotDone => "not done",
+    }
+}
+
+pub fn unreadable(file: BadFile) -> &'static str {
+    match file {
+        BadFile::NotHomework => "This is not a homework file.",
+        BadFile::Corrupt => "The file is corrupt.",
+        BadFile::NewerFormat => "The file was saved by a newer version of the site.",
+        BadFile::TooLarge => "The file is too large.",
+    }
+}
+
+pub fn remarks(row: &Row) -> String {
+    let remark = |remark: &Remark| match remark {
+        Remark::Unreadable(file) => unreadable(*file),
+        Remark::ProgressFile => "A progress file, without a name.",
+        Remark::NeedsLink => "Not graded: the homework's link is missing.",
+        Remark::OtherHomework => "Made with another link.",
+        Remark::SameName => "Another file has the same name.",
+    };
+    row.remarks.iter().map(remark).collect::<Vec<_>>().join(" ")
+}
+
+/// Why a cell has its mark.
+pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
+    let Some(outcome) = cell.outcome(outcomes) else {
+        return match () {
+            () if cell.is_unknown => "The file is unreadable, or this site does not have the task.",
+            () if !cell.work.solved && cell.work.code().is_some() => {
+                "The code has not passed for the student, and has not been run here yet."
+            }
+            () if cell.check.is_some() => "The answer has not been checked yet.",
+            () if cell.work.solved => "Marked as solved, but the file has no run to replay.",
+            () => "No solution was handed in.",
+        }
+        .to_owned();
+    };
+    let release = match cell.is_other_release && !cell.work.is_failed_attempt() {
+        true => {
+            " It was not made with this version of the site, and may have been correct on \
+                 that one."
+        }
+        false => "",
+    };
+    match &outcome.finding {
+        ReplayVerdict::Solved | ReplayVerdict::WithoutMoves if cell.work.is_failed_attempt() => {
+            "The attempt was left, or the solution shown, before the goals were reached.".into()
+        }
+        ReplayVerdict::Solved if cell.work.code().is_some() => "The code passes all runs.".into(),
+        ReplayVerdict::Solved => "The replay reaches all goals.".into(),
+        ReplayVerdict::WithoutMoves => {
+            "The replay reaches the goals, but may use more than the challenge's moves.".into()
+        }
+        ReplayVerdict::Missed(goal) => {
+            format!("The replay does not reach the goal “{goal}”{release}")
+        }
+        ReplayVerdict::WrongCode(sentence) => format!("The code fails. {sentence}{release}"),
+        ReplayVerdict::OtherTask => {
+            format!("The answer uses the set-up or the moves of another task or variant.{release}")
+        }
+        ReplayVerdict::Damaged => "The saved run is corrupt.".into(),
+        ReplayVerdict::TooLong => {
+            "The run is longer than an hour or has more than 2,000 actions.".into()
+        }
+        ReplayVerdict::Trouble(reason) => format!("The check could not be completed: {reason}"),
+    }
+}
+
+/// What the student did, and the first goal that this missed or another reason for the mark.
+pub fn describe_submission(
+    cell: &Cell,
+    column: &Column,
+    outcomes: &Outcomes,
+) -> (String, Option<String>) {
+    let outcome = cell.outcome(outcomes);
+    let did = match (&cell.work.answer, outcome) {
+        (Some(StudentAnswer::Moves(moves)), _) => {
+            submission::describe_moves(moves, column.task.as_ref())
+        }
+        (Some(StudentAnswer::Run(_)), Some(outcome)) if outcome.run.is_some() => {
+            submission::describe_run(outcome)
+        }
+        _ if cell.mark(outcomes) == Mark::NotDone && cell.check.is_none() => {
+            let did = cell.work.prediction.map_or("Not attempted.", |_| "Made only a prediction.");
+            return (did.to_owned(), None);
+        }
+        _ => return (reason(cell, outcomes), None),
+    };
+    let flaw = match outcome.map(|outcome| &outcome.finding) {
+        Some(ReplayVerdict::Solved) if !cell.work.is_failed_attempt() => None,
+        Some(ReplayVerdict::Missed(goal)) if !cell.is_other_release => {
+            Some(format!("Missed: {goal}"))
+        }
+        _ => Some(reason(cell, outcomes)),
+    };
+    (did, flaw)
+}
+
+fn prediction(cell: &Cell) -> Option<&'static str> {
+    cell.is_prediction_right.map(|is_right| if is_right { "right" } else { "wrong" })
+}
+
+/// The details shown below the description of a submission.
+pub fn summary(cell: &Cell, outcomes: &Outcomes) -> String {
+    // Count only a challenge's moves: a short run's description already names each action.
+    let is_scored = matches!(cell.work.answer, Some(StudentAnswer::Moves(_)));
+    let parts = [
+        cell.move_count(outcomes).filter(|_| is_scored).map(|count| plural(count as u64, "move")),
+        cell.code_group.map(|group| format!("same code (group {group})")),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// Describes the student's prediction.
+pub fn predicted(cell: &Cell, column: &Column) -> Option<String> {
+    let question = column.task.as_ref()?.predict.as_ref()?;
+    let choice = plain(question.choices.get(cell.work.prediction?)?);
+    Some(format!("{} Predicted: “{choice}” ({}).", plain(&question.question), prediction(cell)?))
+}
+
+pub fn equal_code(names: &[&str]) -> String {
+    format!("Identical code, apart from spacing and comments: {}.", names.join(", "))
+}
+
+/// The submitted answer: the code, or a line for each move or command.
+pub fn answer(cell: &Cell, column: &Column, outcomes: &Outcomes) -> Option<String> {
+    let lines: Vec<String> = match cell.work.answer.as_ref()? {
+        StudentAnswer::Code(code) => vec![code.clone()],
+        StudentAnswer::Moves(moves) => {
+            moves.iter().map(|name| submission::label(name, column.task.as_ref())).collect()
+        }
+        StudentAnswer::Run(_) => {
+            cell.outcome(outcomes)?.actions.iter().map(submission::line).collect()
+        }
+    };
+    let text = lines.join("\n");
+    Some(text).filter(|text| !text.is_empty())
+}
+
+/// The rows of the CSV file, beginning with its headings.
+pub fn spreadsheet(table: &Table, outcomes: &Outcomes) -> Vec<Vec<String>> {
+    let mut headings = ["name", "file", "remarks", "checked"].map(String::from).to_vec();
+    for Column { step_key, .. } in &table.columns {
+        let parts = ["", " prediction", " moves", " equal code", " reason"];
+        headings.extend(parts.map(|part| format!("{step_key}{part}")));
+    }
+    let number = |number: Option<usize>| number.map(|it| it.to_string()).unwrap_or_default();
+    let cell = |cell: &Cell| {
+        [
+            mark(cell.mark(outcomes)).to_owned(),
+            prediction(cell).unwrap_or_default().to_owned(),
+            number(cell.move_count(outcomes)),
+            number(cell.code_group),
+            reason(cell, outcomes),
+        ]
+    };
+    let row = |row: &Row| {
+        let checked = number(row.is_graded().then(|| row.solved_count(outcomes)));
+        let first = [row.name.clone(), row.file.clone(), remarks(row), checked];
+        first.into_iter().chain(row.cells.iter().flat_map(cell)).collect()
+    };
+    [headings].into_iter().chain(table.rows.iter().map(row)).collect()
+}
