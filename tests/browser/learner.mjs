@@ -12,7 +12,7 @@ const TABS_MAX = 80;
 const FIRST_CLIENT = 11;
 /// Commands that end with Ctrl-C only.
 const RUNS_ON = /^(watch|lock|elect|lease keep-alive)/;
-/// The keys of actions on a node (`web/src/cluster_view/keys.rs`).
+/// The keys of actions on a node (`web/src/cluster_view/shortcuts.rs`).
 const KEYS = { crash: "c", restart: "c", isolate: "i", transfer: "l" };
 
 /// The lessons of the site, with all their steps.

@@ -436,7 +436,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
             address,
             Admin,
             console::Disconnect {
-                who: console::Who { user: text("absent"), ..Default::default() },
+                who: console::CallerId { user: text("absent"), ..Default::default() },
             },
         ),
         of(address, User, console::GetUsage::default()),
@@ -455,7 +455,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         of(address, OtherKeys, edit("w", Some(data("v")))),
         of(address, User, console::Search::default()),
         of(address, User, console::Export::default()),
-        of(address, User, console::GetPast::default()),
+        of(address, User, console::GetPastChanges::default()),
         of(address, User, console::GetDeletions::default()),
         of(address, User, console::PlanUndo::default()),
         of(
@@ -470,13 +470,13 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         of(address, OtherKeys, compare("z/held")),
         of(address, Keys, edits("a/imported")),
         of(address, OtherKeys, edits("w")),
-        of(address, Admin, console::Manage::AddRole { role: text("of-console") }),
-        of(address, Admin, console::Manage::DeleteRole { role: text("of-console") }),
-        of(address, Keys, console::Manage::RenewLease { lease: lease(OWN) }),
+        of(address, Admin, console::AdminRequest::AddRole { role: text("of-console") }),
+        of(address, Admin, console::AdminRequest::DeleteRole { role: text("of-console") }),
+        of(address, Keys, console::AdminRequest::RenewLease { lease: lease(OWN) }),
         of(
             address,
             OtherKeys,
-            console::Manage::AttachKey { lease: lease(SHARED), key: data("z/held") },
+            console::AdminRequest::AttachKey { lease: lease(SHARED), key: data("z/held") },
         ),
     ]
 }

@@ -1,7 +1,7 @@
 //! A client of the console of a member or of the demo.
 
 use anyhow::{Result, anyhow};
-use coracle_api::console::{Cluster, Data, Failure, GetCluster, PATH, Route};
+use coracle_api::console::{Cluster, Data, ErrorResponse, GetCluster, PATH, Route};
 use http::Method;
 
 use crate::http::{HttpClient, Reply};
@@ -57,7 +57,10 @@ impl Console {
     }
 
     /// The response, or the console's error.
-    pub async fn try_ask<R: Route>(&self, request: &R) -> Result<Result<R::Response, Failure>> {
+    pub async fn try_ask<R: Route>(
+        &self,
+        request: &R,
+    ) -> Result<Result<R::Response, ErrorResponse>> {
         let (path, body) = (format!("{PATH}{}", R::NAME), serde_json::to_vec(request)?);
         let reply = self.send(Method::POST, &path, body).await?;
         Ok(match reply.status.is_success() {

@@ -87,7 +87,11 @@ struct Member {
 
 /// The index of the newest entry in any log. A node reports `last_index` only from time to time.
 fn newest_entry(state: &Lab) -> Option<u64> {
-    state.nodes.iter().map(|view| view.last_index.max(view.log.next().saturating_sub(1))).max()
+    state
+        .nodes
+        .iter()
+        .map(|view| view.last_index.max(view.log.next_index().saturating_sub(1)))
+        .max()
 }
 
 impl Cluster {
@@ -176,7 +180,7 @@ impl Cluster {
                 && node.voters.contains(&node.member)
                 && Some(node.applied) == applied
                 && !self.checks.borrow().damage.may_remain(node.id)
-                && !self.lab.conductor.is_changing(node.id)
+                && !self.lab.conductor.has_membership_change(node.id)
         };
         leader_of(&state).is_some() && state.nodes.iter().all(is_well)
     }
@@ -224,7 +228,7 @@ impl Cluster {
         let is_whole = |view: &NodeView| {
             view.condition == Condition::Up
                 && view.role != Role::Learner
-                && !self.lab.conductor.is_changing(view.id)
+                && !self.lab.conductor.has_membership_change(view.id)
                 && self.members.get(&view.id).is_some_and(|member| member.lacks.is_none())
         };
         let have_started = self.membership.borrow().newest().iter().all(|voter| voter.has_started);
@@ -450,7 +454,7 @@ impl Cluster {
             let is_needed = self.healed.as_ref().is_some_and(|healed| healed.contains(&view.id));
             let waits = view.condition != Condition::Up
                 && (is_needed || self.lab.conductor.awaits_promotion(view.id));
-            if self.lab.conductor.is_changing(view.id) && !waits {
+            if self.lab.conductor.has_membership_change(view.id) && !waits {
                 continue;
             }
             match &view.condition {

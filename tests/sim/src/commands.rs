@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use coracle_lab::protocol::{Nanos, NodeNumber, Report, Stream};
+use coracle_lab::protocol::{Nanos, NodeNumber, OutputStream, Report};
 use prost::Message;
 
 use crate::laboratory::Laboratory;
@@ -77,7 +77,9 @@ impl Commands {
             let id = *id;
             let Some(command) = self.running.get_mut(&id) else { continue };
             match report {
-                Report::Output { stream: Stream::Stdout, data, .. } => command.pieces.push(data),
+                Report::Output { stream: OutputStream::Stdout, data, .. } => {
+                    command.pieces.push(data)
+                }
                 Report::Output { data, .. } => {
                     command.complaint.push_str(&String::from_utf8_lossy(&data));
                 }

@@ -170,9 +170,9 @@ mod tests {
     #[test]
     fn packets_with_a_state_are_known_by_their_first_bytes() {
         let past = Some(Box::default());
-        let chunk = PeerRequest { past, ..PeerRequest::of(Request::Snapshot(Default::default())) };
+        let chunk = PeerRequest { past, ..PeerRequest::new(Request::Snapshot(Default::default())) };
         assert!(chunk.encode_to_vec().starts_with(SNAPSHOT));
-        let part = PeerResponse::of(Response::FetchState(Default::default()));
+        let part = PeerResponse::new(Response::FetchState(Default::default()));
         assert!(
             PeerResponse { past: chunk.past, ..part }.encode_to_vec().starts_with(FETCHED_STATE)
         );

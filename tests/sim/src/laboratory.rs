@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use coracle_core::platform::{Disk, MemoryDisk};
 use coracle_core::trace::{Event, Note};
-use coracle_lab::conductor::{Boot, Conductor, DiskImage, Task};
+use coracle_lab::conductor::{BootConfig, Conductor, DiskImage, Task};
 use coracle_lab::node::{NodeProcess, step_bytes};
 use coracle_lab::protocol::{
-    Action, Answer, Frame, Lab, Nanos, NodeNumber, NodeView, Report, Request, Settings, Speed,
-    StepInput, StepOutput, StorageKind, Stream,
+    Action, Frame, Lab, LabResponse, Nanos, NodeNumber, NodeView, OutputStream, Report, Request,
+    Settings, Speed, StepInput, StepOutput, StorageKind,
 };
 
 use crate::panics::catch;
@@ -67,10 +67,10 @@ pub fn settings(nodes: NodeNumber, seed: u64) -> Settings {
 impl Laboratory {
     /// A paused laboratory at virtual time zero.
     pub fn new(settings: Settings) -> Laboratory {
-        Laboratory::boot(Boot { settings, ..Boot::default() })
+        Laboratory::boot(BootConfig { settings, ..BootConfig::default() })
     }
 
-    pub fn boot(boot: Boot) -> Laboratory {
+    pub fn boot(boot: BootConfig) -> Laboratory {
         let mut laboratory = Laboratory::at_rest(boot);
         laboratory.set_going();
         laboratory
@@ -78,7 +78,7 @@ impl Laboratory {
 
     /// A laboratory that also records what the page's pictures show.
     pub fn with_pictures(settings: Settings) -> Laboratory {
-        let mut laboratory = Laboratory::at_rest(Boot { settings, ..Boot::default() });
+        let mut laboratory = Laboratory::at_rest(BootConfig { settings, ..BootConfig::default() });
         laboratory.conductor = laboratory.conductor.with_pictures();
         laboratory.set_going();
         laboratory
@@ -86,13 +86,13 @@ impl Laboratory {
 
     /// A laboratory that calls `observer` for every step.
     pub fn observed(settings: Settings, observer: Observer) -> Laboratory {
-        let mut laboratory = Laboratory::at_rest(Boot { settings, ..Boot::default() });
+        let mut laboratory = Laboratory::at_rest(BootConfig { settings, ..BootConfig::default() });
         laboratory.observer = Some(observer);
         laboratory.set_going();
         laboratory
     }
 
-    fn at_rest(boot: Boot) -> Laboratory {
+    fn at_rest(boot: BootConfig) -> Laboratory {
         Laboratory {
             conductor: Conductor::new(boot),
             disks: BTreeMap::new(),
@@ -108,8 +108,8 @@ impl Laboratory {
     }
 
     /// How the data of `node` compares with that of its peers; `None` unless it runs.
-    pub fn standing(&self, node: NodeNumber) -> Option<coracle_core::node::Standing> {
-        self.processes.get(&node)?.standing()
+    pub fn standing(&self, node: NodeNumber) -> Option<coracle_core::node::DivergenceStatus> {
+        self.processes.get(&node)?.divergence_status()
     }
 
     fn set_going(&mut self) {
@@ -146,12 +146,13 @@ impl Laboratory {
                 *self.starts.entry(node).or_default() += 1;
             }
             Task::Kill { node } => drop(self.processes.remove(&node)),
-            Task::Discard { node } => drop(self.disks.remove(&node)),
-            Task::Remember(text) => self.memory = Some(text),
-            Task::Look { node, look } => {
+            Task::DeleteDisk { node } => drop(self.disks.remove(&node)),
+            Task::SaveMetadata(text) => self.memory = Some(text),
+            Task::Query { node, query } => {
                 let process = self.processes.get(&node);
-                let seen = process.map_or(Err("it has no process".to_owned()), |it| it.look(&look));
-                self.conductor.saw(node, seen);
+                let seen =
+                    process.map_or(Err("it has no process".to_owned()), |it| it.query(&query));
+                self.conductor.on_query_result(node, seen);
             }
             Task::Step { node, input } => {
                 self.steps += 1;
@@ -167,14 +168,14 @@ impl Laboratory {
                             {
                                 observer(node, Seen::OpenedLog(disk));
                             }
-                            self.conductor.stepped(node, output);
+                            self.conductor.on_step_output(node, output);
                         }
                         Err(said) => {
                             // Dropping the process could panic again, since it stopped in the
                             // middle of a step.
                             std::mem::forget(self.processes.remove(&node));
                             observer(node, Seen::Panicked(&said));
-                            self.conductor.died(node, said);
+                            self.conductor.on_process_failure(node, said);
                         }
                     }
                     return;
@@ -183,7 +184,7 @@ impl Laboratory {
                 let bytes = coracle_lab::encode(&input).expect("inputs can be encoded");
                 let output = step_bytes(process, &bytes).expect("the process takes its input");
                 let output = coracle_lab::decode(&output).expect("outputs can be decoded");
-                self.conductor.stepped(node, output);
+                self.conductor.on_step_output(node, output);
             }
         }
     }
@@ -194,7 +195,7 @@ impl Laboratory {
     }
 
     /// Sends a request to the conductor and works until the answer arrives.
-    pub fn ask(&mut self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
+    pub fn ask(&mut self, make: impl FnOnce(u64) -> Request) -> Result<LabResponse, String> {
         let id = self.id();
         self.conductor.request(make(id));
         for _ in 0..100_000 {
@@ -269,8 +270,8 @@ impl Laboratory {
                 Report::Output { id, stream, data } if *id == command => {
                     let text = String::from_utf8_lossy(data);
                     match stream {
-                        Stream::Stdout => output.stdout.push_str(&text),
-                        Stream::Stderr => output.stderr.push_str(&text),
+                        OutputStream::Stdout => output.stdout.push_str(&text),
+                        OutputStream::Stderr => output.stderr.push_str(&text),
                     }
                 }
                 Report::Exit { id, code } if *id == command => output.code = *code,
@@ -339,7 +340,7 @@ impl Laboratory {
 
     pub fn state(&mut self) -> Lab {
         match self.ask(|id| Request::State { id }) {
-            Ok(Answer::State(lab)) => *lab,
+            Ok(LabResponse::State(lab)) => *lab,
             other => panic!("not a state: {other:?}"),
         }
     }
@@ -351,7 +352,7 @@ impl Laboratory {
 
     pub fn text(&mut self, make: impl FnOnce(u64) -> Request) -> String {
         match self.ask(make) {
-            Ok(Answer::Text(text)) => text,
+            Ok(LabResponse::Text(text)) => text,
             other => panic!("not a text: {other:?}"),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::trace::{Change, Event, Note};
-use coracle_lab::node::{NodeProcess, number_at};
+use coracle_lab::node::{NodeProcess, node_at_url};
 use coracle_lab::protocol::{Nanos, NodeNumber, StepOutput};
 
 use crate::violation::{Property, Violation};
@@ -112,7 +112,7 @@ pub fn is_majority<T>(voters: &[T], counts: impl Fn(&T) -> bool) -> bool {
 }
 
 fn voter(member: &Member) -> Option<Voter> {
-    let node = number_at(member.peer_ur_ls.first()?)?;
+    let node = node_at_url(member.peer_ur_ls.first()?)?;
     let has_started = !member.name.is_empty();
     (!member.is_learner).then_some(Voter { id: member.id, node, has_started })
 }

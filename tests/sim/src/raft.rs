@@ -392,7 +392,7 @@ mod tests {
         let grant = |term, node_id| {
             let vote = Some(Vote { term, node_id, ..Vote::default() });
             let answer = VoteResponse { vote, granted: true, ..VoteResponse::default() };
-            let answer = PeerResponse::of(Response::Vote(answer));
+            let answer = PeerResponse::new(Response::Vote(answer));
             Packet {
                 at: 0,
                 to: 2,

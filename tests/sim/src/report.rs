@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use coracle_lab::protocol::{MessageKind, Record, Request, What};
+use coracle_lab::protocol::{MessageKind, Record, Request, TraceEventKind};
 
 use crate::laboratory::Laboratory;
 use crate::plan::Plan;
@@ -51,25 +51,25 @@ pub fn repeat(plan: &Plan) -> (String, String) {
 /// Whether the record is of a frequent event that does not help to find a cause.
 fn is_routine(record: &Record) -> bool {
     match &record.what {
-        What::Sent { message, .. } => message.kind == MessageKind::Heartbeat,
-        What::Delivered { .. } => true,
+        TraceEventKind::Sent { message, .. } => message.kind == MessageKind::Heartbeat,
+        TraceEventKind::Delivered { .. } => true,
         _ => false,
     }
 }
 
-fn words(what: &What) -> String {
+fn words(what: &TraceEventKind) -> String {
     match what {
-        What::Node(event) => format!("{event:?}"),
-        What::Sent { id, to, message } => {
+        TraceEventKind::Node(event) => format!("{event:?}"),
+        TraceEventKind::Sent { id, to, message } => {
             let fields = message.fields.iter().map(|(name, value)| format!(" {name} {value}"));
             let answer = if message.answer { " answer" } else { "" };
             let fields: String = fields.collect();
             format!("-> {to} {:?}{answer}{fields} (message {id})", message.kind)
         }
-        What::Lost { id, to, why } => format!("-> {to} message {id} is lost: {why:?}"),
-        What::Delivered { id, from } => format!("<- {from} message {id}"),
-        What::Acted(action) => format!("ACTION {action:?}"),
-        What::Failed(reason) => format!("FAILED {reason}"),
-        What::Violation(sentence) => format!("VIOLATION {sentence}"),
+        TraceEventKind::Lost { id, to, why } => format!("-> {to} message {id} is lost: {why:?}"),
+        TraceEventKind::Delivered { id, from } => format!("<- {from} message {id}"),
+        TraceEventKind::Acted(action) => format!("ACTION {action:?}"),
+        TraceEventKind::Failed(reason) => format!("FAILED {reason}"),
+        TraceEventKind::Violation(sentence) => format!("VIOLATION {sentence}"),
     }
 }

@@ -5,7 +5,7 @@ mod model;
 use std::env;
 use std::process::Command;
 
-use coracle_lab::protocol::{Action, Answer, MILLISECOND, NetworkChange, Request};
+use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, NetworkChange, Request};
 use coracle_sim::fault::{Fault, Kind, LASTING, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
@@ -31,7 +31,7 @@ fn the_laboratory_repeats_a_run() {
     let (experiment, hash) = experiment();
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment });
-    assert_eq!(loaded, Ok(Answer::Text(hash)));
+    assert_eq!(loaded, Ok(LabResponse::Text(hash)));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use coracle_lab::conductor::Boot;
+use coracle_lab::conductor::BootConfig;
 use coracle_lab::protocol::{Action, Condition, Lab, NetworkChange, NodeView, Report, Request};
 
 use super::archive::write;
@@ -159,7 +159,7 @@ fn with_disks() -> Laboratory {
     put(&mut before, "before");
     settle(&mut before);
     before.run(1_000);
-    let boot = Boot { settings, memory: before.memory.clone(), disks: before.images() };
+    let boot = BootConfig { settings, memory: before.memory.clone(), disks: before.images() };
     let mut lab = Laboratory::boot(boot);
     let leader = lab.leader();
     put(&mut lab, "after");

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use coracle_core::platform::SplitMix64;
-use coracle_lab::looks::diagram::Stretch;
-use coracle_lab::looks::{Look, Seen};
-use coracle_lab::protocol::{Action, Answer, Request, Rule};
+use coracle_lab::protocol::{Action, LabResponse, Request, Rule};
+use coracle_lab::queries::diagram::TimeRange;
+use coracle_lab::queries::{Query, QueryResult};
 use coracle_tests::laboratory::{Laboratory, settings};
 use serde_json::Value;
 
@@ -51,9 +51,9 @@ fn simulate(seed: u64) -> Value {
         lab.run(1 + random.below(20).pow(2) / 2);
     }
     lab.run(500);
-    let look = Look::Diagram(Stretch { from_ms: 0, to_ms: 0 });
-    let Ok(Answer::Seen(seen)) = lab.ask(|id| Request::Look { id, look }) else { panic!() };
-    let Seen::Diagram(diagram) = *seen else { panic!("{seen:?}") };
+    let look = Query::Diagram(TimeRange { from_ms: 0, to_ms: 0 });
+    let Ok(LabResponse::Seen(seen)) = lab.ask(|id| Request::Look { id, look }) else { panic!() };
+    let QueryResult::Diagram(diagram) = *seen else { panic!("{seen:?}") };
     serde_json::from_str(&diagram.json).expect("JSON")
 }
 

@@ -1,7 +1,7 @@
 //! Clients in the laboratory's picture: what becomes of them, and of what they have, when they or
 //! their nodes fail.
 
-use coracle_lab::protocol::{Action, Answer, ClientStatus, ClientView, Condition, Request};
+use coracle_lab::protocol::{Action, ClientStatus, ClientView, Condition, LabResponse, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use serde_json::{Value, json};
 
@@ -193,7 +193,7 @@ fn an_experiment_with_clients_can_be_repeated() {
     let saved = lab.text(|id| Request::Save { id });
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment: saved });
-    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
+    assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
     assert_eq!(other.state().clients, lab.state().clients);
 }
 

@@ -1,6 +1,6 @@
 //! The operator's tools in the laboratory's terminal, and the applications that show their effect.
 
-use coracle_lab::protocol::{Action, Answer, ClientStatus, Request};
+use coracle_lab::protocol::{Action, ClientStatus, LabResponse, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ fn run(lab: &mut Laboratory, lines: &[&str]) -> String {
 fn assert_replays(lab: &mut Laboratory) {
     assert_eq!(lab.state().violations, [""; 0]);
     let (experiment, hash) = (lab.text(|id| Request::Save { id }), lab.trace_hash());
-    assert_eq!(lab.ask(|id| Request::Load { id, experiment }), Ok(Answer::Text(hash)));
+    assert_eq!(lab.ask(|id| Request::Load { id, experiment }), Ok(LabResponse::Text(hash)));
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! What the laboratory reports for its picture: applied values, stalls, and the commit line.
 
 use coracle_core::trace::{Event, Role};
-use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber, Settings, Stall, What};
+use coracle_lab::protocol::{
+    Action, Condition, ElectionStall, Lab, NodeNumber, Settings, TraceEventKind,
+};
 use coracle_tests::laboratory::{Laboratory, settings};
 
 /// Runs commands that must succeed, and lets the followers apply them.
@@ -56,11 +58,11 @@ fn a_node_that_does_not_campaign_has_a_reason_and_no_expired_timer() {
         let grace = u64::from(election_ms) * 200_000;
         let mut deadlines = nodes.iter().filter_map(|node| node.election).map(|(_, end)| end);
         assert!(deadlines.all(|end| time <= end + grace), "{nodes:?}");
-        has_asked |= lab.node(follower).stall == Some(Stall::PreVote);
+        has_asked |= lab.node(follower).stall == Some(ElectionStall::PreVote);
     }
     assert!(has_asked);
     let former = lab.node(leader);
-    assert_eq!((former.stall, former.election), (Some(Stall::SteppedDown), None));
+    assert_eq!((former.stall, former.election), (Some(ElectionStall::SteppedDown), None));
 
     lab.act(Action::HealNetwork(true));
     lab.run(2_000);
@@ -114,7 +116,10 @@ fn a_frame_after_a_long_run_keeps_its_elections_and_writes() {
     let frame = lab.frame();
     assert!(frame.omitted > 0);
     let has = |is_it: fn(&Event) -> bool| {
-        frame.records.iter().any(|record| matches!(&record.what, What::Node(it) if is_it(it)))
+        frame
+            .records
+            .iter()
+            .any(|record| matches!(&record.what, TraceEventKind::Node(it) if is_it(it)))
     };
     assert!(has(|event| matches!(event, Event::Role { role: Role::Leader, .. })));
     assert!(has(|event| matches!(event, Event::Applied { revision: 2, .. })));

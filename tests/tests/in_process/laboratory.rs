@@ -1,9 +1,10 @@
 //! The laboratory's engine without a browser: real nodes in virtual time.
 
 use coracle_core::trace::Event;
-use coracle_lab::conductor::Boot;
+use coracle_lab::conductor::BootConfig;
 use coracle_lab::protocol::{
-    Action, Answer, Condition, Lab, Network, NetworkChange, Record, Report, Request, Settings, What,
+    Action, Condition, Lab, LabResponse, Network, NetworkChange, Record, Report, Request, Settings,
+    TraceEventKind,
 };
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 use serde_json::json;
@@ -165,7 +166,7 @@ fn lost_disks_stay_lost_when_the_page_is_loaded_again() {
 
     let (memory, disks) = (lab.memory.clone(), lab.images());
     assert_eq!(disks.keys().copied().collect::<Vec<_>>(), [3]);
-    let mut again = Laboratory::boot(Boot { settings: settings(3, 6), memory, disks });
+    let mut again = Laboratory::boot(BootConfig { settings: settings(3, 6), memory, disks });
     again.run(10_000);
     let state = again.state();
     assert!(state.nodes[..2].iter().all(|node| node.disk_lost && node.revision == 0), "{state:#?}");
@@ -429,7 +430,7 @@ fn an_experiment_is_saved_for_the_browser_tests() {
     }
     let mut replayed = Laboratory::new(settings(1, 1));
     let loaded = replayed.ask(|id| Request::Load { id, experiment: saved });
-    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
+    assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
 }
 
 #[test]
@@ -611,7 +612,7 @@ fn a_saved_experiment_takes_the_same_course_again() {
     let mut other = Laboratory::new(settings(5, 99));
     other.run(700);
     let loaded = other.ask(|id| Request::Load { id, experiment: saved });
-    assert_eq!(loaded, Ok(Answer::Text(hash.clone())));
+    assert_eq!(loaded, Ok(LabResponse::Text(hash.clone())));
     assert_eq!(other.trace_hash(), hash);
     assert_eq!(other.state().nodes.len(), lab.state().nodes.len());
 }
@@ -629,7 +630,7 @@ fn an_experiment_that_takes_another_course_is_loaded_and_says_so() {
         let experiment = experiment.to_string();
         let mut other = Laboratory::new(settings(1, 1));
         let answer = other.ask(|id| Request::Load { id, experiment });
-        let Ok(Answer::OtherCourse(course)) = answer else { panic!("{answer:?}") };
+        let Ok(LabResponse::OtherCourse(course)) = answer else { panic!("{answer:?}") };
         assert_eq!(other.exec("get a", None).stdout, "a\n1\n");
         course.to_string()
     };
@@ -678,7 +679,7 @@ fn commands_that_are_sent_together_begin_together_in_a_repetition_too() {
     let saved = lab.text(|id| Request::Save { id });
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment: saved });
-    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
+    assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
 }
 
 #[test]
@@ -704,7 +705,8 @@ fn writes_of_one_moment_share_their_rounds_and_syncs() {
     let Some(Report::Frame(frame)) = reports.first() else { panic!("no frame: {reports:?}") };
     assert_eq!(frame.omitted, 0, "the frame holds all that happened");
     let is_sync = |record: &&Record| {
-        record.node == leader && matches!(record.what, What::Node(Event::LogSynced { .. }))
+        record.node == leader
+            && matches!(record.what, TraceEventKind::Node(Event::LogSynced { .. }))
     };
     let syncs = frame.records.iter().filter(is_sync).count();
     assert!((1..=4).contains(&syncs), "{syncs} syncs of the leader's log for {WRITES} writes");
@@ -740,12 +742,13 @@ fn a_reloaded_page_finds_its_cluster_on_the_disks() {
     lab.exec("put a 1", None);
     lab.act(Action::AddNode(true));
     lab.run(5_000);
-    let boot = Boot { settings: settings(3, 13), memory: lab.memory.clone(), disks: lab.images() };
+    let boot =
+        BootConfig { settings: settings(3, 13), memory: lab.memory.clone(), disks: lab.images() };
     let mut reloaded = Laboratory::boot(boot);
     reloaded.leader();
     assert_eq!(reloaded.exec("get a", Some(4)).stdout, "a\n1\n");
     let saved = reloaded.text(|id| Request::Save { id });
     let mut replayed = Laboratory::new(settings(1, 1));
     let loaded = replayed.ask(|id| Request::Load { id, experiment: saved });
-    assert_eq!(loaded, Ok(Answer::Text(reloaded.trace_hash())));
+    assert_eq!(loaded, Ok(LabResponse::Text(reloaded.trace_hash())));
 }

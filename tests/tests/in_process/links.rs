@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use coracle_core::platform::SplitMix64;
-use coracle_lab::conductor::Boot;
+use coracle_lab::conductor::BootConfig;
 use coracle_lab::protocol::{
-    Action, Answer, ClientSetup, NetworkChange, Outcome, Program, Report, Request,
+    Action, ClientSetup, LabResponse, NetworkChange, Program, ReplayOutcome, Report, Request,
 };
 use coracle_tests::laboratory::{Laboratory, settings};
 use flate2::Compression;
@@ -46,7 +46,7 @@ fn a_link_with_thirty_actions_is_short_and_gives_the_same_run() {
     assert!(linked(&link) < 1_900, "{} characters: {link}", linked(&link));
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment: link });
-    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
+    assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
     assert_eq!(other.state(), lab.state());
 }
 
@@ -62,14 +62,14 @@ fn a_link_to_an_earlier_moment_ends_there() {
     let link = lab.text(|id| Request::Link { id, until: Some(state.time) });
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment: link });
-    assert_eq!(loaded, Ok(Answer::Text(hash)));
+    assert_eq!(loaded, Ok(LabResponse::Text(hash)));
     assert_eq!(other.state(), state);
 }
 
 /// The laboratory of the next visit, which continues with the disks of this one.
 fn next_visit(lab: &Laboratory) -> Laboratory {
     let (memory, disks) = (lab.memory.clone(), lab.images());
-    Laboratory::boot(Boot { settings: settings(3, 1), memory, disks })
+    Laboratory::boot(BootConfig { settings: settings(3, 1), memory, disks })
 }
 
 /// Opens a link to the present moment in another laboratory, and returns both.
@@ -78,7 +78,7 @@ fn share(lab: &mut Laboratory) -> (String, Laboratory) {
     let link = lab.text(|id| Request::Link { id, until: None });
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment: link.clone() });
-    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
+    assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
     assert_eq!(other.state(), lab.state());
     (link, other)
 }
@@ -135,7 +135,7 @@ fn a_cluster_that_began_with_too_much_data_is_shared_as_a_file() {
     assert!(refused.contains("save the experiment as a file"), "{refused}");
     let experiment = lab.text(|id| Request::Save { id });
     let loaded = Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment });
-    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
+    assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
 }
 
 #[test]
@@ -157,10 +157,10 @@ fn a_repeated_run_shows_its_commands_and_delays_other_requests() {
     let place = |wanted: &dyn Fn(&Report) -> bool| reports.iter().position(wanted).expect("told");
     let loaded = place(&|report| matches!(report, Report::Done { id: 1_000_000, result: Ok(_) }));
     let crashed = place(&|report| {
-        matches!(report, Report::Done { id: 1_000_001, result: Ok(Answer::Nothing) })
+        matches!(report, Report::Done { id: 1_000_001, result: Ok(LabResponse::Nothing) })
     });
     assert!(loaded < crashed, "the visitor acts at the end");
-    let Report::Done { result: Ok(Answer::Text(hash)), .. } = &reports[loaded] else {
+    let Report::Done { result: Ok(LabResponse::Text(hash)), .. } = &reports[loaded] else {
         panic!("another course: {:?}", reports[loaded]);
     };
     assert_eq!(*hash, lab.trace_hash());
@@ -201,7 +201,7 @@ fn a_run_can_continue_from_an_earlier_moment() {
     lab.run(3_000);
     assert_ne!(lab.state(), state);
     let gone = lab.ask(|id| Request::GoBack { id, until: state.time });
-    assert_eq!(gone, Ok(Answer::Text(hash)));
+    assert_eq!(gone, Ok(LabResponse::Text(hash)));
     assert_eq!(lab.state(), state);
     assert_eq!(lab.exec("put /a 2", Some(first)).code, 0);
     let later = lab.ask(|id| Request::GoBack { id, until: u64::MAX });
@@ -214,11 +214,11 @@ fn link_of(lab: &mut Laboratory) -> Value {
 }
 
 /// Opens a link as a release would whose trace differs.
-fn outcome_in_another_release(mut link: Value) -> Outcome {
+fn outcome_in_another_release(mut link: Value) -> ReplayOutcome {
     link["trace_hash"] = "another".into();
     let experiment = link.to_string();
     match Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment }) {
-        Ok(Answer::OtherCourse(course)) => course.outcome,
+        Ok(LabResponse::OtherCourse(course)) => course.outcome,
         other => panic!("{other:?}"),
     }
 }
@@ -253,9 +253,9 @@ fn a_run_with_other_delays_has_the_same_outcome() {
     assert_eq!(saved["outcome"], link["outcome"]);
     for mut run in [saved, link] {
         run["settings"]["network"] = json!({ "delay_us": 9_000 });
-        assert_eq!(outcome_in_another_release(run.clone()), Outcome::Same);
+        assert_eq!(outcome_in_another_release(run.clone()), ReplayOutcome::Same);
         let impossible = with_action(run, json!({ "restart": 1 }));
-        assert_eq!(outcome_in_another_release(impossible), Outcome::Same);
+        assert_eq!(outcome_in_another_release(impossible), ReplayOutcome::Same);
     }
 }
 
@@ -277,7 +277,7 @@ fn another_leader_key_running_node_or_cut_changes_the_outcome() {
     ] {
         let mut changed = link.clone();
         changed["actions"].as_array_mut().expect("a list").push(json!([until, action]));
-        assert_eq!(outcome_in_another_release(changed), Outcome::Changed, "{action}");
+        assert_eq!(outcome_in_another_release(changed), ReplayOutcome::Changed, "{action}");
     }
 }
 
@@ -312,7 +312,7 @@ fn terms_revisions_leases_and_a_lagging_follower_do_not_change_the_outcome() {
 fn a_cluster_without_a_running_node_has_an_outcome() {
     let mut lab = led_by_node_1(5);
     (1..=3).for_each(|node| lab.act(Action::Crash(node)));
-    assert_eq!(outcome_in_another_release(link_of(&mut lab)), Outcome::Same);
+    assert_eq!(outcome_in_another_release(link_of(&mut lab)), ReplayOutcome::Same);
 }
 
 #[test]
@@ -324,16 +324,16 @@ fn a_link_without_a_digest_is_doubtful_if_an_action_is_impossible_or_names_a_mes
     };
     let mut lab = led_by_node_1(5);
     let link = older(&mut lab);
-    assert_eq!(outcome_in_another_release(link.clone()), Outcome::ProbablySame);
+    assert_eq!(outcome_in_another_release(link.clone()), ReplayOutcome::ProbablySame);
     let impossible = with_action(link, json!({ "restart": 1 }));
-    assert_eq!(outcome_in_another_release(impossible), Outcome::Doubtful);
+    assert_eq!(outcome_in_another_release(impossible), ReplayOutcome::Doubtful);
     for naming in [Action::DropMessage, |id| Action::DelayMessage(id, 1.0)] {
         let mut lab = led_by_node_1(5);
         lab.start("put /a 2", None, false);
         lab.run(1);
         let message = lab.frame().sent.last().expect("the request is under way").id;
         lab.act(naming(message));
-        assert_eq!(outcome_in_another_release(older(&mut lab)), Outcome::Doubtful);
+        assert_eq!(outcome_in_another_release(older(&mut lab)), ReplayOutcome::Doubtful);
     }
 }
 

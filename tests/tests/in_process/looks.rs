@@ -1,17 +1,17 @@
 //! Looking at the laboratory's cluster, and running until something holds.
 
-use coracle_lab::looks::Look;
-use coracle_lab::protocol::{Action, Answer, Request};
+use coracle_lab::protocol::{Action, LabResponse, Request};
+use coracle_lab::queries::Query;
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 use serde_json::{Value, json};
 
 /// What `window.coracle` would give.
 fn try_look(lab: &mut Laboratory, name: &str, options: Value) -> Result<Value, String> {
     let mut options = options.as_object().cloned().unwrap_or_default();
-    let look = Look::take(name, &mut options)?;
+    let look = Query::from_options(name, &mut options)?;
     assert!(options.is_empty(), "{options:?}");
     match lab.ask(|id| Request::Look { id, look })? {
-        Answer::Seen(seen) => Ok(seen.to_json()),
+        LabResponse::Seen(seen) => Ok(seen.to_json()),
         other => panic!("{other:?}"),
     }
 }
@@ -23,7 +23,7 @@ fn look(lab: &mut Laboratory, name: &str, options: Value) -> Value {
 fn until(lab: &mut Laboratory, condition: Value, limit_ms: f64) -> Result<f64, String> {
     let condition = condition.to_string();
     match lab.ask(|id| Request::Until { id, condition, limit_ms })? {
-        Answer::Took(millis) => Ok(millis),
+        LabResponse::Took(millis) => Ok(millis),
         other => panic!("{other:?}"),
     }
 }
@@ -31,7 +31,7 @@ fn until(lab: &mut Laboratory, condition: Value, limit_ms: f64) -> Result<f64, S
 fn holds(lab: &mut Laboratory, condition: Value) -> bool {
     let condition = condition.to_string();
     match lab.ask(|id| Request::Holds { id, condition }) {
-        Ok(Answer::Holds(holds)) => holds,
+        Ok(LabResponse::Holds(holds)) => holds,
         other => panic!("{other:?}"),
     }
 }

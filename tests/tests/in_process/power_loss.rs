@@ -33,13 +33,13 @@ use coracle_core::api::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use coracle_core::api::mvccpb::KeyValue;
-use coracle_core::apply::{self, ApplyContext, LeaseKeeper};
+use coracle_core::apply::{self, ApplyContext, LeaseAttachments};
 use coracle_core::backend::{Backend, BackendOptions, Bucket, DefragmentError};
 use coracle_core::error::Fatal;
 use coracle_core::limits::COMPACTION_BATCH;
 use coracle_core::mvcc::Store;
 use coracle_core::platform::{Disk, Fault, FaultyDisk, MemoryDisk, SplitMix64};
-use coracle_core::wal::{Batch, Kind, Wal, WalOptions};
+use coracle_core::wal::{Batch, RecordKind, Wal, WalOptions};
 use prost::Message;
 
 /// Small, so that two dozen commands fill several segments.
@@ -254,7 +254,7 @@ impl Expected {
 /// There are no leases in this test.
 struct NoLeases;
 
-impl LeaseKeeper for NoLeases {
+impl LeaseAttachments for NoLeases {
     fn exists(&self, _: i64) -> bool {
         false
     }
@@ -316,7 +316,7 @@ fn apply_command(store: &Store, command: &Command) -> Result<(), Fatal> {
 fn options() -> BackendOptions {
     BackendOptions {
         cache_bytes: 1 << 20,
-        recent_bytes: 4 << 10,
+        write_cache_bytes: 4 << 10,
         large_value_bytes: 64,
         ..BackendOptions::DEFAULT
     }
@@ -354,12 +354,12 @@ impl Member {
             let index = decode_index(payload).map_err(|fatal| fatal.to_string())?;
             payload.advance(8);
             match record.kind {
-                Kind::Entry => {
+                RecordKind::Entry => {
                     let command = Command::decode(payload).map_err(|error| error.to_string())?;
                     entries.insert(index, command);
                     segments.insert(index, record.position.segment);
                 }
-                Kind::Start | Kind::Purge => purged = purged.max(index),
+                RecordKind::Start | RecordKind::Purge => purged = purged.max(index),
                 other => return Err(format!("an unexpected {other:?} in the log")),
             }
             Ok(())
@@ -446,7 +446,7 @@ impl Member {
         }
         let mut batch = Batch::default();
         for (index, command) in (self.applied + 1..).zip(&script.commands[self.applied..end]) {
-            batch.push(Kind::Entry, |buffer| {
+            batch.push(RecordKind::Entry, |buffer| {
                 buffer.put_u64_le(index as u64);
                 buffer.extend(command.encode_to_vec());
             });
@@ -474,7 +474,7 @@ impl Member {
         self.backend.flush()?;
         let purged = self.applied.saturating_sub(random.below(4) as usize).max(self.purged);
         let mut batch = Batch::default();
-        batch.push(Kind::Purge, |buffer| buffer.put_u64_le(purged as u64));
+        batch.push(RecordKind::Purge, |buffer| buffer.put_u64_le(purged as u64));
         let before = self.purged;
         self.wal.write(&mut batch, || encode_index(before))?;
         self.wal.sync()?;

@@ -25,10 +25,10 @@ use tonic::transport::Channel;
 
 use crate::console::start;
 
-const HOUR: GetTimeline = GetTimeline { seconds: 3_600, until_ms: None };
+const LAST_HOUR: GetTimeline = GetTimeline { seconds: 3_600, until_ms: None };
 
-/// Waits until the response fulfils `condition`.
-pub(crate) async fn when<R: Route>(
+/// Polls the console with `request` until the response satisfies `condition`.
+pub(crate) async fn poll_until<R: Route>(
     console: &Console,
     request: &R,
     condition: impl Fn(&R::Response) -> bool,
@@ -41,11 +41,11 @@ pub(crate) async fn when<R: Route>(
     .await
 }
 
-fn first<T>(all: &Gathered<T>) -> &T {
+fn first_response<T>(all: &MemberResponses<T>) -> &T {
     all.members[0].answer.as_ref().expect("the first member records")
 }
 
-fn below(prefix: &str) -> GetClients {
+fn clients_under(prefix: &str) -> GetClients {
     GetClients { seconds: 3_600, prefix: data(prefix), ..GetClients::default() }
 }
 
@@ -64,14 +64,14 @@ fn run_diagnose(endpoint: &str, flags: &str) -> Result<Output> {
     Ok(command.args(["--endpoints", endpoint]).args(flags.split_whitespace()).output()?)
 }
 
-/// The exit code and the JSON.
+/// Runs `diagnose` and returns its exit code and JSON output.
 fn diagnose(endpoint: &str, flags: &str) -> Result<(Option<i32>, Value)> {
     let output = run_diagnose(endpoint, &format!("-w=json {flags}"))?;
     Ok((output.status.code(), serde_json::from_slice(&output.stdout)?))
 }
 
 #[tokio::test]
-async fn a_transaction_counts_the_operations_of_its_branch() -> Result<()> {
+async fn a_txn_counts_only_the_operations_of_the_executed_branch() -> Result<()> {
     let (_cluster, console, channel) = start(&["--warning-unary-request-duration=1ns"]).await?;
     let mut kv = KvClient::new(channel);
     kv.put(PutRequest { value: vec![0; 600_000].into(), ..put("/a/b/large/1") }).await?;
@@ -93,14 +93,16 @@ async fn a_transaction_counts_the_operations_of_its_branch() -> Result<()> {
     .await?;
     assert!(kv.put(PutRequest { lease: 9, ..put("/a/b/wrong/1") }).await.is_err());
 
-    let all = when(&console, &below("/a/b/"), |it| first(it).prefixes.len() >= 3).await?;
-    let rows = first(&all)
+    let all =
+        poll_until(&console, &clients_under("/a/b/"), |it| first_response(it).prefixes.len() >= 3)
+            .await?;
+    let rows = first_response(&all)
         .prefixes
         .iter()
         .map(|(key, it)| (key.clone(), [it.writes, it.lists, it.failed]));
     let wanted = [("large", [1, 1, 0]), ("taken", [2, 0, 0]), ("wrong", [0, 0, 1])];
     assert_eq!(Vec::from_iter(rows), wanted.map(|(name, it)| (data(&format!("/a/b/{name}/")), it)));
-    assert!(!first(&all).is_estimate);
+    assert!(!first_response(&all).is_estimate);
     let report = console.cluster_when(|_| true).await?.members.remove(0).report.unwrap();
     assert!(report.tail.iter().any(|entry| entry.first_write.is_some()));
     assert!(report.slow_requests.len() >= 4);
@@ -133,22 +135,30 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
 
     for (token, is_root) in [(root, true), (alice, false)] {
         let user = console.with("authorization", token.unwrap().to_str()?);
-        let own = when(&user, &below("a/mine/"), |it| !first(it).callers.is_empty()).await?;
-        assert_eq!((&*first(&own).callers[0].0.user, own.is_restricted), ("alice", !is_root));
-        let of_root =
-            GetClients { who: Who { user: "root".into(), ..Who::default() }, ..below("") };
-        for answer in [
-            serde_json::to_string(&user.ask(&below("")).await?)?,
+        let own = poll_until(&user, &clients_under("a/mine/"), |it| {
+            !first_response(it).callers.is_empty()
+        })
+        .await?;
+        assert_eq!(
+            (&*first_response(&own).callers[0].0.user, own.is_restricted),
+            ("alice", !is_root)
+        );
+        let of_root = GetClients {
+            who: CallerId { user: "root".into(), ..CallerId::default() },
+            ..clients_under("")
+        };
+        for response in [
+            serde_json::to_string(&user.ask(&clients_under("")).await?)?,
             serde_json::to_string(&user.ask(&of_root).await?)?,
-            serde_json::to_string(&user.ask(&HOUR).await?)?,
+            serde_json::to_string(&user.ask(&LAST_HOUR).await?)?,
             serde_json::to_string(&user.ask(&GetCluster::default()).await?)?,
         ] {
-            // `hidden` in base64, and as a list of bytes.
-            let has_key = answer.contains("aGlkZGVu") || answer.contains("104,105,100,100");
-            assert_eq!([has_key, answer.contains("root")], [is_root; 2], "{answer}");
+            // The key prefix `hidden`, encoded as base64 or as a JSON array of bytes.
+            let has_key = response.contains("aGlkZGVu") || response.contains("104,105,100,100");
+            assert_eq!([has_key, response.contains("root")], [is_root; 2], "{response}");
         }
-        let guessed = user.ask(&below("hidden/")).await?;
-        let Clients { callers, watches, leases, .. } = first(&guessed);
+        let guessed = user.ask(&clients_under("hidden/")).await?;
+        let Clients { callers, watches, leases, .. } = first_response(&guessed);
         assert_eq!([callers.len(), watches.len(), leases.len()], [usize::from(is_root); 3]);
     }
     let (code, found) = diagnose(&cluster.endpoint(0), "")?;
@@ -159,7 +169,7 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
 }
 
 #[tokio::test]
-async fn the_command_names_a_certificates_user_without_a_console() -> Result<()> {
+async fn diagnose_reports_the_certificate_user_without_a_console() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem \
                  --client-cert-auth --bcrypt-cost=4";
@@ -178,25 +188,25 @@ async fn the_command_names_a_certificates_user_without_a_console() -> Result<()>
 }
 
 #[tokio::test]
-async fn the_history_outlasts_a_restart_and_the_command_reports_a_dead_member() -> Result<()> {
+async fn activity_history_survives_a_restart_and_diagnose_reports_a_dead_member() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--unsafe-no-fsync"])?;
     let mut kv = KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?);
     kv.put(put("a")).await?;
     kv.compact(CompactionRequest { revision: 2, physical: true }).await?;
     let console = Console::add_to(&mut cluster, 0, &[])?;
     let has_trips = |it: &Timeline| it.samples.iter().any(|sample| sample.round_trips.len() == 2);
-    let all = when(&console, &HOUR, |all| {
+    let all = poll_until(&console, &LAST_HOUR, |all| {
         all.members.iter().all(|it| it.answer.as_ref().is_some_and(has_trips))
     })
     .await?;
-    let Timeline { samples, events, .. } = first(&all);
+    let Timeline { samples, events, .. } = first_response(&all);
     assert_eq!(samples.iter().map(|sample| sample.puts.count).sum::<u64>(), 1);
     let count = |kind| events.iter().filter(|event| event.kind.name() == kind).count();
     assert_eq!(["start", "stop", "compaction"].map(count), [2, 1, 1]);
     assert!(events.iter().all(|event| !event.text.to_string().contains("crash")));
 
     cluster.kill(2)?;
-    assert!(console.ask(&HOUR).await?.members[2].error.is_some());
+    assert!(console.ask(&LAST_HOUR).await?.members[2].error.is_some());
     let (code, found) = diagnose(&cluster.endpoint(1), "")?;
     assert_eq!((code, found["status"].as_str()), (Some(2), Some("critical")));
     let text = String::from_utf8(run_diagnose(&cluster.endpoint(1), "")?.stdout)?;
@@ -205,9 +215,9 @@ async fn the_history_outlasts_a_restart_and_the_command_reports_a_dead_member() 
 }
 
 #[tokio::test]
-async fn without_the_history_nothing_is_recorded() -> Result<()> {
+async fn nothing_is_recorded_when_activity_history_is_disabled() -> Result<()> {
     let (cluster, console, _) = start(&["--activity-history=false"]).await?;
-    let part = console.ask(&HOUR).await?.members.remove(0);
+    let part = console.ask(&LAST_HOUR).await?.members.remove(0);
     assert_eq!((part.answer, part.error), (None, None));
     let (code, found) = diagnose(&cluster.endpoint(0), "")?;
     assert_eq!(code, Some(0), "{found}");
@@ -227,7 +237,7 @@ async fn without_the_history_nothing_is_recorded() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_watcher_that_does_not_read_is_named_until_it_leaves() -> Result<()> {
+async fn a_stalled_watcher_is_reported_until_it_disconnects() -> Result<()> {
     let (cluster, console, channel) = start(&[]).await?;
     let narrow = Channel::from_shared(cluster.endpoint(0))?.initial_stream_window_size(65_535);
     let mut watches = WatchClient::new(narrow.connect().await?);
@@ -239,15 +249,19 @@ async fn a_watcher_that_does_not_read_is_named_until_it_leaves() -> Result<()> {
         let value = vec![0; 500_000].into();
         KvClient::new(channel.clone()).put(PutRequest { value, ..put("hot") }).await?;
     }
-    let all = when(&console, &below(""), |it| first(it).watches[0].behind_seconds > 0).await?;
-    assert_eq!(first(&all).watches[1].behind_seconds, 0);
+    let all = poll_until(&console, &clients_under(""), |it| {
+        first_response(it).watches[0].behind_seconds > 0
+    })
+    .await?;
+    assert_eq!(first_response(&all).watches[1].behind_seconds, 0);
     let (code, found) = diagnose(&cluster.endpoint(0), "")?;
     assert!(
         code == Some(1) && found.to_string().contains("its watch on hot too slowly"),
         "{found}"
     );
     drop(unread);
-    let all = when(&console, &below(""), |it| first(it).watches.len() == 1).await?;
-    assert_eq!(first(&all).watches[0].key, data("cold"));
+    let all = poll_until(&console, &clients_under(""), |it| first_response(it).watches.len() == 1)
+        .await?;
+    assert_eq!(first_response(&all).watches[0].key, data("cold"));
     Ok(())
 }

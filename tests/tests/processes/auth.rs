@@ -2,8 +2,9 @@
 //! without the permission, as a user with it, and as root; on every member and with every kind of
 //! token.
 //!
-//! One table ([`coracle_tests::auth_matrix`]) lists what each RPC requires, from which the five
-//! results follow. Rows whose rule is as old as etcd 3.5.1 are also tested with etcd.
+//! One table ([`coracle_tests::auth_matrix`]) lists the permission that each RPC requires, which
+//! determines the five expected results. Rows whose rule already applied in etcd 3.5.1 are also
+//! tested against etcd.
 
 use anyhow::{Result, ensure};
 use coracle_core::api::etcdserverpb::*;
@@ -20,16 +21,16 @@ use tonic::transport::Channel;
 const FLAGS: [&str; 3] = ["--unsafe-no-fsync", "--log-level=error", "--auth-token-ttl=300"];
 #[tokio::test]
 async fn auth_06_every_rpc_checks_its_caller() {
-    matrix(Kind::Coracle).await.unwrap_or_else(|error| panic!("{error:#}"));
+    check_auth_matrix(Kind::Coracle).await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn auth_06_etcd_has_the_same_rules() {
-    matrix(Kind::Etcd).await.unwrap_or_else(|error| panic!("{error:#}"));
+    check_auth_matrix(Kind::Etcd).await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
-async fn matrix(kind: Kind) -> Result<()> {
+async fn check_auth_matrix(kind: Kind) -> Result<()> {
     let console = format!("127.0.0.1:{}", free_port()?);
     let listen = format!("--listen-console-urls=http://{console}");
     let own: &[&str] = if kind == Kind::Coracle { &[&listen, "--console-write"] } else { &[] };
@@ -38,22 +39,21 @@ async fn matrix(kind: Kind) -> Result<()> {
     prepare(&channel).await?;
     let peer_url = format!("http://{}", cluster.peer_address(0));
     let (mut rows, mut wrong) = (console_rows(&console), Vec::new());
-    // Only the demo has faults.
+    // Only the demo serves the `fault` route.
     for route in coracle_api::console::ROUTES.iter().filter(|route| **route != "fault") {
         ensure!(rows.iter().any(|row| row.name == *route), "the route {route} has no row");
     }
     rows.extend(table(&peer_url));
     for row in rows.into_iter().filter(|row| row.old || kind == Kind::Coracle) {
-        for (asker, expected) in ASKERS.into_iter().zip(expected(row.needs)) {
-            let token = token_of(asker, &channel).await?;
+        for (requester, expected) in ASKERS.into_iter().zip(expected(row.needs)) {
+            let token = token_of(requester, &channel).await?;
             let error = (row.ask)(channel.clone(), token).await.err();
             let got = error.as_ref().map(|status| (status.code(), status.message()));
-            // Where permissions suffice, the request may still fail for another reason (an unknown
-            // member).
-            let about_rights = [USER_EMPTY, BAD_TOKEN, DENIED];
-            let got = got.filter(|got| expected.is_some() || about_rights.contains(got));
+            // An authorized request may still fail for another reason, such as an unknown member.
+            let auth_errors = [USER_EMPTY, BAD_TOKEN, DENIED];
+            let got = got.filter(|got| expected.is_some() || auth_errors.contains(got));
             if got != expected {
-                wrong.push(format!("{} by {asker}: {got:?}, not {expected:?}", row.name));
+                wrong.push(format!("{} by {requester}: {got:?}, not {expected:?}", row.name));
             }
         }
     }
@@ -61,8 +61,8 @@ async fn matrix(kind: Kind) -> Result<()> {
     Ok(())
 }
 
-/// Three members; one was stopped and receives everything in a snapshot.
-const CLUSTER: [&str; 4] = [
+/// Flags for a three-member cluster in which a stopped member must catch up from a snapshot.
+const SNAPSHOT_FLAGS: [&str; 4] = [
     "--unsafe-no-fsync",
     "--log-level=debug",
     "--snapshot-count=20",
@@ -70,12 +70,12 @@ const CLUSTER: [&str; 4] = [
 ];
 
 #[tokio::test]
-async fn auth_03_auth_07_every_member_knows_users_tokens_and_permissions() {
-    every_member().await.unwrap_or_else(|error| panic!("{error:#}"));
+async fn auth_03_auth_07_users_tokens_and_permissions_are_replicated() {
+    check_auth_replication().await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
-async fn every_member() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &CLUSTER)?;
+async fn check_auth_replication() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &SNAPSHOT_FLAGS)?;
     cluster.stop(2)?;
     cluster.wait_healthy()?;
     let first = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
@@ -87,13 +87,13 @@ async fn every_member() -> Result<()> {
     }
     cluster.restart(2)?;
     cluster.wait_healthy()?;
-    let mut tokens = everybodys_rights(&cluster).await?;
+    let mut tokens = check_permissions_on_all_members(&cluster).await?;
     for member in 0..3 {
         cluster.kill(member)?;
         cluster.restart(member)?;
         cluster.wait_healthy()?;
     }
-    tokens.extend(everybodys_rights(&cluster).await?);
+    tokens.extend(check_permissions_on_all_members(&cluster).await?);
     let logs = cluster.logs();
     ensure!(!logs.contains("secret"), "a password is in the logs");
     for token in tokens {
@@ -102,14 +102,15 @@ async fn every_member() -> Result<()> {
     Ok(())
 }
 
-/// Calls each member with tokens that another one has just issued; returns the tokens.
-async fn everybodys_rights(cluster: &Cluster) -> Result<Vec<String>> {
+/// Checks permissions on each member with tokens that another member has just issued. Returns the
+/// tokens.
+async fn check_permissions_on_all_members(cluster: &Cluster) -> Result<Vec<String>> {
     let mut tokens = Vec::new();
     for (member, other) in [(0, 1), (1, 2), (2, 0)] {
-        let giver = Channel::from_shared(cluster.endpoint(other))?.connect().await?;
+        let issuer = Channel::from_shared(cluster.endpoint(other))?.connect().await?;
         let channel = Channel::from_shared(cluster.endpoint(member))?.connect().await?;
-        for (asker, may) in [("alice", true), ("mallory", false)] {
-            let token = token_of(asker, &giver).await?;
+        for (requester, may) in [("alice", true), ("mallory", false)] {
+            let token = token_of(requester, &issuer).await?;
             tokens.extend(token.as_ref().map(|t| t.to_str().map(str::to_owned)).transpose()?);
             let mut kv = KvClient::new(channel.clone());
             let local = RangeRequest { serializable: true, ..get("a/held", "") };
@@ -124,11 +125,12 @@ async fn everybodys_rights(cluster: &Cluster) -> Result<Vec<String>> {
                 replies.into_inner().message().await.map(drop)
             };
             let answers = [read.map(drop), written.map(drop), left.map(drop), renewed.await];
-            for (number, answer) in answers.into_iter().enumerate() {
-                let answer = answer.map_err(|status| (status.code(), status.message().to_owned()));
+            for (number, response) in answers.into_iter().enumerate() {
+                let response =
+                    response.map_err(|status| (status.code(), status.message().to_owned()));
                 let denied = Err((DENIED.0, text(DENIED.1)));
                 let expected = if may { Ok(()) } else { denied };
-                ensure!(answer == expected, "request {number} to {member}: {answer:?}");
+                ensure!(response == expected, "request {number} to {member}: {response:?}");
             }
         }
     }
@@ -137,10 +139,10 @@ async fn everybodys_rights(cluster: &Cluster) -> Result<Vec<String>> {
 
 #[tokio::test]
 async fn auth_03_signed_tokens_become_invalid_when_users_change() {
-    signed_tokens().await.unwrap_or_else(|error| panic!("{error:#}"));
+    check_jwt_invalidation().await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
-async fn signed_tokens() -> Result<()> {
+async fn check_jwt_invalidation() -> Result<()> {
     let keys = std::path::absolute("data/keys")?;
     let key = |name: &str| keys.join(name).display().to_string();
     let (private, public) = (key("jwt-P-256.pem"), key("jwt-P-256.pub.pem"));
@@ -157,38 +159,38 @@ async fn signed_tokens() -> Result<()> {
         auth.role_add(with_token(AuthRoleAddRequest { name: text(name) }, root.clone())).await?;
     }
     let old = (Code::InvalidArgument, text("etcdserver: revision of auth store is old"));
-    for answer in [
+    for response in [
         kv.range(with_token(get("a", ""), alice.clone())).await.map(drop),
         kv.put(with_token(put("a"), alice.clone())).await.map(drop),
         watch("a", "", channel.clone(), alice.clone()).await,
     ] {
-        let refused = answer.expect_err("a token of an earlier revision");
-        ensure!((refused.code(), text(refused.message())) == old, "{refused:?}");
+        let rejected = response.expect_err("a token of an earlier revision");
+        ensure!((rejected.code(), text(rejected.message())) == old, "{rejected:?}");
     }
     let again = token_of("alice", &channel).await?;
     kv.range(with_token(get("a", ""), again)).await?;
 
-    // With only the public key, a member verifies the tokens of others and issues none.
+    // With only the public key, a member verifies tokens issued elsewhere but cannot issue any.
     let verifying = format!("--auth-token=jwt,sign-method=ES256,pub-key={public}");
     let cluster = Cluster::start_with(Kind::Coracle, 1, &[&verifying])?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
-    let refused = token_of("alice", &channel).await.expect_err("there is no key to sign with");
-    ensure!(format!("{refused:#}").contains("verify-only key"), "{refused:#}");
+    let rejected = token_of("alice", &channel).await.expect_err("there is no key to sign with");
+    ensure!(format!("{rejected:#}").contains("verify-only key"), "{rejected:#}");
     let mut kv = KvClient::new(channel.clone());
     let old = kv.range(with_token(get("a", ""), alice)).await;
     ensure!(old.is_ok() || old.is_err_and(|status| status.message().contains("is old")));
     Ok(())
 }
 
-/// Two clusters with the same users, one of etcd and one of Coracle, accept each other's tokens.
+/// An etcd cluster and a Coracle cluster with the same users accept each other's tokens.
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn auth_03_etcd_and_coracle_accept_each_others_signed_tokens() {
-    tokens_of_both().await.unwrap_or_else(|error| panic!("{error:#}"));
+    check_jwt_interop().await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
-async fn tokens_of_both() -> Result<()> {
+async fn check_jwt_interop() -> Result<()> {
     let keys = std::path::absolute("data/keys")?;
     let key = |name: &str| keys.join(name).display().to_string();
     for (method, name) in [("RS256", "jwt-rsa"), ("PS384", "jwt-rsa"), ("ES512", "jwt-P-521")] {
@@ -202,9 +204,9 @@ async fn tokens_of_both() -> Result<()> {
             Channel::from_shared(coracle.endpoint(0))?.connect().await.map(|c| (c, coracle))?;
         prepare(&etcd.0).await?;
         prepare(&coracle.0).await?;
-        for (giver, taker) in [(&etcd.0, &coracle.0), (&coracle.0, &etcd.0)] {
-            let token = token_of("alice", giver).await?;
-            let mut kv = KvClient::new(taker.clone());
+        for (issuer, verifier) in [(&etcd.0, &coracle.0), (&coracle.0, &etcd.0)] {
+            let token = token_of("alice", issuer).await?;
+            let mut kv = KvClient::new(verifier.clone());
             let got = kv.range(with_token(get("a/own", ""), token)).await?.into_inner();
             ensure!(got.count == 1, "{method}: {got:?}");
         }
@@ -212,7 +214,7 @@ async fn tokens_of_both() -> Result<()> {
     Ok(())
 }
 
-/// The password `changed`, hashed with the lowest cost, in base64.
+/// The bcrypt hash (minimum cost) of the password `changed`, in base64.
 const HASH: &str =
     "JDJhJDA0JFpzTmZZcUxOUUM5UzZ3VDZieUo5a3VRY0RvOUNCU0dhcDEvd0Jhanp3SGZmd213VGNmRmhh";
 
@@ -220,11 +222,11 @@ const HASH: &str =
 #[ignore = "needs etcd"]
 async fn auth_05_a_password_can_be_sent_as_a_hash() {
     for kind in [Kind::Etcd, Kind::Coracle] {
-        hashed(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));
+        check_hashed_password(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));
     }
 }
 
-async fn hashed(kind: Kind) -> Result<()> {
+async fn check_hashed_password(kind: Kind) -> Result<()> {
     let cluster = Cluster::start_with(kind, 1, &FLAGS)?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
@@ -251,10 +253,10 @@ async fn hashed(kind: Kind) -> Result<()> {
 
 #[tokio::test]
 async fn auth_07_a_streamed_range_ends_when_permissions_change() {
-    rights_of_a_stream().await.unwrap_or_else(|error| panic!("{error:#}"));
+    check_stream_permissions().await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
-async fn rights_of_a_stream() -> Result<()> {
+async fn check_stream_permissions() -> Result<()> {
     let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
@@ -282,39 +284,39 @@ async fn rights_of_a_stream() -> Result<()> {
     Ok(())
 }
 
-/// The result of reading or writing `key` with the client certificate `certificate`, and with the
-/// token of `user` if there is one.
-struct Signed {
+/// A test case: the expected result of accessing `key` with the client certificate `certificate`
+/// and, if `user` is set, that user's token.
+struct CertAuthCase {
     certificate: &'static str,
     user: Option<&'static str>,
     key: &'static str,
     expected: Option<(Code, &'static str)>,
 }
 
-const SIGNED: [Signed; 8] = [
-    Signed { certificate: "root", user: None, key: "z", expected: None },
-    Signed { certificate: "alice", user: None, key: "a", expected: None },
-    Signed { certificate: "alice", user: None, key: "z", expected: Some(DENIED) },
-    // There is no user with this name.
-    Signed { certificate: "client", user: None, key: "a", expected: Some(DENIED) },
-    Signed { certificate: "nameless", user: None, key: "a", expected: Some(USER_EMPTY) },
+const CERT_AUTH_CASES: [CertAuthCase; 8] = [
+    CertAuthCase { certificate: "root", user: None, key: "z", expected: None },
+    CertAuthCase { certificate: "alice", user: None, key: "a", expected: None },
+    CertAuthCase { certificate: "alice", user: None, key: "z", expected: Some(DENIED) },
+    // No user matches this certificate's common name.
+    CertAuthCase { certificate: "client", user: None, key: "a", expected: Some(DENIED) },
+    CertAuthCase { certificate: "nameless", user: None, key: "a", expected: Some(USER_EMPTY) },
     // A token takes precedence over the certificate.
-    Signed { certificate: "root", user: Some("alice"), key: "z", expected: Some(DENIED) },
-    Signed { certificate: "nameless", user: Some("alice"), key: "a", expected: None },
-    Signed { certificate: "alice", user: Some("root"), key: "z", expected: None },
+    CertAuthCase { certificate: "root", user: Some("alice"), key: "z", expected: Some(DENIED) },
+    CertAuthCase { certificate: "nameless", user: Some("alice"), key: "a", expected: None },
+    CertAuthCase { certificate: "alice", user: Some("root"), key: "z", expected: None },
 ];
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn auth_11_gw_08_a_common_name_is_a_user_except_in_json() {
+async fn auth_11_gw_08_the_common_name_authenticates_except_at_the_gateway() {
     for kind in [Kind::Etcd, Kind::Coracle] {
-        signed_in(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));
+        check_cert_auth(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));
     }
 }
 
-async fn signed_in(kind: Kind) -> Result<()> {
+async fn check_cert_auth(kind: Kind) -> Result<()> {
     let pki = Pki::new()?;
-    // etcd's gateway is a client of its own server and uses this certificate.
+    // etcd's gateway connects to its own server as a client, with this certificate.
     let flags = "--cert-file=$D/peer.pem --key-file=$D/peer.key --trusted-ca-file=$D/ca.pem \
                  --client-cert-auth --unsafe-no-fsync --log-level=error";
     let server = Server::start(kind, "https", &pki.fill(flags))?;
@@ -323,13 +325,13 @@ async fn signed_in(kind: Kind) -> Result<()> {
     };
     let nameless = channel::connect(&server.address, &shown("nameless")).await?;
     prepare(&nameless).await?;
-    for Signed { certificate, user, key, expected } in SIGNED {
+    for CertAuthCase { certificate, user, key, expected } in CERT_AUTH_CASES {
         let channel = channel::connect(&server.address, &shown(certificate)).await?;
         let token = match user {
             Some(user) => token_of(user, &nameless).await?,
             None => None,
         };
-        // DIFF-U5: 3.5.1 takes a caller without a name for a user without permissions.
+        // DIFF-U5: etcd 3.5.1 treats a caller without a name as a user without permissions.
         let is_old_rule = kind == Kind::Etcd && expected == Some(USER_EMPTY);
         let expected = if is_old_rule { Some(DENIED) } else { expected };
         let put = KvClient::new(channel).put(with_token(put(key), token)).await;
@@ -343,7 +345,7 @@ async fn signed_in(kind: Kind) -> Result<()> {
         let (flags, body) = (shown(name), r#"{"key":"YQ=="}"#);
         tls::client::post(&address, &flags, "/v3/kv/range", token, body)
     };
-    // etcd returns this for a common name that it would ignore, whatever the token.
+    // etcd returns this error if the certificate has a common name, regardless of the token.
     let (status, body) = post("alice")?;
     let ignored = "CommonName of client sending a request against gateway will be ignored and not \
                    used as expected";

@@ -1,15 +1,15 @@
-//! Clusters of three members under load, whose members are killed and paused. No acknowledged write
-//! may be lost, linearizable reads must not be stale, watchers must receive each event exactly
-//! once, and writes must resume soon. The same must hold while members are replaced, and restored
-//! from an old copy of their data.
+//! Chaos tests that kill and pause the members of a three-member cluster under load. No
+//! acknowledged write may be lost, linearizable reads must not be stale, watchers must receive each
+//! event exactly once, and writes must resume quickly. The same must hold while members are
+//! replaced or restored from an old copy of their data.
 //!
 //! | variable | effect |
 //! |---|---|
 //! | `CORACLE_LONG=1` | 20 longer rounds of faults instead of 1 to 3, and a new seed |
 //! | `CHAOS_TARGET=etcd` | the members run etcd, which checks the test itself |
-//! | `CORACLE_SEED` | the seed that a run printed; the timing still differs |
+//! | `CORACLE_SEED` | repeats the run that printed this seed; the timing still varies |
 //!
-//! The long run also measures how soon writes resume, so no other test should run beside it.
+//! The long run also measures failover time, so no other test should run concurrently with it.
 
 use std::env;
 use std::fmt::Write as _;
@@ -30,18 +30,20 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
-/// Writes must be acknowledged again within this time after the leader's end. Only the long run
-/// checks it, because the short one also runs on slow and busy machines.
-const RESUME_LIMIT: Duration = Duration::from_secs(3);
-/// A paused leader does not close its connections, so the others notice only its silence. Sometimes
-/// two members stand for election at the same time, and repeatedly.
-const PAUSE_LIMIT: Duration = Duration::from_secs(5);
-/// Longer than etcd's default election timeout of 1 s, so that the others elect a new leader.
+/// Maximum failover time after the leader is killed. Only the long run checks it, because the short
+/// run must also pass on slow or busy machines.
+const FAILOVER_LIMIT: Duration = Duration::from_secs(3);
+/// Maximum failover time after the leader is paused. A paused leader keeps its connections open, so
+/// followers notice only the missing heartbeats. Sometimes two members campaign at the same time,
+/// repeatedly.
+const PAUSE_FAILOVER_LIMIT: Duration = Duration::from_secs(5);
+/// How long the leader is paused. Exceeds etcd's default election timeout of 1 s, so that the
+/// followers elect a new leader.
 const PAUSE: Duration = Duration::from_millis(2500);
 
 #[test]
 fn kill_leader_under_load() -> Result<()> {
-    scenario("kill the leader", RESUME_LIMIT, |cluster, load, random| {
+    run_scenario("kill the leader", FAILOVER_LIMIT, |cluster, load, random| {
         let leader = wait_for_leader(load, cluster)?;
         cluster.kill(leader)?;
         let resumed = load.wait_for_write()?;
@@ -55,7 +57,7 @@ fn kill_leader_under_load() -> Result<()> {
 
 #[test]
 fn kill_all_members_at_once() -> Result<()> {
-    scenario("kill all members", RESUME_LIMIT, |cluster, load, _| {
+    run_scenario("kill all members", FAILOVER_LIMIT, |cluster, load, _| {
         for index in 0..cluster.size() {
             cluster.kill(index)?;
             load.process_ended(index);
@@ -71,8 +73,9 @@ fn kill_all_members_at_once() -> Result<()> {
 
 #[test]
 fn pause_leader_under_load() -> Result<()> {
-    // The old leader continues with the belief that it leads, and with requests in its sockets.
-    scenario("pause the leader", PAUSE_LIMIT, |cluster, load, _| {
+    // The old leader resumes believing that it is still leader, with requests queued in its
+    // sockets.
+    run_scenario("pause the leader", PAUSE_FAILOVER_LIMIT, |cluster, load, _| {
         let leader = wait_for_leader(load, cluster)?;
         cluster.pause(leader)?;
         let paused = Instant::now();
@@ -91,7 +94,7 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
     let copies = TempDir::new()?;
     // The first rounds copy, restore and replace the data of one member; later ones are random.
     let mut first_rounds = [(0, 0), (0, 1), (0, 2)].into_iter();
-    scenario_with("replace members", &flags, 3, RESUME_LIMIT, |cluster, load, random| {
+    run_scenario_with("replace members", &flags, 3, FAILOVER_LIMIT, |cluster, load, random| {
         let drawn = (random.random_range(0..cluster.size()), random.random_range(0..3));
         let (index, action) = first_rounds.next().unwrap_or(drawn);
         let copy = copies.path().join(cluster.name(index));
@@ -111,16 +114,15 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
                 fs::rename(&copy, cluster.data_dir(index))?;
                 cluster.restart(index)?;
                 // If the current leader knows what this member had acknowledged, it stops the
-                // member. A leader that was elected in the meantime sends it everything that it
-                // lacks.
+                // member. A leader elected in the meantime just replicates the missing entries.
                 if let Err(error) = cluster.wait_healthy() {
                     ensure!(cluster.has_exited(index)?, error);
-                    replace(cluster, load, index)?;
+                    replace_member(cluster, load, index)?;
                 }
             }
             _ => {
                 load.wait_for_operations(operations_per_round())?;
-                replace(cluster, load, index)?;
+                replace_member(cluster, load, index)?;
                 // This copy belonged to the replaced member.
                 if copy.exists() {
                     fs::remove_dir_all(&copy)?;
@@ -133,19 +135,19 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
 }
 
 /// Removes member `index` from the cluster, adds it again with the same peer URL, and starts it
-/// with an empty folder.
-fn replace(cluster: &mut Cluster, load: &Load, index: usize) -> Result<()> {
+/// with an empty data directory.
+fn replace_member(cluster: &mut Cluster, load: &Load, index: usize) -> Result<()> {
     let endpoint = cluster.endpoint((index + 1) % cluster.size());
     let url = format!("http://{}", cluster.peer_address(index));
-    // Like etcd, Coracle rejects a change of the membership until the other members have been
-    // connected for 5 s.
-    eventually("the replacement", || Ok(load.block_on(announce(&endpoint, &url))))?;
+    // Like etcd, Coracle rejects a membership change until the other members have been connected
+    // for 5 s.
+    eventually("the replacement", || Ok(load.block_on(remove_and_add_member(&endpoint, &url))))?;
     cluster.start_anew(index)
 }
 
-/// Removes the member at `url` from the cluster, if it is still part of it, and adds a new one
-/// there.
-async fn announce(endpoint: &str, url: &str) -> Result<()> {
+/// Removes the member with peer URL `url`, if it is still in the cluster, and adds a new member
+/// with that URL.
+async fn remove_and_add_member(endpoint: &str, url: &str) -> Result<()> {
     let mut client = ClusterClient::connect(endpoint.to_owned()).await?;
     let members = client.member_list(MemberListRequest { linearizable: true }).await?;
     let members = members.into_inner().members;
@@ -157,22 +159,24 @@ async fn announce(endpoint: &str, url: &str) -> Result<()> {
     Ok(())
 }
 
-/// Runs rounds of `harm`, which returns how long no write was acknowledged, and checks the history.
-fn scenario(
+/// Runs several rounds of `inject_fault`, which returns how long writes were unavailable, and then
+/// checks the operation history.
+fn run_scenario(
     name: &str,
     limit: Duration,
-    harm: impl FnMut(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
+    inject_fault: impl FnMut(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
 ) -> Result<()> {
-    scenario_with(name, &[], 1, limit, harm)
+    run_scenario_with(name, &[], 1, limit, inject_fault)
 }
 
-/// Like [`scenario`], with additional flags for the members, and the `rounds` of the default run.
-fn scenario_with(
+/// Like [`run_scenario`], with extra member flags. `rounds` is the number of rounds in the default
+/// (short) run.
+fn run_scenario_with(
     name: &str,
     flags: &[&str],
     rounds: usize,
     limit: Duration,
-    mut harm: impl FnMut(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
+    mut inject_fault: impl FnMut(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
 ) -> Result<()> {
     let seed = seed()?;
     let rounds = if is_long() { 20 } else { rounds };
@@ -185,7 +189,7 @@ fn scenario_with(
     for round in 1..=rounds {
         let gap = load
             .wait_for_operations(operations_per_round())
-            .and_then(|()| harm(&mut cluster, &load, &mut random))
+            .and_then(|()| inject_fault(&mut cluster, &load, &mut random))
             .with_context(|| format!("round {round} of seed {seed}\n{}", cluster.log_tails()))?;
         println!("round {round}: writes resumed after {gap:?}");
         gaps.push(gap);

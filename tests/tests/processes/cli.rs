@@ -1,4 +1,5 @@
-//! Compares `coracle ctl` with `etcdctl`, each with both servers; see [`coracle_tests::cli`].
+//! Compares `coracle ctl` with `etcdctl`, each against both etcd and Coracle; see
+//! [`coracle_tests::cli`].
 //!
 //! | variable | effect |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Tests Coracle with clients of other projects; each test program is in `tests/clients/`.
+//! Tests Coracle with third-party client libraries. The test programs are in `tests/clients/`.
 
 use std::process::Command;
 

@@ -2,11 +2,11 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `CORACLE_LONG=1` | `same_answers_as_etcd` has new seeds and longer sequences |
-//! | `CORACLE_SEED=n` | it runs the sequences of this seed and the next one |
+//! | `CORACLE_LONG=1` | `same_responses_as_etcd` uses new seeds and longer sequences |
+//! | `CORACLE_SEED=n` | that test runs the sequences of this seed and the next one |
 //! | `CORACLE_OPS=n` | number of operations in a sequence; 5000 repeats one of the long run |
 //! | `CORACLE_PARALLEL=n` | number of sequences that run at the same time |
-//! | `CORACLE_KEEP_GOING=1` | continues after a difference and lists all of them |
+//! | `CORACLE_KEEP_GOING=1` | continues after a mismatch and lists all mismatches |
 //! | `CORACLE_SUBJECT=etcd` | compares etcd with itself, which checks the test |
 
 use std::env;
@@ -23,19 +23,20 @@ use coracle_tests::extent::{is_long, number, seed};
 /// The number of operations in a sequence of the default run, and of the long run.
 const SHORT_OPERATIONS: usize = 600;
 const OPERATIONS: usize = 5_000;
-/// The parts of the long run, and the sequences in each; together they have 1,000,000 operations.
-const PARTS: u64 = 4;
-const SEQUENCES_PER_PART: u64 = 50;
-/// How many sequences run at the same time. Some wait for watches and processes while others
-/// compute.
+/// The long run is split into `SHARDS` tests of `SEQUENCES_PER_SHARD` sequences each, for a total
+/// of 1,000,000 operations.
+const SHARDS: u64 = 4;
+const SEQUENCES_PER_SHARD: u64 = 50;
+/// Number of sequences that run concurrently. Some wait for watches and processes while others use
+/// the CPU.
 const PARALLEL: usize = 4;
-/// How often each operation, option and error of keys, leases, watches and members must occur in a
-/// long run.
-const LONG_MINIMUM: u64 = 1_000;
-/// How often the operations and errors in [`RARE`] must occur. Defragmentations stop the server,
-/// resets drop watchers, and commands are processes, so sequences contain few of them. Requests of
-/// users occur only in sessions, and some errors only once per session.
-const LONG_MINIMUM_OF_RARE: u64 = 20;
+/// Minimum number of times that each KV, lease, watch and membership operation, option and error
+/// must occur in a long run.
+const COVERAGE_MIN: u64 = 1_000;
+/// Minimum count for the operations and errors in [`RARE`]. Defragmentation blocks the server,
+/// resets drop watchers, and CLI commands spawn processes, so sequences contain few of them.
+/// Authenticated requests occur only in auth sessions, and some errors only once per session.
+const RARE_COVERAGE_MIN: u64 = 20;
 const RARE: [&str; 12] = [
     "Defragment",
     "watch reset",
@@ -50,7 +51,7 @@ const RARE: [&str; 12] = [
     "9 etcdserver: root user does not have root role",
     "9 etcdserver: user name not found",
 ];
-/// The other operations that a long run must contain.
+/// The operations, other than those in `RARE`, that a long run must contain.
 const FREQUENT: [&str; 24] = [
     "Range",
     "Put",
@@ -77,30 +78,30 @@ const FREQUENT: [&str; 24] = [
     "watch settle",
     "watch in JSON",
 ];
-/// Among some hundred hashes, etcd 3.5.1 disagrees with itself about one (DIFF-H1). More
-/// differences would be Coracle's.
-const HASHES_PER_DIFFERENT_ONE: u64 = 10;
+/// At most one in this many hashes may mismatch. etcd 3.5.1 disagrees with itself on about one in a
+/// few hundred hashes (DIFF-H1), so more mismatches indicate a bug in Coracle.
+const HASHES_PER_MISMATCH: u64 = 10;
 /// The lowest percentage of operations that must succeed.
-const LEAST_SUCCESS: u64 = 60;
+const SUCCESS_PERCENT_MIN: u64 = 60;
 
-fn subject() -> Kind {
+fn server_under_test() -> Kind {
     match env::var("CORACLE_SUBJECT").as_deref() {
         Ok("etcd") => Kind::Etcd,
         _ => Kind::Coracle,
     }
 }
 
-/// Only sequences of even seeds compare hashes, so there are two.
+/// Runs two consecutive seeds, because only sequences with an even seed compare hashes.
 #[test]
 #[ignore = "needs etcd"]
-fn same_answers_as_etcd() -> Result<()> {
+fn same_responses_as_etcd() -> Result<()> {
     let seed = seed()?;
     compare(&[seed, seed + 1], if is_long() { OPERATIONS } else { SHORT_OPERATIONS }).map(drop)
 }
 
 /// Compares the responses to the operations of a scenario.
 fn scenario(name: &str, operations: Vec<Operation>) {
-    if let Err(error) = run_scenario(subject(), name, operations) {
+    if let Err(error) = run_scenario(server_under_test(), name, operations) {
         panic!("{error:#}");
     }
 }
@@ -124,21 +125,21 @@ fn compare(seeds: &[u64], operations: usize) -> Result<Coverage> {
     let coverage = run_all(seeds, operations)?;
     println!("{coverage}in {:.1?}", start.elapsed());
     ensure!(
-        coverage.success_percent() >= LEAST_SUCCESS,
+        coverage.success_percent() >= SUCCESS_PERCENT_MIN,
         "only {} % of the operations succeeded",
         coverage.success_percent()
     );
     let (equal, different) = coverage.hashes;
     ensure!(equal > 0, "no hashes were found equal; {different} differ");
     ensure!(
-        different * HASHES_PER_DIFFERENT_ONE <= equal + different,
+        different * HASHES_PER_MISMATCH <= equal + different,
         "{different} hashes differ, {equal} are equal"
     );
     Ok(coverage)
 }
 
 fn run_all(seeds: &[u64], operations: usize) -> Result<Coverage> {
-    let subject = subject();
+    let subject = server_under_test();
     let parallel = number("CORACLE_PARALLEL")?.map_or(PARALLEL, |count| count as usize);
     let mut total = Coverage::default();
     let results = std::thread::scope(|scope| {
@@ -176,7 +177,7 @@ fn run_all(seeds: &[u64], operations: usize) -> Result<Coverage> {
     Ok(total)
 }
 
-fn ensure_everything_met(coverage: &Coverage) -> Result<()> {
+fn ensure_full_coverage(coverage: &Coverage) -> Result<()> {
     let is_missing = |name: &&str| {
         !coverage.operations.contains_key(*name) && !coverage.errors.contains_key(*name)
     };
@@ -185,51 +186,51 @@ fn ensure_everything_met(coverage: &Coverage) -> Result<()> {
     let rare: Vec<String> = [&coverage.operations, &coverage.options, &coverage.errors]
         .into_iter()
         .flatten()
-        .filter(|(name, count)| **count < least_of(name) / PARTS)
+        .filter(|(name, count)| **count < required_count(name) / SHARDS)
         .map(|(name, count)| format!("{name}: {count}"))
         .collect();
     ensure!(rare.is_empty(), "met less often than a long run has to: {rare:#?}");
     Ok(())
 }
 
-fn least_of(name: &str) -> u64 {
-    let by_people_or_process = ["ctl", "auth"].iter().any(|kind| name.starts_with(kind));
-    if by_people_or_process || RARE.contains(&name) { LONG_MINIMUM_OF_RARE } else { LONG_MINIMUM }
+fn required_count(name: &str) -> u64 {
+    let is_ctl_or_auth = ["ctl", "auth"].iter().any(|kind| name.starts_with(kind));
+    if is_ctl_or_auth || RARE.contains(&name) { RARE_COVERAGE_MIN } else { COVERAGE_MIN }
 }
 
-/// These send thousands of requests.
+/// Long-running tests, which send thousands of requests.
 mod long {
     use super::*;
 
-    /// Each part must reach its share of the minimum counts.
-    fn part(index: u64) -> Result<()> {
-        let first = FIXED_SEED + index * SEQUENCES_PER_PART;
-        let seeds = Vec::from_iter(first..first + SEQUENCES_PER_PART);
-        ensure_everything_met(&compare(&seeds, OPERATIONS)?)
+    /// Runs one shard of the long run, which must reach its share of the minimum coverage counts.
+    fn run_shard(index: u64) -> Result<()> {
+        let first = FIXED_SEED + index * SEQUENCES_PER_SHARD;
+        let seeds = Vec::from_iter(first..first + SEQUENCES_PER_SHARD);
+        ensure_full_coverage(&compare(&seeds, OPERATIONS)?)
     }
 
     #[test]
     #[ignore = "needs --long and etcd"]
     fn sequences_1() -> Result<()> {
-        part(0)
+        run_shard(0)
     }
 
     #[test]
     #[ignore = "needs --long and etcd"]
     fn sequences_2() -> Result<()> {
-        part(1)
+        run_shard(1)
     }
 
     #[test]
     #[ignore = "needs --long and etcd"]
     fn sequences_3() -> Result<()> {
-        part(2)
+        run_shard(2)
     }
 
     #[test]
     #[ignore = "needs --long and etcd"]
     fn sequences_4() -> Result<()> {
-        part(3)
+        run_shard(3)
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Tests a member's console through its routes. `auth.rs` has their rows in the matrix of rights,
-//! and `tests/browser` tests the page.
+//! Tests a member's console through its HTTP routes. `auth.rs` checks their permissions, and
+//! `tests/browser` tests the web UI.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -30,14 +30,14 @@ pub(crate) async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)>
     Ok((cluster, Console::new(&address), channel))
 }
 
-/// The keys, and the folders with their counts, on all pages.
-async fn listed(console: &Console, prefix: &[u8]) -> Result<Vec<String>> {
+/// Lists the keys and sub-prefixes (with their key counts) under `prefix`, across all result pages.
+async fn list_keys(console: &Console, prefix: &[u8]) -> Result<Vec<String>> {
     let (mut request, mut names) = (ListKeys { prefix: prefix.into(), from: None }, Vec::new());
     loop {
         let page = console.ask(&request).await?;
         names.extend(page.items.iter().map(|item| match item {
-            Item::Folder { prefix, count } => format!("{} {count}", prefix.escape_ascii()),
-            Item::Key(kv) => kv.key.escape_ascii().to_string(),
+            KeyListItem::Folder { prefix, count } => format!("{} {count}", prefix.escape_ascii()),
+            KeyListItem::Key(kv) => kv.key.escape_ascii().to_string(),
         }));
         let Some(next) = page.next else { return Ok(names) };
         request.from = Some(next);
@@ -49,7 +49,7 @@ fn edit(key: &str, value: Option<&str>, mod_revision: i64) -> Edit {
 }
 
 #[tokio::test]
-async fn keys_are_listed_by_folders_and_pages() -> Result<()> {
+async fn keys_are_grouped_by_prefix_and_paginated() -> Result<()> {
     let (_cluster, console, channel) = start(&[]).await?;
     let mut kv = KvClient::new(channel);
     let odd: [&[u8]; 9] =
@@ -59,17 +59,17 @@ async fn keys_are_listed_by_folders_and_pages() -> Result<()> {
         kv.put(PutRequest { key: Bytes::copy_from_slice(key), ..put("") }).await?;
     }
     let top = ["\\x00", "/", "/a/ 2", "/a0", "a/ 2", "many/ 230", "\\xff/ 1", "\\xff\\xff"];
-    assert_eq!(listed(&console, b"").await?, top);
-    assert_eq!(listed(&console, b"/a").await?, ["/a/ 2", "/a0"]);
-    assert_eq!(listed(&console, b"a/").await?, ["a/", "a// 1"]);
-    assert_eq!(listed(&console, b"\xff").await?, ["\\xff/ 1", "\\xff\\xff"]);
-    assert_eq!(listed(&console, b"many/").await?, many);
+    assert_eq!(list_keys(&console, b"").await?, top);
+    assert_eq!(list_keys(&console, b"/a").await?, ["/a/ 2", "/a0"]);
+    assert_eq!(list_keys(&console, b"a/").await?, ["a/", "a// 1"]);
+    assert_eq!(list_keys(&console, b"\xff").await?, ["\\xff/ 1", "\\xff\\xff"]);
+    assert_eq!(list_keys(&console, b"many/").await?, many);
     assert_eq!(console.ask(&ListKeys::default()).await?.count, 239);
     Ok(())
 }
 
 #[tokio::test]
-async fn history_and_changes_include_deletions_and_name_their_gaps() -> Result<()> {
+async fn history_and_changes_include_deletions_and_report_gaps() -> Result<()> {
     let (_cluster, console, channel) = start(&[]).await?;
     let mut kv = KvClient::new(channel);
     kv.put(put("a")).await?;
@@ -102,27 +102,27 @@ async fn history_and_changes_include_deletions_and_name_their_gaps() -> Result<(
 }
 
 #[tokio::test]
-async fn an_edit_overwrites_no_other_change_and_keeps_the_lease() -> Result<()> {
+async fn an_edit_detects_conflicts_and_keeps_the_lease() -> Result<()> {
     let (_cluster, console, channel) = start(&["--console-write"]).await?;
     let mut kv = KvClient::new(channel.clone());
     LeaseClient::new(channel).lease_grant(LeaseGrantRequest { ttl: 600, id: 7 }).await?;
-    assert_eq!(console.ask(&edit("a", Some("1"), 0)).await?, Edited::Done { revision: 2 });
+    assert_eq!(console.ask(&edit("a", Some("1"), 0)).await?, EditResult::Done { revision: 2 });
     kv.put(PutRequest { lease: 7, ..put("a") }).await?;
     let current = console.ask(&GetKey { key: data("a"), revision: 0 }).await?;
     for stale in [edit("a", Some("x"), 0), edit("a", Some("x"), 2), edit("a", None, 2)] {
-        assert_eq!(console.ask(&stale).await?, Edited::Conflict(current.clone()));
+        assert_eq!(console.ask(&stale).await?, EditResult::Conflict(current.clone()));
     }
-    assert_eq!(console.ask(&edit("a", Some("2"), 3)).await?, Edited::Done { revision: 4 });
+    assert_eq!(console.ask(&edit("a", Some("2"), 3)).await?, EditResult::Done { revision: 4 });
     assert_eq!(console.ask(&ListLeases::default()).await?.leases[0].keys, [data("a")]);
     let without_value = br#"{"key":"YQ==","mod_revision":4}"#.to_vec();
     assert_eq!(console.send(Method::POST, "/console/edit", without_value).await?.status, 400);
-    assert_eq!(console.ask(&edit("a", None, 4)).await?, Edited::Done { revision: 5 });
-    assert_eq!(console.ask(&edit("a", Some("3"), 4)).await?, Edited::Conflict(None));
+    assert_eq!(console.ask(&edit("a", None, 4)).await?, EditResult::Done { revision: 5 });
+    assert_eq!(console.ask(&edit("a", Some("3"), 4)).await?, EditResult::Conflict(None));
     Ok(())
 }
 
 #[tokio::test]
-async fn other_origins_and_host_names_are_refused_and_nothing_is_written() -> Result<()> {
+async fn other_origins_and_host_names_are_rejected_and_nothing_is_written() -> Result<()> {
     let (cluster, console, _) = start(&["--host-whitelist=ops.example,127.0.0.1"]).await?;
     assert!(console.refusal(&edit("a", Some("1"), 0)).await?.contains("--console-write"));
     assert!(console.refusal(&Fault::Crash(1)).await?.contains("no such route"));
@@ -142,7 +142,8 @@ async fn other_origins_and_host_names_are_refused_and_nothing_is_written() -> Re
         assert_eq!(reply.header("access-control-allow-origin"), "");
         assert_eq!(reply.header("content-security-policy"), "frame-ancestors 'none'");
     }
-    // The port has neither the gateway nor its permissive CORS, and the client port has no console.
+    // The console port serves neither the gateway nor its permissive CORS headers, and the client
+    // port does not serve the console.
     assert_eq!(console.send(Method::POST, "/v3/kv/range", Vec::new()).await?.status, 405);
     let client = Console::new(&cluster.client_address(0));
     assert_eq!(client.send(Method::POST, "/console/keys", b"{}".to_vec()).await?.status, 404);
@@ -174,8 +175,8 @@ async fn a_user_learns_only_the_names_of_keys_that_it_may_read() -> Result<()> {
         keys.extend(usage.by_bytes.into_iter().chain(usage.by_writes).map(|it| it.prefix));
         let changes = user.ask(&GetChanges { prefix: data(""), after: Some(0) }).await?;
         keys.extend(changes.events.into_iter().map(|event| event.kv.key));
-        keys.extend(listed(&user, b"").await?.iter().map(|key| data(key)));
-        keys.extend(listed(&user, b"z/").await?.iter().map(|key| data(key)));
+        keys.extend(list_keys(&user, b"").await?.iter().map(|key| data(key)));
+        keys.extend(list_keys(&user, b"z/").await?.iter().map(|key| data(key)));
         let initials: std::collections::BTreeSet<_> =
             keys.iter().flat_map(|it| it.first()).collect();
         assert_eq!(initials.into_iter().map(|it| char::from(*it)).collect::<String>(), wanted);
@@ -185,7 +186,7 @@ async fn a_user_learns_only_the_names_of_keys_that_it_may_read() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_console_demands_the_same_tls_and_certificates_as_the_api() -> Result<()> {
+async fn the_console_requires_the_same_tls_and_certificates_as_the_api() -> Result<()> {
     let (pki, address) = (Pki::new()?, format!("127.0.0.1:{}", free_port()?));
     let files = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
     let flags = format!("{files} --client-cert-auth --listen-console-urls=https://{address}");
@@ -193,15 +194,15 @@ async fn the_console_demands_the_same_tls_and_certificates_as_the_api() -> Resul
     let of =
         |name| pki.fill(&format!("--cacert=$D/ca.pem --cert=$D/{name}.pem --key=$D/{name}.key"));
     auth_matrix::prepare(&channel::connect(&server.address, &of("root")).await?).await?;
-    let ask = |flags: &str, route, body| client::post(&address, flags, route, None, body);
-    assert!(ask(&pki.fill("--cacert=$D/ca.pem"), "/console/session", "{}").is_err());
-    assert!(ask(&of("stranger"), "/console/session", "{}").is_err());
+    let post = |flags: &str, route, body| client::post(&address, flags, route, None, body);
+    assert!(post(&pki.fill("--cacert=$D/ca.pem"), "/console/session", "{}").is_err());
+    assert!(post(&of("stranger"), "/console/session", "{}").is_err());
     assert!(Console::new(&address).ask(&GetSession {}).await.is_err());
     for (name, status) in [("root", 200), ("alice", 403), ("nameless", 400)] {
-        assert_eq!(ask(&of(name), "/console/key", r#"{"key":"dw=="}"#)?.0, status, "{name}");
+        assert_eq!(post(&of(name), "/console/key", r#"{"key":"dw=="}"#)?.0, status, "{name}");
     }
     let shown: coracle_api::console::Cluster =
-        serde_json::from_str(&ask(&of("alice"), "/console/cluster", "{}")?.1)?;
+        serde_json::from_str(&post(&of("alice"), "/console/cluster", "{}")?.1)?;
     let certificates = &shown.members[0].report.as_ref().unwrap().certificates;
     let flags: Vec<_> = certificates.iter().map(|it| it.flag.as_str()).collect();
     assert_eq!(flags, ["--cert-file", "--trusted-ca-file"]);
@@ -216,10 +217,10 @@ async fn the_console_demands_the_same_tls_and_certificates_as_the_api() -> Resul
 }
 
 #[tokio::test]
-async fn one_console_shows_all_members_also_without_a_majority() -> Result<()> {
+async fn one_console_shows_all_members_even_without_quorum() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     let console = Console::add_to(&mut cluster, 0, &[])?;
-    // A member that has restarted as a follower has not synced its log before the next write.
+    // A member that restarted as a follower does not sync its log until the next write.
     KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?)
         .put(put("a"))
         .await?;
@@ -236,7 +237,7 @@ async fn one_console_shows_all_members_also_without_a_majority() -> Result<()> {
 }
 
 #[tokio::test]
-async fn readers_that_stop_reading_hold_a_bounded_amount() -> Result<()> {
+async fn stalled_readers_hold_a_bounded_amount_of_memory() -> Result<()> {
     let (_cluster, console, channel) = start(&["--max-request-bytes=4000000"]).await?;
     let value = vec![7; 3_900_000].into();
     KvClient::new(channel).put(PutRequest { value, ..put("a") }).await?;
@@ -250,9 +251,10 @@ async fn readers_that_stop_reading_hold_a_bounded_amount() -> Result<()> {
     };
     let readers = (0..10).map(|_| stall()).collect::<Result<Vec<_>>>()?;
     // Each response has 5.2 MB.
-    let held = readers.iter().position(|(_, is_refused)| *is_refused).context("none is refused")?;
+    let held =
+        readers.iter().position(|(_, is_rejected)| *is_rejected).context("none is refused")?;
     assert_eq!(held, 6);
     console.cluster_when(|_| true).await?;
     drop(readers);
-    eventually("room", || Ok(stall().is_ok_and(|(_, is_refused)| !is_refused)))
+    eventually("room", || Ok(stall().is_ok_and(|(_, is_rejected)| !is_rejected)))
 }

@@ -1,4 +1,4 @@
-//! Tests the console's routes for many keys and for their past.
+//! Tests the console's routes for bulk key operations and for key history.
 
 use anyhow::Result;
 use coracle_api::console::*;
@@ -10,26 +10,30 @@ use futures_util::future::try_join_all;
 
 use super::console::start;
 
-/// Creates the keys, and returns the revision after that.
-async fn create(console: &Console, keys: impl Iterator<Item = String>, value: &str) -> Result<i64> {
+/// Creates `keys` and returns the resulting revision.
+async fn create_keys(
+    console: &Console,
+    keys: impl Iterator<Item = String>,
+    value: &str,
+) -> Result<i64> {
     let edit = |key: String| Edit { key: data(&key), value: Some(data(value)), mod_revision: 0 };
     for edits in keys.map(edit).collect::<Vec<_>>().chunks(128) {
         assert_eq!(console.ask(&EditKeys { edits: edits.to_vec() }).await?, []);
     }
-    Ok(console.ask(&GetPast::default()).await?.revision)
+    Ok(console.ask(&GetPastChanges::default()).await?.revision)
 }
 
-fn summed_up(changes: &[PastChange]) -> Vec<String> {
+fn summarize(changes: &[PastChange]) -> Vec<String> {
     let line =
         |it: &PastChange| format!("{} +{} -{}", it.prefix.escape_ascii(), it.puts, it.deletions);
     changes.iter().map(line).collect()
 }
 
 #[tokio::test]
-async fn pages_of_an_export_and_an_undo_have_each_key_once() -> Result<()> {
+async fn paginated_export_and_undo_return_each_key_once() -> Result<()> {
     let (_cluster, console, channel) = start(&["--console-write", "--max-txn-ops=50"]).await?;
     let names = (0..1_200).map(|number| format!("k/{number:04}"));
-    let revision = create(&console, names.clone(), &"v".repeat(1_000)).await?;
+    let revision = create_keys(&console, names.clone(), &"v".repeat(1_000)).await?;
     let first = console.ask(&Export::default()).await?;
     KvClient::new(channel).delete_range(delete("k/0900", "k/1100")).await?;
     let second = console.ask(&Export { revision, from: first.next, prefix: data("") }).await?;
@@ -38,7 +42,7 @@ async fn pages_of_an_export_and_an_undo_have_each_key_once() -> Result<()> {
     let found = console.ask(&Search { text: data("K/109"), revision, ..<_>::default() }).await?;
     assert_eq!(found.kvs.iter().map(|kv| kv.value.len()).collect::<Vec<_>>(), [0; 10]);
 
-    create(&console, (0..150).map(|number| format!("k/0001/{number}")), "").await?;
+    create_keys(&console, (0..150).map(|number| format!("k/0001/{number}")), "").await?;
     let (mut from, mut actions) = (Some(data("")), Vec::new());
     while from.is_some() {
         let page = console.ask(&PlanUndo { revision, from, ..<_>::default() }).await?;
@@ -53,10 +57,10 @@ async fn pages_of_an_export_and_an_undo_have_each_key_once() -> Result<()> {
 async fn deleted_prefixes_are_found_among_many_other_deletions() -> Result<()> {
     let (_cluster, console, channel) = start(&["--console-write"]).await?;
     let mut kv = KvClient::new(channel);
-    create(&console, (0..5).map(|number| format!("/shop/item{number}")), "").await?;
-    create(&console, (0..3).map(|number| format!("/team/{number}/name")), "").await?;
+    create_keys(&console, (0..5).map(|number| format!("/shop/item{number}")), "").await?;
+    create_keys(&console, (0..3).map(|number| format!("/team/{number}/name")), "").await?;
     let locks = (0..2_200).map(|number| format!("/work/{number}"));
-    let before = create(&console, locks.clone(), "").await?;
+    let before = create_keys(&console, locks.clone(), "").await?;
     kv.delete_range(delete("/shop/", "/shop0")).await?;
     for key in ["/team/2/name", "/team/0/name", "/team/1/name"] {
         kv.delete_range(delete(key, "")).await?;
@@ -66,14 +70,15 @@ async fn deleted_prefixes_are_found_among_many_other_deletions() -> Result<()> {
         try_join_all(calls).await?;
     }
     let found = console.ask(&GetDeletions::default()).await?.changes;
-    assert_eq!(summed_up(&found), ["/team/ +0 -3", "/shop/ +0 -5"]);
+    assert_eq!(summarize(&found), ["/team/ +0 -3", "/shop/ +0 -5"]);
     assert_eq!([found[0].revision, found[1].revision], [before + 2, before + 1]);
 
-    let around = GetPast { revision: Some(before + 2), earlier: 2, later: 1, ..<_>::default() };
+    let around =
+        GetPastChanges { revision: Some(before + 2), earlier: 2, later: 1, ..<_>::default() };
     let expected = ["/team/0/name +0 -1", "/team/2/name +0 -1", "/shop/item +0 -5"];
-    assert_eq!(summed_up(&console.ask(&around).await?.changes), expected);
+    assert_eq!(summarize(&console.ask(&around).await?.changes), expected);
     kv.compact(CompactionRequest { revision: before + 1, physical: false }).await?;
-    assert_eq!(summed_up(&console.ask(&around).await?.changes), expected[..2]);
+    assert_eq!(summarize(&console.ask(&around).await?.changes), expected[..2]);
     assert_eq!(console.ask(&GetDeletions::default()).await?.changes, found[..1]);
     Ok(())
 }
@@ -98,27 +103,27 @@ async fn a_restricted_user_gets_no_name_and_no_count_of_other_keys() -> Result<(
     }
     let plan = alice.ask(&PlanUndo { revision, ..<_>::default() }).await?;
     assert!(plan.steps.iter().map(|step| &step.key).eq(&own), "{plan:?}");
-    let past = alice.ask(&GetPast { earlier: 100, ..<_>::default() }).await?.changes;
-    assert_eq!(summed_up(&past), ["a/ +0 -2", "a/own +1 -0", "a/held +1 -0"]);
+    let past = alice.ask(&GetPastChanges { earlier: 100, ..<_>::default() }).await?.changes;
+    assert_eq!(summarize(&past), ["a/ +0 -2", "a/own +1 -0", "a/held +1 -0"]);
     assert_eq!(past[0].keys, own);
-    assert_eq!(summed_up(&alice.ask(&GetDeletions::default()).await?.changes), ["a/ +0 -2"]);
+    assert_eq!(summarize(&alice.ask(&GetDeletions::default()).await?.changes), ["a/ +0 -2"]);
     assert_eq!(
         alice.ask(&ListAccounts::default()).await?.users,
         [("alice".into(), vec!["a".into()])]
     );
 
-    for refusal in [
+    for rejection in [
         alice.refusal(&EditKeys::default()).await?,
         alice.refusal(&Undo::default()).await?,
-        alice.refusal(&Manage::GrantLease { ttl: 60 }).await?,
+        alice.refusal(&AdminRequest::GrantLease { ttl: 60 }).await?,
     ] {
-        assert!(refusal.contains("--console-write"), "{refusal}");
+        assert!(rejection.contains("--console-write"), "{rejection}");
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn an_undo_names_the_keys_that_its_user_may_not_write() -> Result<()> {
+async fn an_undo_reports_the_keys_that_the_user_may_not_write() -> Result<()> {
     let (cluster, console, _) = start(&["--bcrypt-cost=4", "--console-write"]).await?;
     crate::backup::ctl(
         &cluster,

@@ -1,6 +1,6 @@
-//! Tests commands that run for a long time: `lock`, `elect`, `make-mirror`, and `watch` with a
-//! program; how signals end them, and their exit codes. `etcdctl` must behave the same, so both are
-//! tested.
+//! Tests the long-running commands (`lock`, `elect`, `make-mirror`, and `watch` with a program),
+//! including their signal handling and exit codes. `coracle ctl` and `etcdctl` must behave the
+//! same, so both are tested.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -23,7 +23,7 @@ enum Program {
     Coracle,
 }
 
-const BOTH: [Program; 2] = [Program::Etcdctl, Program::Coracle];
+const BOTH_PROGRAMS: [Program; 2] = [Program::Etcdctl, Program::Coracle];
 
 impl Program {
     fn command(self, cluster: &Cluster) -> Result<Command> {
@@ -31,7 +31,7 @@ impl Program {
             Program::Etcdctl => commands::etcdctl(EtcdctlRelease::V35)?,
             Program::Coracle => {
                 let mut command = commands::isolated(programs::coracle()?);
-                // Only under this name is every text etcdctl's.
+                // The output matches etcdctl's exactly only if the binary is invoked as `etcdctl`.
                 command.arg0("etcdctl").envs(commands::timeout_variables());
                 command
             }
@@ -41,27 +41,27 @@ impl Program {
         Ok(command)
     }
 
-    /// Runs a command and waits for its end.
+    /// Runs a command to completion.
     fn run<S: AsRef<OsStr>>(self, cluster: &Cluster, arguments: &[S]) -> Result<Output> {
         Ok(self.command(cluster)?.args(arguments).output()?)
     }
 
-    fn start(self, cluster: &Cluster, arguments: &[&str]) -> Result<Running> {
+    fn start(self, cluster: &Cluster, arguments: &[&str]) -> Result<RunningCommand> {
         let mut child = self.command(cluster)?.args(arguments).spawn()?;
         let stdout = BufReader::new(child.stdout.take().context("its output is a pipe")?);
-        Ok(Running { child, stdout })
+        Ok(RunningCommand { child, stdout })
     }
 }
 
 /// A running command, which is killed when this value is dropped.
-struct Running {
+struct RunningCommand {
     child: Child,
     stdout: BufReader<std::process::ChildStdout>,
 }
 
-impl Running {
+impl RunningCommand {
     /// Reads the next line of output.
-    fn line(&mut self) -> Result<String> {
+    fn read_line(&mut self) -> Result<String> {
         let mut line = String::new();
         self.stdout.read_line(&mut line)?;
         ensure!(line.ends_with('\n'), "it ended with {line:?}");
@@ -81,18 +81,18 @@ impl Running {
         Ok(())
     }
 
-    /// Waits for the end; returns the exit status and the error output.
-    fn end(&mut self) -> Result<(ExitStatus, String)> {
-        let mut complaints = String::new();
+    /// Waits for the process to exit; returns its exit status and stderr.
+    fn wait_for_exit(&mut self) -> Result<(ExitStatus, String)> {
+        let mut error_output = String::new();
         let stderr = self.child.stderr.as_mut().context("its errors are a pipe")?;
-        stderr.read_to_string(&mut complaints)?;
-        Ok((self.child.wait()?, complaints))
+        stderr.read_to_string(&mut error_output)?;
+        Ok((self.child.wait()?, error_output))
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
-        // The process may have ended by itself.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -102,7 +102,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The keys that begin with `prefix`, one per line.
+/// Returns the keys that start with `prefix`.
 fn keys(cluster: &Cluster, prefix: &str) -> Result<Vec<String>> {
     let listed = Program::Coracle.run(cluster, &["get", prefix, "--prefix", "--keys-only"])?;
     let lines = text(&listed.stdout).lines().map(str::to_owned).collect::<Vec<_>>();
@@ -116,8 +116,9 @@ fn wait_for_keys(cluster: &Cluster, prefix: &str, count: usize) -> Result<()> {
     )
 }
 
-/// A command in a queue has no request under way once it watches its predecessor. Its key exists
-/// earlier, when a signal still makes etcdctl log a cancelled request, and may leave the key there.
+/// Waits until the member has `count` watchers. A command queued for a lock or election has no
+/// request in flight once it watches its predecessor. Waiting for its key is not enough: at that
+/// point a signal still makes etcdctl log a cancelled request, and may leave the key behind.
 fn wait_for_watchers(cluster: &Cluster, count: usize) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut client = HttpClient::new(&cluster.client_address(0));
@@ -127,17 +128,16 @@ fn wait_for_watchers(cluster: &Cluster, count: usize) -> Result<()> {
     })
 }
 
-/// Puts a key, repeatedly if necessary, because the remaining members may first have to elect a
-/// leader.
+/// Puts a key with retries, because the surviving members may first have to elect a leader.
 fn put(program: Program, cluster: &Cluster, key: &str, value: &str) -> Result<()> {
     eventually("a put", || {
-        let answer = program.run(cluster, &["put", key, value])?;
-        Ok(answer.status.success().then_some(()).context(text(&answer.stderr)))
+        let response = program.run(cluster, &["put", key, value])?;
+        Ok(response.status.success().then_some(()).context(text(&response.stderr)))
     })
 }
 
-fn with_both(test: impl Fn(Program, &Cluster) -> Result<()>) {
-    for program in BOTH {
+fn with_both_programs(test: impl Fn(Program, &Cluster) -> Result<()>) {
+    for program in BOTH_PROGRAMS {
         let cluster = Cluster::start(Kind::Coracle, 1).expect("a cluster starts");
         if let Err(error) = test(program, &cluster) {
             panic!("{program:?}: {error:#}");
@@ -148,23 +148,23 @@ fn with_both(test: impl Fn(Program, &Cluster) -> Result<()>) {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_02_a_lock_is_held_until_a_signal() {
-    with_both(|program, cluster| {
+    with_both_programs(|program, cluster| {
         for signal in [Signal::INT, Signal::TERM] {
             let mut holder = program.start(cluster, &["lock", "l"])?;
-            let key = holder.line()?;
-            ensure!(key.starts_with("l/") && holder.line()?.is_empty(), "{key}");
+            let key = holder.read_line()?;
+            ensure!(key.starts_with("l/") && holder.read_line()?.is_empty(), "{key}");
             let mut waiting = program.start(cluster, &["lock", "l"])?;
             wait_for_keys(cluster, "l/", 2)?;
             wait_for_watchers(cluster, 1)?;
             waiting.signal(signal)?;
-            let (status, complaint) = waiting.end()?;
+            let (status, error_text) = waiting.wait_for_exit()?;
             ensure!(status.code() == Some(1), "{status}");
-            ensure!(complaint == "Error: context canceled\n", "{complaint}");
+            ensure!(error_text == "Error: context canceled\n", "{error_text}");
             wait_for_keys(cluster, "l/", 1)?;
             wait_for_watchers(cluster, 0)?;
             holder.signal(signal)?;
-            let (status, complaint) = holder.end()?;
-            ensure!(status.success() && complaint.is_empty(), "{status} {complaint}");
+            let (status, error_text) = holder.wait_for_exit()?;
+            ensure!(status.success() && error_text.is_empty(), "{status} {error_text}");
             ensure!(keys(cluster, "l/")?.is_empty(), "the lock is still held");
         }
         Ok(())
@@ -173,16 +173,16 @@ fn ctl_02_a_lock_is_held_until_a_signal() {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn ctl_02_a_program_runs_under_a_lock_and_its_exit_code_is_the_command_s() {
-    with_both(|program, cluster| {
-        for (script, code, complaint) in [
+fn ctl_02_lock_runs_a_program_and_propagates_its_exit_code() {
+    with_both_programs(|program, cluster| {
+        for (script, code, error_text) in [
             ("true", 0, ""),
             ("exit 7", 7, "Error: exit status 7\n"),
             ("kill -9 $$", 255, "Error: signal: killed\n"),
         ] {
             let ended = program.run(cluster, &["lock", "l", "--", "sh", "-c", script])?;
             ensure!(ended.status.code() == Some(code), "{script}: {}", ended.status);
-            ensure!(text(&ended.stderr) == complaint, "{script}: {}", text(&ended.stderr));
+            ensure!(text(&ended.stderr) == error_text, "{script}: {}", text(&ended.stderr));
             ensure!(keys(cluster, "l/")?.is_empty(), "{script}: the lock is still held");
         }
         let script = "echo $ETCD_LOCK_KEY $ETCD_LOCK_REV";
@@ -201,28 +201,28 @@ fn ctl_02_a_program_runs_under_a_lock_and_its_exit_code_is_the_command_s() {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn cc_03_a_leader_is_elected_observed_and_replaced() {
-    with_both(|program, cluster| {
+    with_both_programs(|program, cluster| {
         let mut observer = program.start(cluster, &["elect", "-l", "e"])?;
         let mut first = program.start(cluster, &["elect", "e", "one"])?;
-        let key = first.line()?;
-        ensure!(key.starts_with("e/") && first.line()? == "one", "{key}");
-        ensure!(observer.line()? == key && observer.line()? == "one");
+        let key = first.read_line()?;
+        ensure!(key.starts_with("e/") && first.read_line()? == "one", "{key}");
+        ensure!(observer.read_line()? == key && observer.read_line()? == "one");
         let mut second = program.start(cluster, &["elect", "e", "two"])?;
         let mut third = program.start(cluster, &["elect", "e", "three"])?;
         wait_for_keys(cluster, "e/", 3)?;
         wait_for_watchers(cluster, 3)?;
         third.signal(Signal::INT)?;
-        let (status, complaint) = third.end()?;
+        let (status, error_text) = third.wait_for_exit()?;
         ensure!(status.code() == Some(1), "{status}");
-        ensure!(complaint == "Error: context canceled\n", "{complaint}");
+        ensure!(error_text == "Error: context canceled\n", "{error_text}");
         first.signal(Signal::INT)?;
-        let (status, complaint) = first.end()?;
-        ensure!(status.success(), "{status} {complaint}");
-        ensure!(second.line()? != key && second.line()? == "two");
-        ensure!(observer.line()? != key && observer.line()? == "two");
+        let (status, error_text) = first.wait_for_exit()?;
+        ensure!(status.success(), "{status} {error_text}");
+        ensure!(second.read_line()? != key && second.read_line()? == "two");
+        ensure!(observer.read_line()? != key && observer.read_line()? == "two");
         observer.signal(Signal::TERM)?;
-        let (status, complaint) = observer.end()?;
-        ensure!(status.success(), "{status} {complaint}");
+        let (status, error_text) = observer.wait_for_exit()?;
+        ensure!(status.success(), "{status} {error_text}");
         Ok(())
     });
 }
@@ -230,7 +230,7 @@ fn cc_03_a_leader_is_elected_observed_and_replaced() {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_06_a_watch_runs_a_program_for_each_event() {
-    with_both(|program, cluster| {
+    with_both_programs(|program, cluster| {
         let script = "echo $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE";
         let words = ["watch", "w", "--rev=1", "--prefix", "--", "sh", "-c", script];
         let mut watch = program.start(cluster, &words)?;
@@ -238,7 +238,7 @@ fn ctl_06_a_watch_runs_a_program_for_each_event() {
         program.run(cluster, &["del", "w1"])?;
         let mut lines = Vec::new();
         while lines.len() < 2 {
-            let line = watch.line()?;
+            let line = watch.read_line()?;
             if line.starts_with('"') {
                 lines.push(line);
             }
@@ -250,21 +250,21 @@ fn ctl_06_a_watch_runs_a_program_for_each_event() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn ctl_06_a_watch_continues_when_its_member_is_back() {
-    for program in BOTH {
+fn ctl_06_a_watch_resumes_after_its_member_restarts() {
+    for program in BOTH_PROGRAMS {
         for kind in [Kind::Etcd, Kind::Coracle] {
-            let watched = goes_on_watching(program, kind);
+            let watched = check_watch_resumes(program, kind);
             watched.unwrap_or_else(|error| panic!("{program:?} at {kind:?}: {error:#}"));
         }
     }
 }
 
-fn goes_on_watching(program: Program, kind: Kind) -> Result<()> {
+fn check_watch_resumes(program: Program, kind: Kind) -> Result<()> {
     let mut cluster = Cluster::start(kind, 1)?;
     let mut watch = program.start(&cluster, &["watch", "w", "--rev=1"])?;
     for value in ["before", "after"] {
         program.run(&cluster, &["put", "w", value])?;
-        let event = [watch.line()?, watch.line()?, watch.line()?];
+        let event = [watch.read_line()?, watch.read_line()?, watch.read_line()?];
         ensure!(event == ["PUT", "w", value], "{event:?}");
         if value == "before" {
             cluster.stop(0)?;
@@ -277,11 +277,12 @@ fn goes_on_watching(program: Program, kind: Kind) -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn ctl_06_a_watch_and_a_lease_continue_at_another_member() {
+fn ctl_06_watch_and_keep_alive_fail_over_to_another_member() {
     thread::scope(|scope| {
-        for program in BOTH {
+        for program in BOTH_PROGRAMS {
             scope.spawn(move || {
-                goes_on_elsewhere(program).unwrap_or_else(|error| panic!("{program:?}: {error:#}"));
+                check_stream_failover(program)
+                    .unwrap_or_else(|error| panic!("{program:?}: {error:#}"));
             });
         }
     });
@@ -316,30 +317,34 @@ fn ctl_06_streams_skip_a_learner_while_the_voter_is_down() -> Result<()> {
     };
     let mut watch = Program::Coracle.start(&cluster, &["watch", "w", "--rev=1"])?;
     put(Program::Coracle, &cluster, "w", "before")?;
-    assert_eq!([watch.line()?, watch.line()?, watch.line()?], ["PUT", "w", "before"]);
+    assert_eq!(
+        [watch.read_line()?, watch.read_line()?, watch.read_line()?],
+        ["PUT", "w", "before"]
+    );
     let before = probes()?;
     cluster.kill(0)?;
     eventually("a watch at the learner", || Ok(probes()? > before))?;
-    // A watch ends at a member without a leader, so it must not reconnect during the election.
+    // A member without a leader cancels watches, so the client must not reconnect during the
+    // election.
     watch.pause()?;
     cluster.restart(0)?;
     put(Program::Coracle, &cluster, "w", "after")?;
     watch.signal(Signal::CONT)?;
-    assert_eq!([watch.line()?, watch.line()?, watch.line()?], ["PUT", "w", "after"]);
+    assert_eq!([watch.read_line()?, watch.read_line()?, watch.read_line()?], ["PUT", "w", "after"]);
     drop(watch);
 
-    // This command never reopens its stream. It probes the learner when it connects, and again
+    // `get --stream` never reopens its stream. It probes the learner when it connects, and again
     // before it opens the stream.
     cluster.pause(0)?;
     let before = probes()?;
     let mut get = Program::Coracle.start(&cluster, &["get", "w", "--stream"])?;
     eventually("two probes of the learner", || Ok(probes()? >= before + 2))?;
     cluster.resume(0)?;
-    assert_eq!([get.line()?, get.line()?], ["w", "after"]);
+    assert_eq!([get.read_line()?, get.read_line()?], ["w", "after"]);
     Ok(())
 }
 
-/// The results of `endpoint status` at these members.
+/// Returns the `endpoint status` of each of `members`.
 fn statuses(cluster: &Cluster, members: &[usize]) -> Result<Vec<serde_json::Value>> {
     let endpoints = Vec::from_iter(members.iter().map(|index| cluster.client_address(*index)));
     let mut command = Program::Coracle.command(cluster)?;
@@ -350,7 +355,7 @@ fn statuses(cluster: &Cluster, members: &[usize]) -> Result<Vec<serde_json::Valu
     Ok(all.into_iter().map(|mut one| one["Status"].take()).collect())
 }
 
-/// Moves the leadership to member `index`, and waits until all members know that.
+/// Transfers leadership to member `index`, and waits until all members know the new leader.
 fn make_leader(cluster: &Cluster, index: usize) -> Result<()> {
     let id = statuses(cluster, &[index])?[0]["header"]["member_id"].as_u64().context("an ID")?;
     let moved = Program::Coracle.run(cluster, &["move-leader", &format!("{id:x}")])?;
@@ -359,7 +364,7 @@ fn make_leader(cluster: &Cluster, index: usize) -> Result<()> {
     eventually("the new leader", is_known)
 }
 
-/// Waits until these members agree that one of them leads.
+/// Waits until `members` agree that one of them is the leader.
 fn wait_for_leader_among(cluster: &Cluster, members: &[usize]) -> Result<()> {
     eventually("a new leader", || {
         let all = statuses(cluster, members)?;
@@ -368,8 +373,8 @@ fn wait_for_leader_among(cluster: &Cluster, members: &[usize]) -> Result<()> {
     })
 }
 
-/// The member that serves the only watch.
-fn watched_member(cluster: &Cluster) -> Result<usize> {
+/// Returns the member that serves the only watch.
+fn member_serving_watch(cluster: &Cluster) -> Result<usize> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     for index in 0..3 {
         let mut client = HttpClient::new(&cluster.client_address(index));
@@ -381,34 +386,35 @@ fn watched_member(cluster: &Cluster) -> Result<usize> {
     bail!("no member has the watch")
 }
 
-/// Kills the member that serves the watch, while it leads.
-fn goes_on_elsewhere(program: Program) -> Result<()> {
+/// Makes the member that serves the watch the leader, kills it, and checks that the watch and a
+/// keep-alive fail over.
+fn check_stream_failover(program: Program) -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     let granted = text(&program.run(&cluster, &["lease", "grant", "15"])?.stdout);
     let lease = granted.split(' ').nth(1).context("a lease")?.to_owned();
-    let mut keeper = program.start(&cluster, &["lease", "keep-alive", &lease])?;
-    keeper.line()?;
+    let mut keep_alive = program.start(&cluster, &["lease", "keep-alive", &lease])?;
+    keep_alive.read_line()?;
     let mut watch = program.start(&cluster, &["watch", "w", "--rev=1"])?;
-    let see = |watch: &mut Running, cluster: &Cluster, value: &str| {
+    let see = |watch: &mut RunningCommand, cluster: &Cluster, value: &str| {
         put(program, cluster, "w", value)?;
-        let event = [watch.line()?, watch.line()?, watch.line()?];
+        let event = [watch.read_line()?, watch.read_line()?, watch.read_line()?];
         ensure!(event == ["PUT", "w", value], "{event:?}");
         Ok(())
     };
     see(&mut watch, &cluster, "before")?;
-    let leader = watched_member(&cluster)?;
+    let leader = member_serving_watch(&cluster)?;
     make_leader(&cluster, leader)?;
-    // As with etcd, a watch ends if it reconnects during an election (see the next test). So its
-    // process is paused until the election is over. The lease is renewed throughout.
+    // As with etcd, a watch is cancelled if it reconnects during an election (see the next test),
+    // so pause its process until the election is over. The keep-alive continues throughout.
     watch.pause()?;
     cluster.kill(leader)?;
     wait_for_leader_among(&cluster, &[(leader + 1) % 3, (leader + 2) % 3])?;
     watch.signal(Signal::CONT)?;
     see(&mut watch, &cluster, "after")?;
-    // The command may have printed one of these lines before the kill. The lease expires after the
-    // time of three renewals.
+    // The command may have printed one of these lines before the kill. The lease's TTL spans three
+    // keep-alive intervals.
     for _ in 0..5 {
-        let line = keeper.line()?;
+        let line = keep_alive.read_line()?;
         ensure!(line.contains("keepalived with TTL(15)"), "{line}");
     }
     Ok(())
@@ -416,13 +422,13 @@ fn goes_on_elsewhere(program: Program) -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn ctl_06_a_watch_ends_at_a_member_without_a_leader() {
+fn ctl_06_a_member_without_a_leader_cancels_a_watch() {
     let mut cluster =
         Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS]).expect("a cluster starts");
     for other in [1, 2] {
         cluster.kill(other).expect("it is killed");
     }
-    for program in BOTH {
+    for program in BOTH_PROGRAMS {
         let mut watch = program.command(&cluster).expect("it is there");
         watch.env("ETCDCTL_ENDPOINTS", cluster.client_address(0)).args(["watch", "w"]);
         let ended = watch.output().expect("it runs");
@@ -437,7 +443,7 @@ fn ctl_06_a_watch_ends_at_a_member_without_a_leader() {
 fn ctl_01_a_paused_member_is_skipped() {
     let cluster = Cluster::start(Kind::Coracle, 3).expect("a cluster starts");
     cluster.pause(0).expect("it is paused");
-    for program in BOTH {
+    for program in BOTH_PROGRAMS {
         put(program, &cluster, "a", "1").unwrap_or_else(|error| panic!("{program:?}: {error:#}"));
         let get = program.run(&cluster, &["get", "a", "--dial-timeout=0"]).expect("it runs");
         assert_eq!(text(&get.stdout), "a\n1\n", "{program:?}: {}", text(&get.stderr));
@@ -447,7 +453,7 @@ fn ctl_01_a_paused_member_is_skipped() {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_10_a_mirror_receives_the_keys_and_their_changes() {
-    with_both(|program, cluster| {
+    with_both_programs(|program, cluster| {
         let target = Cluster::start(Kind::Coracle, 1)?;
         for n in 0..5 {
             program.run(cluster, &["put", &format!("m/{n}"), &format!("v{n}")])?;
@@ -478,18 +484,18 @@ fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
         (ended.status.code().unwrap_or(-1), text(&ended.stdout) + &text(&ended.stderr))
     };
     let done = |what: &str| (0, format!("Downgrade {what} success, cluster version 3.7\n"));
-    let refused = |code, text: &str| (code, format!("Error: {text}\n"));
+    let rejected = |code, text: &str| (code, format!("Error: {text}\n"));
     let wait_for = |condition: &dyn Fn() -> bool, what: &str| {
         eventually(what, || Ok(condition())).expect("the version changes");
     };
     wait_for(&|| run(&["validate", "3.6"]) == done("validate"), "a version");
-    assert_eq!(run(&["validate"]), refused(128, "TARGET_VERSION not provided"));
-    assert_eq!(run(&["enable", "3.6", "3.5"]), refused(128, "too many arguments"));
+    assert_eq!(run(&["validate"]), rejected(128, "TARGET_VERSION not provided"));
+    assert_eq!(run(&["enable", "3.6", "3.5"]), rejected(128, "too many arguments"));
     let invalid = "etcdserver: invalid downgrade target version";
-    assert_eq!(run(&["validate", "3.5"]), refused(1, invalid));
+    assert_eq!(run(&["validate", "3.5"]), rejected(1, invalid));
     assert_eq!(run(&["enable", "3.6"]), done("enable"));
-    // The cluster's version is lowered at once, although its members still run a newer release.
-    let busy = refused(1, "etcdserver: cluster has a downgrade job in progress");
+    // The cluster version is lowered immediately, although the members still run a newer release.
+    let busy = rejected(1, "etcdserver: cluster has a downgrade job in progress");
     wait_for(&|| run(&["validate", "3.5"]) == busy, "the lower version");
     let (code, printed) = run(&["cancel", "-w", "json"]);
     assert!(code == 0 && printed.contains(",\"version\":\"3."), "{printed}");
@@ -514,20 +520,20 @@ fn auth_03_a_signed_token_replaces_a_password() {
     }
     let body = "{\"name\":\"root\",\"password\":\"secret\"}";
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let answer = runtime.expect("a runtime").block_on(async {
+    let response = runtime.expect("a runtime").block_on(async {
         HttpClient::new(&cluster.client_address(0)).post("/v3/auth/authenticate", body).await
     });
-    let answer = answer.expect("an answer").json();
-    let token = answer["token"].as_str().expect("a token");
+    let response = response.expect("an answer").json();
+    let token = response["token"].as_str().expect("a token");
     assert_eq!(run(&format!("--auth-jwt-token={token} put a 1")).1, "OK\n");
-    let (code, _, told) = run(&format!("--auth-jwt-token=x{token} put a 1"));
-    assert_eq!((code, told.as_str()), (Some(1), "Error: etcdserver: invalid auth token\n"));
+    let (code, _, stderr) = run(&format!("--auth-jwt-token=x{token} put a 1"));
+    assert_eq!((code, stderr.as_str()), (Some(1), "Error: etcdserver: invalid auth token\n"));
 }
 
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_01_the_client_or_the_server_rejects_requests_above_its_own_limit() {
-    with_both(|program, cluster| {
+    with_both_programs(|program, cluster| {
         let put = |length: usize| -> Result<Output> {
             let mut command = program.command(cluster)?;
             let mut child = command.args(["put", "k"]).stdin(Stdio::piped()).spawn()?;
@@ -540,11 +546,11 @@ fn ctl_01_the_client_or_the_server_rejects_requests_above_its_own_limit() {
         // The key and the protobuf encoding take eight bytes.
         let never_sent = "trying to send message larger than max (2097160 vs. 2097152)";
         let never_sent = format!("rpc error: code = ResourceExhausted desc = {never_sent}");
-        let refused = "Error: etcdserver: request is too large\n".to_owned();
-        for (length, complaint) in [(limit - 100, refused), (limit, never_sent)] {
+        let rejected = "Error: etcdserver: request is too large\n".to_owned();
+        for (length, error_text) in [(limit - 100, rejected), (limit, never_sent)] {
             let output = put(length)?;
             let stderr = text(&output.stderr);
-            ensure!(output.status.code() == Some(1) && stderr.contains(&complaint), "{stderr}");
+            ensure!(output.status.code() == Some(1) && stderr.contains(&error_text), "{stderr}");
         }
         Ok(())
     });
@@ -564,8 +570,8 @@ fn ctl_11_shells_accept_their_completion_scripts() {
             assert_eq!(text(&completed.stdout), "list\n", "{}", text(&completed.stderr));
         }
     }
-    let refused = Program::Coracle.run(&cluster, &["completion", "tcsh"]).expect("it runs");
-    assert_eq!(refused.status.code(), Some(128));
+    let rejected = Program::Coracle.run(&cluster, &["completion", "tcsh"]).expect("it runs");
+    assert_eq!(rejected.status.code(), Some(128));
 }
 
 #[test]
@@ -578,9 +584,9 @@ fn auth_03_an_expired_token_is_replaced() -> Result<()> {
         let output = Program::Coracle.run(&cluster, &words)?;
         ensure!(output.status.success(), "{line}: {output:?}");
     }
-    for program in BOTH {
-        // The token expires while the command still holds the lock, so it needs a new one to
-        // release it.
+    for program in BOTH_PROGRAMS {
+        // The token expires while the command holds the lock, so releasing the lock needs a new
+        // token.
         let output = program
             .run(&cluster, &["--user=root:pw", "lock", "name", "--ttl=600", "sleep", "6"])?;
         ensure!(output.status.success(), "{program:?}: {output:?}");
@@ -590,12 +596,13 @@ fn auth_03_an_expired_token_is_replaced() -> Result<()> {
     Ok(())
 }
 
-/// The result that a check prints, with masked numbers and without the progress that it draws.
-fn verdict(output: &Output) -> Result<Vec<String>> {
+/// Extracts the result lines from the output of `check`, with numbers masked and the progress bar
+/// removed.
+fn check_results(output: &Output) -> Result<Vec<String>> {
     let number = regex::Regex::new(r"\d+(\.\d+)?")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let words = text.split(['\n', '\r']).filter_map(|line| {
-        // etcdctl prints the last two without "FAIL".
+        // etcdctl prints the "Slowest" and "Stddev" failures without a "FAIL" prefix.
         let beginnings = ["PASS", "FAIL", "Slowest", "Stddev"];
         let verdict = beginnings.iter().filter_map(|word| line.find(word)).min()?;
         Some(number.replace_all(&line[verdict..], "#").into_owned())
@@ -603,7 +610,7 @@ fn verdict(output: &Output) -> Result<Vec<String>> {
     Ok(words.collect())
 }
 
-/// Checks that a command has left no keys.
+/// Checks that a command has left no keys behind.
 fn ensure_clean(cluster: &Cluster) -> Result<()> {
     let left = Program::Etcdctl.run(cluster, &["get", "", "--prefix", "--keys-only"])?;
     ensure!(left.stdout.is_empty(), "keys are left: {}", String::from_utf8_lossy(&left.stdout));
@@ -618,28 +625,32 @@ fn ctl_08_ctl_09_a_check_requires_an_empty_prefix_and_a_known_load() -> Result<(
         let key = format!("/etcdctl-check-{check}/left");
         ensure!(Program::Etcdctl.run(&cluster, &["put", &key, "x"])?.status.success());
         for arguments in [&["check", check][..], &["check", check, "--load=huge"]] {
-            let [expected, actual] = BOTH.map(|program| program.run(&cluster, arguments));
+            let [expected, actual] = BOTH_PROGRAMS.map(|program| program.run(&cluster, arguments));
             let (expected, actual) = (expected?, actual?);
-            let told = |output: &Output| String::from_utf8_lossy(&output.stderr).into_owned();
+            let stderr = |output: &Output| String::from_utf8_lossy(&output.stderr).into_owned();
             ensure!(!expected.status.success(), "{arguments:?}");
             ensure!(actual.status.code() == expected.status.code(), "{arguments:?}: {actual:?}");
-            ensure!(told(&actual) == told(&expected), "{arguments:?}: {actual:?}, {expected:?}");
+            ensure!(
+                stderr(&actual) == stderr(&expected),
+                "{arguments:?}: {actual:?}, {expected:?}"
+            );
         }
     }
     Ok(())
 }
 
-/// The size of these loads is fixed by etcdctl.
+/// Long-running `check` tests. etcdctl fixes the size of their workloads.
 mod long {
     use super::*;
 
-    /// Writes for a minute, with both programs at the same time, each against its own server. The
-    /// check may fail on a busy machine; the program must then report that.
+    /// Runs `check perf`, which writes for a minute, with both programs concurrently, each against
+    /// its own server. The check may fail on a busy machine; the program must then report the
+    /// failure.
     #[test]
     #[ignore = "needs --long and etcd's tools"]
     fn ctl_08_check_perf_reports_like_etcdctl() -> Result<()> {
         let runs = thread::scope(|scope| {
-            let runs = BOTH.map(|program| {
+            let runs = BOTH_PROGRAMS.map(|program| {
                 scope.spawn(move || -> Result<Output> {
                     let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
                     let output = program.run(&cluster, &["check", "perf", "--auto-compact"])?;
@@ -649,9 +660,9 @@ mod long {
             });
             runs.map(|run| run.join().expect("no panic"))
         });
-        for (program, output) in BOTH.iter().zip(runs) {
+        for (program, output) in BOTH_PROGRAMS.iter().zip(runs) {
             let output = output?;
-            let verdict = verdict(&output)?;
+            let verdict = check_results(&output)?;
             let [good, bad] = [
                 [
                     "PASS: Throughput is # writes/s",
@@ -681,11 +692,11 @@ mod long {
 
     #[test]
     #[ignore = "needs --long and etcd's tools"]
-    fn ctl_09_the_cost_of_ten_thousand_keys_is_measured() -> Result<()> {
-        for program in BOTH {
+    fn ctl_09_check_datascale_measures_the_memory_of_10000_keys() -> Result<()> {
+        for program in BOTH_PROGRAMS {
             let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
             let output = program.run(&cluster, &["check", "datascale", "--auto-defrag"])?;
-            let verdict = verdict(&output)?;
+            let verdict = check_results(&output)?;
             ensure!(
                 output.status.success()
                     && verdict == ["PASS: Approximate system memory used : # MB."],
@@ -703,7 +714,7 @@ mod long {
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_ctl_explains_tls_to_a_port_without_it() -> Result<()> {
+fn coracle_ctl_explains_a_tls_connection_to_a_plaintext_port() -> Result<()> {
     for kind in [Kind::Coracle, Kind::Etcd] {
         let cluster = Cluster::start(kind, 1)?;
         let address = cluster.client_address(0);

@@ -1,5 +1,5 @@
-//! Tests the ways to find a cluster: a discovery service and DNS records, for new members, for
-//! clients and for the gateway.
+//! Tests cluster discovery through a discovery service and DNS SRV records, for new members,
+//! clients and the gateway.
 
 use std::net::UdpSocket;
 use std::path::Path;
@@ -16,8 +16,8 @@ use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
 use coracle_tests::wait::eventually;
 
-/// Writes the size of the new cluster under `token` at the discovery service.
-fn announce(service: &Cluster, token: &str, size: usize) -> Result<()> {
+/// Registers the size of the new cluster under `token` in the discovery service.
+fn register_cluster_size(service: &Cluster, token: &str, size: usize) -> Result<()> {
     let put = commands::etcdctl(EtcdctlRelease::V35)?
         .args(["--endpoints", &service.endpoint(0), "put"])
         .args([format!("/_etcd/registry/{token}/_config/size"), size.to_string()])
@@ -26,31 +26,31 @@ fn announce(service: &Cluster, token: &str, size: usize) -> Result<()> {
     Ok(())
 }
 
-/// Starts a member that does not know its cluster.
-fn start_newcomer(folder: &Path, name: &str, flags: &[String]) -> Result<Member> {
-    let mut member = Member::new(Kind::Coracle, folder, name, &[])?;
+/// Starts a member that must discover its cluster.
+fn start_new_member(dir: &Path, name: &str, flags: &[String]) -> Result<Member> {
+    let mut member = Member::new(Kind::Coracle, dir, name, &[])?;
     member.flags = flags.to_vec();
     member.start()?;
     Ok(member)
 }
 
-fn discover_at(kind: Kind) -> Result<()> {
+fn check_discovery_through(kind: Kind) -> Result<()> {
     let service = Cluster::start(kind, 1)?;
-    let folder = tempfile::tempdir()?;
-    announce(&service, "token", 3)?;
+    let dir = tempfile::tempdir()?;
+    register_cluster_size(&service, "token", 3)?;
     let flags = [
         format!("--discovery-endpoints={}", service.endpoint(0)),
         "--discovery-token=token".to_owned(),
     ];
-    let members = ["a", "b", "c"].map(|name| start_newcomer(folder.path(), name, &flags));
+    let members = ["a", "b", "c"].map(|name| start_new_member(dir.path(), name, &flags));
     let mut members = members.into_iter().collect::<Result<Vec<_>>>()?;
     members.iter_mut().try_for_each(Member::wait_healthy)?;
-    let mut late = start_newcomer(folder.path(), "d", &flags)?;
+    let mut late = start_new_member(dir.path(), "d", &flags)?;
     assert_eq!(late.wait_for_exit()?.code(), Some(1));
     let log = late.log();
     ensure!(log.contains("discovery: cluster is full"), "{log}");
-    let mut lost = start_newcomer(
-        folder.path(),
+    let mut lost = start_new_member(
+        dir.path(),
         "e",
         &[
             format!("--discovery-endpoints={}", service.endpoint(0)),
@@ -66,42 +66,42 @@ fn discover_at(kind: Kind) -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn cl_boot_members_find_each_other_through_etcd() -> Result<()> {
-    discover_at(Kind::Etcd)
+    check_discovery_through(Kind::Etcd)
 }
 
 #[test]
 #[ignore = "needs etcd's tools"]
 fn cl_boot_members_find_each_other_through_coracle() -> Result<()> {
-    discover_at(Kind::Coracle)
+    check_discovery_through(Kind::Coracle)
 }
 
-/// Starts a DNS server that always returns SRV records of `localhost` with these ports, for
-/// services with or without TLS.
+/// Starts a mock DNS server that returns SRV records for `localhost` with `ports`. `secure` selects
+/// whether it serves the TLS or the plaintext service name.
 fn serve_dns(ports: &[u16], secure: bool) -> Result<String> {
     let socket = UdpSocket::bind("127.0.0.1:0")?;
     let address = socket.local_addr()?.to_string();
     let ports = ports.to_vec();
     thread::spawn(move || {
         let mut buffer = [0; 512];
-        // The thread ends with the process.
+        // The thread runs until the test process exits.
         while let Ok((length, from)) = socket.recv_from(&mut buffer) {
             let question = &buffer[..length];
-            let asks_for_tls = question.windows(5).any(|part| part == b"-ssl\x04");
-            let mut answer = question.to_vec();
-            answer[2] |= 0x80;
-            if asks_for_tls != secure {
-                answer[3] |= 3;
+            let is_tls_query = question.windows(5).any(|part| part == b"-ssl\x04");
+            let mut response = question.to_vec();
+            response[2] |= 0x80;
+            if is_tls_query != secure {
+                response[3] |= 3;
             } else {
-                answer[7] = ports.len() as u8;
+                response[7] = ports.len() as u8;
                 for port in &ports {
-                    answer.extend_from_slice(&[
+                    response.extend_from_slice(&[
                         0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60, 0, 17, 0, 0, 0, 0,
                     ]);
-                    answer.extend_from_slice(&port.to_be_bytes());
-                    answer.extend_from_slice(b"\x09localhost\x00");
+                    response.extend_from_slice(&port.to_be_bytes());
+                    response.extend_from_slice(b"\x09localhost\x00");
                 }
             }
-            let _ = socket.send_to(&answer, from);
+            let _ = socket.send_to(&response, from);
         }
     });
     Ok(address)
@@ -109,7 +109,7 @@ fn serve_dns(ports: &[u16], secure: bool) -> Result<String> {
 
 #[test]
 fn cl_boot_members_find_each_other_by_dns() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let peers = [free_port()?, free_port()?, free_port()?];
     let nameserver = serve_dns(&peers, false)?;
     let mut members = Vec::new();
@@ -120,13 +120,13 @@ fn cl_boot_members_find_each_other_by_dns() -> Result<()> {
             format!("--listen-peer-urls=http://127.0.0.1:{peer}"),
             format!("--initial-advertise-peer-urls=http://localhost:{peer}"),
         ];
-        members.push(start_newcomer(folder.path(), name, &flags)?);
+        members.push(start_new_member(dir.path(), name, &flags)?);
     }
     members.iter_mut().try_for_each(Member::wait_healthy)?;
     Ok(())
 }
 
-/// Tests a service that requires TLS, client certificates and a log-in.
+/// Tests a discovery service that requires TLS, client certificates and password authentication.
 #[test]
 #[ignore = "needs etcd"]
 fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Result<()> {
@@ -150,7 +150,7 @@ fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Res
     }
     etcdctl("put /_etcd/registry/token/_config/size 3")?;
     etcdctl("auth enable")?;
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let flags = |credentials: &str| -> Vec<String> {
         let text = "--discovery-token=token --discovery-cacert=$D/ca.pem \
                     --discovery-cert=$D/client.pem --discovery-key=$D/client.key";
@@ -163,17 +163,18 @@ fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Res
         ["--discovery-user=root:secret", "--discovery-user=root --discovery-password=secret"];
     let mut members = Vec::new();
     for (name, credentials) in ["a", "b", "c"].into_iter().zip(known.into_iter().cycle()) {
-        members.push(start_newcomer(folder.path(), name, &flags(credentials))?);
+        members.push(start_new_member(dir.path(), name, &flags(credentials))?);
     }
     members.iter_mut().try_for_each(Member::wait_healthy)?;
-    let mut stranger = start_newcomer(folder.path(), "d", &flags("--discovery-user=root:wrong"))?;
-    assert_eq!(stranger.wait_for_exit()?.code(), Some(1));
-    let log = stranger.log();
+    let mut unauthorized =
+        start_new_member(dir.path(), "d", &flags("--discovery-user=root:wrong"))?;
+    assert_eq!(unauthorized.wait_for_exit()?.code(), Some(1));
+    let log = unauthorized.log();
     ensure!(log.contains("authentication failed, invalid user ID or password"), "{log}");
     Ok(())
 }
 
-/// Runs `coracle` with these arguments and this DNS server.
+/// Runs `coracle` with the arguments in `words`, using `nameserver` for DNS.
 fn coracle(words: &str, nameserver: &str) -> Result<Output> {
     let (mut command, words) = match words.strip_prefix("ctl ") {
         Some(words) => (commands::coracle_ctl()?, words),
@@ -183,7 +184,7 @@ fn coracle(words: &str, nameserver: &str) -> Result<Output> {
     Ok(command.stdin(Stdio::null()).output()?)
 }
 
-fn said(output: &Output) -> (Option<i32>, String, String) {
+fn decode_output(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
@@ -196,10 +197,10 @@ fn port_of(address: &str) -> Result<u16> {
 fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     let plain = serve_dns(&[port_of(&cluster.client_address(0))?], false)?;
-    let put = said(&coracle("ctl --discovery-srv=example.com put a 1", &plain)?);
+    let put = decode_output(&coracle("ctl --discovery-srv=example.com put a 1", &plain)?);
     assert_eq!((put.0, put.1.as_str()), (Some(0), "OK\n"), "{}", put.2);
     let words = "ctl -d example.com --insecure-discovery=false --endpoints= put a 1";
-    let put = said(&coracle(words, &plain)?);
+    let put = decode_output(&coracle(words, &plain)?);
     ensure!(put.0 == Some(2) && put.2.contains("ignoring discovered insecure endpoint"), "{put:?}");
 
     let pki = Pki::new()?;
@@ -207,11 +208,11 @@ fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
     let server = Server::start(Kind::Coracle, "https", &flags)?;
     let secure = serve_dns(&[port_of(&server.address)?], true)?;
     let words = "ctl -d localhost --insecure-discovery=false --cacert=$D/ca.pem put a 1";
-    let put = said(&coracle(&pki.fill(words), &secure)?);
+    let put = decode_output(&coracle(&pki.fill(words), &secure)?);
     assert_eq!((put.0, put.1.as_str()), (Some(0), "OK\n"), "{}", put.2);
     // The certificate must be valid for the domain.
     let words = words.replace("localhost", "example.com --dial-timeout=1s --command-timeout=1s");
-    let put = said(&coracle(&pki.fill(&words), &secure)?);
+    let put = decode_output(&coracle(&pki.fill(&words), &secure)?);
     ensure!(put.0 != Some(0), "{put:?}");
     Ok(())
 }
@@ -224,9 +225,9 @@ fn the_gateway_finds_members_by_dns_and_checks_their_certificates() -> Result<()
     let nameserver = serve_dns(&[port_of(&server.address)?], true)?;
     let port = free_port()?;
     let start = format!("gateway start --listen-addr=127.0.0.1:{port} --discovery-srv=localhost");
-    let refused =
+    let rejected =
         coracle(&pki.fill(&format!("{start} --trusted-ca-file=$D/other-ca.pem")), &nameserver)?;
-    let (code, _, log) = said(&refused);
+    let (code, _, log) = decode_output(&rejected);
     ensure!(code == Some(1) && log.contains("signed by unknown authority"), "{code:?} {log}");
     let mut command = Command::new(programs::coracle()?);
     command.args(start.split_whitespace()).env("CORACLE_NAMESERVER", &nameserver);
@@ -235,6 +236,6 @@ fn the_gateway_finds_members_by_dns_and_checks_their_certificates() -> Result<()
     let words = format!("ctl --endpoints=https://127.0.0.1:{port} --cacert=$D/ca.pem put a 1");
     eventually("a put through the gateway", || {
         let put = coracle(&pki.fill(&words), &nameserver);
-        Ok(put.is_ok_and(|put| said(&put).1 == "OK\n"))
+        Ok(put.is_ok_and(|put| decode_output(&put).1 == "OK\n"))
     })
 }

@@ -1,6 +1,6 @@
-//! Tests how the native binary treats its log: it syncs before each response, drops an incomplete
-//! entry at the end, and rejects a damaged log. `power_loss` tests faults of the disk; these tests
-//! observe a real member from outside, through its system calls and files.
+//! Tests how the native binary handles its WAL: it fsyncs before each response, truncates a torn
+//! last entry, and rejects a corrupt log. `power_loss` tests disk faults; these tests observe a
+//! real member from outside, through its system calls and files.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -16,14 +16,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// The number of puts before the log is damaged. Each is synced before the next one is sent.
+/// The number of puts before the log is corrupted. Each is synced before the next one is sent.
 const PUTS: usize = 10;
 
 #[test]
 #[ignore = "needs strace"]
 fn the_log_is_synced_before_the_response() -> Result<()> {
     let runtime = runtime()?;
-    let member = Traced::start()?;
+    let member = TracedMember::start()?;
     let (before, after) = ("value before", "value after");
     runtime.block_on(async {
         put(&member.strace.client_url, "key", before).await?;
@@ -53,12 +53,13 @@ fn the_log_is_synced_before_the_response() -> Result<()> {
 
 #[test]
 fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
-    // The backend must not record the last put: the member rejects a log that lacks a recorded one.
+    // The backend must not flush the last put: the member rejects a log that lacks an entry which
+    // the backend has.
     let mut cluster = Cluster::start_with(Kind::Coracle, 1, &["--backend-batch-interval=1h"])?;
     let runtime = runtime()?;
     runtime.block_on(put_all(&cluster.endpoint(0)))?;
     cluster.kill(0)?;
-    // Cuts the last value in two, as a crash during the last write does.
+    // Truncate the log in the middle of the last value, like a torn write.
     let wal = newest_wal(&cluster)?;
     let cut = position_of(&wal, &value(PUTS - 1))? + 3;
     OpenOptions::new().write(true).open(&wal)?.set_len(cut)?;
@@ -94,7 +95,7 @@ fn a_log_with_a_flipped_bit_in_the_middle_is_rejected() -> Result<()> {
     ensure!(error.contains("exited with") && !error.contains("exit status: 0"), "{error}");
     let logs = cluster.logs();
     let logs = &logs[logs_before.len()..];
-    let offset = named_offset(logs, &file_name(&wal))?;
+    let offset = reported_offset(logs, &file_name(&wal))?;
     ensure!(
         (position.saturating_sub(200)..=position).contains(&offset),
         "the damage is at {position}, the message names {offset}:\n{logs}"
@@ -102,8 +103,8 @@ fn a_log_with_a_flipped_bit_in_the_middle_is_rejected() -> Result<()> {
     Ok(())
 }
 
-/// The offset in the log line that names `file` as corrupt.
-fn named_offset(logs: &str, file: &str) -> Result<u64> {
+/// Parses the offset from the log line that reports `file` as corrupt.
+fn reported_offset(logs: &str, file: &str) -> Result<u64> {
     let line = logs.lines().find(|line| line.contains(file) && line.contains("corrupt"));
     let line = line.with_context(|| format!("no line names {file} as corrupt:\n{logs}"))?;
     let (_, rest) = line.split_once("offset ").with_context(|| format!("no offset in {line}"))?;
@@ -144,7 +145,7 @@ fn value(number: usize) -> String {
     format!("value number {number}")
 }
 
-/// The last segment of the member's log.
+/// Returns the path of the member's newest WAL segment.
 fn newest_wal(cluster: &Cluster) -> Result<PathBuf> {
     let mut segments = Vec::new();
     for entry in fs::read_dir(cluster.data_dir(0).join("member/wal"))? {
@@ -160,7 +161,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// The last position of `text` in the file `path`.
+/// Returns the offset of the last occurrence of `text` in the file at `path`.
 fn position_of(path: &Path, text: &str) -> Result<u64> {
     let bytes = fs::read(path)?;
     let position = bytes.windows(text.len()).rposition(|window| window == text.as_bytes());
@@ -178,37 +179,38 @@ fn flip_bit(path: &Path, position: u64) -> Result<()> {
 }
 
 /// A cluster of one member that runs under `strace`.
-struct Traced {
+struct TracedMember {
     strace: Member,
-    folder: TempDir,
+    dir: TempDir,
 }
 
-impl Traced {
-    fn start() -> Result<Traced> {
-        let folder = TempDir::with_prefix("coracle-strace-")?;
+impl TracedMember {
+    fn start() -> Result<TracedMember> {
+        let dir = TempDir::with_prefix("coracle-strace-")?;
         let calls = "trace=execve,pwrite64,fdatasync,write,writev,sendto,sendmsg,\
                      read,readv,recvfrom,recvmsg";
-        let mut strace = Member::new(Kind::Coracle, folder.path(), "n1", &[])?;
+        let mut strace = Member::new(Kind::Coracle, dir.path(), "n1", &[])?;
         // With `-yy`, strace prints the file or the connection of each descriptor.
         let words = ["strace", "-f", "-tt", "-yy", "-s", "4096", "-e", calls, "-o", "trace"];
         strace.wrapper = words.map(str::to_owned).to_vec();
         strace.start()?;
-        let mut traced = Traced { strace, folder };
+        let mut traced = TracedMember { strace, dir };
         traced.strace.wait_healthy()?;
         Ok(traced)
     }
 
-    /// Kills the member, which also ends strace; returns the trace.
+    /// Kills the member, which also makes strace exit; returns the trace.
     fn stop(mut self) -> Result<String> {
         self.kill_member()?;
         self.strace.wait_for_exit()?;
-        let trace = fs::read(self.folder.path().join("trace"))?;
+        let trace = fs::read(self.dir.path().join("trace"))?;
         Ok(String::from_utf8_lossy(&trace).into_owned())
     }
 
-    /// The member's process id stands at the beginning of the trace's first line, its `execve`.
+    /// Kills the traced member. Its PID is at the start of the trace's first line, the `execve`
+    /// call.
     fn kill_member(&self) -> Result<()> {
-        let trace = fs::read(self.folder.path().join("trace"))?;
+        let trace = fs::read(self.dir.path().join("trace"))?;
         let trace = String::from_utf8_lossy(&trace);
         let id = trace.split_whitespace().next().context("the trace is empty")?;
         let pid = Pid::from_raw(id.parse()?).context("a process has an id")?;
@@ -216,7 +218,7 @@ impl Traced {
     }
 }
 
-impl Drop for Traced {
+impl Drop for TracedMember {
     fn drop(&mut self) {
         if matches!(self.strace.has_exited(), Ok(false)) {
             // The test has already failed; this only cleans up.
@@ -226,19 +228,19 @@ impl Drop for Traced {
     }
 }
 
-/// A trace in the order of its lines. A call that another thread's call interrupts takes two lines:
-/// `<unfinished ...>` where it begins, and `<... resumed>` where it ends.
+/// The lines of an strace log, in order. A call that is interrupted by another thread's call takes
+/// two lines: `<unfinished ...>` where it starts, and `<... resumed>` where it returns.
 struct SystemCalls<'a> {
-    calls: Vec<Line<'a>>,
+    calls: Vec<StraceLine<'a>>,
 }
 
-struct Line<'a> {
+struct StraceLine<'a> {
     thread: &'a str,
     text: &'a str,
 }
 
-impl Line<'_> {
-    /// The part after the time: `name(…` or `<... name resumed>…`.
+impl StraceLine<'_> {
+    /// The part of the line after the timestamp: `name(…` or `<... name resumed>…`.
     fn call(&self) -> &str {
         self.text.split_once(' ').map_or("", |(_, call)| call)
     }
@@ -268,21 +270,22 @@ impl<'a> SystemCalls<'a> {
     fn parse(trace: &'a str) -> SystemCalls<'a> {
         let calls = trace.lines().filter_map(|line| {
             let (thread, text) = line.split_once(char::is_whitespace)?;
-            Some(Line { thread, text: text.trim_start() })
+            Some(StraceLine { thread, text: text.trim_start() })
         });
         SystemCalls { calls: calls.collect() }
     }
 
-    /// The first line from `from` on for which `is_wanted` is true.
-    fn find(&self, from: usize, is_wanted: impl Fn(&Line<'_>) -> bool) -> Result<usize> {
-        let found = self.calls[from..].iter().position(is_wanted);
+    /// Returns the index of the first line, at or after `from`, for which `predicate` is true.
+    fn find(&self, from: usize, predicate: impl Fn(&StraceLine<'_>) -> bool) -> Result<usize> {
+        let found = self.calls[from..].iter().position(predicate);
         let found = found.with_context(|| {
             format!("no such call:\n{}", self.lines(from, self.calls.len().saturating_sub(1)))
         })?;
         Ok(from + found)
     }
 
-    /// The line where the call that begins in line `start` ends; the call must succeed.
+    /// Returns the line where the call that starts in line `start` returns. Fails if the call
+    /// failed.
     fn end_of(&self, start: usize) -> Result<usize> {
         let thread = self.calls[start].thread;
         let end = if self.calls[start].text.ends_with("<unfinished ...>") {

@@ -1,7 +1,7 @@
-//! Provokes the errors of etcd's table (`crates/api/src/error.rs`) and checks their codes and
-//! texts. Errors that etcd 3.5.1 has too are provoked in both servers.
+//! Triggers the errors in etcd's error table (`crates/api/src/error.rs`) and checks their codes and
+//! messages. Errors that also exist in etcd 3.5.1 are triggered on both servers.
 //!
-//! | errors | provoked by |
+//! | errors | triggered by |
 //! |---|---|
 //! | errors of keys, leases, members and maintenance; `request timed out` | this file |
 //! | `no leader`, `invalid client api version`, `rpc not supported for learner` | `services.rs` |
@@ -22,21 +22,21 @@ use prost::Message;
 use tonic::Code;
 
 /// A call, and the error that it must cause.
-struct Case {
+struct ErrorCase {
     path: &'static str,
     request: Vec<u8>,
     code: Code,
     message: &'static str,
     /// Whether etcd 3.5.1 returns the same error.
-    etcd: bool,
+    same_in_etcd: bool,
 }
 
-fn case(path: &'static str, request: impl Message, code: Code, message: &'static str) -> Case {
-    Case { path, request: request.encode_to_vec(), code, message, etcd: true }
+fn case(path: &'static str, request: impl Message, code: Code, message: &'static str) -> ErrorCase {
+    ErrorCase { path, request: request.encode_to_vec(), code, message, same_in_etcd: true }
 }
 
-fn not_etcd(case: Case) -> Case {
-    Case { etcd: false, ..case }
+fn coracle_only(case: ErrorCase) -> ErrorCase {
+    ErrorCase { same_in_etcd: false, ..case }
 }
 
 fn put() -> PutRequest {
@@ -47,7 +47,7 @@ fn range() -> RangeRequest {
     RangeRequest { key: "k".into(), ..Default::default() }
 }
 
-fn puts(count: usize) -> TxnRequest {
+fn txn_with_puts(count: usize) -> TxnRequest {
     let op = |n: usize| {
         let put = PutRequest { key: format!("k{n}").into(), ..Default::default() };
         RequestOp { request: Some(OpRequest::RequestPut(put)) }
@@ -55,8 +55,8 @@ fn puts(count: usize) -> TxnRequest {
     TxnRequest { success: (0..count).map(op).collect(), ..Default::default() }
 }
 
-/// Requests that are invalid in every state, on a store whose revision 2 is compacted.
-fn of_keys() -> Vec<Case> {
+/// KV requests that must fail, on a store whose revision 2 is compacted.
+fn kv_cases() -> Vec<ErrorCase> {
     use Code::{InvalidArgument, NotFound, OutOfRange};
     let (kv_range, kv_put) = ("/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put");
     let (txn, compact) = ("/etcdserverpb.KV/Txn", "/etcdserverpb.KV/Compact");
@@ -65,8 +65,10 @@ fn of_keys() -> Vec<Case> {
     let future = "etcdserver: mvcc: required revision is a future revision";
     let no_key = "etcdserver: key not found";
     let no_lease = "etcdserver: requested lease not found";
-    let twice =
-        TxnRequest { success: [puts(1).success, puts(1).success].concat(), ..Default::default() };
+    let twice = TxnRequest {
+        success: [txn_with_puts(1).success, txn_with_puts(1).success].concat(),
+        ..Default::default()
+    };
     let nothing = TxnRequest { success: vec![RequestOp::default()], ..Default::default() };
     vec![
         case(kv_range, RangeRequest::default(), InvalidArgument, empty_key),
@@ -96,9 +98,14 @@ fn of_keys() -> Vec<Case> {
             InvalidArgument,
             "etcdserver: lease is provided",
         ),
-        case(txn, puts(129), InvalidArgument, "etcdserver: too many operations in txn request"),
+        case(
+            txn,
+            txn_with_puts(129),
+            InvalidArgument,
+            "etcdserver: too many operations in txn request",
+        ),
         case(txn, twice, InvalidArgument, "etcdserver: duplicate key given in txn request"),
-        not_etcd(case(
+        coracle_only(case(
             kv_range,
             RangeRequest { sort_order: 9, ..range() },
             InvalidArgument,
@@ -118,7 +125,7 @@ fn of_keys() -> Vec<Case> {
     ]
 }
 
-fn of_leases_and_members(member: u64) -> Vec<Case> {
+fn lease_and_member_cases(member: u64) -> Vec<ErrorCase> {
     use Code::{FailedPrecondition, InvalidArgument, NotFound, OutOfRange};
     let grant = "/etcdserverpb.Lease/LeaseGrant";
     let (add, remove) = ("/etcdserverpb.Cluster/MemberAdd", "/etcdserverpb.Cluster/MemberRemove");
@@ -189,8 +196,8 @@ fn of_leases_and_members(member: u64) -> Vec<Case> {
     ]
 }
 
-/// Requests that fail in a cluster with a learner that does not run.
-fn with_a_learner(learner: u64, own_url: &str) -> Vec<Case> {
+/// Requests that must fail in a cluster whose learner is not running.
+fn learner_cases(learner: u64, own_url: &str) -> Vec<ErrorCase> {
     use Code::FailedPrecondition;
     let add = "/etcdserverpb.Cluster/MemberAdd";
     let one = |url: &str| MemberAddRequest { peer_ur_ls: vec![url.to_owned()], is_learner: true };
@@ -211,27 +218,31 @@ fn with_a_learner(learner: u64, own_url: &str) -> Vec<Case> {
     ]
 }
 
-async fn check(kind: Kind, client: &RawClient, cases: Vec<Case>) -> Result<()> {
+async fn check_cases(kind: Kind, client: &RawClient, cases: Vec<ErrorCase>) -> Result<()> {
     for case in cases {
-        if kind == Kind::Etcd && !case.etcd {
+        if kind == Kind::Etcd && !case.same_in_etcd {
             continue;
         }
-        let told = match client.call(case.path, case.request.into()).await {
+        let actual = match client.call(case.path, case.request.into()).await {
             Ok(_) => (Code::Ok, String::new()),
             Err(status) => (status.code(), status.message().to_owned()),
         };
         let expected = (case.code, case.message.to_owned());
-        ensure!(told == expected, "{kind:?} {}: {told:?} is not {expected:?}", case.path);
+        ensure!(actual == expected, "{kind:?} {}: {actual:?} is not {expected:?}", case.path);
     }
     Ok(())
 }
 
-/// Like [`check`], for changes of the membership that reach Raft.
-async fn check_changes(kind: Kind, cluster: &Cluster, cases: Vec<Case>) -> Result<()> {
+/// Like [`check_cases`], for membership changes that reach Raft.
+async fn check_membership_cases(
+    kind: Kind,
+    cluster: &Cluster,
+    cases: Vec<ErrorCase>,
+) -> Result<()> {
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     for case in cases {
         await_last_change(&cluster.client_address(0))?;
-        check(kind, &client, vec![case]).await?;
+        check_cases(kind, &client, vec![case]).await?;
     }
     Ok(())
 }
@@ -257,11 +268,11 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
             kv.compact(CompactionRequest { revision: 3, physical: true }).await?;
             let lease = LeaseGrantRequest { id: 5, ttl: 600 }.encode_to_vec();
             client.call("/etcdserverpb.Lease/LeaseGrant", lease.into()).await?;
-            check(kind, &client, of_keys()).await?;
+            check_cases(kind, &client, kv_cases()).await?;
             let mut maintenance = MaintenanceClient::new(client.channel());
             let status = maintenance.status(StatusRequest {}).await?.into_inner();
             let member = status.header.context("a header")?.member_id;
-            check_changes(kind, &cluster, of_leases_and_members(member)).await?;
+            check_membership_cases(kind, &cluster, lease_and_member_cases(member)).await?;
 
             let url = format!("http://{}", cluster.peer_address(0));
             let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
@@ -269,7 +280,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
             await_last_change(&cluster.client_address(0))?;
             let added = client.call("/etcdserverpb.Cluster/MemberAdd", add.into()).await?;
             let learner = MemberAddResponse::decode(added)?.member.context("a member")?.id;
-            check_changes(kind, &cluster, with_a_learner(learner, &url)).await
+            check_membership_cases(kind, &cluster, learner_cases(learner, &url)).await
         });
     }
 }
@@ -295,7 +306,7 @@ fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
                 };
                 maintenance.alarm(request(AlarmAction::Activate)).await?;
                 let path = "/etcdserverpb.KV/Put";
-                check(kind, &client, vec![case(path, put(), code, text)]).await?;
+                check_cases(kind, &client, vec![case(path, put(), code, text)]).await?;
                 maintenance.alarm(request(AlarmAction::Deactivate)).await?;
             }
             Ok(())
@@ -319,30 +330,31 @@ fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
             let request = MoveLeaderRequest { target_id: 7 };
             let not_leader = "etcdserver: not leader";
             let cases = vec![case(path, request, FailedPrecondition, not_leader)];
-            check(kind, &clients[follower], cases).await?;
+            check_cases(kind, &clients[follower], cases).await?;
             let others: Vec<usize> = (0..3).filter(|index| *index != follower).collect();
             for index in others {
                 cluster.kill(index)?;
             }
             let client = &clients[follower];
-            // The read comes first. A member that has just lost its leader may still forward a put
+            // Send the read first. A member that has just lost its leader may still forward a put
             // to it, and then cannot know whether the put took effect.
-            let mut told = Vec::new();
+            let mut actual = Vec::new();
             for (path, request) in [
                 ("/etcdserverpb.KV/Range", range().encode_to_vec()),
                 ("/etcdserverpb.KV/Put", put().encode_to_vec()),
             ] {
                 let status = client.call(path, request.into()).await.err().context("no quorum")?;
-                told.push((status.code(), status.message().to_owned()));
+                actual.push((status.code(), status.message().to_owned()));
             }
-            // Newer versions of gRPC's Go library return this error with this code.
-            let in_time = if kind == Kind::Etcd { Unknown } else { DeadlineExceeded };
+            // Newer versions of grpc-go return `DeadlineExceeded` here; etcd 3.5.1 returns
+            // `Unknown`.
+            let deadline_code = if kind == Kind::Etcd { Unknown } else { DeadlineExceeded };
             let expected = [
                 (Unavailable, "etcdserver: request timed out"),
-                (in_time, "context deadline exceeded"),
+                (deadline_code, "context deadline exceeded"),
             ];
             let expected = expected.map(|(code, text)| (code, text.to_owned()));
-            ensure!(told == expected, "{kind:?} {told:?}");
+            ensure!(actual == expected, "{kind:?} {actual:?}");
             Ok(())
         });
     });
@@ -363,19 +375,19 @@ fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
             let path = case(ADD, add(&["http://127.0.0.1:1/"]), Code::InvalidArgument, invalid);
-            check(kind, &client, vec![path]).await?;
+            check_cases(kind, &client, vec![path]).await?;
             let two = add(&["http://127.0.0.1:2", " http://127.0.0.1:1"]);
             let added = client.call(ADD, two.encode_to_vec().into()).await?;
             let added = MemberAddResponse::decode(added)?.member.context("a member")?;
             ensure!(added.peer_ur_ls == ["http://127.0.0.1:1", "http://127.0.0.1:2"], "{added:?}");
             let again = add(&["http://127.0.0.1:2 "]);
             let again = case(ADD, again, Code::FailedPrecondition, taken);
-            check_changes(kind, &cluster, vec![again]).await
+            check_membership_cases(kind, &cluster, vec![again]).await
         });
     }
 }
 
-/// The server checks whether the cluster can grow before it checks the new member.
+/// The server checks whether it is safe to add a member before it validates the new member.
 #[test]
 #[ignore = "needs etcd"]
 fn cl_01_a_cluster_does_not_grow_while_a_voter_is_not_there() {
@@ -392,7 +404,7 @@ fn cl_01_a_cluster_does_not_grow_while_a_voter_is_not_there() {
             for url in ["http://127.0.0.1:1", "http://127.0.0.1:2"] {
                 cases.push(case(ADD, add(url), Code::Unknown, not_started));
             }
-            check(kind, &client, cases).await
+            check_cases(kind, &client, cases).await
         });
         let mut cluster = Cluster::start(kind, 3).expect("a cluster starts");
         cluster.kill(2).expect("it is killed");
@@ -400,7 +412,7 @@ fn cl_01_a_cluster_does_not_grow_while_a_voter_is_not_there() {
             for index in 0..2 {
                 let client = RawClient::connect(cluster.endpoint(index)).await?;
                 let case = case(ADD, add("http://127.0.0.1:1"), Code::Unavailable, unhealthy);
-                check(kind, &client, vec![case]).await?;
+                check_cases(kind, &client, vec![case]).await?;
             }
             Ok(())
         });

@@ -1,4 +1,4 @@
-//! Causes troubles in real members, and checks what `diagnose`, `caller` and `locks` print.
+//! Induces problems in real members, and checks what `diagnose`, `caller` and `locks` print.
 
 use anyhow::{Result, anyhow};
 use coracle_api::console::*;
@@ -12,17 +12,17 @@ use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
 use coracle_tests::wait::eventually;
 use futures_util::stream;
 
-use crate::activity::{watch, when};
+use crate::activity::{poll_until, watch};
 use crate::console::start;
 
-/// What the command prints, whether or not it succeeds.
+/// Runs a `ctl` command and returns its stdout and stderr, whether or not it succeeds.
 fn ctl(endpoint: &str, line: &str) -> Result<String> {
     let output = coracle_ctl()?.args(["--endpoints", endpoint]).args(line.split(' ')).output()?;
     Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
 }
 
-/// Waits until `diagnose` prints `wanted`, and returns all that it has printed.
-pub(crate) fn diagnosis_with(endpoint: &str, wanted: &str) -> Result<String> {
+/// Waits until `diagnose` prints `wanted`, and returns its full output.
+pub(crate) fn wait_for_diagnosis(endpoint: &str, wanted: &str) -> Result<String> {
     eventually(wanted, || {
         let text = ctl(endpoint, "diagnose")?;
         Ok(if text.contains(wanted) { Ok(text) } else { Err(anyhow!(text)) })
@@ -30,22 +30,23 @@ pub(crate) fn diagnosis_with(endpoint: &str, wanted: &str) -> Result<String> {
 }
 
 #[tokio::test]
-async fn a_store_full_of_history_is_told_to_compact_and_its_failures_are_named() -> Result<()> {
+async fn diagnose_suggests_compaction_when_history_fills_the_quota() -> Result<()> {
     let (cluster, _, channel) = start(&["--quota-backend-bytes=3000000"]).await?;
     let mut kv = KvClient::new(channel);
-    let mut refused = 0;
-    while refused < 10 {
+    let mut rejected = 0;
+    while rejected < 10 {
         let request = PutRequest { value: vec![0; 50_000].into(), ..put("state") };
-        refused += u32::from(kv.put(request).await.is_err());
+        rejected += u32::from(kv.put(request).await.is_err());
     }
-    let text = diagnosis_with(&cluster.endpoint(0), "Most failed with the code ResourceExhausted")?;
+    let text =
+        wait_for_diagnosis(&cluster.endpoint(0), "Most failed with the code ResourceExhausted")?;
     assert!(text.contains("% of the data is history") && !text.contains("Delete"), "{text}");
     assert!(text.contains("--auto-compaction-mode"), "{text}");
     Ok(())
 }
 
 #[tokio::test]
-async fn the_holder_of_leaked_watchers_is_named_listed_and_disconnected() -> Result<()> {
+async fn a_client_that_leaks_watchers_is_reported_listed_and_disconnected() -> Result<()> {
     let (cluster, console, channel) = start(&[]).await?;
     let endpoint = &cluster.endpoint(0);
     KvClient::new(channel.clone()).put(put("a")).await?;
@@ -54,10 +55,10 @@ async fn the_holder_of_leaked_watchers_is_named_listed_and_disconnected() -> Res
     for _ in 0..10_000 {
         responses.message().await?;
     }
-    diagnosis_with(endpoint, "The client at 127.0.0.1 holds 10,000 watchers")?;
+    wait_for_diagnosis(endpoint, "The client at 127.0.0.1 holds 10,000 watchers")?;
     let is_charted =
         |it: &Sample| it.connections > Some(0) && it.leases == Some(0) && it.p99_ms().is_some();
-    when(&console, &GetTimeline { seconds: 3_600, until_ms: None }, |all| {
+    poll_until(&console, &GetTimeline { seconds: 3_600, until_ms: None }, |all| {
         all.members[0].answer.iter().flat_map(|it| &it.samples).any(is_charted)
     })
     .await?;
@@ -71,7 +72,7 @@ async fn the_holder_of_leaked_watchers_is_named_listed_and_disconnected() -> Res
 }
 
 #[test]
-fn no_output_has_the_hidden_characters_of_a_name() -> Result<()> {
+fn invisible_characters_in_a_user_name_are_escaped_in_all_output() -> Result<()> {
     let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
     let run = |line: &str| ctl(&cluster.endpoint(0), line);
     let name = "eve\u{202e}\u{9b}\u{7f}";
@@ -80,7 +81,7 @@ fn no_output_has_the_hidden_characters_of_a_name() -> Result<()> {
         run(&format!("user grant-role {user} root"))?;
     }
     run("auth enable")?;
-    // The log names the user of a failed login.
+    // A failed login writes the user name to the log.
     run(&format!("--user={name}:wrong get k"))?;
     let as_eve = |line: &str| run(&format!("--user={name}:pw {line}"));
     for number in 0..10 {
@@ -103,7 +104,7 @@ fn no_output_has_the_hidden_characters_of_a_name() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_import_and_an_undo_write_the_largest_value_of_a_put() -> Result<()> {
+async fn import_and_undo_accept_the_largest_value_that_a_put_accepts() -> Result<()> {
     let (_cluster, console, channel) =
         start(&["--console-write", "--max-request-bytes=9000"]).await?;
     let mut kv = KvClient::new(channel);
@@ -126,7 +127,7 @@ async fn an_import_and_an_undo_write_the_largest_value_of_a_put() -> Result<()> 
 }
 
 #[tokio::test]
-async fn a_lock_is_held_from_when_the_holder_before_has_left() -> Result<()> {
+async fn lock_hold_time_starts_when_the_previous_holder_releases() -> Result<()> {
     let (cluster, console, channel) = start(&[]).await?;
     let run = |line: &str| ctl(&cluster.endpoint(0), line);
     for id in [0xc1, 0xb1, 0xa1] {
@@ -136,7 +137,7 @@ async fn a_lock_is_held_from_when_the_holder_before_has_left() -> Result<()> {
     run("put service/web up --lease=a1")?;
     run("put job/config plain")?;
     let all = ListLocks::default();
-    let found = when(&console, &all, |it| it.locks[0].waiters[1].seconds >= Some(2)).await?;
+    let found = poll_until(&console, &all, |it| it.locks[0].waiters[1].seconds >= Some(2)).await?;
     let [Lock { holder, waiter_count: 2, .. }] = &found.locks[..] else { panic!("{found:?}") };
     assert_eq!((&holder.key, &holder.value), (&data("job/c1"), &data("node-c1")));
 

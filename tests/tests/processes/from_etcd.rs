@@ -6,12 +6,12 @@ use anyhow::{Result, ensure};
 
 #[test]
 #[ignore = "needs unshare"]
-fn the_package_takes_the_directory_that_etcd_used_or_changes_nothing() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+fn the_package_migrates_etcds_data_directory_or_changes_nothing() -> Result<()> {
+    let dir = tempfile::tempdir()?;
     let mut cases = Command::new("unshare");
     cases.args(["-rm", "bash", "tests/processes/from_etcd.sh"]);
     let output =
-        cases.arg("../xtask/packaging/debian/coracle-from-etcd").arg(folder.path()).output()?;
+        cases.arg("../xtask/packaging/debian/coracle-from-etcd").arg(dir.path()).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

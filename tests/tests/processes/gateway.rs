@@ -31,8 +31,8 @@ async fn gw_02_03_04_05_unary_calls_have_the_same_responses_as_etcds() -> Result
 async fn gw_03_sizes_are_limited_as_by_etcd() -> Result<()> {
     let clusters = start_both(&[])?;
     let [mut etcd, mut coracle] = clients(&clusters);
-    // Base64 of a value that the server accepts, one that it rejects as too large, one that exceeds
-    // the size of a message, and one whose JSON does.
+    // Four value sizes: accepted, rejected as too large, above the gRPC message limit, and above
+    // that limit already as JSON.
     for (length, code) in [(1_400_000, 0), (1_600_000, 3), (2_200_000, 8), (6_000_000, 8)] {
         let request = format!("{{\"key\":\"YQ==\",\"value\":\"{}\"}}", "AAAA".repeat(length / 3));
         let actual = coracle.post("/v3/kv/put", &request).await?;
@@ -40,7 +40,7 @@ async fn gw_03_sizes_are_limited_as_by_etcd() -> Result<()> {
         if length < 3_000_000 {
             let expected = etcd.post("/v3/kv/put", &request).await?;
             ensure!(expected.status == actual.status, "{length}: {}", expected.text());
-            // 3.7 uses another text than 3.5.1 for messages that are too large.
+            // etcd 3.7 and 3.5.1 use different error messages for oversized gRPC messages.
             let texts = [&expected, &actual].map(|reply| reply.json()["message"].clone());
             ensure!(texts[0] == texts[1], "{length}: {texts:?}");
         }
@@ -79,13 +79,13 @@ async fn log_01_slow_calls_through_the_gateway_are_logged() -> Result<()> {
     let mut client = HttpClient::new(&cluster.client_address(0));
     client.post("/v3/kv/put", r#"{"key":"Zm9v"}"#).await?;
     client.post("/v3/lease/keepalive", r#"{"ID":"77"}"#).await?;
-    let told = |path: &str| {
+    let is_logged = |path: &str| {
         let lines = cluster.logs();
         lines.lines().any(|line| line.contains("request stats") && line.contains(path))
     };
-    ensure!(told("/etcdserverpb.KV/Put"), "{}", cluster.log_tails());
-    // Streams are left out, because they last as long as their clients want.
-    ensure!(!told("/etcdserverpb.Lease/LeaseKeepAlive"), "{}", cluster.log_tails());
+    ensure!(is_logged("/etcdserverpb.KV/Put"), "{}", cluster.log_tails());
+    // Streams are not logged as slow, because the client decides how long they last.
+    ensure!(!is_logged("/etcdserverpb.Lease/LeaseKeepAlive"), "{}", cluster.log_tails());
     Ok(())
 }
 
@@ -113,11 +113,11 @@ async fn gw_enable_grpc_gateway_false_serves_no_json() -> Result<()> {
     Ok(())
 }
 
-/// Over HTTP/1, Go's server sends its response only after the request has ended, so only that case
-/// can be compared.
+/// Over HTTP/1, Go's server responds only after the request body has ended, so only that case can
+/// be compared.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn gw_06_streams_are_those_of_etcd() -> Result<()> {
+async fn gw_06_streams_match_etcd() -> Result<()> {
     let clusters = start_both(&[])?;
     let mut seen = Vec::new();
     for mut client in clients(&clusters) {
@@ -125,7 +125,7 @@ async fn gw_06_streams_are_those_of_etcd() -> Result<()> {
         let mut watch = client.post_stream("/v3/watch").await?;
         watch.say(r#"{"create_request":{"key":"YQ==","#).await?;
         watch.say(r#""prev_kv":true}} {"createRequest":{"key":"Yg=="}}"#).await?;
-        // The watch continues after the end of the requests.
+        // The watch continues after the client closes the request stream.
         watch.end();
         for _ in 0..2 {
             lines.push(watch.line().await?);
@@ -154,10 +154,10 @@ async fn gw_06_streams_are_those_of_etcd() -> Result<()> {
     Ok(())
 }
 
-/// An error before the first line of a stream also has the form of a stream.
+/// An error before the first message of a stream is also sent in the streaming format.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn gw_06_the_error_of_a_rejected_stream_has_the_form_of_a_stream() -> Result<()> {
+async fn gw_06_a_rejected_stream_returns_its_error_in_the_streaming_format() -> Result<()> {
     let clusters = start_both(&[])?;
     let (mut seen, mut statuses) = (Vec::new(), Vec::new());
     for mut client in clients(&clusters) {
@@ -180,15 +180,15 @@ async fn gw_06_the_error_of_a_rejected_stream_has_the_form_of_a_stream() -> Resu
     }
     let (etcd, coracle) = seen.split_at(2);
     assert_eq!(etcd, coracle);
-    // 3.5.1 renews leases for every caller.
+    // etcd 3.5.1 accepts keep-alives from any caller.
     assert_eq!(statuses, [200, 200, 400, 401]);
     Ok(())
 }
 
-/// All calls through etcd's gateway share one connection, on which calls beyond the limit of
-/// streams must wait.
+/// All calls through etcd's gateway share one HTTP/2 connection, so calls beyond
+/// `--max-concurrent-streams` must wait.
 #[tokio::test]
-async fn gw_06_calls_wait_for_streams_under_way() -> Result<()> {
+async fn gw_06_calls_wait_for_in_flight_streams() -> Result<()> {
     let cluster = Cluster::start_with(Kind::Coracle, 1, &["--max-concurrent-streams=1"])?;
     let address = cluster.client_address(0);
     let (mut first, mut second) = (HttpClient::new(&address), HttpClient::new(&address));
@@ -205,7 +205,8 @@ async fn gw_06_calls_wait_for_streams_under_way() -> Result<()> {
     Ok(())
 }
 
-/// The client sends each request after the response to the one before, in the same HTTP request.
+/// Within one HTTP request, the client sends each message only after the response to the previous
+/// one.
 #[tokio::test]
 async fn gw_06_requests_and_responses_alternate_in_one_stream() -> Result<()> {
     let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
@@ -256,8 +257,8 @@ async fn websocket(
     }
     let stream = TcpStream::connect(&address).await?;
     let (socket, response) = tokio_tungstenite::client_async(request, stream).await?;
-    let answered = response.headers().get("sec-websocket-protocol");
-    ensure!(answered.is_some() == protocol.is_some(), "{response:?}");
+    let negotiated = response.headers().get("sec-websocket-protocol");
+    ensure!(negotiated.is_some() == protocol.is_some(), "{response:?}");
     Ok(socket)
 }
 
@@ -344,7 +345,8 @@ async fn gw_07_the_token_cookie_is_accepted_except_from_other_origins() -> Resul
     Ok(())
 }
 
-/// Browsers have no other way to send a call over an existing websocket.
+/// Unary calls work over a websocket, because browsers have no other way to send a call over an
+/// existing one.
 #[tokio::test]
 async fn gw_07_unary_calls_over_websocket() -> Result<()> {
     let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
@@ -355,7 +357,7 @@ async fn gw_07_unary_calls_over_websocket() -> Result<()> {
     while let Some(Ok(message)) = socket.next().await {
         assert!(message.is_close(), "{message:?}");
     }
-    // The server ends the watch when its client disconnects.
+    // The server cancels the watch when its client disconnects.
     let mut watch = websocket(&cluster, "/v3/watch", None).await?;
     watch.send(Message::text(r#"{"create_request":{"key":"YQ=="}}"#)).await?;
     text(&mut watch).await?;
@@ -369,12 +371,12 @@ async fn gw_07_unary_calls_over_websocket() -> Result<()> {
 }
 
 #[tokio::test]
-async fn gw_07_a_long_response_is_one_message_of_a_websocket() -> Result<()> {
+async fn gw_07_a_large_response_is_one_websocket_message() -> Result<()> {
     const KEYS: usize = 3_000;
     let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     for first in (0..KEYS).step_by(100) {
-        // Four digits are three bytes in base64.
+        // Four digits are valid base64 for a three-byte key.
         let put =
             |n| json!({ "request_put": { "key": format!("{n:04}"), "value": "A".repeat(400) } });
         let txn = json!({ "success": (first..first + 100).map(put).collect::<Vec<_>>() });

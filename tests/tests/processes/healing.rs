@@ -1,4 +1,5 @@
-//! Damages the files of real members under load, and fills their quota. No operator helps them.
+//! Tests self-healing: corrupts the files of real members under load and fills their quota, without
+//! any operator intervention.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -23,14 +24,15 @@ const DATABASE: &str = "snap/db-";
 const VALUES: &str = "snap/values-";
 const SMALL_FILES: [&str; 2] = ["snap/members", "wal/log-end"];
 
-/// Each key is written once, and its number determines its value. Every fourth value is large.
+/// The put request for key `number`. Each key is written once, and its number determines its value.
+/// Every fourth value is large.
 fn put(number: usize) -> PutRequest {
     let value = format!("<{number:07}>").repeat(if number.is_multiple_of(4) { 200 } else { 5 });
     PutRequest { key: format!("k{number:07}").into(), value: value.into(), ..<_>::default() }
 }
 
-/// Fails on a wrong answer, and returns false without an answer.
-async fn has(client: &RawClient, number: usize) -> Result<bool> {
+/// Reads key `number`. Returns false if the read fails, and an error if it returns a wrong value.
+async fn has_key(client: &RawClient, number: usize) -> Result<bool> {
     let PutRequest { key, value, .. } = put(number);
     let Ok(RangeResponse { kvs, .. }) =
         call(client, "KV/Range", RangeRequest { key, ..<_>::default() }).await
@@ -46,8 +48,8 @@ async fn connect(cluster: &Cluster) -> Result<Vec<RawClient>> {
         .await
 }
 
-/// Three members with the first 100 keys.
-async fn filled(flags: &[&str]) -> Result<Cluster> {
+/// Starts three members and writes the first 100 keys.
+async fn start_populated(flags: &[&str]) -> Result<Cluster> {
     let cluster = Cluster::start_with(Kind::Coracle, 3, flags)?;
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     for number in 0..100 {
@@ -60,43 +62,45 @@ async fn filled(flags: &[&str]) -> Result<Cluster> {
 }
 
 /// Writes and reads through all members; returns the acknowledged keys.
-async fn load(clients: Vec<RawClient>, stops: Arc<AtomicBool>) -> Result<Vec<usize>> {
+async fn load(clients: Vec<RawClient>, stop_flag: Arc<AtomicBool>) -> Result<Vec<usize>> {
     let mut written = Vec::from_iter(0..100);
-    for number in (100..).take_while(|_| !stops.load(Ordering::Relaxed)) {
+    for number in (100..).take_while(|_| !stop_flag.load(Ordering::Relaxed)) {
         if call::<PutResponse>(&clients[number % 3], "KV/Put", put(number)).await.is_ok() {
             written.push(number);
         }
         for place in [written.len() - 1, number * number % 100_003 % written.len()] {
-            has(&clients[number / 3 % 3], written[place]).await?;
+            has_key(&clients[number / 3 % 3], written[place]).await?;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(written)
 }
 
-/// The file of a member whose path below `member` begins with `kind`, and its content.
-fn file(cluster: &Cluster, index: usize, kind: &str) -> Result<(File, Vec<u8>)> {
-    let (folder, prefix) = kind.split_once('/').context("a folder")?;
-    let mut entries = fs::read_dir(cluster.data_dir(index).join("member").join(folder))?.flatten();
+/// Opens the member's file whose path under `member/` starts with `kind`; returns it with its
+/// content.
+fn open_member_file(cluster: &Cluster, index: usize, kind: &str) -> Result<(File, Vec<u8>)> {
+    let (dir, prefix) = kind.split_once('/').context("a folder")?;
+    let mut entries = fs::read_dir(cluster.data_dir(index).join("member").join(dir))?.flatten();
     let is_wanted = |name: &str| name.starts_with(prefix) && !name.contains('.');
     let path =
         entries.find(|it| is_wanted(&it.file_name().to_string_lossy())).context("no file")?.path();
     Ok((File::options().write(true).open(&path)?, fs::read(&path)?))
 }
 
-fn scrubs(cluster: &Cluster, index: usize) -> Option<u64> {
+fn scrub_count(cluster: &Cluster, index: usize) -> Option<u64> {
     let page = http_get(&cluster.client_address(index), "/metrics").ok()?;
     page.lines().find_map(|it| {
         it.strip_prefix("coracle_self_healing_total{action=\"scrub\"} ")?.parse().ok()
     })
 }
 
-/// Waits until a scrub has begun and ended without finding damage.
-fn wait_intact(cluster: &mut Cluster, index: usize) -> Result<()> {
+/// Waits until a full scrub has completed without finding corruption.
+fn wait_for_clean_scrub(cluster: &mut Cluster, index: usize) -> Result<()> {
     let mut first = None;
     eventually("a scrub without damage", || {
         ensure!(!cluster.has_exited(index)?, "the member has ended");
-        Ok(scrubs(cluster, index).is_some_and(|count| count >= *first.get_or_insert(count) + 2))
+        Ok(scrub_count(cluster, index)
+            .is_some_and(|count| count >= *first.get_or_insert(count) + 2))
     })?;
     cluster.wait_healthy()
 }
@@ -104,7 +108,8 @@ fn wait_intact(cluster: &mut Cluster, index: usize) -> Result<()> {
 async fn check_members(cluster: &Cluster, written: &[usize]) -> Result<()> {
     let clients = connect(cluster).await?;
     for number in written {
-        eventually_async("an answer", async || has(&clients[number % 3], *number).await).await?;
+        eventually_async("an answer", async || has_key(&clients[number % 3], *number).await)
+            .await?;
     }
     let status: StatusResponse = call(&clients[0], "Maintenance/Status", ()).await?;
     let (revision, mut hashes) = (status.header.context("a header")?.revision, BTreeSet::new());
@@ -119,21 +124,24 @@ async fn check_members(cluster: &Cluster, written: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// Damages each of `kinds` so many times: by a flip or a cut, in a running or a stopped member.
+/// Corrupts each file in `kinds` `times` times, by a bit flip or truncation, in a running or a
+/// stopped member.
 async fn soak(kinds: &[&str], times: usize) -> Result<()> {
-    let mut cluster = filled(&[DEFAULT_ELECTIONS, "--scrub-interval=200ms"]).await?;
-    let (mut random, stops) = (SplitMix64(seed()?), Arc::new(AtomicBool::new(false)));
-    let loading = tokio::spawn(load(connect(&cluster).await?, stops.clone()));
+    let mut cluster = start_populated(&[DEFAULT_ELECTIONS, "--scrub-interval=200ms"]).await?;
+    let (mut random, stop_flag) = (SplitMix64(seed()?), Arc::new(AtomicBool::new(false)));
+    let loading = tokio::spawn(load(connect(&cluster).await?, stop_flag.clone()));
     (0..3).try_for_each(|index| {
-        eventually("a flush", || Ok(file(&cluster, index, VALUES).is_ok_and(|it| !it.1.is_empty())))
+        eventually("a flush", || {
+            Ok(open_member_file(&cluster, index, VALUES).is_ok_and(|it| !it.1.is_empty()))
+        })
     })?;
     for (round, kind) in (0..times).flat_map(|round| kinds.iter().map(move |kind| (round, kind))) {
         let (index, cuts, runs) = (random.below(3) as usize, round % 2 == 1, round % 4 < 2);
         if !runs {
             if random.chance(50) { cluster.kill(index)? } else { _ = cluster.stop(index)? }
         }
-        let (file, bytes) = file(&cluster, index, kind)?;
-        // Most zeroes are unused space.
+        let (file, bytes) = open_member_file(&cluster, index, kind)?;
+        // Skip zero bytes, most of which are unused space.
         let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
         let Some(&at) = used.get(random.below(used.len().max(1) as u64) as usize) else {
             anyhow::bail!("{kind} is empty")
@@ -145,11 +153,11 @@ async fn soak(kinds: &[&str], times: usize) -> Result<()> {
         if !runs {
             cluster.restart(index)?;
         }
-        wait_intact(&mut cluster, index).with_context(|| {
+        wait_for_clean_scrub(&mut cluster, index).with_context(|| {
             format!("round {round}, {kind} of member {index} at {at}\n{}", cluster.log_tails())
         })?;
     }
-    stops.store(true, Ordering::Relaxed);
+    stop_flag.store(true, Ordering::Relaxed);
     let written = loading.await??;
     println!(
         "{kinds:?}: {} repairs, {} writes",
@@ -160,16 +168,17 @@ async fn soak(kinds: &[&str], times: usize) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_heal_each_kind_of_damage() -> Result<()> {
+async fn members_repair_each_kind_of_corruption() -> Result<()> {
     soak(&[LOG, DATABASE, VALUES, SMALL_FILES[0], SMALL_FILES[1]], 4).await
 }
 
 #[tokio::test]
-async fn three_members_heal_three_different_values() -> Result<()> {
-    let mut cluster = filled(&[]).await?;
+async fn three_members_repair_three_different_corrupt_values() -> Result<()> {
+    let mut cluster = start_populated(&[]).await?;
     (0..3).try_for_each(|index| cluster.stop(index).map(drop))?;
     for index in 0..3 {
-        let ((file, bytes), value) = (file(&cluster, index, VALUES)?, put(4 * index).value);
+        let ((file, bytes), value) =
+            (open_member_file(&cluster, index, VALUES)?, put(4 * index).value);
         let at = bytes.windows(value.len()).position(|it| it == value).context("no value")?;
         file.write_all_at(b"=", at as u64)?;
         cluster.restart(index)?;
@@ -188,25 +197,25 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
-    async fn logs_heal() -> Result<()> {
+    async fn corrupt_logs_are_repaired() -> Result<()> {
         soak(&[LOG], 200).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
-    async fn databases_heal() -> Result<()> {
+    async fn corrupt_databases_are_repaired() -> Result<()> {
         soak(&[DATABASE], 200).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
-    async fn values_heal() -> Result<()> {
+    async fn corrupt_value_files_are_repaired() -> Result<()> {
         soak(&[VALUES], 200).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
-    async fn small_files_heal() -> Result<()> {
+    async fn corrupt_small_files_are_repaired() -> Result<()> {
         soak(&SMALL_FILES, 200).await
     }
 

@@ -1,4 +1,4 @@
-//! Tests the limits of HTTP/2 connections (W-04, W-05) with single frames, against etcd and
+//! Tests the limits of HTTP/2 connections (W-04, W-05) with hand-written frames, against etcd and
 //! Coracle.
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -25,8 +25,8 @@ const NO_ERROR: [u8; 4] = [0; 4];
 const CANCEL: [u8; 4] = [0, 0, 0, 0x8];
 const REFUSED_STREAM: [u8; 4] = [0, 0, 0, 0x7];
 const ENHANCE_YOUR_CALM: [u8; 4] = [0, 0, 0, 0xb];
-/// The payload with which grpc-go measures the bandwidth.
-const BANDWIDTH: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
+/// The payload of grpc-go's bandwidth estimation (BDP) pings.
+const BDP_PING: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const LOCK: &str = "/v3lockpb.Lock/Lock";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -39,20 +39,20 @@ struct Frame {
 }
 
 /// An HTTP/2 connection without a library, so that the test controls each frame.
-struct Http2 {
+struct Http2Connection {
     stream: TcpStream,
     next_stream: u32,
-    /// While this is `Some`, frames are stored here instead of being sent.
-    held: Option<Vec<u8>>,
+    /// While this is `Some`, outgoing frames are buffered here instead of being sent.
+    buffered: Option<Vec<u8>>,
 }
 
-impl Http2 {
-    fn connect(address: &str) -> Result<Http2> {
+impl Http2Connection {
+    fn connect(address: &str) -> Result<Http2Connection> {
         let mut stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?;
-        let mut connection = Http2 { stream, next_stream: 1, held: None };
+        let mut connection = Http2Connection { stream, next_stream: 1, buffered: None };
         connection.send(SETTINGS, 0, 0, &[])?;
         Ok(connection)
     }
@@ -63,21 +63,21 @@ impl Http2 {
         frame.extend([kind, flags]);
         frame.extend(stream.to_be_bytes());
         frame.extend(payload);
-        match &mut self.held {
-            Some(held) => held.extend(frame),
+        match &mut self.buffered {
+            Some(buffered) => buffered.extend(frame),
             None => self.stream.write_all(&frame)?,
         }
         Ok(())
     }
 
-    /// Sends the stored frames.
-    fn release(&mut self) -> io::Result<()> {
-        let held = self.held.take().unwrap_or_default();
-        self.stream.write_all(&held)
+    /// Sends the buffered frames.
+    fn flush(&mut self) -> io::Result<()> {
+        let buffered = self.buffered.take().unwrap_or_default();
+        self.stream.write_all(&buffered)
     }
 
-    /// The next frame; fails if the server has closed the connection.
-    fn next(&mut self) -> Result<Frame> {
+    /// Reads the next frame; fails if the server has closed the connection.
+    fn read_frame(&mut self) -> Result<Frame> {
         let mut head = [0; 9];
         self.stream.read_exact(&mut head)?;
         let [a, b, c, kind, flags, stream @ ..] = head;
@@ -86,10 +86,10 @@ impl Http2 {
         Ok(Frame { kind, flags, stream: u32::from_be_bytes(stream), payload })
     }
 
-    /// The next frame, or `None` if the server has closed the connection. Fails if the connection
-    /// stays open and silent.
-    fn next_or_end(&mut self) -> Result<Option<Frame>> {
-        match self.next() {
+    /// Reads the next frame, or returns `None` if the server has closed the connection. Fails if
+    /// the read times out.
+    fn read_frame_or_eof(&mut self) -> Result<Option<Frame>> {
+        match self.read_frame() {
             Ok(frame) => Ok(Some(frame)),
             Err(error) => match error.downcast_ref::<io::Error>().map(io::Error::kind) {
                 Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => Ok(None),
@@ -98,23 +98,24 @@ impl Http2 {
         }
     }
 
-    /// Begins a call with one message; returns its stream.
-    fn call(&mut self, path: &str, message: &impl Message, ends: bool) -> Result<u32> {
-        let stream = self.begin(path)?;
-        self.message(stream, message, ends)?;
+    /// Starts a call and sends one message; returns the stream ID.
+    fn call(&mut self, path: &str, message: &impl Message, end_stream: bool) -> Result<u32> {
+        let stream = self.start_call(path)?;
+        self.send_message(stream, message, end_stream)?;
         Ok(stream)
     }
 
-    /// Begins a call without sending a message; returns its stream.
-    fn begin(&mut self, path: &str) -> Result<u32> {
-        self.begin_with(path, &[])
+    /// Starts a call without sending a message; returns the stream ID.
+    fn start_call(&mut self, path: &str) -> Result<u32> {
+        self.start_call_with(path, &[])
     }
 
-    /// The same with metadata.
-    fn begin_with(&mut self, path: &str, metadata: &[(&str, &str)]) -> Result<u32> {
+    /// Starts a call with additional metadata, without sending a message; returns the stream ID.
+    fn start_call_with(&mut self, path: &str, metadata: &[(&str, &str)]) -> Result<u32> {
         let stream = self.next_stream;
         self.next_stream += 2;
-        // `POST` and `http` are in the static table; the others are literals without indexing.
+        // HPACK: `POST` and `http` are in the static table; the other fields are literals without
+        // indexing.
         let mut block = vec![0x83, 0x86];
         let fields = [
             (":path", path),
@@ -133,11 +134,16 @@ impl Http2 {
         Ok(stream)
     }
 
-    fn message(&mut self, stream: u32, message: &impl Message, ends: bool) -> Result<()> {
+    fn send_message(
+        &mut self,
+        stream: u32,
+        message: &impl Message,
+        end_stream: bool,
+    ) -> Result<()> {
         let mut data = vec![0];
         data.extend(u32::try_from(message.encoded_len())?.to_be_bytes());
         data.extend(message.encode_to_vec());
-        self.send(DATA, if ends { END_STREAM } else { 0 }, stream, &data)?;
+        self.send(DATA, if end_stream { END_STREAM } else { 0 }, stream, &data)?;
         Ok(())
     }
 
@@ -153,11 +159,11 @@ impl Http2 {
         Ok(())
     }
 
-    /// Waits for the end of a call; returns whether a message came before it.
+    /// Waits for the call's trailers; returns whether a response message preceded them.
     fn wait_for_status(&mut self, stream: u32) -> Result<bool> {
         let mut has_message = false;
         loop {
-            let frame = self.next()?;
+            let frame = self.read_frame()?;
             ensure!(frame.kind != GOAWAY, "the server closes the connection");
             has_message |= frame.stream == stream && frame.kind == DATA;
             if frame.stream == stream && frame.kind == HEADERS && frame.flags & END_STREAM != 0 {
@@ -166,13 +172,13 @@ impl Http2 {
         }
     }
 
-    /// Begins a watch and waits until it is created; returns its stream.
+    /// Starts a watch and waits until it is created; returns the stream ID.
     fn watch(&mut self) -> Result<u32> {
         let create = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
         let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let stream = self.call(WATCH, &request, false)?;
         loop {
-            let frame = self.next()?;
+            let frame = self.read_frame()?;
             if frame.stream == stream && frame.kind == DATA {
                 return Ok(stream);
             }
@@ -184,7 +190,7 @@ impl Http2 {
     fn ping(&mut self) -> Result<bool> {
         self.send(PING, 0, 0, &[7; 8])?;
         loop {
-            let frame = self.next()?;
+            let frame = self.read_frame()?;
             match frame.kind {
                 PING if frame.flags & ACK != 0 => return Ok(true),
                 GOAWAY => {
@@ -197,19 +203,19 @@ impl Http2 {
         }
     }
 
-    /// The number of the ping after which the server closes the connection; `None` if it accepts
-    /// ten of them.
+    /// Returns how many pings it takes until the server closes the connection, or `None` if it
+    /// accepts ten.
     fn pings_until_goaway(
         &mut self,
-        mut between: impl FnMut(&mut Http2) -> Result<()>,
+        mut between: impl FnMut(&mut Http2Connection) -> Result<()>,
     ) -> Result<Option<u32>> {
         for number in 1..=10 {
             // A server may respond to the ping before it closes the connection.
-            let welcome = self
-                .ping()
-                .and_then(|welcome| if welcome { between(self).map(|()| true) } else { Ok(false) });
-            if !welcome? {
-                ensure!(self.next_or_end()?.is_none(), "the connection goes on");
+            let accepted = self.ping().and_then(|accepted| {
+                if accepted { between(self).map(|()| true) } else { Ok(false) }
+            });
+            if !accepted? {
+                ensure!(self.read_frame_or_eof()?.is_none(), "the connection goes on");
                 return Ok(Some(number));
             }
         }
@@ -217,50 +223,54 @@ impl Http2 {
     }
 }
 
-fn nothing(_: &mut Http2) -> Result<()> {
+fn no_op(_: &mut Http2Connection) -> Result<()> {
     Ok(())
 }
 
-fn run(kind: Kind) -> Result<()> {
+fn check_ping_limits(kind: Kind) -> Result<()> {
     let cluster = Cluster::start(kind, 1)?;
     let address = cluster.client_address(0);
-    let mut idle = Http2::connect(&address)?;
-    let ended = idle.pings_until_goaway(nothing)?;
+    let mut idle = Http2Connection::connect(&address)?;
+    let ended = idle.pings_until_goaway(no_op)?;
     ensure!(matches!(ended, Some(4 | 5)), "{kind:?}, idle: {ended:?}");
-    let mut busy = Http2::connect(&address)?;
+    let mut busy = Http2Connection::connect(&address)?;
     busy.watch()?;
-    let ended = busy.pings_until_goaway(nothing)?;
+    let ended = busy.pings_until_goaway(no_op)?;
     ensure!(matches!(ended, Some(4..=6)), "{kind:?}, with a watch: {ended:?}");
-    let mut working = Http2::connect(&address)?;
-    let ended = working.pings_until_goaway(Http2::range)?;
+    let mut working = Http2Connection::connect(&address)?;
+    let ended = working.pings_until_goaway(Http2Connection::range)?;
     ensure!(ended.is_none(), "{kind:?}, with calls in between: {ended:?}");
     Ok(())
 }
 
 #[test]
-fn w_04_streams_of_a_connection_are_limited() -> Result<()> {
+fn w_04_concurrent_streams_per_connection_are_limited() -> Result<()> {
     // etcd 3.5.1 does not have this flag.
     let cluster = Cluster::start_with(Kind::Coracle, 1, &["--max-concurrent-streams=2"])?;
-    let mut client = Http2::connect(&cluster.client_address(0))?;
+    let mut client = Http2Connection::connect(&cluster.client_address(0))?;
     client.watch()?;
     client.watch()?;
     let request = pb::RangeRequest { key: "key".into(), ..Default::default() };
     let third = client.call(RANGE, &request, true)?;
-    let answer = loop {
-        let frame = client.next()?;
+    let response = loop {
+        let frame = client.read_frame()?;
         if frame.stream == third {
             break frame;
         }
     };
-    ensure!(answer.kind == RST_STREAM && answer.payload == REFUSED_STREAM, "{:?}", answer.payload);
+    ensure!(
+        response.kind == RST_STREAM && response.payload == REFUSED_STREAM,
+        "{:?}",
+        response.payload
+    );
     Ok(())
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn w_05_a_client_that_pings_too_often_is_disconnected() -> Result<()> {
-    run(Kind::Coracle)?;
-    run(Kind::Etcd)
+    check_ping_limits(Kind::Coracle)?;
+    check_ping_limits(Kind::Etcd)
 }
 
 #[test]
@@ -268,9 +278,9 @@ fn w_05_a_client_that_pings_too_often_is_disconnected() -> Result<()> {
 fn w_05_the_minimum_ping_interval_can_be_set() -> Result<()> {
     for kind in [Kind::Coracle, Kind::Etcd] {
         let cluster = Cluster::start_with(kind, 1, &["--grpc-keepalive-min-time=1us"])?;
-        let mut busy = Http2::connect(&cluster.client_address(0))?;
+        let mut busy = Http2Connection::connect(&cluster.client_address(0))?;
         busy.watch()?;
-        let ended = busy.pings_until_goaway(nothing)?;
+        let ended = busy.pings_until_goaway(no_op)?;
         ensure!(ended.is_none(), "{kind:?}: {ended:?}");
     }
     Ok(())
@@ -282,51 +292,51 @@ fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
     for kind in [Kind::Coracle, Kind::Etcd] {
         let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=5s"];
         let cluster = Cluster::start_with(kind, 1, &flags)?;
-        let mut client = Http2::connect(&cluster.client_address(0))?;
+        let mut client = Http2Connection::connect(&cluster.client_address(0))?;
         client.watch()?;
-        let mut asked = 0;
-        while let Some(frame) = client.next_or_end()? {
+        let mut ping_count = 0;
+        while let Some(frame) = client.read_frame_or_eof()? {
             match frame.kind {
-                PING if frame.payload == BANDWIDTH => {
+                PING if frame.payload == BDP_PING => {
                     client.send(PING, ACK, 0, &frame.payload)?;
                 }
                 PING if frame.flags & ACK == 0 => {
-                    asked += 1;
+                    ping_count += 1;
                     // The client responds once, so the server keeps the connection and pings again
                     // later.
-                    if asked == 1 {
+                    if ping_count == 1 {
                         client.send(PING, ACK, 0, &frame.payload)?;
                     }
                 }
                 _ => {}
             }
-            if asked > 5 {
+            if ping_count > 5 {
                 bail!("{kind:?} does not give up");
             }
         }
-        ensure!(asked == 2, "{kind:?} asked {asked} times");
-        let mut other = Http2::connect(&cluster.client_address(0))?;
+        ensure!(ping_count == 2, "{kind:?} asked {ping_count} times");
+        let mut other = Http2Connection::connect(&cluster.client_address(0))?;
         other.range().context("others are served")?;
     }
     Ok(())
 }
 
-/// Tests a client that cancels many calls at once, and writes their ends together with their
-/// beginnings.
+/// Tests a client that cancels many calls at once, sending their HEADERS and RST_STREAM frames in
+/// one write.
 #[test]
 #[ignore = "needs etcd"]
 fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
     const CALLS: usize = 500;
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
-        let mut connection = Http2::connect(&cluster.client_address(0))?;
+        let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
         connection.range()?;
-        connection.held = Some(Vec::new());
+        connection.buffered = Some(Vec::new());
         for _ in 0..CALLS {
-            let stream = connection.begin(RANGE)?;
+            let stream = connection.start_call(RANGE)?;
             connection.send(RST_STREAM, 0, stream, &CANCEL)?;
         }
-        connection.release()?;
+        connection.flush()?;
         connection.range().with_context(|| format!("{kind:?}, after {CALLS} calls"))?;
     }
     Ok(())
@@ -336,34 +346,33 @@ fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
 /// ignore the late messages and keep the connection, because the client has other calls on it.
 #[test]
 #[ignore = "needs etcd"]
-fn w_04_late_messages_of_rejected_calls_do_not_end_the_connection() -> Result<()> {
-    // More than the number of messages for closed streams that the HTTP/2 library tolerates by
-    // default.
-    const REFUSALS: usize = 3_000;
+fn w_04_late_messages_of_rejected_calls_do_not_close_the_connection() -> Result<()> {
+    // More messages on closed streams than the HTTP/2 library tolerates by default.
+    const REJECTIONS: usize = 3_000;
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
-        let mut connection = Http2::connect(&cluster.client_address(0))?;
-        for _ in 0..REFUSALS {
-            let stream = connection.begin("/etcdserverpb.Watch/Nothing")?;
+        let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
+        for _ in 0..REJECTIONS {
+            let stream = connection.start_call("/etcdserverpb.Watch/Nothing")?;
             ensure!(!connection.wait_for_status(stream)?, "an unknown method has answered");
-            connection.message(stream, &pb::WatchRequest::default(), false)?;
+            connection.send_message(stream, &pb::WatchRequest::default(), false)?;
             connection.send(RST_STREAM, 0, stream, &NO_ERROR)?;
         }
-        connection.range().with_context(|| format!("{kind:?}, after {REFUSALS} refusals"))?;
+        connection.range().with_context(|| format!("{kind:?}, after {REJECTIONS} refusals"))?;
     }
     Ok(())
 }
 
-/// While a member stops, its connections must not stay open for the remaining messages of calls
-/// that have ended, because they would accept further calls and lose them.
+/// A stopping member must not keep connections open to wait for the remaining messages of finished
+/// calls, because those connections would accept further calls and lose them.
 #[test]
 fn w_04_a_stopping_member_does_not_wait_for_messages_of_watches() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    let mut connection = Http2::connect(&cluster.client_address(0))?;
+    let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
     let stream = connection.watch()?;
     cluster.stop(0)?;
     let mut reset = None;
-    while let Ok(frame) = connection.next() {
+    while let Ok(frame) = connection.read_frame() {
         if (frame.kind, frame.stream) == (RST_STREAM, stream) {
             reset = Some(frame.payload);
         }
@@ -375,14 +384,14 @@ fn w_04_a_stopping_member_does_not_wait_for_messages_of_watches() -> Result<()> 
 #[test]
 fn w_11_a_silent_client_leaves_the_queue_of_a_lock_at_its_deadline() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
-    let mut client = Http2::connect(&cluster.client_address(0))?;
+    let mut client = Http2Connection::connect(&cluster.client_address(0))?;
     for id in 1..=3 {
         client.unary("/etcdserverpb.Lease/LeaseGrant", &pb::LeaseGrantRequest { ttl: 600, id })?;
     }
     let lock = |lease| LockRequest { name: "lock".into(), lease };
     client.unary(LOCK, &lock(1))?;
-    let late = client.begin_with(LOCK, &[("grpc-timeout", "300m")])?;
-    client.message(late, &lock(2), true)?;
+    let late = client.start_call_with(LOCK, &[("grpc-timeout", "300m")])?;
+    client.send_message(late, &lock(2), true)?;
     ensure!(!client.wait_for_status(late)?, "two sessions own the lock");
     client.unary("/v3lockpb.Lock/Unlock", &UnlockRequest { key: "lock/1".into() })?;
     client.unary(LOCK, &lock(3))
@@ -391,11 +400,11 @@ fn w_11_a_silent_client_leaves_the_queue_of_a_lock_at_its_deadline() -> Result<(
 #[test]
 fn w_05_the_log_says_why_a_client_was_disconnected() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    let mut pinging = Http2::connect(&cluster.client_address(0))?;
-    pinging.pings_until_goaway(nothing)?;
-    let mut faulty = Http2::connect(&cluster.client_address(0))?;
+    let mut pinging = Http2Connection::connect(&cluster.client_address(0))?;
+    pinging.pings_until_goaway(no_op)?;
+    let mut faulty = Http2Connection::connect(&cluster.client_address(0))?;
     faulty.send(DATA, 0, 0, &[])?;
-    while faulty.next_or_end()?.is_some() {}
+    while faulty.read_frame_or_eof()?.is_some() {}
     cluster.stop(0)?;
     let log = cluster.log(0);
     for (client, reason) in [(pinging, "too_many_pings"), (faulty, "ProtocolError")] {
@@ -409,10 +418,11 @@ fn w_05_the_log_says_why_a_client_was_disconnected() -> Result<()> {
 fn the_events_of_a_put_for_all_watchers_of_a_stream_share_one_frame() -> Result<()> {
     const WATCHERS: i64 = 100;
     let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
-    let mut connection = Http2::connect(cluster.endpoint(0).trim_start_matches("http://"))?;
+    let mut connection =
+        Http2Connection::connect(cluster.endpoint(0).trim_start_matches("http://"))?;
     let stream = connection.watch()?;
-    let next_data = |connection: &mut Http2| loop {
-        let frame = connection.next()?;
+    let next_data = |connection: &mut Http2Connection| loop {
+        let frame = connection.read_frame()?;
         if frame.stream == stream && frame.kind == DATA {
             return anyhow::Ok(frame.payload);
         }
@@ -420,7 +430,7 @@ fn the_events_of_a_put_for_all_watchers_of_a_stream_share_one_frame() -> Result<
     let create = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
     let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     for _ in 1..WATCHERS {
-        connection.message(stream, &create, false)?;
+        connection.send_message(stream, &create, false)?;
         next_data(&mut connection)?;
     }
     let put = pb::PutRequest { key: "key".into(), value: "changed".into(), ..Default::default() };

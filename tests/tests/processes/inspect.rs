@@ -24,57 +24,61 @@ fn ctl(cluster: &Cluster, words: &[&str]) -> Result<String> {
 }
 
 #[derive(Debug)]
-struct Said {
+struct CommandOutput {
     code: Option<i32>,
-    out: String,
-    error: String,
+    stdout: String,
+    stderr: String,
 }
 
-/// Runs `coracle utl` with the words of `line` in `folder`.
-fn utl(folder: &Path, line: &str) -> Result<Said> {
-    let output = coracle_utl()?.args(line.split(' ')).current_dir(folder).output()?;
-    let out = String::from_utf8(output.stdout)?;
-    Ok(Said { code: output.status.code(), out, error: String::from_utf8(output.stderr)? })
+/// Runs `coracle utl` in `dir` with the arguments in `line`.
+fn utl(dir: &Path, line: &str) -> Result<CommandOutput> {
+    let output = coracle_utl()?.args(line.split(' ')).current_dir(dir).output()?;
+    let stdout = String::from_utf8(output.stdout)?;
+    Ok(CommandOutput {
+        code: output.status.code(),
+        stdout,
+        stderr: String::from_utf8(output.stderr)?,
+    })
 }
 
-fn as_json(folder: &Path, line: &str) -> Result<Value> {
-    let said = utl(folder, &format!("{line} -w json"))?;
-    ensure!(said.code == Some(0), "{line}: {said:?}");
-    Ok(serde_json::from_str(&said.out)?)
+fn utl_json(dir: &Path, line: &str) -> Result<Value> {
+    let result = utl(dir, &format!("{line} -w json"))?;
+    ensure!(result.code == Some(0), "{line}: {result:?}");
+    Ok(serde_json::from_str(&result.stdout)?)
 }
 
-fn expect_refusal(folder: &Path, line: &str, code: i32, reason: &str) -> Result<()> {
-    let said = utl(folder, line)?;
-    ensure!(said.code == Some(code) && said.error.contains(reason), "{line}: {said:?}");
-    ensure!(said.out.is_empty(), "{line}: {said:?}");
+fn expect_failure(dir: &Path, line: &str, code: i32, reason: &str) -> Result<()> {
+    let result = utl(dir, line)?;
+    ensure!(result.code == Some(code) && result.stderr.contains(reason), "{line}: {result:?}");
+    ensure!(result.stdout.is_empty(), "{line}: {result:?}");
     Ok(())
 }
 
-fn expect_equal(folder: &Path, sources: &str) -> Result<()> {
-    let said = utl(folder, &format!("diff {sources}"))?;
-    ensure!(said.code == Some(0) && said.out.contains("\nequal: "), "{sources}: {said:?}");
+fn expect_equal(dir: &Path, sources: &str) -> Result<()> {
+    let result = utl(dir, &format!("diff {sources}"))?;
+    ensure!(result.code == Some(0) && result.stdout.contains("\nequal: "), "{sources}: {result:?}");
     Ok(())
 }
 
 #[derive(PartialEq)]
-struct Stored {
+struct FileState {
     content: Option<Vec<u8>>,
     modified: SystemTime,
 }
 
-/// All files and folders from `path` on.
-fn stored(path: &Path) -> Result<BTreeMap<PathBuf, Stored>> {
+/// Returns the content and modification time of `path` and everything under it.
+fn read_tree(path: &Path) -> Result<BTreeMap<PathBuf, FileState>> {
     let content = path.is_file().then(|| fs::read(path)).transpose()?;
-    let own = Stored { content, modified: path.metadata()?.modified()? };
+    let own = FileState { content, modified: path.metadata()?.modified()? };
     let mut all = BTreeMap::from([(path.to_owned(), own)]);
     for entry in fs::read_dir(path).into_iter().flatten() {
-        all.append(&mut stored(&entry?.path())?);
+        all.append(&mut read_tree(&entry?.path())?);
     }
     Ok(all)
 }
 
 /// Stops the only member, copies its directory to `name`, and starts it again.
-fn keep_copy(cluster: &mut Cluster, name: &str) -> Result<()> {
+fn copy_data_dir(cluster: &mut Cluster, name: &str) -> Result<()> {
     cluster.stop(0)?;
     copy_folder(&cluster.data_dir(0), &cluster.folder().join(name))?;
     cluster.restart(0)?;
@@ -82,13 +86,13 @@ fn keep_copy(cluster: &mut Cluster, name: &str) -> Result<()> {
 }
 
 #[test]
-fn a_killed_member_is_described_with_the_writes_that_only_its_log_has() -> Result<()> {
+fn inspect_includes_writes_that_are_only_in_the_wal() -> Result<()> {
     let elsewhere = tempfile::tempdir()?;
     let wal = format!("--wal-dir={}", elsewhere.path().display());
     let mut cluster = Cluster::start_with(Kind::Coracle, 1, &[&wal])?;
-    let folder = &cluster.folder().to_owned();
+    let dir = &cluster.folder().to_owned();
     ctl(&cluster, &["put", "a", "1"])?;
-    keep_copy(&mut cluster, "killed")?;
+    copy_data_dir(&mut cluster, "killed")?;
     ctl(&cluster, &["put", "b", &"large".repeat(1_000)])?;
     ctl(&cluster, &["put", "a", "2"])?;
     ctl(&cluster, &["compact", "3"])?;
@@ -96,13 +100,13 @@ fn a_killed_member_is_described_with_the_writes_that_only_its_log_has() -> Resul
     let header = &header["header"];
     let running = cluster.data_dir(0).display().to_string();
     for line in [format!("inspect {running}"), format!("snapshot status {running}/{DATABASE}")] {
-        expect_refusal(folder, &format!("{line} --timeout=1ms"), 1, "stop the member first")?;
+        expect_failure(dir, &format!("{line} --timeout=1ms"), 1, "stop the member first")?;
     }
-    // The copy's database with the later log is what a kill before a flush leaves.
+    // The copied database plus the newer WAL is the state that a kill before a flush leaves.
     cluster.kill(0)?;
-    let before = [stored(&folder.join("killed"))?, stored(elsewhere.path())?];
+    let before = [read_tree(&dir.join("killed"))?, read_tree(elsewhere.path())?];
 
-    let found = as_json(folder, &format!("inspect killed {wal}"))?;
+    let found = utl_json(dir, &format!("inspect killed {wal}"))?;
     let hex = |name: &str| header[name].as_u64().map(|id| format!("{id:x}"));
     let expected = json!({
         "name": cluster.name(0), "member_id": hex("member_id"), "cluster_id": hex("cluster_id"),
@@ -114,24 +118,21 @@ fn a_killed_member_is_described_with_the_writes_that_only_its_log_has() -> Resul
     }
     ensure!(found["applied_index"].as_u64() < found["committed_index"].as_u64(), "{found}");
     let time = found["last_write"].as_str().context("a time")?;
-    let text = utl(folder, &format!("inspect killed {wal}"))?.out;
+    let text = utl(dir, &format!("inspect killed {wal}"))?.stdout;
     ensure!(text.ends_with(&format!("keys:             2\nlast write:       {time}\n")), "{text}");
-    ensure!(as_json(folder, &format!("snapshot status killed/{DATABASE}"))?["revision"] == 2);
+    ensure!(utl_json(dir, &format!("snapshot status killed/{DATABASE}"))?["revision"] == 2);
     let log = elsewhere.path().display();
-    expect_equal(
-        folder,
-        &format!("killed {running} --first-wal-dir={log} --second-wal-dir={log}"),
-    )?;
-    expect_refusal(folder, "inspect killed", 1, "Pass the member's --wal-dir")?;
-    expect_refusal(folder, "diff killed killed", 2, "Pass the member's --wal-dir")?;
-    let after = [stored(&folder.join("killed"))?, stored(elsewhere.path())?];
+    expect_equal(dir, &format!("killed {running} --first-wal-dir={log} --second-wal-dir={log}"))?;
+    expect_failure(dir, "inspect killed", 1, "Pass the member's --wal-dir")?;
+    expect_failure(dir, "diff killed killed", 2, "Pass the member's --wal-dir")?;
+    let after = [read_tree(&dir.join("killed"))?, read_tree(elsewhere.path())?];
     ensure!(before == after, "the files have changed");
     Ok(())
 }
 
 #[test]
-fn an_entry_without_a_majority_is_counted_and_not_applied() -> Result<()> {
-    // The leader must still lead when the put arrives.
+fn an_uncommitted_entry_is_counted_but_not_applied() -> Result<()> {
+    // The leader must not have stepped down when the put arrives.
     let mut cluster = Cluster::start(Kind::Coracle, 2)?;
     ctl(&cluster, &["put", "a", "1"])?;
     let leads = |index: &usize| {
@@ -143,15 +144,15 @@ fn an_entry_without_a_majority_is_counted_and_not_applied() -> Result<()> {
     let mut put = coracle_ctl()?;
     put.args(["--endpoints", &cluster.endpoint(leader), "put", "alone", "1"]);
     let mut put = put.stderr(Stdio::null()).spawn()?;
-    let has_entry = |file: &Stored| {
+    let has_entry = |file: &FileState| {
         file.content.as_ref().is_some_and(|bytes| bytes.windows(5).any(|it| it == b"alone"))
     };
     let log = cluster.data_dir(leader).join("member/wal");
-    eventually("the entry in the log", || Ok(stored(&log)?.values().any(has_entry)))?;
+    eventually("the entry in the log", || Ok(read_tree(&log)?.values().any(has_entry)))?;
     put.kill()?;
     put.wait()?;
     cluster.stop(leader)?;
-    let found = as_json(&cluster.data_dir(leader), "inspect .")?;
+    let found = utl_json(&cluster.data_dir(leader), "inspect .")?;
     ensure!(found["revision"] == 2 && found["keys"] == 1, "{found}");
     let number = |name: &str| found[name].as_u64().unwrap_or_default();
     ensure!(number("uncommitted_entries") > 0, "{found}");
@@ -162,12 +163,12 @@ fn an_entry_without_a_majority_is_counted_and_not_applied() -> Result<()> {
 #[test]
 fn diff_lists_keys_leases_users_and_roles() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    let folder = &cluster.folder().to_owned();
+    let dir = &cluster.folder().to_owned();
     for key in ["changed", "deleted", "same", "written again"] {
         ctl(&cluster, &["put", key, "secret"])?;
     }
     ctl(&cluster, &["user", "add", "eve:one"])?;
-    keep_copy(&mut cluster, "old")?;
+    copy_data_dir(&mut cluster, "old")?;
     let granted = ctl(&cluster, &["lease", "grant", "9000"])?;
     let lease = granted.split(' ').nth(1).context("an ID")?;
     ctl(&cluster, &["put", "changed", "other\n", "--lease", lease])?;
@@ -176,10 +177,10 @@ fn diff_lists_keys_leases_users_and_roles() -> Result<()> {
     ctl(&cluster, &["put", "written again", "secret"])?;
     ctl(&cluster, &["role", "add", "reader"])?;
     ctl(&cluster, &["user", "grant-role", "eve", "reader"])?;
-    ctl(&cluster, &["snapshot", "save", &folder.join("new.db").to_string_lossy()])?;
+    ctl(&cluster, &["snapshot", "save", &dir.join("new.db").to_string_lossy()])?;
     cluster.stop(0)?;
 
-    let said = utl(folder, "diff old new.db")?;
+    let result = utl(dir, "diff old new.db")?;
     let expected = format!(
         r#"first: "old" (data directory), revision 5, keys 4
 second: "new.db" (snapshot), revision 9, keys 4
@@ -194,64 +195,72 @@ store: revision 5 / 9
 different: keys only in first 1, only in second 1, different 2, equal 1; other differences 4
 "#
     );
-    ensure!(said.code == Some(1) && said.out == expected && said.error.is_empty(), "{said:#?}");
-    let values = utl(folder, "diff old new.db --values")?.out;
+    ensure!(
+        result.code == Some(1) && result.stdout == expected && result.stderr.is_empty(),
+        "{result:#?}"
+    );
+    let values = utl(dir, "diff old new.db --values")?.stdout;
     ensure!(values.contains(r#"key "changed": value "secret" / "other\n", mod"#), "{values}");
-    let lines = utl(folder, "diff old new.db -w json")?.out;
+    let lines = utl(dir, "diff old new.db -w json")?.stdout;
     let lines: Vec<Value> = lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     ensure!(lines[2]["differs_in"] == json!(["value", "mod_revision", "version", "lease"]));
     ensure!(lines[2]["name"] == "Y2hhbmdlZA==" && lines[2]["first"].get("value").is_none());
     ensure!(lines.len() == 11 && lines[10]["is_equal"] == false, "{lines:?}");
 
-    expect_equal(folder, &format!("new.db {}", cluster.data_dir(0).display()))?;
-    let mut damaged = fs::read(folder.join("new.db"))?;
-    damaged[5_000] ^= 1;
-    fs::write(folder.join("damaged.db"), damaged)?;
-    expect_refusal(folder, "diff old damaged.db", 2, "expected sha256")?;
-    expect_refusal(folder, "diff old nothing", 2, "no such file")?;
-    expect_refusal(folder, "diff old .", 2, "it has no member subdirectory")?;
-    expect_refusal(folder, "diff old old --bogus", 2, "unknown flag")?;
-    expect_refusal(folder, "diff old", 128, "exactly two arguments")
+    expect_equal(dir, &format!("new.db {}", cluster.data_dir(0).display()))?;
+    let mut corrupt = fs::read(dir.join("new.db"))?;
+    corrupt[5_000] ^= 1;
+    fs::write(dir.join("damaged.db"), corrupt)?;
+    expect_failure(dir, "diff old damaged.db", 2, "expected sha256")?;
+    expect_failure(dir, "diff old nothing", 2, "no such file")?;
+    expect_failure(dir, "diff old .", 2, "it has no member subdirectory")?;
+    expect_failure(dir, "diff old old --bogus", 2, "unknown flag")?;
+    expect_failure(dir, "diff old", 128, "exactly two arguments")
 }
 
 #[test]
-fn a_database_that_was_set_aside_can_be_read_and_restored() -> Result<()> {
+fn a_quarantined_database_can_be_read_and_restored() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    let folder = &cluster.folder().to_owned();
+    let dir = &cluster.folder().to_owned();
     ctl(&cluster, &["put", "small", "a small value"])?;
     ctl(&cluster, &["put", "large", &"large".repeat(1_000)])?;
-    keep_copy(&mut cluster, "old")?;
+    copy_data_dir(&mut cluster, "old")?;
     for path in ["old", "old/member/snap/db", &format!("old/{DATABASE}")] {
-        let status = as_json(folder, &format!("snapshot status {path}"))?;
+        let status = utl_json(dir, &format!("snapshot status {path}"))?;
         ensure!(status["revision"] == 3 && status["totalKey"] == 2, "{path}: {status}");
     }
-    // The member runs, and holds the lock of this folder.
+    // The member is running and holds this directory's lock.
     let snap = cluster.data_dir(0).join("member/snap").display().to_string();
-    let aside = format!("{snap}/damaged-db-0000000000000001.2");
-    fs::copy(folder.join("old").join(DATABASE), &aside)?;
+    let quarantined = format!("{snap}/damaged-db-0000000000000001.2");
+    fs::copy(dir.join("old").join(DATABASE), &quarantined)?;
     let values = format!("{snap}/damaged-values-0000000000000001.2");
-    expect_refusal(folder, &format!("diff old {aside}"), 2, &format!("put it back as {values}"))?;
-    fs::copy(folder.join("old").join(VALUES), values)?;
-    expect_equal(folder, &format!("old {aside}"))?;
-    ensure!(as_json(folder, &format!("snapshot status {aside}"))?["revision"] == 3);
+    expect_failure(
+        dir,
+        &format!("diff old {quarantined}"),
+        2,
+        &format!("put it back as {values}"),
+    )?;
+    fs::copy(dir.join("old").join(VALUES), values)?;
+    expect_equal(dir, &format!("old {quarantined}"))?;
+    ensure!(utl_json(dir, &format!("snapshot status {quarantined}"))?["revision"] == 3);
 
-    let mut bytes = fs::read(&aside)?;
+    let mut bytes = fs::read(&quarantined)?;
     while let Some(at) = bytes.windows(13).position(|it| it == b"a small value") {
         bytes[at] ^= 1;
     }
-    fs::write(&aside, &bytes)?;
-    let restore = format!("snapshot restore {aside} --skip-hash-check --data-dir");
-    expect_refusal(folder, &format!("diff old {aside}"), 2, &restore)?;
-    ensure!(utl(folder, &format!("{restore} rescued"))?.code == Some(0));
-    let said = utl(folder, "diff old rescued")?;
-    ensure!(said.out.contains("key \"small\": only in first"), "{said:?}");
-    ensure!(said.out.contains("different 0, equal 1;"), "{said:?}");
-    fs::write(folder.join("old").join(DATABASE), bytes)?;
-    expect_refusal(folder, "inspect old", 1, "--skip-hash-check")
+    fs::write(&quarantined, &bytes)?;
+    let restore = format!("snapshot restore {quarantined} --skip-hash-check --data-dir");
+    expect_failure(dir, &format!("diff old {quarantined}"), 2, &restore)?;
+    ensure!(utl(dir, &format!("{restore} rescued"))?.code == Some(0));
+    let result = utl(dir, "diff old rescued")?;
+    ensure!(result.stdout.contains("key \"small\": only in first"), "{result:?}");
+    ensure!(result.stdout.contains("different 0, equal 1;"), "{result:?}");
+    fs::write(dir.join("old").join(DATABASE), bytes)?;
+    expect_failure(dir, "inspect old", 1, "--skip-hash-check")
 }
 
 #[test]
-fn the_directories_of_released_versions_are_described_and_not_changed() -> Result<()> {
+fn inspect_reads_data_directories_of_past_releases_without_changing_them() -> Result<()> {
     let releases = [
         ("data/released/format-1", &[ALONE, CLUSTER][..]),
         ("data/released/0387762", &[ALONE, CLUSTER, STOPPED, KILLED][..]),
@@ -259,15 +268,15 @@ fn the_directories_of_released_versions_are_described_and_not_changed() -> Resul
     ];
     for (release, clusters) in releases {
         let release = Path::new(release);
-        let folder = tempfile::tempdir()?;
-        let folder = folder.path();
+        let dir = tempfile::tempdir()?;
+        let dir = dir.path();
         for cluster in clusters {
-            unpack(&release.join(cluster.name), &folder.join(cluster.name))?;
-            let before = stored(folder)?;
+            unpack(&release.join(cluster.name), &dir.join(cluster.name))?;
+            let before = read_tree(dir)?;
             let (_, data) = stored_term_and_data(release, cluster)?;
             let mut newest = 0;
             for name in cluster.voters {
-                let found = as_json(folder, &format!("inspect {}/{name}", cluster.name))?;
+                let found = utl_json(dir, &format!("inspect {}/{name}", cluster.name))?;
                 ensure!(found["name"] == *name && found["last_write"].is_null(), "{found}");
                 // After a kill, a member may not know that its last entries are committed.
                 let revision = found["revision"].as_u64().context("a revision")?;
@@ -276,24 +285,24 @@ fn the_directories_of_released_versions_are_described_and_not_changed() -> Resul
                 ensure!((revision..=revision + further).any(stated), "{found}\n{data}");
                 newest = newest.max(revision);
             }
-            ensure!(newest > 300 && stored(folder)? == before, "{}", cluster.name);
+            ensure!(newest > 300 && read_tree(dir)? == before, "{}", cluster.name);
         }
-        fs::write(folder.join("snapshot.db"), read(&release.join("snapshot.db.gz"))?)?;
-        expect_equal(folder, "alone/default snapshot.db")?;
+        fs::write(dir.join("snapshot.db"), read(&release.join("snapshot.db.gz"))?)?;
+        expect_equal(dir, "alone/default snapshot.db")?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn of_etcds_directory_only_the_database_is_read() -> Result<()> {
+fn only_the_database_of_an_etcd_data_directory_is_read() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 1)?;
-    let folder = &cluster.folder().to_owned();
+    let dir = &cluster.folder().to_owned();
     ctl(&cluster, &["put", "a", "1"])?;
     cluster.stop(0)?;
-    copy_folder(&cluster.data_dir(0), &folder.join("etcd"))?;
-    expect_refusal(folder, "inspect etcd", 1, "read that file, etcd/member/snap/db,")?;
+    copy_folder(&cluster.data_dir(0), &dir.join("etcd"))?;
+    expect_failure(dir, "inspect etcd", 1, "read that file, etcd/member/snap/db,")?;
     cluster.move_to(Kind::Coracle)?;
     cluster.stop(0)?;
-    expect_equal(folder, &format!("etcd/member/snap/db {}", cluster.data_dir(0).display()))
+    expect_equal(dir, &format!("etcd/member/snap/db {}", cluster.data_dir(0).display()))
 }

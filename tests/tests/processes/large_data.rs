@@ -1,4 +1,4 @@
-//! Compares long responses and the hashes of large values with etcd's.
+//! Compares large responses, and the hashes of large values, with etcd's.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -44,8 +44,8 @@ async fn fill(client: &RawClient, step: usize) -> Result<()> {
     Ok(())
 }
 
-/// The answers to lists over gRPC and as JSON, and the hash.
-async fn answers(cluster: &Cluster) -> Result<(Vec<RangeResponse>, Vec<Value>, u32)> {
+/// Returns the responses to range requests over gRPC and over the JSON gateway, and the KV hash.
+async fn collect_responses(cluster: &Cluster) -> Result<(Vec<RangeResponse>, Vec<Value>, u32)> {
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     let mut ranges = Vec::new();
     for (limit, revision) in [(0, 0), (0, 40), (299, 0), (600, 0)] {
@@ -65,7 +65,7 @@ async fn answers(cluster: &Cluster) -> Result<(Vec<RangeResponse>, Vec<Value>, u
         }
     }
     let (mut http, mut texts) = (HttpClient::new(&cluster.client_address(0)), Vec::new());
-    // With one of these limits, a piece ends with the last key-value.
+    // For one of these limits, a response chunk ends exactly at the last key-value pair.
     for limit in [0].into_iter().chain(115..130) {
         let range = format!(r#"{{"key":"aw==","range_end":"bA==","limit":{limit}}}"#);
         texts.push(comparable(&http.post("/v3/kv/range", &range).await?.json()));
@@ -78,8 +78,9 @@ async fn answers(cluster: &Cluster) -> Result<(Vec<RangeResponse>, Vec<Value>, u
     Ok((ranges, texts, hash.hash))
 }
 
-/// The events from revision 39 on, with their previous values. They come in long responses.
-async fn history(cluster: &Cluster) -> Result<Vec<Event>> {
+/// Returns the watch events from revision 39 on, with their previous values. They arrive in large
+/// responses.
+async fn watch_history(cluster: &Cluster) -> Result<Vec<Event>> {
     let (key, range_end) = (Bytes::from("k"), Bytes::from("l"));
     let create =
         WatchCreateRequest { key, range_end, start_revision: 39, prev_kv: true, ..<_>::default() };
@@ -107,14 +108,14 @@ async fn kv_01_long_responses_and_hashes_of_large_values_equal_etcds() -> Result
         let compact = CompactionRequest { revision: 38, physical: true };
         call::<CompactionResponse>(&client, "KV/Compact", compact).await?;
     }
-    let expected = answers(&etcd).await?;
-    ensure!(history(&coracle).await? == history(&etcd).await?, "the events differ");
-    ensure!(answers(&coracle).await? == expected, "before the restart");
-    // Afterwards every value is read from the disk.
+    let expected = collect_responses(&etcd).await?;
+    ensure!(watch_history(&coracle).await? == watch_history(&etcd).await?, "the events differ");
+    ensure!(collect_responses(&coracle).await? == expected, "before the restart");
+    // After a restart, every value is read from disk.
     coracle.stop(0)?;
     coracle.restart(0)?;
     coracle.wait_healthy()?;
-    ensure!(answers(&coracle).await? == expected, "after the restart");
+    ensure!(collect_responses(&coracle).await? == expected, "after the restart");
     let metrics = HttpClient::new(&coracle.client_address(0)).get("/metrics").await?.text();
     for name in ["coracle_disk_db_bytes ", "coracle_disk_free_bytes "] {
         let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.parse::<f64>().ok());
@@ -125,7 +126,7 @@ async fn kv_01_long_responses_and_hashes_of_large_values_equal_etcds() -> Result
 
 #[tokio::test]
 async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
-    // The long timeout also gives the request more time on a busy machine.
+    // The long election timeout also extends the request timeout, for busy machines.
     let mut cluster = Cluster::start_with(
         Kind::Coracle,
         3,

@@ -1,10 +1,10 @@
-//! Tests `--limits-file`, the list of callers and the places for connections on real members.
+//! Tests `--limits-file`, the caller list and connection slots on real members.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::Result;
-use coracle_api::console::{Callers, Disconnect, GetCallers, Who};
+use coracle_api::console::{CallerId, Callers, Disconnect, GetCallers};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::v3lockpb::LockRequest;
@@ -23,9 +23,12 @@ use tonic::transport::Channel;
 
 use crate::console::start;
 
-const TOO_MANY: &str = "etcdserver: too many requests";
+const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 
-async fn callers_when(console: &Console, condition: impl Fn(&Callers) -> bool) -> Result<Callers> {
+async fn wait_for_callers(
+    console: &Console,
+    condition: impl Fn(&Callers) -> bool,
+) -> Result<Callers> {
     eventually_async("the callers", async || {
         let mut members = console.ask(&GetCallers::default()).await?.members;
         Ok(members.remove(0).answer.filter(&condition))
@@ -39,24 +42,24 @@ fn watch(key: &'static str) -> WatchRequest {
 }
 
 #[tokio::test]
-async fn the_lease_that_the_member_grants_for_a_lock_counts_for_its_caller() -> Result<()> {
+async fn the_implicit_lease_of_a_lock_counts_against_the_callers_limit() -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, "limits: [{address: '*', leases: 1}]")?;
     let flag = format!("--limits-file={}", file.path().display());
     let (_cluster, console, channel) = start(&[&flag]).await?;
     let mut locks = LockClient::new(channel.clone());
     locks.lock(LockRequest { name: "a".into(), lease: 0 }).await?;
-    let refused = locks.lock(LockRequest { name: "b".into(), lease: 0 }).await.unwrap_err();
-    assert_eq!(refused.message(), TOO_MANY);
+    let rejected = locks.lock(LockRequest { name: "b".into(), lease: 0 }).await.unwrap_err();
+    assert_eq!(rejected.message(), TOO_MANY_REQUESTS);
     let leases = LeaseClient::new(channel).lease_leases(LeaseLeasesRequest {}).await?;
     let [only] = leases.into_inner().leases[..] else { panic!("not one lease") };
     locks.lock(LockRequest { name: "b".into(), lease: only.id }).await?;
-    callers_when(&console, |it| it.callers.iter().any(|caller| caller.leases == 1)).await?;
+    wait_for_callers(&console, |it| it.callers.iter().any(|caller| caller.leases == 1)).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_limit_refuses_before_the_write_and_lets_a_holder_keep_and_free_its_lock() -> Result<()> {
+async fn a_rate_limit_rejects_writes_but_allows_keep_alive_and_unlock() -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, "limits: []")?;
     let flag = format!("--limits-file={}", file.path().display());
@@ -66,24 +69,24 @@ async fn a_limit_refuses_before_the_write_and_lets_a_holder_keep_and_free_its_lo
     leases.lease_grant(LeaseGrantRequest { ttl: 600, id: 0xab }).await?;
 
     fs::write(&file, "limits: [{address: 127.0.0.0/8, requests-per-second: 0.001, watchers: 1}]")?;
-    callers_when(&console, |it| it.callers.iter().any(|it| !it.rule.is_empty())).await?;
+    wait_for_callers(&console, |it| it.callers.iter().any(|it| !it.rule.is_empty())).await?;
     kv.put(PutRequest { lease: 0xab, ..put("lock/ab") }).await?;
     fs::write(&file, "limits:\n- address: nowhere\n")?;
     let error = |callers: &Callers| callers.limits.clone()?.error;
-    let refused = callers_when(&console, |it| error(it).is_some()).await?;
-    assert!(error(&refused).unwrap().contains("at line 2"), "{refused:?}");
+    let rejected = wait_for_callers(&console, |it| error(it).is_some()).await?;
+    assert!(error(&rejected).unwrap().contains("at line 2"), "{rejected:?}");
 
     let mut http = HttpClient::new(&cluster.client_address(0));
     let (grpc, json) = tokio::join!(kv.put(put("a")), http.post("/v3/kv/put", r#"{"key":"YQ=="}"#));
     let status = grpc.unwrap_err();
-    assert_eq!((status.code(), status.message()), (Code::ResourceExhausted, TOO_MANY));
+    assert_eq!((status.code(), status.message()), (Code::ResourceExhausted, TOO_MANY_REQUESTS));
     assert_eq!(json?.status, 429);
 
     let watchers = stream::iter([watch("lock/ab"), watch("b")]);
     let mut events = WatchClient::new(channel).watch(watchers).await?.into_inner();
     assert!(!events.message().await?.unwrap().canceled);
     let excess = events.message().await?.unwrap();
-    assert!(excess.created && excess.canceled && excess.cancel_reason.ends_with(TOO_MANY));
+    assert!(excess.created && excess.canceled && excess.cancel_reason.ends_with(TOO_MANY_REQUESTS));
 
     let renewal = leases.lease_keep_alive(stream::iter([LeaseKeepAliveRequest { id: 0xab }]));
     assert_eq!(renewal.await?.into_inner().message().await?.unwrap().ttl, 600);
@@ -104,7 +107,7 @@ async fn a_limit_refuses_before_the_write_and_lets_a_holder_keep_and_free_its_lo
 }
 
 #[test]
-fn a_rule_that_no_caller_gets_is_loaded_and_reported_until_it_applies() -> Result<()> {
+fn an_unmatched_rule_is_loaded_and_reported_until_it_matches() -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, "limits: [{user: ann, leases: 1}, {address: '*'}, {address: '::1'}]")?;
     let flag = format!("--limits-file={}", file.path().display());
@@ -135,7 +138,7 @@ fn a_rule_that_no_caller_gets_is_loaded_and_reported_until_it_applies() -> Resul
 }
 
 #[tokio::test]
-async fn only_small_reads_of_the_key_health_pass_a_limit() -> Result<()> {
+async fn only_small_reads_of_the_health_key_bypass_rate_limits() -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, "limits: []")?;
     let flag = format!("--limits-file={}", file.path().display());
@@ -144,26 +147,26 @@ async fn only_small_reads_of_the_key_health_pass_a_limit() -> Result<()> {
     kv.put(PutRequest { value: vec![0; 1_000_000].into(), ..put("health") }).await?;
     kv.put(put("health")).await?;
     fs::write(&file, "limits: [{address: 127.0.0.0/8, bytes-per-second: 1000}]")?;
-    callers_when(&console, |it| it.callers.iter().any(|it| !it.rule.is_empty())).await?;
+    wait_for_callers(&console, |it| it.callers.iter().any(|it| !it.rule.is_empty())).await?;
 
     let small = RangeRequest { key: "health".into(), ..Default::default() };
     let large = RangeRequest { revision: 2, ..small.clone() };
     kv.range(large.clone()).await?;
-    assert_eq!(kv.range(large.clone()).await.map(drop).unwrap_err().message(), TOO_MANY);
+    assert_eq!(kv.range(large.clone()).await.map(drop).unwrap_err().message(), TOO_MANY_REQUESTS);
     kv.range(RangeRequest { keys_only: true, ..large }).await?;
     kv.range(small).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn root_ends_a_deleted_users_watches_at_another_member() -> Result<()> {
+async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--bcrypt-cost=4"])?;
     let console = Console::add_to(&mut cluster, 0, &["--console-write"])?;
     let connect =
         async |index| anyhow::Ok(Channel::from_shared(cluster.endpoint(index))?.connect().await?);
     let first = connect(0).await?;
     let shared = connect(1).await?;
-    // The member of the watchers then knows that authentication is enabled.
+    // Use the member that will serve the watchers, so that it knows that authentication is enabled.
     auth_matrix::prepare(&shared).await?;
     let root = token_of("root", &first).await?;
     let alice = token_of("alice", &first).await?;
@@ -183,7 +186,7 @@ async fn root_ends_a_deleted_users_watches_at_another_member() -> Result<()> {
     coracle_tests::grpc::AuthClient::new(first).user_delete(deletion).await?;
     let console = console.with("authorization", root.as_ref().unwrap().to_str()?);
     assert!(console.refusal(&Disconnect::default()).await?.contains("specify a user"));
-    let who = Who { user: "alice".into(), ..Who::default() };
+    let who = CallerId { user: "alice".into(), ..CallerId::default() };
     let ended = console.ask(&Disconnect { who }).await?.members.remove(1).answer.unwrap();
     assert_eq!([ended.connections, ended.shared_connections, ended.watchers], [1, 1, 2]);
     KvClient::new(shared).put(with_token(put("a"), root)).await?;
@@ -193,7 +196,7 @@ async fn root_ends_a_deleted_users_watches_at_another_member() -> Result<()> {
     Ok(())
 }
 
-async fn ask_from(host: u8, member: SocketAddr) -> Result<TcpStream> {
+async fn request_from(host: u8, member: SocketAddr) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((Ipv4Addr::new(127, 0, 0, host), 0).into())?;
     let mut stream = socket.connect(member).await?;
@@ -201,30 +204,30 @@ async fn ask_from(host: u8, member: SocketAddr) -> Result<TcpStream> {
     Ok(stream)
 }
 
-async fn expect_answer(mut stream: TcpStream) -> Result<()> {
-    let mut answer = [0; 12];
-    tokio::time::timeout(DEADLINE, stream.read_exact(&mut answer)).await??;
-    assert_eq!(&answer, b"HTTP/1.1 200");
+async fn expect_response(mut stream: TcpStream) -> Result<()> {
+    let mut response = [0; 12];
+    tokio::time::timeout(DEADLINE, stream.read_exact(&mut response)).await??;
+    assert_eq!(&response, b"HTTP/1.1 200");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_full_member_serves_its_console_and_newcomers_and_later_those_that_wait() -> Result<()> {
+async fn a_member_at_its_connection_limit_serves_new_clients_before_queued_ones() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     cluster.wrap(&["sh", "-c", "ulimit -n 200 && exec \"$0\" \"$@\""]);
     let console = Console::add_to(&mut cluster, 0, &[])?;
     let member = cluster.client_address(0).parse()?;
     let mut leaked = Vec::new();
     for _ in 0..200 {
-        leaked.push(ask_from(7, member).await?);
+        leaked.push(request_from(7, member).await?);
     }
-    let newcomers = (0..10).map(async |_| expect_answer(ask_from(8, member).await?).await);
-    futures_util::future::try_join_all(newcomers).await?;
+    let new_clients = (0..10).map(async |_| expect_response(request_from(8, member).await?).await);
+    futures_util::future::try_join_all(new_clients).await?;
     let full =
-        callers_when(&console, |it| it.callers.iter().any(|it| it.connections == 50)).await?;
+        wait_for_callers(&console, |it| it.callers.iter().any(|it| it.connections == 50)).await?;
     assert_eq!((full.callers[0].who.address.as_str(), full.connection_places), ("127.0.0.7", 50));
     for stream in leaked {
-        expect_answer(stream).await?;
+        expect_response(stream).await?;
     }
     Ok(())
 }

@@ -18,8 +18,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
 use tonic::transport::Channel;
 
-/// Runs `test` against one member of each kind.
-fn on_both(test: impl AsyncFn(&Cluster, RawClient) -> Result<()>) {
+/// Runs `test` against a one-member cluster of etcd, and then of Coracle.
+fn on_both_servers(test: impl AsyncFn(&Cluster, RawClient) -> Result<()>) {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -33,7 +33,7 @@ fn on_both(test: impl AsyncFn(&Cluster, RawClient) -> Result<()>) {
     }
 }
 
-async fn lease(channel: &Channel) -> Result<i64> {
+async fn grant_lease(channel: &Channel) -> Result<i64> {
     let request = LeaseGrantRequest { ttl: 600, id: 0 };
     Ok(LeaseClient::new(channel.clone()).lease_grant(request).await?.into_inner().id)
 }
@@ -66,11 +66,14 @@ fn lock_request(lease: i64) -> LockRequest {
 #[test]
 #[ignore = "needs etcd"]
 fn lk_01_sessions_get_a_lock_in_order() {
-    on_both(async |_, client| {
+    on_both_servers(async |_, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
-        let (one, two, three) =
-            (lease(&channel).await?, lease(&channel).await?, lease(&channel).await?);
+        let (one, two, three) = (
+            grant_lease(&channel).await?,
+            grant_lease(&channel).await?,
+            grant_lease(&channel).await?,
+        );
         let first = locks.lock(lock_request(one)).await?.into_inner();
         ensure!(first.key == format!("lock/{one:x}"), "{first:?}");
         ensure!(first.header.context("a header")?.revision == 2, "{first:?}");
@@ -92,7 +95,7 @@ fn lk_01_sessions_get_a_lock_in_order() {
             let next = waiting.await??.into_inner();
             ensure!(next.key == format!("lock/{own:x}"), "{next:?}");
         }
-        // Without a lease in the request, the server grants one of a minute.
+        // If the request has no lease, the server grants one with a TTL of one minute.
         let own = locks.lock(LockRequest { name: "other".into(), lease: 0 }).await?.into_inner();
         let digits = std::str::from_utf8(&own.key)?.strip_prefix("other/").context("its name")?;
         ensure!(i64::from_str_radix(digits, 16)? > 0, "{own:?}");
@@ -103,14 +106,14 @@ fn lk_01_sessions_get_a_lock_in_order() {
 #[test]
 #[ignore = "needs etcd"]
 fn el_02_a_cancelled_campaign_leaves_the_queue() {
-    on_both(async |_, client| {
+    on_both_servers(async |_, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
         let mut elections = ElectionClient::new(channel.clone());
-        let owner = lease(&channel).await?;
+        let owner = grant_lease(&channel).await?;
         let held = locks.lock(lock_request(owner)).await?.into_inner().key;
         let waiting = tokio::spawn({
-            let (mut locks, lease) = (locks.clone(), lease(&channel).await?);
+            let (mut locks, lease) = (locks.clone(), grant_lease(&channel).await?);
             async move { locks.lock(lock_request(lease)).await }
         });
         wait_for_keys(&channel, "lock/", "lock0", 2).await?;
@@ -121,7 +124,7 @@ fn el_02_a_cancelled_campaign_leaves_the_queue() {
         let request = |lease| CampaignRequest { name: "e".into(), lease, value: "v".into() };
         let led = elections.campaign(request(owner)).await?.into_inner();
         let waiting = tokio::spawn({
-            let (mut elections, lease) = (elections.clone(), lease(&channel).await?);
+            let (mut elections, lease) = (elections.clone(), grant_lease(&channel).await?);
             async move { elections.campaign(request(lease)).await }
         });
         wait_for_keys(&channel, "e/", "e0", 2).await?;
@@ -134,11 +137,11 @@ fn el_02_a_cancelled_campaign_leaves_the_queue() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn lk_01_waiting_fails_when_the_session_ends() {
-    on_both(async |_, client| {
+fn lk_01_a_waiter_fails_when_its_session_expires() {
+    on_both_servers(async |_, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
-        let (one, two) = (lease(&channel).await?, lease(&channel).await?);
+        let (one, two) = (grant_lease(&channel).await?, grant_lease(&channel).await?);
         let held = locks.lock(lock_request(one)).await?.into_inner().key;
         let waiting = tokio::spawn({
             let mut locks = locks.clone();
@@ -146,22 +149,22 @@ fn lk_01_waiting_fails_when_the_session_ends() {
         });
         wait_for_keys(&channel, "lock/", "lock0", 2).await?;
         LeaseClient::new(channel.clone()).lease_revoke(LeaseRevokeRequest { id: two }).await?;
-        // etcd notices the end of the session only when the lock becomes free.
+        // etcd notices that the session has expired only when the lock is released.
         locks.unlock(UnlockRequest { key: held }).await?;
-        let refused = waiting.await?.err().context("the session is gone")?;
-        let told = (refused.code(), refused.message());
-        ensure!(told == (Code::Unknown, "mutex: session is expired"), "{told:?}");
+        let rejected = waiting.await?.err().context("the session is gone")?;
+        let received = (rejected.code(), rejected.message());
+        ensure!(received == (Code::Unknown, "mutex: session is expired"), "{received:?}");
         Ok(())
     });
 }
 
-/// Clients repeat calls that fail with Unavailable, but not with Unknown.
+/// The status code matters: clients retry calls that fail with Unavailable, but not with Unknown.
 #[test]
 #[ignore = "needs etcd"]
-fn lk_01_el_01_waiting_at_a_member_that_stops_fails_with_unavailable() {
-    on_both(async |cluster, client| {
+fn lk_01_el_01_waiters_get_unavailable_when_their_member_stops() {
+    on_both_servers(async |cluster, client| {
         let channel = client.channel();
-        let (one, two) = (lease(&channel).await?, lease(&channel).await?);
+        let (one, two) = (grant_lease(&channel).await?, grant_lease(&channel).await?);
         let mut locks = LockClient::new(channel.clone());
         let mut elections = ElectionClient::new(channel.clone());
         locks.lock(lock_request(one)).await?;
@@ -175,10 +178,10 @@ fn lk_01_el_01_waiting_at_a_member_that_stops_fails_with_unavailable() {
         let id = i32::try_from(cluster.process_id(0).context("a process")?)?;
         kill_process(Pid::from_raw(id).context("an id")?, Signal::TERM)?;
         for waiting in [lock, election] {
-            let refused = waiting.await?.context("the lock was not released")?;
+            let rejected = waiting.await?.context("the lock was not released")?;
             // tonic reports a broken connection with this text; other libraries return Unavailable.
-            let broken = refused.message() == "transport error";
-            ensure!(broken || refused.code() == Code::Unavailable, "{refused:?}");
+            let broken = rejected.message() == "transport error";
+            ensure!(broken || rejected.code() == Code::Unavailable, "{rejected:?}");
         }
         Ok(())
     });
@@ -187,16 +190,16 @@ fn lk_01_el_01_waiting_at_a_member_that_stops_fails_with_unavailable() {
 #[test]
 #[ignore = "needs etcd"]
 fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
-    on_both(async |_, client| {
+    on_both_servers(async |_, client| {
         let channel = client.channel();
         let mut elections = ElectionClient::new(channel.clone());
         let election = || LeaderRequest { name: "e".into() };
-        // etcd opens the stream of responses only with the first message.
+        // etcd opens the response stream only when it has a first message to send.
         let observed = tokio::spawn({
             let (mut elections, election) = (elections.clone(), election());
             async move { elections.observe(election).await }
         });
-        let (one, two) = (lease(&channel).await?, lease(&channel).await?);
+        let (one, two) = (grant_lease(&channel).await?, grant_lease(&channel).await?);
         let campaign = |lease, value: &'static str| CampaignRequest {
             name: "e".into(),
             lease,
@@ -207,16 +210,17 @@ fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
         ensure!(leader.key == format!("e/{one:x}") && leader.rev == 2, "{leader:?}");
         ensure!(leader.name == "e" && leader.lease == one, "{leader:?}");
         let mut observed = observed.await??.into_inner();
-        let mut told = async || -> Result<(String, i64, i64)> {
-            let told = observed.message().await?.context("the stream goes on")?;
-            let (header, kv) = (told.header.context("a header")?, told.kv.context("a leader")?);
+        let mut received = async || -> Result<(String, i64, i64)> {
+            let received = observed.message().await?.context("the stream goes on")?;
+            let (header, kv) =
+                (received.header.context("a header")?, received.kv.context("a leader")?);
             Ok((String::from_utf8(kv.value.to_vec())?, kv.create_revision, header.revision))
         };
-        ensure!(told().await? == ("a".into(), 2, 2));
+        ensure!(received().await? == ("a".into(), 2, 2));
         // The same session campaigns again with another value.
         let again = elections.campaign(campaign(one, "b")).await?.into_inner();
         ensure!(again.leader.context("a leader")?.rev == 2);
-        ensure!(told().await? == ("b".into(), 2, 3));
+        ensure!(received().await? == ("b".into(), 2, 3));
         let waiting = tokio::spawn({
             let mut elections = elections.clone();
             async move { elections.campaign(campaign(two, "c")).await }
@@ -226,16 +230,16 @@ fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
         let request = ProclaimRequest { leader: Some(leader.clone()), value };
         let proclaimed = elections.proclaim(request.clone()).await?.into_inner();
         ensure!(proclaimed.header.context("a header")?.revision == 5);
-        ensure!(told().await? == ("d".into(), 2, 5));
+        ensure!(received().await? == ("d".into(), 2, 5));
         let now = elections.leader(election()).await?.into_inner();
         ensure!(now.kv.context("a leader")?.value == "d");
         elections.resign(ResignRequest { leader: Some(leader.clone()) }).await?;
         let next = waiting.await??.into_inner().leader.context("a leader")?;
         ensure!((next.rev, next.lease) == (4, two), "{next:?}");
-        ensure!(told().await? == ("c".into(), 4, 6));
+        ensure!(received().await? == ("c".into(), 4, 6));
         // The former leader can no longer proclaim, and can resign repeatedly.
-        let refused = elections.proclaim(request).await.err().context("it does not lead")?;
-        ensure!((refused.code(), refused.message()) == (Code::Unknown, "election: not leader"));
+        let rejected = elections.proclaim(request).await.err().context("it does not lead")?;
+        ensure!((rejected.code(), rejected.message()) == (Code::Unknown, "election: not leader"));
         elections.resign(ResignRequest { leader: Some(leader) }).await?;
         Ok(())
     });
@@ -243,15 +247,15 @@ fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn lk_01_el_01_errors_are_texts_without_a_code() {
-    on_both(async |_, client| {
+fn lk_01_el_01_errors_have_a_message_and_the_code_unknown() {
+    on_both_servers(async |_, client| {
         let leader = || LeaderKey { name: "e".into(), key: "e/1".into(), rev: 9, lease: 77 };
         const NO_LEASE: &str = "etcdserver: requested lease not found";
         let lock = LockRequest { name: "n".into(), lease: 77 };
         let campaign = CampaignRequest { name: "n".into(), lease: 77, value: "v".into() };
         let proclaim = ProclaimRequest { leader: Some(leader()), value: "v".into() };
         let path = |method: &str| format!("/v3electionpb.Election/{method}");
-        let told = [
+        let received = [
             (client.refusal("/v3lockpb.Lock/Lock", &lock).await, NO_LEASE),
             (
                 client.refusal("/v3lockpb.Lock/Unlock", &UnlockRequest::default()).await,
@@ -272,7 +276,7 @@ fn lk_01_el_01_errors_are_texts_without_a_code() {
                 "\"leader\" field must be provided",
             ),
         ];
-        for ((code, message), expected) in told {
+        for ((code, message), expected) in received {
             ensure!((code, message.as_str()) == (Code::Unknown, expected), "{code:?} {message}");
         }
         Ok(())
@@ -292,8 +296,8 @@ impl Etcdctl {
         Ok(Etcdctl(child))
     }
 
-    /// Waits until it has printed its key, and interrupts it. Before that moment, etcdctl may leave
-    /// its key behind.
+    /// Waits until etcdctl has printed its key, and then sends SIGINT. If interrupted earlier,
+    /// etcdctl may leave its key behind.
     fn interrupt(&mut self) -> Result<()> {
         let stdout = self.0.stdout.as_mut().context("its output is a pipe")?;
         let read = stdout.read(&mut [0; 1024])?;
@@ -305,7 +309,7 @@ impl Etcdctl {
 
 impl Drop for Etcdctl {
     fn drop(&mut self) {
-        // The process may have ended by itself.
+        // The process may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -314,13 +318,13 @@ impl Drop for Etcdctl {
 #[test]
 #[ignore = "needs etcd"]
 fn cc_02_cc_03_sessions_of_etcdctl_wait_in_the_same_queue() {
-    on_both(async |cluster, client| {
+    on_both_servers(async |cluster, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
         let mut go = Etcdctl::start(cluster, &["lock", "lock"])?;
         wait_for_keys(&channel, "lock/", "lock0", 1).await?;
         let waiting = tokio::spawn({
-            let (mut locks, lease) = (locks.clone(), lease(&channel).await?);
+            let (mut locks, lease) = (locks.clone(), grant_lease(&channel).await?);
             async move { locks.lock(lock_request(lease)).await }
         });
         wait_for_keys(&channel, "lock/", "lock0", 2).await?;
@@ -344,7 +348,7 @@ fn cc_02_cc_03_sessions_of_etcdctl_wait_in_the_same_queue() {
         ensure!(seen.kv.context("a leader")?.value == "gopher");
         let campaign = CampaignRequest {
             name: "e".into(),
-            lease: lease(&channel).await?,
+            lease: grant_lease(&channel).await?,
             value: "crab".into(),
         };
         let waiting = tokio::spawn(async move { elections.campaign(campaign).await });

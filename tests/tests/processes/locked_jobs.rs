@@ -1,5 +1,6 @@
-//! Tests `coracle ctl lock NAME COMMAND` as the runner of cron jobs, with the flags that etcdctl
-//! lacks. Each job passes an `flock` on to its children, which shows whether any of them is alive.
+//! Tests `coracle ctl lock NAME COMMAND` as a runner for cron jobs, with the flags that etcdctl
+//! lacks. Each job holds an `flock` that its children inherit, which shows whether any of them is
+//! still alive.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -16,20 +17,22 @@ use tempfile::TempDir;
 const LOCK_HELD: Option<i32> = Some(75);
 const LOCK_LOST: Option<i32> = Some(76);
 
-/// Children that ignore `SIGTERM`: in the job's process group, in another group, and a daemon.
-const STUBBORN: &str = r#"stubborn="trap '' TERM; touch \$0; exec sleep 600"
+/// A shell script that spawns three children that ignore `SIGTERM`: one in the job's process group,
+/// one in another group, and a daemon.
+const CHILDREN_IGNORING_SIGTERM: &str = r#"stubborn="trap '' TERM; touch \$0; exec sleep 600"
     sh -c "$stubborn" plain & timeout 600 sh -c "$stubborn" group &
     (setsid sh -c "$stubborn" daemon &)
     until [ -e plain ] && [ -e group ] && [ -e daemon ]; do sleep 0.01; done"#;
 
-/// A `lock` that has started its job.
+/// A running `coracle ctl lock` process that has started its job.
 struct Job {
     running: Running,
     directory: TempDir,
 }
 
 impl Job {
-    /// The job runs `setup`, and then `rest` once this function may return.
+    /// Starts a job that runs the script `setup` and then the script `rest`. Returns once `setup`
+    /// has finished.
     fn start(endpoints: &str, arguments: &str, setup: &str, rest: &str) -> Result<Job> {
         let directory = TempDir::new()?;
         let script = format!(
@@ -76,7 +79,7 @@ fn ctl(endpoints: &str, line: &str) -> Result<Command> {
     Ok(command)
 }
 
-fn succeeds(endpoints: &str, line: &str) -> Result<String> {
+fn ctl_ok(endpoints: &str, line: &str) -> Result<String> {
     let output = ctl(endpoints, line)?.output()?;
     ensure!(output.status.success(), "{line}: {output:?}");
     Ok(String::from_utf8(output.stdout)?)
@@ -96,11 +99,11 @@ fn a_run_is_skipped_or_times_out_while_the_lock_is_held() -> Result<()> {
         assert_eq!((output.status.code(), &*output.stdout), (LOCK_HELD, &b""[..]));
         assert_eq!(String::from_utf8(output.stderr)?, error);
     }
-    assert_eq!(succeeds(endpoints, "get job/ --prefix --keys-only")?.trim(), holder.read("key")?);
+    assert_eq!(ctl_ok(endpoints, "get job/ --prefix --keys-only")?.trim(), holder.read("key")?);
     fs::write(holder.path("end"), "")?;
     assert_eq!(holder.exit_code()?, Some(0));
     for flag in ["--no-wait", "--wait-timeout=1ns"] {
-        assert_eq!(succeeds(endpoints, &format!("lock {flag} --ttl=600 job echo ran"))?, "ran\n");
+        assert_eq!(ctl_ok(endpoints, &format!("lock {flag} --ttl=600 job echo ran"))?, "ran\n");
     }
     Ok(())
 }
@@ -111,7 +114,7 @@ fn by_default_a_lost_lock_causes_one_warning_and_the_job_keeps_its_exit_code() -
     let endpoints = &cluster.endpoints();
     let rest = "until [ -e end ]; do sleep 0.01; done; exit 3";
     let mut job = Job::start(endpoints, "--ttl=600 job", "", rest)?;
-    succeeds(endpoints, &format!("lease revoke {}", job.lease()?))?;
+    ctl_ok(endpoints, &format!("lease revoke {}", job.lease()?))?;
     eventually("the warning", || Ok(!job.read("stderr")?.is_empty()))?;
     fs::write(job.path("end"), "")?;
     assert_eq!(job.exit_code()?, Some(3));
@@ -126,10 +129,15 @@ fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Res
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     for is_revoked in [true, false] {
-        let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", STUBBORN, "wait")?;
+        let mut job = Job::start(
+            endpoints,
+            "--stop-on-loss --ttl=600 job",
+            CHILDREN_IGNORING_SIGTERM,
+            "wait",
+        )?;
         match is_revoked {
-            true => succeeds(endpoints, &format!("lease revoke {}", job.lease()?))?,
-            false => succeeds(endpoints, "del job/ --prefix")?,
+            true => ctl_ok(endpoints, &format!("lease revoke {}", job.lease()?))?,
+            false => ctl_ok(endpoints, "del job/ --prefix")?,
         };
         assert_eq!(job.exit_code()?, LOCK_LOST);
         assert!(!job.is_alive()?);
@@ -141,7 +149,7 @@ fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Res
 }
 
 #[test]
-fn signals_reach_the_job_and_what_it_leaves_behind_exits_before_the_release() -> Result<()> {
+fn signals_reach_the_job_and_its_children_exit_before_the_unlock() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     for (signal, name) in [(Signal::TERM, "TERM"), (Signal::QUIT, "QUIT")] {
@@ -153,7 +161,7 @@ fn signals_reach_the_job_and_what_it_leaves_behind_exits_before_the_release() ->
         job.signal(signal)?;
         assert_eq!(job.exit_code()?, Some(9));
         assert!(!job.is_alive()?);
-        assert_eq!(succeeds(endpoints, "get job/ --prefix")?, "");
+        assert_eq!(ctl_ok(endpoints, "get job/ --prefix")?, "");
     }
     let output = ctl(endpoints, "lock --stop-on-loss job ./none")?.output()?;
     assert_eq!(output.stderr, b"Error: fork/exec ./none: no such file or directory\n");
@@ -177,14 +185,14 @@ fn children_may_finish_after_the_job_and_a_suspended_job_gets_signals() -> Resul
 }
 
 #[test]
-fn the_wait_for_a_lock_is_limited_during_an_outage_too() -> Result<()> {
+fn the_wait_timeout_also_applies_during_an_outage() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
-    succeeds(endpoints, "put job/holder x")?;
+    ctl_ok(endpoints, "put job/holder x")?;
     let line = "lock --wait-timeout=3s --command-timeout=3s --ttl=600 job true";
     let mut waiter = Running(ctl(endpoints, line)?.spawn()?);
     eventually("the waiter", || {
-        let is_queued = succeeds(endpoints, "get job/ --prefix")?.matches("job/").count() == 2;
+        let is_queued = ctl_ok(endpoints, "get job/ --prefix")?.matches("job/").count() == 2;
         Ok(is_queued || waiter.0.try_wait()?.is_some())
     })?;
     cluster.kill(0)?;
@@ -200,14 +208,15 @@ fn a_job_does_not_outlive_a_killed_lock_command_or_supervisor() -> Result<()> {
     job.signal(Signal::KILL)?;
     eventually("the job's exit", || Ok(!job.is_alive()?))?;
 
-    let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 two", STUBBORN, "wait")?;
+    let mut job =
+        Job::start(endpoints, "--stop-on-loss --ttl=600 two", CHILDREN_IGNORING_SIGTERM, "wait")?;
     kill_process(Pid::from_raw(job.read("parent")?.parse()?).context("no parent")?, Signal::KILL)?;
     assert_eq!(job.exit_code()?, Some(1));
     assert!(!job.is_alive()?);
     Ok(())
 }
 
-/// These depend on leases that expire in real time.
+/// Long-running tests, which wait for leases to expire in real time.
 mod long {
     use std::net::{TcpListener, TcpStream};
     use std::sync::Arc;
@@ -220,7 +229,7 @@ mod long {
 
     use super::*;
 
-    /// Drops all bytes once it is set.
+    /// A relay link that drops all traffic once its flag is set.
     struct Blackhole(Arc<AtomicBool>);
 
     impl Links for Blackhole {
@@ -242,19 +251,20 @@ mod long {
         }
     }
 
-    /// Cuts a holder off, or pauses its `lock`, at a point of the keep-alive cycle that depends on
-    /// `run`.
+    /// Isolates a lock holder, or pauses its `lock` process, and checks that its job does not
+    /// overlap with the next one. `run` selects the point in the keep-alive cycle.
     fn lose_the_lock(cluster: &Cluster, run: usize, pauses: bool) -> Result<()> {
-        let (listener, is_cut) = (TcpListener::bind("127.0.0.1:0")?, Arc::<AtomicBool>::default());
+        let (listener, is_isolated) =
+            (TcpListener::bind("127.0.0.1:0")?, Arc::<AtomicBool>::default());
         let endpoint = listener.local_addr()?.to_string();
         let member = cluster.client_address(run % cluster.size()).parse()?;
-        let _relay = Relay::start(listener, member, Blackhole(is_cut.clone()))?;
+        let _relay = Relay::start(listener, member, Blackhole(is_isolated.clone()))?;
         let arguments = format!("--stop-on-loss --command-timeout=5s --ttl=5 job-{run}");
-        let mut job = Job::start(&endpoint, &arguments, STUBBORN, "wait")?;
+        let mut job = Job::start(&endpoint, &arguments, CHILDREN_IGNORING_SIGTERM, "wait")?;
         thread::sleep(Duration::from_millis(37) * u32::try_from(run)?);
         match pauses {
             true => job.signal(Signal::STOP)?,
-            false => is_cut.store(true, Ordering::SeqCst),
+            false => is_isolated.store(true, Ordering::SeqCst),
         }
         let mut successor = ctl(&cluster.endpoints(), &format!("lock job-{run} -- flock -n"))?;
         let output = successor.arg(job.path("alive")).arg("true").output()?;
@@ -266,7 +276,7 @@ mod long {
 
     #[test]
     #[ignore = "needs --long and etcd"]
-    fn jobs_never_overlap_in_50_runs_that_cut_off_the_holder_and_10_that_pause_it() -> Result<()> {
+    fn jobs_never_overlap_when_the_holder_is_isolated_or_paused() -> Result<()> {
         for kind in [Kind::Coracle, Kind::Etcd] {
             let cluster = &Cluster::start(kind, 3)?;
             for batch in Vec::from_iter(0..60).chunks(10) {
@@ -286,7 +296,7 @@ mod long {
         for kind in [Kind::Coracle, Kind::Etcd] {
             let cluster = Cluster::start_with(kind, 3, &[DEFAULT_ELECTIONS])?;
             let endpoints = &cluster.endpoints();
-            // Their keep-alives meet the election at different moments.
+            // Use several jobs, so that their keep-alives hit the election at different times.
             let start =
                 |name| Job::start(endpoints, &format!("--stop-on-loss {name}"), "", "sleep 600");
             let jobs = ["job", "a", "b", "c", "d", "e", "f", "g"].map(start);
@@ -295,7 +305,7 @@ mod long {
                 let contender = "lock --wait-timeout=15s job true";
                 assert_eq!(ctl(endpoints, contender)?.output()?.status.code(), LOCK_HELD);
                 cluster.resume(member)?;
-                succeeds(&cluster.endpoint(member), "get job")?;
+                ctl_ok(&cluster.endpoint(member), "get job")?;
             }
             for job in jobs {
                 let job = job?;
@@ -307,7 +317,7 @@ mod long {
 
     #[test]
     #[ignore = "needs --long"]
-    fn by_default_a_job_and_its_lock_outlast_quorum_loss() -> Result<()> {
+    fn by_default_a_job_and_its_lock_survive_quorum_loss() -> Result<()> {
         let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
         let endpoints = &cluster.endpoints();
         let rest = "until [ -e end ]; do sleep 0.1; done";

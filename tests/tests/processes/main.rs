@@ -1,8 +1,8 @@
-//! Tests that start Coracle's binary, etcd and clients as processes. They share one test binary, so
-//! that it is linked once and their waiting overlaps.
+//! Tests that run Coracle's binary, etcd and clients as separate processes. They share one test
+//! binary, so that it is linked only once and the tests wait concurrently.
 //!
-//! `cargo test` reports those that need etcd or another program as ignored; `cargo xtask test
-//! processes upgrade` installs the programs and runs them, except those in modules named `long`.
+//! `cargo test` ignores the tests that need etcd or another program. `cargo xtask test processes
+//! upgrade` installs these programs and runs the tests, except those in modules named `long`.
 
 mod activity;
 mod audit;
@@ -17,16 +17,17 @@ mod console;
 mod console_keys;
 mod ctl;
 mod demo;
-mod differences;
 mod discovery;
+mod divergence;
 mod durability;
 mod errors;
 mod findings;
-mod forced_again;
+mod force_new_cluster;
 mod from_etcd;
 mod gateway;
 mod healing;
 mod http2;
+mod http_endpoints;
 mod inspect;
 mod joining;
 mod large_data;
@@ -34,12 +35,11 @@ mod limits;
 mod lock_and_election;
 mod locked_jobs;
 mod long;
-mod lost_folders;
+mod lost_directories;
 mod metrics;
-mod moving;
+mod migration;
 mod names;
 mod operations;
-mod pages;
 mod program;
 mod proxy;
 mod quota;

@@ -1,5 +1,5 @@
-//! Checks `/metrics` after some load: the list of families, and the types, labels and buckets of
-//! those that etcd has too.
+//! Checks `/metrics` after some load: which metric families exist and, for those that etcd also
+//! has, their types, labels and buckets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use coracle_tests::running::free_port;
 use coracle_tests::side_by_side::FLAGS;
 use coracle_tests::wait::eventually_async;
 
-/// The families that Coracle must have.
-#[rustfmt::skip] // A list.
-const FAMILIES: &[(&str, &[&str])] = &[
+/// The metric families that Coracle must export, grouped by name prefix.
+#[rustfmt::skip] // Formatted by hand to keep the list compact.
+const REQUIRED_FAMILIES: &[(&str, &[&str])] = &[
     ("etcd_server_", &[
         "has_leader", "is_leader", "is_learner", "id", "version", "go_version",
         "leader_changes_seen_total", "heartbeat_send_failures_total", "slow_apply_total",
@@ -82,7 +82,7 @@ const FAMILIES: &[(&str, &[&str])] = &[
 
 /// The selectors in etcd's public alert rules and dashboard, without the labels that Prometheus
 /// adds. If a selected metric does not exist, the alert never fires.
-const SELECTED: &[&str] = &[
+const ALERT_SELECTORS: &[&str] = &[
     "etcd_network_peer_sent_failures_total",
     "etcd_server_has_leader",
     "etcd_server_leader_changes_seen_total",
@@ -112,8 +112,9 @@ const SELECTED: &[&str] = &[
     "etcd_network_peer_sent_bytes_total",
 ];
 
-/// Whether the page contains a sample for `selector` (a name, and labels with their values).
-fn is_selected(page: &str, selector: &str) -> bool {
+/// Whether the `/metrics` output `page` contains a sample that matches `selector` (a metric name
+/// with optional labels).
+fn has_matching_sample(page: &str, selector: &str) -> bool {
     let (name, labels) = selector.split_once('{').unwrap_or((selector, ""));
     let labels: Vec<&str> =
         labels.trim_end_matches('}').split(',').filter(|label| !label.is_empty()).collect();
@@ -123,24 +124,25 @@ fn is_selected(page: &str, selector: &str) -> bool {
     })
 }
 
-/// Families of etcd that Coracle does not have: those of Go's runtime and of the gRPC proxy.
-const NOT_OURS: [&str; 2] = ["go_", "etcd_grpc_proxy_"];
+/// Prefixes of the etcd metrics that Coracle does not export: those of the Go runtime and the gRPC
+/// proxy.
+const ETCD_ONLY_PREFIXES: [&str; 2] = ["go_", "etcd_grpc_proxy_"];
 
-/// One family of a page.
+/// A metric family parsed from `/metrics`.
 #[derive(Debug, Default)]
-struct Family {
+struct MetricFamily {
     kind: String,
     /// The names of the labels, except `le`.
     labels: BTreeSet<String>,
-    /// The values of `le`.
+    /// The histogram bucket bounds (the values of the `le` label).
     bounds: BTreeSet<String>,
     samples: usize,
-    /// The sum of the samples; for a histogram, of the counts.
+    /// The sum of the sample values; for a histogram, the sum of its `_count` samples.
     total: f64,
 }
 
-fn parse(page: &str) -> Result<BTreeMap<String, Family>> {
-    let mut families: BTreeMap<String, Family> = BTreeMap::new();
+fn parse(page: &str) -> Result<BTreeMap<String, MetricFamily>> {
+    let mut families: BTreeMap<String, MetricFamily> = BTreeMap::new();
     let mut current = String::new();
     for line in page.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
@@ -177,7 +179,7 @@ fn parse(page: &str) -> Result<BTreeMap<String, Family>> {
 }
 
 /// Makes calls that affect every metric.
-async fn load(client: &mut HttpClient) -> Result<()> {
+async fn generate_load(client: &mut HttpClient) -> Result<()> {
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     watch.end();
@@ -215,16 +217,16 @@ async fn met_01_every_family_exists_and_changes() -> Result<()> {
     for member in 0..3 {
         let mut client = HttpClient::new(&cluster.client_address(member));
         if member == 0 {
-            load(&mut client).await?;
+            generate_load(&mut client).await?;
         }
-        // The backend commits a moment later.
+        // The backend commits asynchronously, so poll.
         let page = eventually_async("a commit of the backend", async || {
             let page = parse(&client.get("/metrics").await?.text())?;
             Ok((page["etcd_disk_backend_commit_duration_seconds"].total > 0.0).then_some(page))
         });
         pages.push(page.await?);
     }
-    let names = FAMILIES
+    let names = REQUIRED_FAMILIES
         .iter()
         .flat_map(|(prefix, names)| names.iter().map(move |name| format!("{prefix}{name}")));
     let missing: Vec<_> =
@@ -272,7 +274,7 @@ async fn met_01_every_family_exists_and_changes() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn met_01_types_labels_and_buckets_are_etcds() -> Result<()> {
+async fn met_01_types_labels_and_buckets_match_etcd() -> Result<()> {
     let mut pages = Vec::new();
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start_with(kind, 3, &FLAGS)?;
@@ -283,7 +285,7 @@ async fn met_01_types_labels_and_buckets_are_etcds() -> Result<()> {
     ensure!(!pages[0].is_empty(), "etcd's page has no metrics");
     let mut differences = Vec::new();
     for (name, expected) in &pages[0] {
-        if NOT_OURS.iter().any(|prefix| name.starts_with(prefix)) {
+        if ETCD_ONLY_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
             continue;
         }
         let Some(actual) = pages[1].get(name) else {
@@ -301,9 +303,9 @@ async fn met_01_types_labels_and_buckets_are_etcds() -> Result<()> {
     Ok(())
 }
 
-/// Metrics that must grow equally for the same calls. Each member of etcd counts the operations
-/// that it applies, also those in transactions, and the reads that it answers.
-const COUNTED: &[&str] = &[
+/// Metrics that the same calls must increase by the same amount as in etcd. Each etcd member counts
+/// the operations that it applies, including those in transactions, and the reads that it serves.
+const COMPARED_METRICS: &[&str] = &[
     "etcd_mvcc_put_total",
     "etcd_mvcc_delete_total",
     "etcd_mvcc_range_total",
@@ -320,11 +322,12 @@ const COUNTED: &[&str] = &[
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn met_01_the_same_calls_count_as_with_etcd() -> Result<()> {
-    let (etcd, coracle) = tokio::try_join!(counted(Kind::Etcd), counted(Kind::Coracle))?;
+async fn met_01_the_same_calls_increase_counters_as_in_etcd() -> Result<()> {
+    let (etcd, coracle) =
+        tokio::try_join!(metric_deltas(Kind::Etcd), metric_deltas(Kind::Coracle))?;
     for (member, (expected, found)) in etcd.iter().zip(&coracle).enumerate() {
         for (name, expected, found) in
-            COUNTED.iter().zip(expected).zip(found).map(|((name, a), b)| (name, a, b))
+            COMPARED_METRICS.iter().zip(expected).zip(found).map(|((name, a), b)| (name, a, b))
         {
             ensure!(expected == found, "{name} of member {member}: {found}, not {expected}");
         }
@@ -332,8 +335,8 @@ async fn met_01_the_same_calls_count_as_with_etcd() -> Result<()> {
     Ok(())
 }
 
-/// The growth of each member's [`COUNTED`] metrics during calls like those of Kubernetes.
-async fn counted(kind: Kind) -> Result<Vec<Vec<f64>>> {
+/// Returns how much each member's [`COMPARED_METRICS`] increase during a Kubernetes-like workload.
+async fn metric_deltas(kind: Kind) -> Result<Vec<Vec<f64>>> {
     let cluster = tokio::task::spawn_blocking(move || Cluster::start_with(kind, 3, &FLAGS));
     let cluster = cluster.await??;
     let mut clients: Vec<_> =
@@ -362,10 +365,10 @@ async fn counted(kind: Kind) -> Result<Vec<Vec<f64>>> {
         let reply = clients[member].post(path, request).await?;
         ensure!(reply.status.is_success(), "{path}: {}", reply.text());
     }
-    // The puts, and the deletion of the key with its lease.
+    // The puts and deletes, including the key deleted with its lease, lead to revision 7.
     let after = totals(&mut clients, 7.0).await?;
     let families = parse(&clients[0].get("/metrics").await?.text())?;
-    for name in COUNTED {
+    for name in COMPARED_METRICS {
         ensure!(families.contains_key(*name), "{kind:?} has no metric {name}");
     }
     let grown = |(after, before): (Vec<f64>, Vec<f64>)| {
@@ -374,20 +377,21 @@ async fn counted(kind: Kind) -> Result<Vec<Vec<f64>>> {
     Ok(after.into_iter().zip(before).map(grown).collect())
 }
 
-/// The [`COUNTED`] metrics of every member, once all have applied `revision`.
+/// Returns the [`COMPARED_METRICS`] of every member, once all have applied `revision`.
 async fn totals(clients: &mut [HttpClient], revision: f64) -> Result<Vec<Vec<f64>>> {
     eventually_async("the revision on all members", async || {
         let mut members = Vec::new();
         for client in &mut *clients {
             let page = parse(&client.get("/metrics").await?.text())?;
             let total = |name: &str| page.get(name).map_or(0.0, |family| family.total);
-            // A member's first health check also reads. etcd 3.5 has no such check.
+            // Wait for the member's first health check, which also counts as a read. etcd 3.5 has
+            // no such check.
             let checks = page.get("etcd_server_healthcheck");
             let all = checks.is_none_or(|checks| checks.total == checks.samples as f64)
                 && total("etcd_network_active_peers") == 2.0
                 && total("etcd_debugging_mvcc_current_revision") >= revision;
             if all {
-                members.push(COUNTED.iter().map(|name| total(name)).collect());
+                members.push(COMPARED_METRICS.iter().map(|name| total(name)).collect());
             }
         }
         Ok((members.len() == clients.len()).then_some(members))
@@ -402,11 +406,11 @@ async fn met_01_alerts_and_dashboard_find_their_metrics() -> Result<()> {
     let mut pages = Vec::new();
     for member in 0..3 {
         let mut client = HttpClient::new(&cluster.client_address(member));
-        some_traffic(&mut client).await?;
+        generate_traffic(&mut client).await?;
         pages.push(client.get("/metrics").await?.text());
     }
-    for selector in SELECTED {
-        let found = pages.iter().filter(|page| is_selected(page, selector)).count();
+    for selector in ALERT_SELECTORS {
+        let found = pages.iter().filter(|page| has_matching_sample(page, selector)).count();
         // Only the leader measures the round trip times to the other members.
         let expected = if selector.contains("round_trip") { 1 } else { 3 };
         ensure!(found >= expected, "{selector} is on {found} pages");
@@ -415,7 +419,7 @@ async fn met_01_alerts_and_dashboard_find_their_metrics() -> Result<()> {
 }
 
 /// Makes calls of all kinds; one of them fails.
-async fn some_traffic(client: &mut HttpClient) -> Result<()> {
+async fn generate_traffic(client: &mut HttpClient) -> Result<()> {
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     watch.end();
@@ -430,7 +434,7 @@ async fn some_traffic(client: &mut HttpClient) -> Result<()> {
 }
 
 #[tokio::test]
-async fn h_01_metrics_urls_serve_health_and_metrics_alone() -> Result<()> {
+async fn h_01_metrics_urls_serve_only_health_and_metrics() -> Result<()> {
     let port = free_port()?;
     let flag = format!("--listen-metrics-urls=http://127.0.0.1:{port}");
     let flags = [&FLAGS[..], &[&flag]].concat();
@@ -441,7 +445,7 @@ async fn h_01_metrics_urls_serve_health_and_metrics_alone() -> Result<()> {
     {
         assert_eq!(client.get(path).await?.status.as_u16(), status, "{path}");
     }
-    // Histograms of calls exist only with a flag.
+    // The gRPC latency histograms exist only with `--metrics=extensive`.
     let page = HttpClient::new(&cluster.client_address(0)).get("/metrics").await?.text();
     assert!(!page.contains("grpc_server_handling_seconds"));
     Ok(())
@@ -449,8 +453,8 @@ async fn h_01_metrics_urls_serve_health_and_metrics_alone() -> Result<()> {
 
 #[tokio::test]
 async fn w_01_http_can_have_its_own_listener() -> Result<()> {
-    let (folder, http) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
-    let mut member = Member::new(Kind::Coracle, folder.path(), "n1", &FLAGS)?;
+    let (dir, http) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+    let mut member = Member::new(Kind::Coracle, dir.path(), "n1", &FLAGS)?;
     member.flags.push(format!("--listen-client-http-urls=http://{http}"));
     member.health_address.clone_from(&http);
     member.start()?;

@@ -1,4 +1,5 @@
-//! Members find each other by name, beside etcd, in a network namespace with its own name server.
+//! Tests that members resolve each other's host names as etcd's do, in a network namespace with its
+//! own DNS server.
 
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream, UdpSocket};
 use std::path::Path;
@@ -16,10 +17,10 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
 
 use crate::snapshots::{coracle_utl, run};
 
-const INSIDE: &str = "CORACLE_IN_NAMESPACE";
-const POD: &str = "search demo.svc.test svc.test test\noptions ndots:5";
+const IN_NAMESPACE_VAR: &str = "CORACLE_IN_NAMESPACE";
+const POD_RESOLV_CONF: &str = "search demo.svc.test svc.test test\noptions ndots:5";
 const HOST: &str = "m.peers.demo.svc.test";
-/// The first peer port of each program.
+/// The servers under test (etcd and Coracle), each with its first peer port.
 const PROGRAMS: [(Kind, u16); 2] = [(Kind::Etcd, 4000), (Kind::Coracle, 5000)];
 
 type Zone = Vec<(String, RData<'static>)>;
@@ -32,21 +33,22 @@ fn ipv6(name: &str) -> (String, RData<'static>) {
     (name.to_owned(), RData::AAAA(Ipv6Addr::LOCALHOST.into()))
 }
 
-fn shell(script: &str, folder: &Path) -> Result<()> {
+fn shell(script: &str, dir: &Path) -> Result<()> {
     run(Command::new("sh")
         .args(["-ec", &format!("PATH=$PATH:/usr/sbin; {script}")])
-        .current_dir(folder))
+        .current_dir(dir))
     .map(drop)
 }
 
-/// Runs the current test again in a namespace, and there `test` with a folder.
+/// Re-executes the current test in a new namespace, and there calls `test` with a temporary
+/// directory.
 fn in_namespace(
     resolver: &str,
     zone: Zone,
     delay: Duration,
     test: impl FnOnce(&Path) -> Result<()>,
 ) -> Result<()> {
-    if env::var_os(INSIDE).is_none() {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
         let mut again = Command::new("unshare");
         again
             .arg("-rnm")
@@ -54,28 +56,25 @@ fn in_namespace(
             .arg(thread::current().name().context("the test's name")?);
         let output = run(again
             .args(["--exact", "--include-ignored", "--nocapture"])
-            .env(INSIDE, "1")
+            .env(IN_NAMESPACE_VAR, "1")
             .env("NO_PROXY", "*"))?;
         ensure!(output.contains("1 passed"), "{output}");
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let resolver = format!("nameserver 127.0.0.1\n{resolver}\n");
     for (file, text) in
         [("resolv.conf", &*resolver), ("hosts", ""), ("nsswitch.conf", "hosts: files dns\n")]
     {
-        fs::write(folder.path().join(file), text)?;
+        fs::write(dir.path().join(file), text)?;
     }
-    shell(
-        "ip link set lo up; for file in *; do mount --bind $file /etc/$file; done",
-        folder.path(),
-    )?;
+    shell("ip link set lo up; for file in *; do mount --bind $file /etc/$file; done", dir.path())?;
     let socket = UdpSocket::bind("127.0.0.1:53")?;
-    thread::spawn(move || serve_names(&socket, &zone, delay));
-    test(folder.path())
+    thread::spawn(move || serve_dns(&socket, &zone, delay));
+    test(dir.path())
 }
 
-fn serve_names(socket: &UdpSocket, zone: &Zone, delay: Duration) -> Result<()> {
+fn serve_dns(socket: &UdpSocket, zone: &Zone, delay: Duration) -> Result<()> {
     loop {
         let mut bytes = [0; 2000];
         let (length, client) = socket.recv_from(&mut bytes)?;
@@ -87,26 +86,26 @@ fn serve_names(socket: &UdpSocket, zone: &Zone, delay: Duration) -> Result<()> {
             ResourceRecord::new(question.qname.clone(), CLASS::IN, 5, data.clone())
         });
         packet.answers.extend(records.filter(|record| record.match_qtype(question.qtype)));
-        let (answer, socket) = (packet.build_bytes_vec()?, socket.try_clone()?);
+        let (response, socket) = (packet.build_bytes_vec()?, socket.try_clone()?);
         thread::spawn(move || {
             thread::sleep(delay);
-            socket.send_to(&answer, client)
+            socket.send_to(&response, client)
         });
     }
 }
 
-fn start(kind: Kind, folder: &Path, port: u16, url: &str, flags: &str) -> Result<Member> {
+fn start(kind: Kind, dir: &Path, port: u16, url: &str, flags: &str) -> Result<Member> {
     let flags: Vec<_> = flags.split_whitespace().chain([LONG_ELECTIONS]).collect();
-    let mut member = Member::new(kind, folder, &format!("n{port}"), &flags)?;
+    let mut member = Member::new(kind, dir, &format!("n{port}"), &flags)?;
     (member.peer_url, member.is_alone) = (format!("{url}:{port}"), false);
     member.start()?;
     Ok(member)
 }
 
-/// Three members of each program are called `host`, listen on `listen`, and have a certificate for
-/// `names`.
+/// Starts a three-member cluster of etcd and one of Coracle. The members advertise `host`, listen
+/// on `listen`, and have a certificate for `names`.
 fn form_clusters(
-    folder: &Path,
+    dir: &Path,
     host: &str,
     listen: &str,
     names: &'static [&'static str],
@@ -125,7 +124,7 @@ fn form_clusters(
         for port in first..first + 3 {
             let flags =
                 format!("{tls} --initial-cluster={all} --listen-peer-urls=https://{listen}:{port}");
-            members.push(start(kind, folder, port, &format!("https://{host}"), &flags)?);
+            members.push(start(kind, dir, port, &format!("https://{host}"), &flags)?);
         }
     }
     members.iter_mut().try_for_each(Member::wait_healthy)
@@ -134,32 +133,32 @@ fn form_clusters(
 #[test]
 #[ignore = "needs etcd and unshare"]
 fn names_with_only_ipv6_addresses() -> Result<()> {
-    in_namespace("", vec![ipv6(HOST)], Duration::ZERO, |folder| {
-        form_clusters(folder, HOST, "0.0.0.0", &[HOST])
+    in_namespace("", vec![ipv6(HOST)], Duration::ZERO, |dir| {
+        form_clusters(dir, HOST, "0.0.0.0", &[HOST])
     })
 }
 
 #[test]
 #[ignore = "needs etcd and unshare"]
 fn a_machine_without_ipv6_and_a_short_name_with_a_dot() -> Result<()> {
-    in_namespace("search demo.svc.test", vec![ipv6(HOST), ipv4(HOST)], Duration::ZERO, |folder| {
+    in_namespace("search demo.svc.test", vec![ipv6(HOST), ipv4(HOST)], Duration::ZERO, |dir| {
         fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1")?;
-        form_clusters(folder, "m.peers", "[::]", &["m.peers"])
+        form_clusters(dir, "m.peers", "[::]", &["m.peers"])
     })
 }
 
 #[tokio::test]
 #[ignore = "needs etcd and unshare"]
-async fn one_family_drops_all_packets() -> Result<()> {
-    in_namespace("", vec![ipv6(HOST), ipv4(HOST)], Duration::ZERO, |folder| {
-        // A listener with a full queue drops packets.
+async fn one_address_family_drops_all_packets() -> Result<()> {
+    in_namespace("", vec![ipv6(HOST), ipv4(HOST)], Duration::ZERO, |dir| {
+        // Simulate a firewall: a listener with a full accept queue drops packets.
         let mut firewall = Vec::new();
         for port in PROGRAMS.into_iter().flat_map(|(_, first)| first..first + 3) {
             let socket = tokio::net::TcpSocket::new_v6()?;
             socket.bind((Ipv6Addr::LOCALHOST, port).into())?;
             firewall.push((socket.listen(0)?, TcpStream::connect(("::1", port))?));
         }
-        form_clusters(folder, HOST, "127.0.0.1", &[HOST])
+        form_clusters(dir, HOST, "127.0.0.1", &[HOST])
     })
 }
 
@@ -169,34 +168,34 @@ fn a_pod_with_a_short_name_two_reverse_names_and_a_wildcard_certificate() -> Res
     let reverse =
         |name| ("1.0.0.127.in-addr.arpa".to_owned(), RData::PTR(PTR(Name::new_unchecked(name))));
     let zone = vec![ipv4(HOST), reverse("m.clients.demo.svc.test"), reverse(HOST)];
-    in_namespace(POD, zone, Duration::ZERO, |folder| {
-        form_clusters(folder, "m.peers.demo", "0.0.0.0", &["*.peers.demo", "*.peers.demo.svc.test"])
+    in_namespace(POD_RESOLV_CONF, zone, Duration::ZERO, |dir| {
+        form_clusters(dir, "m.peers.demo", "0.0.0.0", &["*.peers.demo", "*.peers.demo.svc.test"])
     })
 }
 
 #[test]
 #[ignore = "needs etcd and unshare"]
-fn a_name_server_that_answers_after_two_seconds() -> Result<()> {
+fn a_dns_server_that_responds_after_two_seconds() -> Result<()> {
     let reverse = ("1.0.0.127.in-addr.arpa".to_owned(), RData::PTR(PTR(Name::new_unchecked(HOST))));
-    in_namespace("", vec![ipv4(HOST), reverse], Duration::from_secs(2), |folder| {
-        form_clusters(folder, HOST, "0.0.0.0", &[HOST])
+    in_namespace("", vec![ipv4(HOST), reverse], Duration::from_secs(2), |dir| {
+        form_clusters(dir, HOST, "0.0.0.0", &[HOST])
     })
 }
 
 #[test]
 #[ignore = "needs etcd and unshare"]
-fn another_name_of_the_same_address_at_a_start_a_join_a_restore_and_in_srv_records() -> Result<()> {
+fn host_aliases_match_in_bootstrap_join_restore_and_srv_records() -> Result<()> {
     let mut zone = vec![ipv4(HOST)];
     for (_, port) in PROGRAMS {
         let record =
             SRV { priority: 0, weight: 0, port: port + 2, target: Name::new_unchecked(HOST) };
         zone.push((format!("_etcd-server._tcp.s{port}.demo.svc.test"), RData::SRV(record)));
     }
-    in_namespace(POD, zone, Duration::ZERO, |folder| {
+    in_namespace(POD_RESOLV_CONF, zone, Duration::ZERO, |dir| {
         for (kind, port) in PROGRAMS {
             let (one, second) =
                 (format!("--initial-cluster=n{port}=http://m.peers:{port}"), port + 1);
-            let start = |port, flags: &str| start(kind, folder, port, "http://127.0.0.1", flags);
+            let start = |port, flags: &str| start(kind, dir, port, "http://127.0.0.1", flags);
             let mut members =
                 [start(port, &one)?, start(port + 2, &format!("--discovery-srv=s{port}"))?];
             members.iter_mut().try_for_each(Member::wait_healthy)?;
@@ -204,7 +203,7 @@ fn another_name_of_the_same_address_at_a_start_a_join_a_restore_and_in_srv_recor
                 run(coracle_ctl()?
                     .args(["--endpoints", &members[0].client_url])
                     .args(line.split(' '))
-                    .current_dir(folder))
+                    .current_dir(dir))
             };
             ctl("snapshot save s.db")?;
             ctl(&format!("member add n{second} --peer-urls=http://{HOST}:{second}"))?;
@@ -219,8 +218,8 @@ fn another_name_of_the_same_address_at_a_start_a_join_a_restore_and_in_srv_recor
                 "snapshot restore s.db --name=n{port} {one} \
                  --initial-advertise-peer-urls=http://{HOST}:{port}"
             );
-            run(coracle_utl()?.args(restore.split(' ')).current_dir(folder))?;
-            ensure!(folder.join(format!("n{port}.etcd/member")).is_dir());
+            run(coracle_utl()?.args(restore.split(' ')).current_dir(dir))?;
+            ensure!(dir.join(format!("n{port}.etcd/member")).is_dir());
         }
         Ok(())
     })
@@ -228,11 +227,11 @@ fn another_name_of_the_same_address_at_a_start_a_join_a_restore_and_in_srv_recor
 
 #[test]
 #[ignore = "needs unshare"]
-fn addresses_with_a_zone_and_a_wildcard_beside_an_ipv6_address() -> Result<()> {
-    in_namespace("", Vec::new(), Duration::ZERO, |folder| {
-        shell("ip address add fe80::1/64 dev lo nodad", folder)?;
+fn ipv6_zone_ids_and_a_wildcard_listener_alongside_an_ipv6_listener() -> Result<()> {
+    in_namespace("", Vec::new(), Duration::ZERO, |dir| {
+        shell("ip address add fe80::1/64 dev lo nodad", dir)?;
         let urls = "--listen-client-urls=http://0.0.0.0:3000,http://0.0.0.0:3001,http://[::1]:3001";
-        let _member = start(Kind::Coracle, folder, 5000, "http://127.0.0.1", urls)?;
+        let _member = start(Kind::Coracle, dir, 5000, "http://127.0.0.1", urls)?;
         for endpoint in
             ["[fe80::1%lo]:3000", "http://[fe80::1%25lo]:3000", "[::1]:3001", "127.0.0.1:3001"]
         {

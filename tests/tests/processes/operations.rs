@@ -1,13 +1,14 @@
-//! Checks the log texts that the operator's manual names. `tests/machines` runs its commands.
+//! Checks the log messages that the operations manual lists. `tests/machines` runs the manual's
+//! commands.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-/// The page explains texts of the log; each must still be in the code.
+/// Every log message that `log-messages.md` explains must still appear in the source code.
 #[test]
-fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
+fn documented_log_messages_exist_in_the_source() -> Result<()> {
     let page = fs::read_to_string("../docs/operations/log-messages.md")?;
     let rows = page.lines().filter(|line| line.starts_with("| `"));
     let texts: Vec<&str> = rows
@@ -16,7 +17,7 @@ fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
         .collect();
     ensure!(texts.len() > 10, "the table has another form: {texts:?}");
     let mut sources = String::new();
-    let mut folders = [
+    let mut dirs = [
         "core",
         "server",
         "crates/api",
@@ -27,11 +28,11 @@ fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
     ]
     .map(|it| Path::new("..").join(it).join("src"))
     .to_vec();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder)? {
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(dir)? {
             let path = entry?.path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else {
                 sources += &String::from_utf8_lossy(&fs::read(path)?);
             }

@@ -1,5 +1,5 @@
-//! Tests the server as a program: exit codes and error texts compared with etcd's, and
-//! notifications for service managers.
+//! Tests the server as a process: its exit codes and error messages, compared with etcd's, and its
+//! notifications to systemd.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -23,22 +23,22 @@ fn output(mut command: Command, arguments: &[&str], variables: &[(&str, &str)]) 
     Ok(command.args(arguments).envs(variables.iter().copied()).output()?)
 }
 
-/// The fields `msg` and `error` of each log line with an error.
-fn told(output: &Output) -> Vec<(String, String)> {
+/// Returns the `msg` and `error` fields of each log line that has an error.
+fn logged_errors(output: &Output) -> Vec<(String, String)> {
     let text = String::from_utf8_lossy(&output.stderr);
     let lines =
         text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
-    let told = |line: serde_json::Value| {
+    let msg_and_error = |line: serde_json::Value| {
         Some((line["msg"].as_str()?.to_owned(), line["error"].as_str()?.to_owned()))
     };
-    lines.filter_map(told).collect()
+    lines.filter_map(msg_and_error).collect()
 }
 
-/// Invalid command lines must cause the same exit code and text as with etcd 3.5.
+/// Invalid command lines must cause the same exit code and error message as with etcd 3.5.
 #[test]
 #[ignore = "needs etcd"]
 fn cfg_03_cfg_04_invalid_flags_cause_etcds_errors() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let url = format!("http://127.0.0.1:{}", free_port()?);
     let client = format!("--listen-client-urls={url}");
     let advertised = format!("--advertise-client-urls={url}");
@@ -70,10 +70,10 @@ fn cfg_03_cfg_04_invalid_flags_cause_etcds_errors() -> Result<()> {
     ] {
         let arguments = [arguments, &["--log-level=info"]].concat();
         let mut etcd = Command::new(programs::etcd()?);
-        etcd.current_dir(folder.path());
+        etcd.current_dir(dir.path());
         let etcd = output(etcd, &arguments, variables)?;
-        let mut coracle = coracle_as_etcd(folder.path())?;
-        coracle.current_dir(folder.path());
+        let mut coracle = coracle_as_etcd(dir.path())?;
+        coracle.current_dir(dir.path());
         let coracle = output(coracle, &arguments, variables)?;
         assert_eq!(coracle.status.code(), etcd.status.code(), "{arguments:?}");
         if etcd.status.code() == Some(2) {
@@ -83,42 +83,42 @@ fn cfg_03_cfg_04_invalid_flags_cause_etcds_errors() -> Result<()> {
             assert_eq!(first(&coracle), first(&etcd), "{arguments:?}");
         } else {
             // etcd logs the error a second time before it exits.
-            let (ours, theirs) = (told(&coracle), told(&etcd));
+            let (ours, theirs) = (logged_errors(&coracle), logged_errors(&etcd));
             let is_theirs = ours.iter().all(|line| theirs.contains(line));
             assert!(is_theirs && ours.is_empty() == theirs.is_empty(), "{ours:?}, not {theirs:?}");
         }
-        let _ = fs::remove_dir_all(folder.path().join("default.etcd"));
-        let _ = fs::remove_dir_all(folder.path().join("a.etcd"));
+        let _ = fs::remove_dir_all(dir.path().join("default.etcd"));
+        let _ = fs::remove_dir_all(dir.path().join("a.etcd"));
     }
     Ok(())
 }
 
 #[test]
 fn cfg_03_version_and_help_succeed() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let version = output(coracle_as_etcd(folder.path())?, &["--version"], &[])?;
+    let dir = tempfile::tempdir()?;
+    let version = output(coracle_as_etcd(dir.path())?, &["--version"], &[])?;
     let text = String::from_utf8(version.stdout)?;
     let heads: Vec<_> = text.lines().filter_map(|line| line.split(": ").next()).collect();
     assert_eq!(heads, ["etcd Version", "Git SHA", "Go Version", "Go OS/Arch"]);
-    let help = output(coracle_as_etcd(folder.path())?, &["--help"], &[])?;
+    let help = output(coracle_as_etcd(dir.path())?, &["--help"], &[])?;
     ensure!(help.status.success() && !help.stdout.is_empty() && !help.stderr.is_empty());
     Ok(())
 }
 
-/// Starts the server with the command line of kubeadm's static pod, under the name `etcd` and with
-/// other paths and ports. The service manager must be notified, probes must work without a client
-/// certificate but other clients need one, and the log must contain the expected lines.
+/// Starts the server as `etcd` with the command line of kubeadm's static pod, changing only paths
+/// and ports. It must notify systemd, serve probes without a client certificate, require one from
+/// other clients, and log the expected lines.
 #[test]
 #[ignore = "needs etcd's tools"]
 fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let pki = Pki::new()?;
     let (client, peer, metrics) = (free_port()?, free_port()?, free_port()?);
-    let data = folder.path().join("data");
-    let log = folder.path().join("etcd.log");
-    let notify = UnixDatagram::bind(folder.path().join("notify"))?;
+    let data = dir.path().join("data");
+    let log = dir.path().join("etcd.log");
+    let notify = UnixDatagram::bind(dir.path().join("notify"))?;
     notify.set_read_timeout(Some(DEADLINE))?;
-    let mut command = coracle_as_etcd(folder.path())?;
+    let mut command = coracle_as_etcd(dir.path())?;
     let child = command
         .args([
             format!("--advertise-client-urls=https://127.0.0.1:{client}"),
@@ -142,13 +142,13 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
             pki.fill("--trusted-ca-file=$D/ca.pem"),
             format!("--log-outputs=stderr,{}", log.display()),
         ])
-        .env("NOTIFY_SOCKET", folder.path().join("notify"))
+        .env("NOTIFY_SOCKET", dir.path().join("notify"))
         .stderr(Stdio::null())
         .spawn()?;
     let mut child = Running(child);
     let mut message = [0; 64];
     let length = loop {
-        // A process that was stopped and goes on is told so by the system.
+        // Retry on EINTR, which occurs if this process is stopped and then continued.
         match notify.recv(&mut message) {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             received => break received.context("READY=1")?,
@@ -156,8 +156,8 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
     };
     assert_eq!(&message[..length], b"READY=1");
     for (path, body) in [("/livez", "ok"), ("/readyz", "ok"), ("/health", "\"health\":\"true\"")] {
-        let answer = http_get(&format!("127.0.0.1:{metrics}"), path)?;
-        ensure!(answer.contains(body), "{path}: {answer}");
+        let response = http_get(&format!("127.0.0.1:{metrics}"), path)?;
+        ensure!(response.contains(body), "{path}: {response}");
     }
     let endpoint = format!("https://127.0.0.1:{client}");
     let with = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
@@ -180,24 +180,25 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
 }
 
 /// Starts a member with a limit of `files` open files.
-fn with_files(files: u32, folder: &Path, flags: &[&str]) -> Result<Member> {
-    let mut member = Member::new(Kind::Coracle, folder, "n1", flags)?;
+fn start_with_fd_limit(files: u32, dir: &Path, flags: &[&str]) -> Result<Member> {
+    let mut member = Member::new(Kind::Coracle, dir, "n1", flags)?;
     let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
     member.wrapper = vec!["sh".to_owned(), "-c".to_owned(), script];
     member.start()?;
     Ok(member)
 }
 
-/// However many clients connect, the member must still be able to open its own files.
+/// However many clients connect, the member must still be able to open its own files: connections
+/// must not exhaust its file descriptors.
 #[test]
-fn w_04_connections_do_not_use_up_a_members_files() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut few = with_files(150, folder.path(), &[])?;
+fn w_04_connections_do_not_exhaust_file_descriptors() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut few = start_with_fd_limit(150, dir.path(), &[])?;
     let (status, text) = (few.wait_for_exit()?, few.log());
     ensure!(text.contains("file descriptor limit of etcd process is too low"), "{text}");
     ensure!(status.code() == Some(1), "{status}");
 
-    let mut member = with_files(200, folder.path(), &[])?;
+    let mut member = start_with_fd_limit(200, dir.path(), &[])?;
     member.wait_healthy()?;
     let address = member.client_address();
     let mut first = TcpStream::connect(&address)?;
@@ -207,15 +208,15 @@ fn w_04_connections_do_not_use_up_a_members_files() -> Result<()> {
     first.write_all(
         b"POST /v3/maintenance/defragment HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}",
     )?;
-    let mut answer = [0; 12];
-    first.read_exact(&mut answer)?;
-    ensure!(&answer == b"HTTP/1.1 200", "{}", String::from_utf8_lossy(&answer));
+    let mut response = [0; 12];
+    first.read_exact(&mut response)?;
+    ensure!(&response == b"HTTP/1.1 200", "{}", String::from_utf8_lossy(&response));
     Ok(())
 }
 
 #[test]
-fn idle_connections_to_all_ports_leave_room_for_files_and_peers() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+fn idle_connections_leave_file_descriptors_for_files_and_peers() -> Result<()> {
+    let dir = tempfile::tempdir()?;
     let ports = [free_port()?, free_port()?, free_port()?, free_port()?];
     let [client, second, metrics, peer] = ports.map(|port| format!("127.0.0.1:{port}"));
     let flags: [&str; 3] = [
@@ -223,10 +224,10 @@ fn idle_connections_to_all_ports_leave_room_for_files_and_peers() -> Result<()> 
         &format!("--listen-metrics-urls=http://{metrics}"),
         &format!("--listen-peer-urls=http://{peer}"),
     ];
-    let _member = with_files(200, folder.path(), &flags)?;
+    let _member = start_with_fd_limit(200, dir.path(), &flags)?;
     eventually("the member", || Ok(http_get(&client, "/version").is_ok()))?;
     let mut first = TcpStream::connect(&client)?;
-    // Connections are accepted in order, so the first one has its place after this.
+    // Connections are accepted in order, so after this request `first` holds a connection slot.
     http_get(&client, "/version")?;
     let mut idle = Vec::new();
     for (address, count) in [(&client, 60), (&second, 60), (&metrics, 60), (&peer, 200)] {
@@ -242,16 +243,16 @@ fn idle_connections_to_all_ports_leave_room_for_files_and_peers() -> Result<()> 
     first.write_all(
         b"POST /v3/maintenance/defragment HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}",
     )?;
-    let mut answer = [0; 12];
-    first.read_exact(&mut answer)?;
-    ensure!(&answer == b"HTTP/1.1 200", "{}", String::from_utf8_lossy(&answer));
+    let mut response = [0; 12];
+    first.read_exact(&mut response)?;
+    ensure!(&response == b"HTTP/1.1 200", "{}", String::from_utf8_lossy(&response));
     Ok(())
 }
 
 #[test]
-fn a_json_call_that_is_given_up_counts_as_cancelled() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let member = with_files(200, folder.path(), &[])?;
+fn an_abandoned_json_call_counts_as_cancelled() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let member = start_with_fd_limit(200, dir.path(), &[])?;
     let address = member.client_address();
     let has = |text: &str| http_get(&address, "/metrics").is_ok_and(|page| page.contains(text));
     eventually("the member", || Ok(has("etcd_server_has_leader 1")))?;
@@ -273,8 +274,8 @@ fn flag_names(help: &str) -> Vec<String> {
     flags.map(name).filter(|name| !name.is_empty()).collect()
 }
 
-/// Flags of releases after 3.5.1 (3.5.26, 3.6 and 3.7), which its help does not contain.
-const LATER: &[&str] = &[
+/// Flags added after etcd 3.5.1 (in 3.5.26, 3.6 and 3.7), which its `--help` does not list.
+const NEWER_FLAGS: &[&str] = &[
     "bootstrap-defrag-threshold-megabytes",
     "client-cert-allowed-hostname",
     "compact-hash-check-time",
@@ -332,28 +333,28 @@ const LATER: &[&str] = &[
 #[test]
 #[ignore = "needs etcd"]
 fn cfg_01_every_flag_of_etcd_is_known() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let mut etcd = Command::new(programs::etcd()?);
     let help = etcd.arg("--help").output()?;
     let help =
         String::from_utf8_lossy(&help.stdout).into_owned() + &String::from_utf8_lossy(&help.stderr);
     let mut names = flag_names(&help);
     ensure!(names.len() > 80, "too few flags: {names:?}");
-    names.extend(LATER.iter().map(|name| (*name).to_owned()));
+    names.extend(NEWER_FLAGS.iter().map(|name| (*name).to_owned()));
     let mut unknown = Vec::new();
     for name in &names {
-        // The server reports the first error, so the second flag, which does not exist, only
+        // The server reports only the first error. The second flag, which does not exist, just
         // ensures that it never starts.
         let value = match name.as_str() {
             "config-file" | "version" => continue,
             _ => format!("--{name}="),
         };
-        let refused = output(coracle_as_etcd(folder.path())?, &[&value, "--nonsense"], &[])?;
-        let text = String::from_utf8_lossy(&refused.stderr).into_owned();
+        let rejected = output(coracle_as_etcd(dir.path())?, &[&value, "--nonsense"], &[])?;
+        let text = String::from_utf8_lossy(&rejected.stderr).into_owned();
         if text.contains(&format!("flag provided but not defined: -{name}\n")) {
             unknown.push(name);
         }
-        ensure!(refused.status.code() == Some(2), "--{name}: {text}");
+        ensure!(rejected.status.code() == Some(2), "--{name}: {text}");
     }
     ensure!(unknown.is_empty(), "not known: {unknown:?}");
     Ok(())

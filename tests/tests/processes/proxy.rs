@@ -1,4 +1,4 @@
-//! `grpc-proxy start`, beside etcd's own proxy and while members fail.
+//! Tests `grpc-proxy start`, in comparison with etcd's own proxy and while members fail.
 
 use std::fs::File;
 use std::net::TcpStream;
@@ -65,7 +65,7 @@ impl Proxy {
     }
 }
 
-const LINES: &str = "put a 1; put a 2 --prev-kv; put b 3 --lease=7; put c 4 --lease=8; get a; get \
+const COMMAND_LINES: &str = "put a 1; put a 2 --prev-kv; put b 3 --lease=7; put c 4 --lease=8; get a; get \
                      a --rev=3 -w json; get a --from-key; get a c --keys-only; get a --rev=99; get \
                      a --consistency=s; txn; lease timetolive 7 --keys; lease keep-alive 7 --once; \
                      lease keep-alive 8 --once; lease list; watch a --rev=1 --prev-kv -- false; \
@@ -75,7 +75,8 @@ const LINES: &str = "put a 1; put a 2 --prev-kv; put b 3 --lease=7; put c 4 --le
                      --user=eve:password; get a --user=eve:wrong; put z 1 --user=root:secret; auth \
                      disable --user=root:secret";
 
-/// What etcdctl prints for each of [`LINES`], and the keys that the member then has.
+/// Returns etcdctl's output for each of [`COMMAND_LINES`] through the proxy, followed by the keys
+/// that the member then has.
 async fn transcript(program: PathBuf, flags: &str) -> Result<Vec<String>> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     add_users(&cluster)?;
@@ -84,28 +85,28 @@ async fn transcript(program: PathBuf, flags: &str) -> Result<Vec<String>> {
     let (proxy, input) = (Proxy::start(program, &cluster, flags)?, cluster.folder().join("txn"));
     std::fs::write(&input, "value(\"a\") = \"2\"\n\nget a z\nput t 1\ndel b --prev-kv\n\n\n")?;
     let varying = Regex::new(r#"(?m)^\{"level.*\n|127.0.0.1:\d+|remaining\(\d+|_id":\d+"#)?;
-    let mut said = Vec::new();
-    for line in LINES.split(';') {
+    let mut outputs = Vec::new();
+    for line in COMMAND_LINES.split(';') {
         let output = proxy
             .etcdctl(line)?
             .current_dir(cluster.folder())
             .stdin(File::open(&input)?)
             .output()?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
-        said.push(format!("{line}: {}: {}", output.status, varying.replace_all(&text, "")));
+        outputs.push(format!("{line}: {}: {}", output.status, varying.replace_all(&text, "")));
     }
     for page in ["/health", "/proxy/health", "/version"] {
-        said.push(http_get(&proxy.address, page)?);
+        outputs.push(http_get(&proxy.address, page)?);
     }
     ensure!(http_get(&proxy.address, "/metrics")?.contains("etcd_server_has_leader 1"));
     ensure!(http_get(&proxy.address, "/proxy/metrics")?.contains("grpc_server_handled_total{"));
-    said.push(etcdctl(&cluster, "get ! --from-key")?);
-    Ok(said)
+    outputs.push(etcdctl(&cluster, "get ! --from-key")?);
+    Ok(outputs)
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn etcdctl_gets_the_same_answers_as_through_etcds_proxy() -> Result<()> {
+async fn etcdctl_gets_the_same_responses_as_through_etcds_proxy() -> Result<()> {
     for flags in ["", "--namespace=app/ --experimental-serializable-ordering"] {
         let (theirs, ours) = (
             transcript(programs::etcd()?, flags).await?,
@@ -125,23 +126,26 @@ async fn locks_and_elections_stay_in_the_namespace() -> Result<()> {
     let proxy = Proxy::start(programs::coracle()?, &cluster, "--namespace=app/")?;
     let client = proxy.client().await?;
     call::<()>(&client, "Lease/LeaseGrant", LeaseGrantRequest { id: 7, ttl: 900 }).await?;
-    let ask = async |path: &str, request: Vec<u8>| client.call(path, request.into()).await;
+    let call_raw = async |path: &str, request: Vec<u8>| client.call(path, request.into()).await;
     let lock = LockRequest { name: "l".into(), lease: 7 }.encode_to_vec();
-    let key = LockResponse::decode(ask("/v3lockpb.Lock/Lock", lock).await?)?.key;
+    let key = LockResponse::decode(call_raw("/v3lockpb.Lock/Lock", lock).await?)?.key;
     ensure!(key == "l/7" && !etcdctl(&cluster, "get app/l/7")?.is_empty());
-    ask("/v3lockpb.Lock/Unlock", UnlockRequest { key }.encode_to_vec()).await?;
+    call_raw("/v3lockpb.Lock/Unlock", UnlockRequest { key }.encode_to_vec()).await?;
     let campaign =
         CampaignRequest { name: "e".into(), lease: 7, value: "1".into() }.encode_to_vec();
     let leader =
-        CampaignResponse::decode(ask("/v3electionpb.Election/Campaign", campaign).await?)?.leader;
-    ask(
+        CampaignResponse::decode(call_raw("/v3electionpb.Election/Campaign", campaign).await?)?
+            .leader;
+    call_raw(
         "/v3electionpb.Election/Proclaim",
         ProclaimRequest { leader, value: "2".into() }.encode_to_vec(),
     )
     .await?;
-    let observed =
-        ask("/v3electionpb.Election/Observe", LeaderRequest { name: "e".into() }.encode_to_vec())
-            .await?;
+    let observed = call_raw(
+        "/v3electionpb.Election/Observe",
+        LeaderRequest { name: "e".into() }.encode_to_vec(),
+    )
+    .await?;
     ensure!(LeaderResponse::decode(observed)?.kv.is_some_and(|kv| kv.key == "e/7"));
     ensure!(etcdctl(&cluster, "get ! --from-key")? == "app/e/7\n2\n");
     Ok(())
@@ -149,7 +153,7 @@ async fn locks_and_elections_stay_in_the_namespace() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn it_ends_tls_and_registers_itself_beside_etcds_proxy() -> Result<()> {
+fn the_proxy_terminates_tls_and_registers_alongside_etcds_proxy() -> Result<()> {
     let (pki, cluster) = (Pki::new()?, Cluster::start(Kind::Coracle, 1)?);
     let (ours, registry) = (
         |flags: &str| Proxy::start(programs::coracle()?, &cluster, &pki.fill(flags)),
@@ -173,7 +177,7 @@ fn it_ends_tls_and_registers_itself_beside_etcds_proxy() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn watches_and_renewals_continue_when_members_are_killed_or_hang() -> Result<()> {
+async fn watches_and_keep_alives_continue_when_members_are_killed_or_hang() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     let proxy = Proxy::start(programs::coracle()?, &cluster, "--namespace=app/")?;
     let client = proxy.client().await?;
@@ -232,7 +236,7 @@ async fn watches_and_renewals_continue_when_members_are_killed_or_hang() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs etcd"]
 async fn a_watch_continues_after_an_etcd_with_tls_has_stopped() -> Result<()> {
-    // This cluster never runs, so the proxy's first endpoint is down.
+    // This cluster is never started, so the proxy's first endpoint is down.
     let (cluster, address) =
         (Cluster::new(Kind::Etcd, 1, "http", &[])?, format!("127.0.0.1:{}", free_port()?));
     let mut etcd = Member::new(Kind::Etcd, cluster.folder(), "secure", &["--auto-tls"])?;
@@ -262,7 +266,7 @@ async fn a_watch_continues_after_an_etcd_with_tls_has_stopped() -> Result<()> {
 }
 
 #[test]
-fn the_log_names_learned_and_dropped_endpoints() -> Result<()> {
+fn discovered_and_dropped_endpoints_are_logged() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 2)?;
     let absent = format!("127.0.0.1:{}", free_port()?);
     let path = cluster.folder().join("proxy.log");

@@ -1,4 +1,5 @@
-//! Tests when writes stop for lack of space, and how space is freed, compared with etcd.
+//! Tests when the backend quota blocks writes (`NOSPACE`) and how space is reclaimed, compared with
+//! etcd.
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
@@ -11,25 +12,25 @@ use coracle_tests::wait::eventually_async;
 use tonic::transport::Channel;
 
 const QUOTA: i64 = 2 << 20;
-/// After this many bytes of values, the test waits until the member reports its new size. The
-/// report is delayed by a tenth of a second, in which the quota could be exceeded.
-const STEP: usize = 64 << 10;
-/// The number of bytes in a value, and of puts in a transaction.
+/// After writing this many bytes of values, the test waits until the member reports its new size.
+/// The reported size lags by 100 ms, during which the quota could be exceeded.
+const SIZE_CHECK_BYTES: usize = 64 << 10;
+/// Workloads as (value size in bytes, puts per transaction).
 const WORKLOADS: [(usize, usize); 3] = [(100, 100), (1_000, 10), (10_000, 1)];
 
-struct Member {
+struct MemberClient {
     kv: KvClient<Channel>,
     maintenance: MaintenanceClient<Channel>,
 }
 
-impl Member {
-    async fn connect(cluster: &Cluster) -> Result<Member> {
+impl MemberClient {
+    async fn connect(cluster: &Cluster) -> Result<MemberClient> {
         let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
         let maintenance = MaintenanceClient::new(channel.clone());
-        Ok(Member { kv: KvClient::new(channel), maintenance })
+        Ok(MemberClient { kv: KvClient::new(channel), maintenance })
     }
 
-    /// The size of the database, and how much of it is in use.
+    /// Returns the database's total size and its size in use.
     async fn sizes(&mut self) -> Result<(i64, i64)> {
         let status = self.maintenance.status(StatusRequest {}).await?.into_inner();
         Ok((status.db_size, status.db_size_in_use))
@@ -51,7 +52,7 @@ impl Member {
                 return Ok(txn * puts);
             }
             step += value * puts;
-            if step >= STEP {
+            if step >= SIZE_CHECK_BYTES {
                 in_use = eventually_async("a new size", async || {
                     Ok(Some(self.sizes().await?.1).filter(|size| *size != in_use))
                 })
@@ -63,9 +64,9 @@ impl Member {
     }
 
     /// Frees space as etcd's documentation describes: compact, defragment, disarm the alarm.
-    async fn make_room(&mut self) -> Result<()> {
+    async fn reclaim_space(&mut self) -> Result<()> {
         let mut revision = 0;
-        // Two deletions, because the tombstones at the compacted revision remain.
+        // Delete in two steps, because the tombstones at the compaction revision are kept.
         for from in ["key000000001", "key"] {
             let (key, range_end) = (from.into(), "z".into());
             let delete = DeleteRangeRequest { key, range_end, ..Default::default() };
@@ -92,20 +93,20 @@ impl Member {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_02_writes_stop_at_the_same_size_as_with_etcd() -> Result<()> {
-    let mut taken = Vec::new();
+    let mut accepted = Vec::new();
     for kind in [Kind::Etcd, Kind::Coracle] {
         let quota = format!("--quota-backend-bytes={QUOTA}");
         let cluster = Cluster::start_with(kind, 1, &[&quota, "--unsafe-no-fsync"])?;
-        let mut member = Member::connect(&cluster).await?;
+        let mut member = MemberClient::connect(&cluster).await?;
         let mut counts = Vec::new();
         for workload in WORKLOADS {
             counts.push(member.fill(workload).await?);
-            member.make_room().await?;
+            member.reclaim_space().await?;
         }
-        taken.push(counts);
+        accepted.push(counts);
     }
     let near = |(etcd, own): (&usize, &usize)| own.abs_diff(*etcd) * 10 <= *etcd;
-    ensure!(taken[0].iter().zip(&taken[1]).all(near), "{taken:?} puts were taken");
+    ensure!(accepted[0].iter().zip(&accepted[1]).all(near), "{accepted:?} puts were taken");
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! Restores a snapshot of etcd 3.7.1, and compares Coracle's responses with those that this etcd
-//! gave. Both are in `tests/data/snapshots`.
+//! Restores a snapshot of etcd 3.7.1, and compares Coracle's responses with those recorded from
+//! that etcd. The snapshot and the responses are in `tests/data/snapshots`.
 
 use std::process::Command;
 
@@ -14,11 +14,11 @@ const SNAPSHOT: &str = "data/snapshots/etcd-3.7.1.snapshot.db";
 const RESPONSES: &str = "data/snapshots/etcd-3.7.1.snapshot.json";
 
 /// `/history/`, the end of that prefix, and `/fruit/1`, in base64.
-const HISTORY: &str = "L2hpc3Rvcnkv";
-const HISTORY_END: &str = "L2hpc3Rvcnkw";
-const FRUIT: &str = "L2ZydWl0LzE=";
+const HISTORY_PREFIX: &str = "L2hpc3Rvcnkv";
+const HISTORY_PREFIX_END: &str = "L2hpc3Rvcnkw";
+const FRUIT_KEY: &str = "L2ZydWl0LzE=";
 
-fn recorded() -> Result<Value> {
+fn recorded_responses() -> Result<Value> {
     Ok(serde_json::from_slice(&std::fs::read(RESPONSES)?)?)
 }
 
@@ -40,19 +40,19 @@ fn restore(cluster: &Cluster, index: usize) -> Result<()> {
     utl("restore", &flags.each_ref().map(String::as_str)).map(drop)
 }
 
-/// A client of the JSON gateway that has logged in.
-struct User {
+/// An authenticated client of the JSON gateway.
+struct GatewaySession {
     client: HttpClient,
     token: String,
 }
 
-impl User {
-    async fn log_in(cluster: &Cluster, name: &str) -> Result<User> {
+impl GatewaySession {
+    async fn log_in(cluster: &Cluster, name: &str) -> Result<GatewaySession> {
         let mut client = HttpClient::new(&cluster.client_address(0));
         let request = json!({"name": name, "password": format!("{name}-example")});
         let reply = client.post("/v3/auth/authenticate", &request.to_string()).await?.json();
         let token = reply["token"].as_str().with_context(|| reply.to_string())?.to_owned();
-        Ok(User { client, token })
+        Ok(GatewaySession { client, token })
     }
 
     async fn post(&mut self, path: &str, request: Value) -> Result<Value> {
@@ -60,15 +60,17 @@ impl User {
         Ok(self.client.ask(Method::POST, path, &headers, request.to_string()).await?.json())
     }
 
-    /// The response in the recorded form: without its header, or only the message of an error.
+    /// Posts a request and returns the response as it was recorded: without its header or, for an
+    /// error, only the message.
     async fn call(&mut self, path: &str, request: Value) -> Result<Value> {
         let mut reply = self.post(path, request).await?;
         let header = reply.as_object_mut().context("an object")?.remove("header");
         Ok(if header.is_some() { reply } else { reply["message"].take() })
     }
 
-    /// All users or all roles (`kind`) by their names; `field` is the name's field in a request.
-    async fn all(&mut self, kind: &str, field: &str) -> Result<Value> {
+    /// Returns all users or all roles (selected by `kind`), keyed by name. `field` is the request
+    /// field that takes the name.
+    async fn users_or_roles(&mut self, kind: &str, field: &str) -> Result<Value> {
         let list = self.call(&format!("/v3/auth/{kind}/list"), json!({})).await?;
         let mut all = Map::new();
         for name in list[format!("{kind}s")].as_array().context("a list of names")? {
@@ -78,7 +80,7 @@ impl User {
         Ok(Value::Object(all))
     }
 
-    /// All leases by their IDs, each with its granted TTL and its sorted keys.
+    /// Returns all leases keyed by ID, each with its granted TTL and its sorted keys.
     async fn leases(&mut self) -> Result<Value> {
         let list = self.call("/v3/lease/leases", json!({})).await?;
         let mut all = Map::new();
@@ -94,37 +96,39 @@ impl User {
 }
 
 #[test]
-fn mnt_07_the_status_of_a_snapshot_is_that_of_etcdutl_3_7() -> Result<()> {
+fn mnt_07_snapshot_status_matches_etcdutl_3_7() -> Result<()> {
     let status: Value = serde_json::from_str(&utl("status", &["-w", "json"])?)?;
-    assert_eq!(status, recorded()?["status"]);
+    assert_eq!(status, recorded_responses()?["status"]);
     assert_eq!(utl("status", &[])?, "702c52f1, 31, 21, 66 kB, 3.7.0\n");
     Ok(())
 }
 
 #[tokio::test]
-async fn mnt_07_a_snapshot_of_etcd_3_7_becomes_a_cluster_of_coracle() -> Result<()> {
+async fn mnt_07_an_etcd_3_7_snapshot_restores_into_coracle() -> Result<()> {
     const RANGE: &str = "/v3/kv/range";
-    let recorded = recorded()?;
+    let recorded = recorded_responses()?;
     let cluster = Cluster::start_prepared(Kind::Coracle, 1, &[], restore)?;
 
-    let mut root = User::log_in(&cluster, "root").await?;
+    let mut root = GatewaySession::log_in(&cluster, "root").await?;
     let all_keys = json!({"key": "AA==", "range_end": "AA=="});
     assert_eq!(root.call(RANGE, all_keys.clone()).await?, recorded["now"]);
     let revision = recorded["revision"].to_string();
     assert_eq!(root.post(RANGE, all_keys).await?["header"]["revision"], revision);
     for (revision, expected) in recorded["at"].as_object().context("revisions")? {
-        let request = json!({"key": HISTORY, "range_end": HISTORY_END, "revision": revision});
+        let request =
+            json!({"key": HISTORY_PREFIX, "range_end": HISTORY_PREFIX_END, "revision": revision});
         assert_eq!(root.call(RANGE, request).await?, *expected, "at revision {revision}");
     }
     assert_eq!(root.call("/v3/maintenance/hashkv", json!({})).await?, recorded["hashkv"]);
     assert_eq!(root.call("/v3/auth/status", json!({})).await?, recorded["auth"]);
-    assert_eq!(root.all("user", "name").await?, recorded["users"]);
-    assert_eq!(root.all("role", "role").await?, recorded["roles"]);
+    assert_eq!(root.users_or_roles("user", "name").await?, recorded["users"]);
+    assert_eq!(root.users_or_roles("role", "role").await?, recorded["roles"]);
     assert_eq!(root.leases().await?, recorded["leases"]);
 
-    let mut reader = User::log_in(&cluster, "reader").await?;
-    let fruit = reader.call(RANGE, json!({"key": FRUIT})).await?;
-    let history = reader.call(RANGE, json!({"key": HISTORY, "range_end": HISTORY_END})).await?;
+    let mut reader = GatewaySession::log_in(&cluster, "reader").await?;
+    let fruit = reader.call(RANGE, json!({"key": FRUIT_KEY})).await?;
+    let history =
+        reader.call(RANGE, json!({"key": HISTORY_PREFIX, "range_end": HISTORY_PREFIX_END})).await?;
     assert_eq!(json!({"get /fruit/1": fruit, "get /history/": history}), recorded["reader"]);
     Ok(())
 }

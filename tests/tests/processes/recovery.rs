@@ -1,4 +1,4 @@
-//! Tests what operators do in an emergency, under circumstances that make it harder.
+//! Tests disaster recovery procedures, including mistakes and failures along the way.
 
 use std::fs;
 use std::process::Command;
@@ -19,7 +19,7 @@ fn ctl(cluster: &Cluster, member: usize, words: &[&str]) -> Result<String> {
 #[test]
 fn a_member_serves_after_a_defragmentation_has_failed() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    // A folder with the copy's name keeps the copy from being created.
+    // Make the defragmentation fail: a directory occupies the path of the new database file.
     let copy = cluster.data_dir(0).join("member/snap/db-0000000000000002");
     fs::create_dir(&copy)?;
     let error = ctl(&cluster, 0, &["defrag"]).expect_err("there is no copy").to_string();
@@ -31,15 +31,16 @@ fn a_member_serves_after_a_defragmentation_has_failed() -> Result<()> {
     Ok(())
 }
 
-fn backup(cluster: &Cluster) -> String {
+fn snapshot_path(cluster: &Cluster) -> String {
     cluster.folder().join("backup.db").display().to_string()
 }
 
-/// Three members with a snapshot in which the key `a` is `saved`. It was changed afterwards.
-fn changed_after_backup() -> Result<Cluster> {
+/// Starts three members, saves a snapshot in which the key `a` is `saved`, and then overwrites that
+/// key.
+fn cluster_changed_after_snapshot() -> Result<Cluster> {
     let cluster = Cluster::start(Kind::Coracle, 3)?;
     ctl(&cluster, 0, &["put", "a", "saved"])?;
-    ctl(&cluster, 0, &["snapshot", "save", &backup(&cluster)])?;
+    ctl(&cluster, 0, &["snapshot", "save", &snapshot_path(&cluster)])?;
     ctl(&cluster, 2, &["put", "a", "later"])?;
     Ok(cluster)
 }
@@ -51,7 +52,7 @@ fn restore(cluster: &mut Cluster, member: usize) -> Result<()> {
     run(coracle_utl()?.args([
         "snapshot",
         "restore",
-        &backup(cluster),
+        &snapshot_path(cluster),
         &format!("--name={}", cluster.name(member)),
         &format!("--data-dir={}", cluster.data_dir(member).display()),
         &format!("--initial-cluster={}", cluster.initial_cluster()),
@@ -69,8 +70,8 @@ fn check_all_have_the_saved_value(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[test]
-fn a_member_that_was_left_out_of_a_restore_stops_and_names_the_way_out() -> Result<()> {
-    let mut cluster = changed_after_backup()?;
+fn a_member_left_out_of_a_restore_stops_and_logs_the_fix() -> Result<()> {
+    let mut cluster = cluster_changed_after_snapshot()?;
     cluster.stop(2)?;
     restore(&mut cluster, 0)?;
     restore(&mut cluster, 1)?;
@@ -85,32 +86,32 @@ fn a_member_that_was_left_out_of_a_restore_stops_and_names_the_way_out() -> Resu
 
 #[test]
 fn members_that_still_run_do_not_undo_a_restore() -> Result<()> {
-    let mut cluster = changed_after_backup()?;
+    let mut cluster = cluster_changed_after_snapshot()?;
     restore(&mut cluster, 0)?;
     eventually("a refusal", || Ok(cluster.log(0).contains("restore the same snapshot")))?;
     restore(&mut cluster, 1)?;
     cluster.wait_for_exit(2)?;
     cluster.wait_healthy()?;
-    // Without its data, the third member gets the restored data from the others.
+    // Once wiped, the third member gets the restored data from its peers.
     fs::remove_dir_all(cluster.data_dir(2))?;
     cluster.restart(2)?;
     check_all_have_the_saved_value(&mut cluster)
 }
 
 #[test]
-fn the_last_copy_continues_alone_under_another_name_and_address() -> Result<()> {
+fn the_last_copy_can_force_a_new_cluster_with_another_name_and_address() -> Result<()> {
     let mut lost = Cluster::start(Kind::Coracle, 3)?;
     ctl(&lost, 2, &["put", "a", "saved"])?;
     lost.stop(2)?;
     (0..2).try_for_each(|member| lost.kill(member))?;
     let copy = |new: &Cluster, member| copy_folder(&lost.data_dir(2), &new.data_dir(member));
 
-    let refused = Cluster::start_prepared(Kind::Coracle, 1, &["--name=rescue"], copy).err();
-    let refused = format!("{refused:?}");
-    ensure!(refused.contains("once with --force-new-cluster"), "{refused}");
-    ensure!(!refused.contains("delete"), "{refused}");
+    let rejected = Cluster::start_prepared(Kind::Coracle, 1, &["--name=rescue"], copy).err();
+    let rejected = format!("{rejected:?}");
+    ensure!(rejected.contains("once with --force-new-cluster"), "{rejected}");
+    ensure!(!rejected.contains("delete"), "{rejected}");
 
-    // The second name is that of another lost member.
+    // `n1` is the name of another lost member.
     for name in ["rescue", "n1"] {
         let flags = ["--force-new-cluster", &format!("--name={name}")];
         let mut rescued = Cluster::start_prepared(Kind::Coracle, 1, &flags, copy)?;
@@ -131,19 +132,19 @@ fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Resul
     lost.stop(2)?;
     lost.wait_healthy()?;
     ctl(&lost, 1, &["put", "a", "saved"])?;
-    // A stop writes the key to the database.
+    // A clean stop flushes the key to the database.
     lost.stop(1)?;
     lost.restart(1)?;
     lost.wait_healthy()?;
     let list = ctl(&lost, 0, &["member", "list"])?;
     let id = list.lines().find(|line| line.contains(", n2, ")).and_then(|it| it.split(',').next());
-    // The removal costs the quorum, so its confirmation may not arrive.
+    // The removal breaks the quorum, so its response may never arrive.
     _ = ctl(&lost, 0, &["member", "remove", id.context("n2 is listed")?]);
     lost.wait_for_exit(1)?;
 
     let forced = Cluster::new(Kind::Coracle, 1, "http", &["--force-new-cluster"])?;
     copy_folder(&lost.data_dir(1), &forced.data_dir(0))?;
-    // A removed member runs for an election timeout, and may be healthy meanwhile.
+    // A removed member keeps running for one election timeout, and may report healthy meanwhile.
     let mut forced = forced.spawned()?;
     ensure!(forced.wait_for_exit(0)?.code() == Some(1), "{}", forced.log_tails());
     ensure!(forced.log(0).contains("snapshot restore"), "{}", forced.log_tails());
@@ -166,7 +167,7 @@ fn two_members_serve_after_a_mistyped_peer_url_until_it_is_corrected() -> Result
     let id = id.context("n2 is listed")?;
     for address in [format!("127.0.0.1:{}", free_port()?), cluster.peer_address(1)] {
         ctl(&cluster, 0, &["member", "update", id, &format!("--peer-urls=http://{address}")])?;
-        // The restart ends the connections to the former URL.
+        // Restart all members to close the connections to the old URL.
         cluster.move_to(Kind::Coracle)?;
         ctl(&cluster, 0, &["put", "a", &address])?;
         ensure!(ctl(&cluster, 1, &["get", "a", "--print-value-only"])?.trim() == address);

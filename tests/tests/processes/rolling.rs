@@ -1,6 +1,6 @@
-//! Tests clusters with members of two releases: members are upgraded and downgraded one at a time,
-//! while clients write. `cargo xtask test upgrade` builds the other release, and passes its path
-//! in `CORACLE_RELEASED_BIN`.
+//! Tests rolling upgrades and downgrades in mixed-release clusters: members are upgraded and
+//! downgraded one at a time, while clients write. `cargo xtask test upgrade` builds the other
+//! release, and passes its path in `CORACLE_RELEASED_BIN`.
 
 use std::fs;
 use std::path::Path;
@@ -25,12 +25,12 @@ use coracle_tests::programs;
 use coracle_tests::wait::{eventually, eventually_async};
 use tokio::runtime::Runtime;
 
-/// The log keeps so few entries that a member which misses [`AWAY`] writes needs a Raft snapshot.
-/// Members may be replaced as soon as they have started.
+/// Member flags. The log keeps so few entries that a member which misses [`MISSED_WRITES`] writes
+/// needs a Raft snapshot, and members may be replaced as soon as they have started.
 const FLAGS: [&str; 3] =
     ["--snapshot-count=100", "--snapshot-catchup-entries=10", "--strict-reconfig-check=false"];
-const AWAY: usize = 800;
-/// The release that each member runs after each step of the long run: all are upgraded, and one is
+const MISSED_WRITES: usize = 800;
+/// The steps of the long run, as (member, new release): all members are upgraded, and then one is
 /// downgraded and upgraded again.
 const STEPS: [(usize, Kind); 5] = [
     (0, Kind::Coracle),
@@ -40,8 +40,8 @@ const STEPS: [(usize, Kind); 5] = [
     (1, Kind::Coracle),
 ];
 
-/// Whether the released version lacks the console and the file for large values. Both came between
-/// the commits 0387762 and 3637d15.
+/// Whether the released binary predates the console and the large-value file. Both were added
+/// between commits 0387762 and 3637d15.
 fn is_early_release() -> Result<bool> {
     Ok(!released_has_flag("listen-console-urls")?)
 }
@@ -53,7 +53,7 @@ fn released_has_flag(name: &str) -> Result<bool> {
     Ok(help.contains(name))
 }
 
-fn expect_no_difference(cluster: &Cluster) -> Result<()> {
+fn expect_no_divergence(cluster: &Cluster) -> Result<()> {
     let logs = cluster.logs();
     let found = logs.lines().find(|line| line.contains("of this member and of a peer differ"));
     found.map_or(Ok(()), |line| bail!("{line}"))
@@ -78,15 +78,16 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Released, 3, &FLAGS)?;
     let seed = seed()?;
     let load = Load::start(&cluster, LoadOptions::new(seed, Kind::Coracle))?;
-    let there_and_back = [(0, Kind::Coracle), (0, Kind::Released)];
-    let (steps, between) = if is_long() { (&STEPS[..], AWAY) } else { (&there_and_back[..], 200) };
+    let upgrade_and_downgrade = [(0, Kind::Coracle), (0, Kind::Released)];
+    let (steps, between) =
+        if is_long() { (&STEPS[..], MISSED_WRITES) } else { (&upgrade_and_downgrade[..], 200) };
     for &(index, kind) in steps {
         let step = || format!("member {index} becomes {kind:?}, seed {seed}");
         load.wait_for_operations(between).with_context(step)?;
         cluster.stop(index)?;
         load.process_ended(index);
         load.wait_for_write().with_context(step)?;
-        load.wait_for_operations(AWAY).with_context(step)?;
+        load.wait_for_operations(MISSED_WRITES).with_context(step)?;
         cluster.replace_program(index, kind);
         cluster.restart(index)?;
         cluster.wait_healthy().with_context(|| format!("{}\n{}", step(), cluster.log_tails()))?;
@@ -94,7 +95,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
     load.wait_for_operations(between)?;
     let (history, statistics) = load.finish().with_context(|| cluster.log_tails())?;
     println!("{statistics}");
-    expect_no_difference(&cluster)?;
+    expect_no_divergence(&cluster)?;
     match check(&history) {
         Ok(report) => println!("{report}"),
         Err(violations) => {
@@ -109,18 +110,18 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
-    let mut mixed = Mixed::start()?;
+fn both_releases_reach_the_same_state_from_log_and_snapshots() -> Result<()> {
+    let mut mixed = MixedCluster::start()?;
     // The first step and the join below send a snapshot in each direction.
     let steps = if is_long() { &STEPS[..] } else { &STEPS[..1] };
     for &(index, kind) in steps {
         println!("member {index} becomes {kind:?}");
         mixed.cluster.stop(index)?;
-        mixed.write(index, AWAY)?;
+        mixed.write(index, MISSED_WRITES)?;
         mixed.cluster.replace_program(index, kind);
         mixed.cluster.restart(index)?;
         mixed.expect_snapshot_and_agreement(index)?;
-        // The member that was replaced last becomes the leader.
+        // Transfer leadership to the member that was just restarted.
         mixed.make_leader(index)?;
         mixed.write(index, 10)?;
         mixed.expect_agreement()?;
@@ -132,13 +133,13 @@ fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
     mixed.expect_snapshot_and_agreement(joined)
 }
 
-/// A leader that stops hands over, so the requests for that pass between the releases too.
+/// A stopping leader transfers leadership, so this also tests leadership transfer across releases.
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn a_cluster_upgrades_and_goes_back_with_the_leader_first_or_last() -> Result<()> {
+fn a_cluster_upgrades_and_downgrades_with_the_leader_first_or_last() -> Result<()> {
     const LEADER_FIRST: [usize; 3] = [0, 1, 2];
     const LEADER_LAST: [usize; 3] = [1, 2, 0];
-    let mut mixed = Mixed::start()?;
+    let mut mixed = MixedCluster::start()?;
     for order in [LEADER_FIRST, LEADER_LAST] {
         for kind in [Kind::Coracle, Kind::Released] {
             mixed.make_leader(0)?;
@@ -158,9 +159,10 @@ fn a_cluster_upgrades_and_goes_back_with_the_leader_first_or_last() -> Result<()
 
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn upgraded_members_compare_the_data_that_the_released_version_has_stored() -> Result<()> {
+fn upgraded_members_find_no_divergence_in_data_of_the_old_release() -> Result<()> {
     use crate::backup::ctl;
-    // After a release that compares the data itself, only the interval leads to the next hash.
+    // If the old release already has divergence detection, only the interval triggers the next
+    // hash.
     let has_compared = released_has_flag("compare-interval")?;
     let mut flags = vec!["--election-timeout=1000"];
     flags.extend(has_compared.then_some("--compare-interval=2s"));
@@ -170,16 +172,16 @@ fn upgraded_members_compare_the_data_that_the_released_version_has_stored() -> R
     let hashes = |index| cluster.log(index).matches("hashed the stored data").count();
     let earlier = [0, 1, 2].map(|index| if has_compared { hashes(index) } else { 0 });
     eventually("a comparison", || Ok((0..3).all(|index| hashes(index) > earlier[index])))?;
-    // This takes messages between all members, which have the hashes.
+    // The health check makes all members exchange messages, which carry the hashes.
     cluster.wait_healthy()?;
-    // This member applies the entries of the released version from the first one on.
+    // The new member replays the old release's log from the first entry.
     let endpoint = format!("--endpoints={}", cluster.endpoint(0));
     cluster.join(|url| {
         let words = [&endpoint, "member", "add", "n4", "--peer-urls", url];
         eventually("a new member", || Ok(commands::coracle_ctl()?.args(words).status()?.success()))
     })?;
     cluster.wait_healthy()?;
-    expect_no_difference(&cluster)?;
+    expect_no_divergence(&cluster)?;
     cluster.move_to(Kind::Released)?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n2\n");
     Ok(())
@@ -187,28 +189,28 @@ fn upgraded_members_compare_the_data_that_the_released_version_has_stored() -> R
 
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn times_and_backups_leave_the_way_back_open() -> Result<()> {
-    use crate::backup::{Backup, backed_up, ctl, refused};
+fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
+    use crate::backup::{Backup, ctl, expect_error, wait_for_backup};
     let (backup, mut cluster) = (Backup::new()?, Cluster::start(Kind::Released, 1)?);
     backup.attach(&mut cluster);
     for (kind, key) in [(Kind::Coracle, "k2"), (Kind::Released, "k3"), (Kind::Coracle, "k4")] {
         ctl(&cluster, &format!("put {key} v"))?;
-        // After a clean stop, the first backup must begin although no command is applied.
+        // After a clean stop, the first backup must start even though no command is applied.
         match key {
             "k2" => cluster.stop(0).map(drop)?,
             _ => cluster.kill(0)?,
         }
         cluster.move_to(kind)?;
         if kind == Kind::Coracle {
-            backed_up(&cluster, 0)?;
+            wait_for_backup(&cluster, 0)?;
         }
     }
     ctl(&cluster, "put k5 v; revision 5")?;
-    for question in ["revision 2", "revision 4"] {
-        // Times came with backups.
+    for query in ["revision 2", "revision 4"] {
+        // Revision timestamps were introduced in the same release as backups.
         match released_has_flag("backup-to")? {
-            true => ctl(&cluster, question)?,
-            false => refused(ctl(&cluster, question), "an older release")?,
+            true => ctl(&cluster, query)?,
+            false => expect_error(ctl(&cluster, query), "an older release")?,
         };
     }
     let restored = backup.restore(Kind::Coracle, 1, "--rev=4")?.started()?;
@@ -218,10 +220,10 @@ fn times_and_backups_leave_the_way_back_open() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn members_of_both_releases_take_turns_writing_one_generation() -> Result<()> {
-    use crate::backup::{Backup, backed_up, ctl, member_with, metric};
+fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
+    use crate::backup::{Backup, ctl, member_with_metric, metric, wait_for_backup};
     let backup = Backup::new()?;
-    // A release without backups leaves the turns to the others.
+    // If the old release has no backups, the new release is the writer in every round.
     let kinds = match released_has_flag("backup-to")? {
         true => [Kind::Released, Kind::Coracle, Kind::Released, Kind::Coracle],
         false => [Kind::Coracle; 4],
@@ -230,8 +232,8 @@ fn members_of_both_releases_take_turns_writing_one_generation() -> Result<()> {
     backup.attach(&mut cluster);
     let mut cluster = cluster.started()?;
     let mut running = [Kind::Released; 3];
-    for (turn, kind) in kinds.into_iter().enumerate() {
-        // Two members run the release whose turn it is, and the third one stops.
+    for (round, kind) in kinds.into_iter().enumerate() {
+        // Two members run this round's release, and the third one is stopped.
         for index in [0, 1].into_iter().filter(|index| running[*index] != kind) {
             cluster.stop(index)?;
             cluster.replace_program(index, kind);
@@ -240,9 +242,9 @@ fn members_of_both_releases_take_turns_writing_one_generation() -> Result<()> {
         }
         running[..2].fill(kind);
         cluster.stop(2)?;
-        eventually("a write", || ctl(&cluster, &format!("put k{turn} v")).map(Some))?;
-        backed_up(&cluster, 0)?;
-        let writer = member_with(&cluster, "coracle_backup_is_writer")?;
+        eventually("a write", || ctl(&cluster, &format!("put k{round} v")).map(Some))?;
+        wait_for_backup(&cluster, 0)?;
+        let writer = member_with_metric(&cluster, "coracle_backup_is_writer")?;
         assert!(metric(&cluster, writer, "coracle_backup_written_bytes_total")? > 0.0);
         cluster.restart(2)?;
         cluster.wait_healthy()?;
@@ -254,13 +256,13 @@ fn members_of_both_releases_take_turns_writing_one_generation() -> Result<()> {
     backup.utl("verify").map(drop)
 }
 
-/// Nodes in this process pretend to know a newer protocol. The released version must stop at the
-/// log entry that introduces the protocol, and must not open data that was written after it.
+/// In-process nodes pretend to support a newer protocol. The released binary must stop at the log
+/// entry that introduces the protocol, and must not open data that was written after it.
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
-    let folders = [tempfile::tempdir()?, tempfile::tempdir()?];
-    let [before, after] = folders.each_ref().map(|folder| folder.path());
+    let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
+    let [before, after] = dirs.each_ref().map(|dir| dir.path());
     let disk = MemoryDisk::default();
     run_with_protocol(&disk, 1)?;
     copy_files(&disk, "db-", &before.join("member/snap"))?;
@@ -268,21 +270,21 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
     copy_files(&disk, "wal-", &before.join("member/wal"))?;
     copy_files(&disk, "wal-", &after.join("member/wal"))?;
     copy_files(&disk, "db-", &after.join("member/snap"))?;
-    // The texts of commit 0040950, and of later releases.
+    // The error messages of commit 0040950, and those of later releases.
     let newer = |format| format!("newer release of Coracle (format {format}; this one knows ");
-    for (folder, expected) in [
+    for (dir, expected) in [
         (before, ["a committed command of unknown kind", &newer(2)]),
         (after, ["its format is 3, this program knows 1", &newer(3)]),
     ] {
-        let log = log_of_released(folder)?;
+        let log = released_binary_log(dir)?;
         ensure!(expected.iter().any(|text| log.contains(text)), "none of {expected:?}:\n{log}");
     }
     Ok(())
 }
 
-/// A member can return to the release that created its database, also after large values, until it
-/// is defragmented. An early release then refuses the database and leaves it intact; a later one
-/// reads it.
+/// A member can be downgraded to the release that created its database, even after storing large
+/// values, until it is defragmented. After that, an early release rejects the database and leaves
+/// it intact; a later one reads it.
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
@@ -318,7 +320,7 @@ fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
     }
     cluster.stop(0)?;
     if is_early_release()? {
-        let log = log_of_released(&cluster.data_dir(0))?;
+        let log = released_binary_log(&cluster.data_dir(0))?;
         ensure!(
             log.contains("its format is 2") || log.contains("(format 2; this one knows 1)"),
             "{log}"
@@ -332,20 +334,20 @@ fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
     add_value(&cluster, false)
 }
 
-/// Copies the files of node 1 whose names begin with `prefix` into `folder`.
-fn copy_files(disk: &MemoryDisk, prefix: &str, folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder)?;
+/// Copies node 1's files whose names start with `prefix` into `dir`.
+fn copy_files(disk: &MemoryDisk, prefix: &str, dir: &Path) -> Result<()> {
+    fs::create_dir_all(dir)?;
     for name in disk.list()?.into_iter().filter(|name| name.starts_with(prefix)) {
         let file = disk.open(&name, false)?;
         let mut bytes = vec![0; usize::try_from(file.len()?)?];
         file.read_exact_at(0, &mut bytes)?;
-        fs::write(folder.join(name), bytes)?;
+        fs::write(dir.join(name), bytes)?;
     }
     Ok(())
 }
 
 /// Runs the released version on `data_dir` until it exits; returns its log.
-fn log_of_released(data_dir: &Path) -> Result<String> {
+fn released_binary_log(data_dir: &Path) -> Result<String> {
     let mut member = coracle_tests::member::Member::new(Kind::Released, data_dir, "n1", &[])?;
     member.data_dir = data_dir.to_owned();
     member.start()?;
@@ -353,14 +355,14 @@ fn log_of_released(data_dir: &Path) -> Result<String> {
     Ok(member.log())
 }
 
-/// A cluster whose state contains keys, leases, users and other data.
-struct Mixed {
+/// A mixed-release cluster, populated with keys, leases, users and other data.
+struct MixedCluster {
     cluster: Cluster,
     runtime: Runtime,
 }
 
-impl Mixed {
-    fn start() -> Result<Mixed> {
+impl MixedCluster {
+    fn start() -> Result<MixedCluster> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let cluster = Cluster::start_with(Kind::Released, 3, &FLAGS)?;
         runtime.block_on(async {
@@ -370,10 +372,10 @@ impl Mixed {
             AuthClient::connect(cluster.endpoint(0)).await?.user_add(ann).await?;
             anyhow::Ok(())
         })?;
-        Ok(Mixed { cluster, runtime })
+        Ok(MixedCluster { cluster, runtime })
     }
 
-    /// Puts `count` keys through the member after `index`.
+    /// Puts `count` keys through member `(index + 1) % 3`.
     fn write(&self, index: usize, count: usize) -> Result<()> {
         let endpoint = self.cluster.endpoint((index + 1) % 3);
         self.runtime.block_on(async {
@@ -400,8 +402,7 @@ impl Mixed {
                 {
                     let endpoint = self.cluster.endpoint(other);
                     let mut other = MaintenanceClient::connect(endpoint).await?;
-                    // Only the leader can do this. After an error, the loop looks for the leader
-                    // again.
+                    // Only the leader accepts `MoveLeader`. After an error, the loop retries.
                     let _ = other.move_leader(MoveLeaderRequest { target_id }).await;
                 }
                 Ok(false)
@@ -455,18 +456,18 @@ impl Mixed {
     /// users.
     fn expect_agreement(&self) -> Result<()> {
         let running = (0..self.cluster.size()).filter(|it| self.cluster.process_id(*it).is_some());
-        let pictures = running.map(|index| self.picture(index)).collect::<Result<Vec<_>>>()?;
-        for (index, picture) in pictures.iter().enumerate() {
+        let states = running.map(|index| self.member_state(index)).collect::<Result<Vec<_>>>()?;
+        for (index, picture) in states.iter().enumerate() {
             ensure!(
-                *picture == pictures[0],
+                *picture == states[0],
                 "members 0 and {index} differ\n{}",
                 self.cluster.log_tails()
             );
         }
-        expect_no_difference(&self.cluster)
+        expect_no_divergence(&self.cluster)
     }
 
-    fn picture(&self, index: usize) -> Result<(Picture, Vec<String>)> {
+    fn member_state(&self, index: usize) -> Result<(Picture, Vec<String>)> {
         let endpoint = self.cluster.endpoint(index);
         self.runtime.block_on(async {
             let mut member = Member::connect(endpoint.clone()).await?;
@@ -479,19 +480,20 @@ impl Mixed {
     }
 }
 
-/// This fills two more clusters.
+/// Long-running: this test populates two more clusters.
 mod long {
     use super::*;
 
-    /// One member of three is upgraded. Under a leader of either release, a member is then replaced
-    /// by one of the other release. The new one must have a vote: the former leader is killed.
+    /// One of three members is upgraded. Then, under a leader of either release, a member is
+    /// replaced by one of the other release. The new member must be a voter, which the test checks
+    /// by killing the former leader.
     #[test]
     #[ignore = "needs --long and a released binary"]
     fn a_member_is_replaced_in_the_middle_of_an_upgrade() -> Result<()> {
         for (leader, joins) in [(0, Kind::Released), (1, Kind::Coracle)] {
-            let mut mixed = Mixed::start()?;
+            let mut mixed = MixedCluster::start()?;
             mixed.cluster.stop(0)?;
-            mixed.write(0, AWAY / 2)?;
+            mixed.write(0, MISSED_WRITES / 2)?;
             mixed.cluster.replace_program(0, Kind::Coracle);
             mixed.cluster.restart(0)?;
             mixed.cluster.wait_healthy()?;
@@ -500,7 +502,8 @@ mod long {
             mixed.cluster.replace_program(2, joins);
             let joined = mixed.join()?;
             mixed.expect_snapshot_and_agreement(joined)?;
-            // A released leader gives the vote some time after the member has caught up.
+            // A leader of the old release makes the member a voter only some time after it has
+            // caught up.
             mixed.make_leader(joined)?;
             mixed.cluster.kill(leader)?;
             mixed.cluster.wait_healthy().with_context(|| mixed.cluster.log_tails())?;

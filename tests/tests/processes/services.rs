@@ -1,5 +1,5 @@
-//! Tests behaviour that all services share, and the small services: health, downgrade, streamed
-//! ranges, metadata of calls, and the responses of a learner.
+//! Tests behaviour that all gRPC services share, and the small services: health, downgrade,
+//! streamed ranges, request metadata, and the RPCs that a learner serves.
 
 use std::time::Duration;
 
@@ -30,15 +30,15 @@ fn block_on(test: impl Future<Output = Result<()>>) {
     }
 }
 
-fn told(answer: Result<Bytes, Status>) -> (Code, String) {
-    match answer {
+fn code_and_message(response: Result<Bytes, Status>) -> (Code, String) {
+    match response {
         Ok(_) => (Code::Ok, String::new()),
         Err(status) => (status.code(), status.message().to_owned()),
     }
 }
 
-/// An encoded message with one string in field 1.
-fn text(value: &str) -> Bytes {
+/// Encodes a protobuf message with one string in field 1.
+fn encode_string_message(value: &str) -> Bytes {
     let mut message = vec![0x0a, value.len() as u8];
     message.extend_from_slice(value.as_bytes());
     message.into()
@@ -52,15 +52,18 @@ fn w_08_health_can_be_checked_and_watched() {
         let mut cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
-            let check =
-                async |name: &str| client.call("/grpc.health.v1.Health/Check", text(name)).await;
+            let check = async |name: &str| {
+                client.call("/grpc.health.v1.Health/Check", encode_string_message(name)).await
+            };
             ensure!(check("").await? == SERVING, "{kind:?}");
-            let unknown = told(check("etcdserverpb.KV").await);
+            let unknown = code_and_message(check("etcdserverpb.KV").await);
             ensure!(unknown == (Code::NotFound, "unknown service".into()), "{unknown:?}");
             let path = "/grpc.health.v1.Health/Watch";
-            let mut watch = client.stream(path, vec![text("")], MetadataMap::new()).await?;
+            let mut watch =
+                client.stream(path, vec![encode_string_message("")], MetadataMap::new()).await?;
             ensure!(watch.message().await?.context("a status")? == SERVING);
-            let mut unknown = client.stream(path, vec![text("x")], MetadataMap::new()).await?;
+            let mut unknown =
+                client.stream(path, vec![encode_string_message("x")], MetadataMap::new()).await?;
             ensure!(unknown.message().await?.context("a status")?[..] == [0x08, 3]);
             if kind == Kind::Coracle {
                 let list = client.call("/grpc.health.v1.Health/List", Bytes::new()).await?;
@@ -79,7 +82,7 @@ fn w_08_health_can_be_checked_and_watched() {
 }
 
 #[test]
-fn rs_01_the_pieces_of_a_streamed_range_are_the_whole_range() {
+fn rs_01_the_chunks_of_a_streamed_range_add_up_to_the_whole_range() {
     let cluster = Cluster::start(Kind::Coracle, 1).expect("a cluster starts");
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -134,8 +137,9 @@ fn rs_01_the_pieces_of_a_streamed_range_are_the_whole_range() {
                 ),
             ),
         ] {
-            let answer = told(client.call(path, request.encode_to_vec().into()).await);
-            ensure!(answer == *expected, "{request:?}: {answer:?}");
+            let response =
+                code_and_message(client.call(path, request.encode_to_vec().into()).await);
+            ensure!(response == *expected, "{request:?}: {response:?}");
         }
         Ok(())
     });
@@ -183,18 +187,18 @@ fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
     use DowngradeAction::{Cancel, Enable, Validate};
     let mut cluster = Cluster::start(Kind::Coracle, 3).expect("a cluster starts");
     let none = DowngradeInfo::default();
-    let begun = DowngradeInfo { enabled: true, target_version: "3.6.0".into() };
+    let in_progress = DowngradeInfo { enabled: true, target_version: "3.6.0".into() };
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
-        // The first leader may not have determined the cluster's version yet.
+        // The first leader may not have determined the cluster version yet.
         eventually_async("the version of the cluster", async || {
             let Err(status) = downgrade(&client, Validate, "3.6").await else { return Ok(true) };
             // Until all members have responded, the cluster uses the oldest version.
-            let passing = [
+            let transient = [
                 "etcdserver: cluster version not found during downgrade",
                 "etcdserver: invalid downgrade target version",
             ];
-            ensure!(passing.contains(&status.message()), "{status:?}");
+            ensure!(transient.contains(&status.message()), "{status:?}");
             Ok(false)
         })
         .await?;
@@ -207,23 +211,23 @@ fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
             ("2.6", "etcdserver: invalid downgrade target version"),
         ] {
             for action in [Validate, Enable] {
-                let refused = downgrade(&client, action, version).await.err();
-                let refused = refused.with_context(|| format!("{version:?} was taken"))?;
-                ensure!(refused.code() == Code::InvalidArgument, "{refused:?}");
-                ensure!(refused.message() == message, "{refused:?}");
+                let rejected = downgrade(&client, action, version).await.err();
+                let rejected = rejected.with_context(|| format!("{version:?} was taken"))?;
+                ensure!(rejected.code() == Code::InvalidArgument, "{rejected:?}");
+                ensure!(rejected.message() == message, "{rejected:?}");
             }
         }
         for (action, version) in [(Validate, "3.6"), (Validate, "3.6.5"), (Cancel, "")] {
-            let answer = downgrade(&client, action, version).await?;
-            ensure!(answer.version == "3.7", "{answer:?}");
-            ensure!(answer.header.context("a header")?.revision == 1);
+            let response = downgrade(&client, action, version).await?;
+            ensure!(response.version == "3.7", "{response:?}");
+            ensure!(response.header.context("a header")?.revision == 1);
         }
         let path = "/etcdserverpb.Maintenance/Downgrade";
         let unknown = DowngradeRequest { action: 9, version: "3.6".into() };
-        let answer = client.refusal(path, &unknown).await;
-        ensure!(answer == (Code::Unknown, "etcdserver: unknown method".into()), "{answer:?}");
+        let response = client.refusal(path, &unknown).await;
+        ensure!(response == (Code::Unknown, "etcdserver: unknown method".into()), "{response:?}");
         ensure!(downgrade(&client, Enable, "3.6").await?.version == "3.7");
-        wait_for_downgrade(&cluster, &begun).await?;
+        wait_for_downgrade(&cluster, &in_progress).await?;
         wait_for_version(&cluster, "3.6.0").await
     });
     for index in 0..3 {
@@ -234,11 +238,11 @@ fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
     }
     cluster.wait_healthy().expect("the cluster is back");
     block_on(async {
-        wait_for_downgrade(&cluster, &begun).await?;
+        wait_for_downgrade(&cluster, &in_progress).await?;
         let client = RawClient::connect(cluster.endpoint(1)).await?;
-        let refused = downgrade(&client, Enable, "3.5").await.err().context("it is under way")?;
-        ensure!(refused.code() == Code::FailedPrecondition, "{refused:?}");
-        ensure!(refused.message() == "etcdserver: cluster has a downgrade job in progress");
+        let rejected = downgrade(&client, Enable, "3.5").await.err().context("it is under way")?;
+        ensure!(rejected.code() == Code::FailedPrecondition, "{rejected:?}");
+        ensure!(rejected.message() == "etcdserver: cluster has a downgrade job in progress");
         downgrade(&client, Cancel, "").await?;
         wait_for_downgrade(&cluster, &none).await?;
         wait_for_version(&cluster, "3.7.0").await
@@ -255,27 +259,29 @@ fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
             let range = RangeRequest { key: "a".into(), serializable: true, ..Default::default() };
             let range: Bytes = range.encode_to_vec().into();
             let path = "/etcdserverpb.KV/Range";
-            let call = async |metadata| told(client.call_with(path, range.clone(), metadata).await);
+            let call = async |metadata| {
+                code_and_message(client.call_with(path, range.clone(), metadata).await)
+            };
             let ok = (Code::Ok, String::new());
-            let answer = call(metadata("client-api-version", b"3.7.0")?).await;
-            ensure!(answer == ok, "{kind:?}: {answer:?}");
-            let answer = call(metadata("hasleader", b"true")?).await;
-            ensure!(answer == ok, "{kind:?}: {answer:?}");
+            let response = call(metadata("client-api-version", b"3.7.0")?).await;
+            ensure!(response == ok, "{kind:?}: {response:?}");
+            let response = call(metadata("hasleader", b"true")?).await;
+            ensure!(response == ok, "{kind:?}: {response:?}");
             if kind == Kind::Coracle {
                 // Go's HTTP/2 library closes the connection because of this metadata, so 3.5.1
                 // never responds.
-                let refused = call(metadata("client-api-version", b"3.\xff")?).await;
+                let rejected = call(metadata("client-api-version", b"3.\xff")?).await;
                 let text = "etcdserver: invalid client api version".to_owned();
-                ensure!(refused == (Code::InvalidArgument, text), "{refused:?}");
+                ensure!(rejected == (Code::InvalidArgument, text), "{rejected:?}");
             }
 
             cluster.kill(1)?;
             cluster.kill(2)?;
             let lost = (Code::Unavailable, "etcdserver: no leader".to_owned());
             eventually_async("the loss of the leader", async || {
-                let answer = call(metadata("hasleader", b"true")?).await;
-                ensure!(answer == ok || answer == lost, "{kind:?}: {answer:?}");
-                Ok(answer == lost)
+                let response = call(metadata("hasleader", b"true")?).await;
+                ensure!(response == ok || response == lost, "{kind:?}: {response:?}");
+                Ok(response == lost)
             })
             .await?;
             ensure!(call(metadata("hasleader", b"maybe")?).await == ok);
@@ -285,12 +291,12 @@ fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
             let path = "/etcdserverpb.Watch/Watch";
             let metadata = metadata("hasleader", b"true")?;
             let opened = client.stream(path, vec![create], metadata).await;
-            let answer = match opened {
+            let response = match opened {
                 Ok(mut stream) => stream.message().await.map(|_| Bytes::new()),
                 Err(status) => Err(status),
             };
-            let answer = told(answer);
-            ensure!(answer == lost, "{kind:?}: {answer:?}");
+            let response = code_and_message(response);
+            ensure!(response == lost, "{kind:?}: {response:?}");
             Ok(())
         });
     });
@@ -358,8 +364,8 @@ const METHODS: [(&str, &[(&str, bool)]); 8] = [
     ("grpc.health.v1.Health", &[("Check", false), ("Watch", false)]),
 ];
 
-/// A put that was forwarded to the former leader would be lost with it, and its client could not
-/// know. The member must therefore notice that there is no leader.
+/// A put that is forwarded to the former leader would be lost with it, and the client could not
+/// know the outcome. The member must therefore notice that there is no leader and hold the put.
 #[test]
 #[ignore = "needs etcd"]
 fn a_put_waits_for_the_next_leader() {
@@ -372,19 +378,19 @@ fn a_put_waits_for_the_next_leader() {
                 members.push(RawClient::connect(cluster.endpoint(index)).await?);
             }
             let leader = leader_of(&members).await?;
-            let [asked, other] = [(leader + 1) % 3, (leader + 2) % 3];
+            let [target, other] = [(leader + 1) % 3, (leader + 2) % 3];
             cluster.pause(leader)?;
             cluster.pause(other)?;
-            let mut maintenance = MaintenanceClient::new(members[asked].channel());
+            let mut maintenance = MaintenanceClient::new(members[target].channel());
             eventually_async("the loss of the leader", async || {
                 Ok(maintenance.status(StatusRequest {}).await?.into_inner().leader == 0)
             })
             .await?;
             let put = PutRequest { key: "a".into(), value: "1".into(), ..Default::default() };
-            let mut kv = KvClient::new(members[asked].channel());
+            let mut kv = KvClient::new(members[target].channel());
             let waiting = tokio::spawn(async move { kv.put(put).await });
-            // This is long enough to forward a put; there is no event that shows that the member
-            // did not.
+            // Wait long enough for the put to be forwarded; no event shows that the member did not
+            // forward it.
             sleep(Duration::from_millis(200)).await;
             cluster.kill(leader)?;
             cluster.resume(other)?;
@@ -395,7 +401,7 @@ fn a_put_waits_for_the_next_leader() {
 }
 
 #[test]
-fn followers_find_that_the_leaders_process_has_ended() -> Result<()> {
+fn followers_detect_that_the_leaders_process_has_exited() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     block_on(async {
         let mut members = Vec::new();
@@ -417,12 +423,12 @@ fn followers_find_that_the_leaders_process_has_ended() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
+fn w_07_a_learner_serves_status_snapshots_and_serializable_ranges() {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let mut cluster =
             Cluster::start_with(kind, 1, &[LONG_ELECTIONS]).expect("a cluster starts");
         let endpoint = cluster.endpoint(0);
-        let announce = |peer_url: &str| {
+        let add_learner = |peer_url: &str| {
             let peer_ur_ls = vec![peer_url.to_owned()];
             block_on(async {
                 let client = RawClient::connect(endpoint).await?;
@@ -432,7 +438,7 @@ fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
             });
             Ok(())
         };
-        let learner = cluster.join(announce).expect("a learner joins");
+        let learner = cluster.join(add_learner).expect("a learner joins");
         block_on(async {
             let client = connect_learner(&cluster, learner).await?;
             // etcd returns this code since release 3.6. Clients recognise the error by its text.
@@ -440,25 +446,26 @@ fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
                 Kind::Etcd | Kind::Etcd34 => Code::Unavailable,
                 Kind::Coracle | Kind::Released => Code::FailedPrecondition,
             };
-            let refused = (code, "etcdserver: rpc not supported for learner".to_owned());
+            let rejected = (code, "etcdserver: rpc not supported for learner".to_owned());
             for (service, methods) in METHODS {
-                for (method, answers) in methods {
+                for (method, is_served) in methods {
                     if kind == Kind::Etcd && NEWER_METHODS.contains(method) {
                         continue;
                     }
                     let path = format!("/{service}/{method}");
-                    let answer = told(client.call(&path, Bytes::new()).await);
-                    match answers {
-                        true => ensure!(answer.0 == Code::Ok, "{kind:?} {path}: {answer:?}"),
-                        false => ensure!(answer == refused, "{kind:?} {path}: {answer:?}"),
+                    let response = code_and_message(client.call(&path, Bytes::new()).await);
+                    match is_served {
+                        true => ensure!(response.0 == Code::Ok, "{kind:?} {path}: {response:?}"),
+                        false => ensure!(response == rejected, "{kind:?} {path}: {response:?}"),
                     }
                 }
             }
-            for (serializable, expected) in [(true, (Code::Ok, String::new())), (false, refused)] {
+            for (serializable, expected) in [(true, (Code::Ok, String::new())), (false, rejected)] {
                 let request = RangeRequest { key: "a".into(), serializable, ..Default::default() };
                 let message = request.encode_to_vec().into();
-                let answer = told(client.call("/etcdserverpb.KV/Range", message).await);
-                ensure!(answer == expected, "{kind:?} serializable {serializable}: {answer:?}");
+                let response =
+                    code_and_message(client.call("/etcdserverpb.KV/Range", message).await);
+                ensure!(response == expected, "{kind:?} serializable {serializable}: {response:?}");
             }
             Ok(())
         });
@@ -466,7 +473,7 @@ fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
     }
 }
 
-/// As with etcdctl, `--endpoints` may start with a learner.
+/// Checks that `--endpoints` may list a learner first, as with etcdctl.
 fn ctl_prefers_the_voter(cluster: &mut Cluster, learner: usize) -> Result<()> {
     let endpoints = format!("--endpoints={},{}", cluster.endpoint(learner), cluster.endpoint(0));
     let ctl = |line: &str| {
@@ -489,28 +496,28 @@ async fn connect_learner(cluster: &Cluster, index: usize) -> Result<RawClient> {
     .await
 }
 
-/// Like grpcurl, the client requests the list of services and the file of each, until it knows the
-/// types of every request and response.
+/// Like grpcurl, the client requests the list of services and each service's file descriptor, until
+/// it knows the type of every request and response.
 #[test]
-fn w_09_a_client_without_files_learns_every_method_by_reflection() {
+fn w_09_reflection_describes_every_method() {
     let cluster = Cluster::start_with(Kind::Coracle, 1, &["--enable-grpc-reflection"]);
     let cluster = cluster.expect("a cluster starts");
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
         for release in ["v1", "v1alpha"] {
             let path = format!("/grpc.reflection.{release}.ServerReflection/ServerReflectionInfo");
-            let ask = async |question: MessageRequest| -> Result<MessageResponse> {
+            let reflect = async |question: MessageRequest| -> Result<MessageResponse> {
                 let host = "somebody".to_owned();
                 let request =
                     ServerReflectionRequest { host, message_request: Some(question.clone()) };
-                let answer = client.call(&path, request.encode_to_vec().into()).await?;
-                let answer = ServerReflectionResponse::decode(answer)?;
+                let response = client.call(&path, request.encode_to_vec().into()).await?;
+                let response = ServerReflectionResponse::decode(response)?;
                 ensure!(
-                    answer.valid_host == "somebody" && answer.original_request == Some(request)
+                    response.valid_host == "somebody" && response.original_request == Some(request)
                 );
-                answer.message_response.context("an answer")
+                response.message_response.context("an answer")
             };
-            let services = ask(MessageRequest::ListServices("*".to_owned())).await?;
+            let services = reflect(MessageRequest::ListServices("*".to_owned())).await?;
             let MessageResponse::ListServicesResponse(services) = services else {
                 anyhow::bail!("{services:?}");
             };
@@ -518,7 +525,8 @@ fn w_09_a_client_without_files_learns_every_method_by_reflection() {
             ensure!(names == SERVICES, "{names:?}");
             for name in names {
                 let question = MessageRequest::FileContainingSymbol(name.clone());
-                let MessageResponse::FileDescriptorResponse(files) = ask(question).await? else {
+                let MessageResponse::FileDescriptorResponse(files) = reflect(question).await?
+                else {
                     anyhow::bail!("no file has {name}");
                 };
                 // The requested file comes first, followed by all files that it imports.
@@ -531,7 +539,7 @@ fn w_09_a_client_without_files_learns_every_method_by_reflection() {
                 ensure!(service.methods().len() > 0);
             }
             let missing = MessageRequest::FileContainingSymbol("etcdserverpb.Nothing".to_owned());
-            let MessageResponse::ErrorResponse(error) = ask(missing).await? else {
+            let MessageResponse::ErrorResponse(error) = reflect(missing).await? else {
                 anyhow::bail!("a file has what is nowhere");
             };
             ensure!(error.error_code == Code::NotFound as i32, "{error:?}");
@@ -543,9 +551,9 @@ fn w_09_a_client_without_files_learns_every_method_by_reflection() {
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
         let path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-        let refused = client.refusal(path, &ServerReflectionRequest::default()).await;
+        let rejected = client.refusal(path, &ServerReflectionRequest::default()).await;
         let expected = "unknown service grpc.reflection.v1.ServerReflection";
-        ensure!(refused == (Code::Unimplemented, expected.into()), "{refused:?}");
+        ensure!(rejected == (Code::Unimplemented, expected.into()), "{rejected:?}");
         Ok(())
     });
 }

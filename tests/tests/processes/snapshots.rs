@@ -1,7 +1,7 @@
 //! Restores etcd's snapshots into Coracle, and Coracle's into etcd.
 //!
-//! etcd, `etcdctl` and `etcdutl` do their part of each direction. What clients see afterwards (keys
-//! at earlier revisions, leases, hashes) must be the same as before.
+//! The etcd side of each direction uses the real etcd, `etcdctl` and `etcdutl`. What clients see
+//! afterwards (keys at earlier revisions, leases, hashes) must be the same as before.
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -63,7 +63,7 @@ fn save(cluster: &Cluster, release: EtcdctlRelease, path: &Path) -> Result<()> {
 }
 
 /// Starts a cluster of `kind` whose members are restored from `snapshot`.
-fn restored(
+fn start_restored(
     kind: Kind,
     size: usize,
     restorer: Restorer,
@@ -124,7 +124,7 @@ pub(crate) async fn member(cluster: &Cluster, index: usize) -> Result<Member> {
 }
 
 /// Checks that every member has the state `expected`.
-pub(crate) async fn check(cluster: &Cluster, expected: &Picture) -> Result<()> {
+pub(crate) async fn check_state(cluster: &Cluster, expected: &Picture) -> Result<()> {
     for index in 0..cluster.size() {
         let found = member(cluster, index).await?.picture(&expected.revisions()).await?;
         ensure!(found.revision == expected.revision, "revision {}", found.revision);
@@ -135,10 +135,10 @@ pub(crate) async fn check(cluster: &Cluster, expected: &Picture) -> Result<()> {
     Ok(())
 }
 
-/// The output of `snapshot status` in every format; `coracle utl` must print the same as etcdutl,
-/// except that it counts the `keys` that exist and has a field for the storage version.
-fn status(path: &Path, keys: usize) -> Result<String> {
-    // For each format: the part that differs in etcdutl 3.5, and its replacement.
+/// Returns the output of `snapshot status` in every format. `coracle utl` must print the same as
+/// etcdutl, except that it counts only the live `keys` and adds a storage version field.
+fn compare_snapshot_status(path: &Path, keys: usize) -> Result<String> {
+    // For each format: a regex for the part that differs in etcdutl 3.5, and its replacement.
     let formats = [
         ("simple", r"^(\w+, \d+), \d+,", format!("$1, {keys},")),
         ("json", r#"Key":\d+,(.*)\}"#, format!(r#"Key":{keys},$1,"version":""}}"#)),
@@ -159,22 +159,22 @@ fn status(path: &Path, keys: usize) -> Result<String> {
     Ok(all)
 }
 
-fn snapshot_path(folder: &TempDir) -> PathBuf {
-    folder.path().join("snapshot.db")
+fn snapshot_path(dir: &TempDir) -> PathBuf {
+    dir.path().join("snapshot.db")
 }
 
-/// Restores a snapshot of etcd into three members of Coracle, and adds a fourth member.
-async fn from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<()> {
-    let folder = TempDir::new()?;
-    let path = snapshot_path(&folder);
+/// Restores an etcd snapshot into a three-member Coracle cluster, and adds a fourth member.
+async fn check_restore_from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<()> {
+    let dir = TempDir::new()?;
+    let path = snapshot_path(&dir);
     let etcd = Cluster::start(kind, 1)?;
     let expected = member(&etcd, 0).await?.fill().await?;
     add_users(&etcd)?;
     save(&etcd, release, &path)?;
     drop(etcd);
-    status(&path, expected.ranges[&0].len())?;
-    let mut cluster = restored(Kind::Coracle, 3, Restorer::Coracle, &path, &[])?;
-    check(&cluster, &expected).await?;
+    compare_snapshot_status(&path, expected.ranges[&0].len())?;
+    let mut cluster = start_restored(Kind::Coracle, 3, Restorer::Coracle, &path, &[])?;
+    check_state(&cluster, &expected).await?;
     let revision = member(&cluster, 1).await?.put("/after", b"1", 77).await?;
     ensure!(revision == expected.revision + 1, "the next revision is {revision}");
     let announced = cluster.endpoint(0);
@@ -183,35 +183,35 @@ async fn from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<()> {
         command.args(["--endpoints", &announced, "member", "add", "n4"]);
         command.args(["--peer-urls", peer_url]);
         eventually("the addition of a member", || match run(&mut command) {
-            // The members have been connected for less than five seconds.
+            // Retry: the members have been connected for less than five seconds.
             Err(error) if error.to_string().contains("unhealthy cluster") => Ok(false),
             added => added.map(|_| true),
         })
     })?;
     cluster.wait_healthy()?;
     let expected = member(&cluster, 0).await?.picture(&expected.revisions()).await?;
-    check(&cluster, &expected).await?;
+    check_state(&cluster, &expected).await?;
     check_users(&cluster)
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn mnt_07_a_snapshot_of_etcd_3_5_becomes_a_cluster_of_coracle() -> Result<()> {
-    from_etcd(Kind::Etcd, EtcdctlRelease::V35).await
+async fn mnt_07_an_etcd_3_5_snapshot_restores_into_coracle() -> Result<()> {
+    check_restore_from_etcd(Kind::Etcd, EtcdctlRelease::V35).await
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn mnt_07_a_snapshot_of_etcd_3_4_becomes_a_cluster_of_coracle() -> Result<()> {
-    from_etcd(Kind::Etcd34, EtcdctlRelease::V34).await
+async fn mnt_07_an_etcd_3_4_snapshot_restores_into_coracle() -> Result<()> {
+    check_restore_from_etcd(Kind::Etcd34, EtcdctlRelease::V34).await
 }
 
 /// Restores a snapshot of Coracle into etcd 3.5 and 3.4, and into Coracle.
 #[tokio::test]
 #[ignore = "needs etcd's tools"]
-async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> {
-    let folder = TempDir::new()?;
-    let path = snapshot_path(&folder);
+async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
+    let dir = TempDir::new()?;
+    let path = snapshot_path(&dir);
     let coracle = Cluster::start(Kind::Coracle, 1)?;
     let expected = member(&coracle, 0).await?.fill().await?;
     add_users(&coracle)?;
@@ -224,7 +224,7 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
     run(command.arg(&path))?;
     ensure!(std::fs::read(&path)? == saved, "one state, two different snapshots");
     drop(coracle);
-    let status = status(&path, expected.ranges[&0].len())?;
+    let status = compare_snapshot_status(&path, expected.ranges[&0].len())?;
     let revision = format!(", {}, ", expected.revision);
     ensure!(status.contains(&revision), "{status}");
     for (kind, size, restorer) in [
@@ -236,8 +236,10 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
         if !restorer.is_available() {
             continue;
         }
-        let cluster = restored(kind, size, restorer, &path, &[])?;
-        check(&cluster, &expected).await.with_context(|| format!("{kind:?} by {restorer:?}"))?;
+        let cluster = start_restored(kind, size, restorer, &path, &[])?;
+        check_state(&cluster, &expected)
+            .await
+            .with_context(|| format!("{kind:?} by {restorer:?}"))?;
         let revision = member(&cluster, 0).await?.put("/after", b"1", 77).await?;
         ensure!(revision == expected.revision + 1, "the next revision is {revision}");
         check_users(&cluster)?;
@@ -245,17 +247,17 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
     Ok(())
 }
 
-/// With `--wal-dir`, the restored member's log is in its own folder.
+/// With `--wal-dir`, the restored member's WAL is in a separate directory.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn mnt_07_a_member_is_restored_with_a_folder_for_its_log() -> Result<()> {
-    let folder = TempDir::new()?;
-    let path = snapshot_path(&folder);
+async fn mnt_07_a_member_is_restored_with_a_separate_wal_directory() -> Result<()> {
+    let dir = TempDir::new()?;
+    let path = snapshot_path(&dir);
     let etcd = Cluster::start(Kind::Etcd, 1)?;
     let expected = member(&etcd, 0).await?.fill().await?;
     save(&etcd, EtcdctlRelease::V35, &path)?;
     drop(etcd);
-    let wal = folder.path().join("wal");
+    let wal = dir.path().join("wal");
     let flag = format!("--wal-dir={}", wal.display());
     let restore = |cluster: &Cluster| -> Result<String> {
         let mut command = coracle_utl()?;
@@ -268,28 +270,28 @@ async fn mnt_07_a_member_is_restored_with_a_folder_for_its_log() -> Result<()> {
     let cluster = Cluster::start_prepared(Kind::Coracle, 1, &[&flag], |cluster, _| {
         restore(cluster).map(drop)
     })?;
-    check(&cluster, &expected).await?;
+    check_state(&cluster, &expected).await?;
     ensure!(std::fs::read_dir(&wal)?.next().is_some(), "the log is in its folder");
     ensure!(!cluster.data_dir(0).join("member/wal").exists(), "and in no other");
     std::fs::remove_dir_all(cluster.data_dir(0))?;
-    let refused = restore(&cluster).expect_err("the folder is there already").to_string();
-    ensure!(refused.contains("wal-dir") && refused.contains("exists"), "{refused}");
+    let rejected = restore(&cluster).expect_err("the folder is there already").to_string();
+    ensure!(rejected.contains("wal-dir") && rejected.contains("exists"), "{rejected}");
     Ok(())
 }
 
 /// With `--bump-revision` and `--mark-compacted`, watchers of the old cluster receive an error and
-/// must begin again.
+/// must start over.
 #[tokio::test]
 #[ignore = "needs etcd's tools"]
-async fn mnt_07_a_bumped_revision_ends_old_watches() -> Result<()> {
-    let folder = TempDir::new()?;
-    let path = snapshot_path(&folder);
+async fn mnt_07_a_bumped_revision_cancels_old_watches() -> Result<()> {
+    let dir = TempDir::new()?;
+    let path = snapshot_path(&dir);
     let coracle = Cluster::start(Kind::Coracle, 1)?;
     let before = member(&coracle, 0).await?.fill().await?;
     save(&coracle, EtcdctlRelease::V35, &path)?;
     drop(coracle);
     let flags = ["--bump-revision", "1000000", "--mark-compacted"];
-    let cluster = restored(Kind::Coracle, 1, Restorer::Coracle, &path, &flags)?;
+    let cluster = start_restored(Kind::Coracle, 1, Restorer::Coracle, &path, &flags)?;
     let bumped = before.revision + 1_000_000;
     let mut client = member(&cluster, 0).await?;
     let found = client.picture(&[]).await?;
@@ -300,18 +302,18 @@ async fn mnt_07_a_bumped_revision_ends_old_watches() -> Result<()> {
     let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
     command.args(["--endpoints", &cluster.endpoint(0), "watch", "/", "--prefix", "--rev"]);
     let watch = command.arg(before.revision.to_string()).output()?;
-    let said = String::from_utf8_lossy(&watch.stderr).into_owned();
-    ensure!(said.contains("required revision has been compacted"), "{said}");
+    let stderr = String::from_utf8_lossy(&watch.stderr).into_owned();
+    ensure!(stderr.contains("required revision has been compacted"), "{stderr}");
     // etcd must read the same from a snapshot of this member.
     let after = client.put("/after", b"1", 77).await?;
     ensure!(after == bumped + 1, "the next revision is {after}");
     save(&cluster, EtcdctlRelease::V35, &path)?;
     let expected = client.picture(&[after]).await?;
     drop(cluster);
-    check(&restored(Kind::Etcd, 1, Restorer::Etcdutl, &path, &[])?, &expected).await
+    check_state(&start_restored(Kind::Etcd, 1, Restorer::Etcdutl, &path, &[])?, &expected).await
 }
 
-/// Takes over the database of a stopped etcd, and computes `hashkv` of it without a server.
+/// Imports the database of a stopped etcd, and runs `hashkv` on it offline.
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
@@ -319,14 +321,14 @@ async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
     let expected = member(&etcd, 0).await?.fill().await?;
     etcd.stop(0)?;
     let database = etcd.data_dir(0).join("member/snap/db");
-    let refused = coracle_utl()?
+    let rejected = coracle_utl()?
         .args(["snapshot", "restore", "--data-dir"])
         .arg(etcd.folder().join("refused"))
         .arg(&database)
         .output()?;
-    ensure!(refused.status.code() == Some(1), "{refused:?}");
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    ensure!(said == "Error: snapshot missing hash but --skip-hash-check=false\n", "{said}");
+    ensure!(rejected.status.code() == Some(1), "{rejected:?}");
+    let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
+    ensure!(stderr == "Error: snapshot missing hash but --skip-hash-check=false\n", "{stderr}");
     for (revision, (hash, compacted)) in &expected.hashes {
         let mut command = coracle_utl()?;
         command.args(["hashkv", "--rev", &revision.to_string()]).arg(&database);
@@ -334,29 +336,29 @@ async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
         ensure!(found == format!("{hash}, {revision}, {compacted}\n"), "{found}");
     }
     let flags = ["--skip-hash-check"];
-    let mut cluster = restored(Kind::Coracle, 1, Restorer::Coracle, &database, &flags)?;
-    check(&cluster, &expected).await?;
-    // The hash and the defragmentation also work with Coracle's own directory.
+    let mut cluster = start_restored(Kind::Coracle, 1, Restorer::Coracle, &database, &flags)?;
+    check_state(&cluster, &expected).await?;
+    // `hashkv` and `defrag` also work on a Coracle data directory.
     cluster.stop(0)?;
-    let folder = cluster.data_dir(0);
-    run(coracle_utl()?.arg("defrag").arg("--data-dir").arg(&folder))?;
+    let dir = cluster.data_dir(0);
+    run(coracle_utl()?.arg("defrag").arg("--data-dir").arg(&dir))?;
     let (revision, (hash, compacted)) = expected.hashes.last_key_value().context("hashes")?;
-    let found = run(coracle_utl()?.args(["hashkv", "-w", "json"]).arg(&folder))?;
+    let found = run(coracle_utl()?.args(["hashkv", "-w", "json"]).arg(&dir))?;
     let wanted = format!(
         "{{\"hash\":{hash},\"hashRevision\":{revision},\"compactRevision\":{compacted}}}\n"
     );
     ensure!(found == wanted, "{found} instead of {wanted}");
     cluster.restart(0)?;
     cluster.wait_healthy()?;
-    check(&cluster, &expected).await
+    check_state(&cluster, &expected).await
 }
 
 /// Coracle starts in place of etcd on a directory that etcd's own tools restored.
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result<()> {
-    let folder = TempDir::new()?;
-    let path = folder.path().join("s.db");
+    let dir = TempDir::new()?;
+    let path = dir.path().join("s.db");
     let etcd = Cluster::start(Kind::Etcd, 1)?;
     let expected = member(&etcd, 0).await?.fill().await?;
     add_users(&etcd)?;
@@ -367,8 +369,10 @@ async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result
         if !restorer.is_available() {
             continue;
         }
-        let mut cluster = restored(Kind::Coracle, size, restorer, &path, &[])?;
-        check(&cluster, &expected).await.with_context(|| format!("{size} by {restorer:?}"))?;
+        let mut cluster = start_restored(Kind::Coracle, size, restorer, &path, &[])?;
+        check_state(&cluster, &expected)
+            .await
+            .with_context(|| format!("{size} by {restorer:?}"))?;
         member(&cluster, 0).await?.put("/after", b"1", 77).await?;
         check_users(&cluster)?;
         // Coracle now uses its own files, and has kept etcd's.
@@ -383,10 +387,10 @@ async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result
     Ok(())
 }
 
-/// Starts Coracle on the folder of a stopped etcd with one member.
-fn successor(folder: &Path) -> Result<Cluster> {
+/// Starts Coracle on a copy of the data directory of a stopped single-member etcd.
+fn start_on_etcd_data(dir: &Path) -> Result<Cluster> {
     Cluster::start_prepared(Kind::Coracle, 1, &[], |cluster, _| {
-        run(Command::new("cp").arg("-r").arg(folder).arg(cluster.data_dir(0))).map(drop)
+        run(Command::new("cp").arg("-r").arg(dir).arg(cluster.data_dir(0))).map(drop)
     })
 }
 
@@ -396,7 +400,7 @@ async fn fs_01_a_server_continues_with_the_data_of_a_stopped_etcd() -> Result<()
     let mut etcd = Cluster::start(Kind::Etcd, 1)?;
     let expected = member(&etcd, 0).await?.fill().await?;
     etcd.stop(0)?;
-    check(&successor(&etcd.data_dir(0))?, &expected).await
+    check_state(&start_on_etcd_data(&etcd.data_dir(0))?, &expected).await
 }
 
 /// kubeadm adds members as learners. Until 3.5.19, etcd does not write their promotion into its
@@ -407,31 +411,31 @@ async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
     let mut etcd =
         Cluster::start_with(Kind::Etcd, 1, &["--strict-reconfig-check=false", LONG_ELECTIONS])?;
     let first = etcd.endpoint(0);
-    let ask = |endpoint: &str, words: &str| {
+    let ctl = |endpoint: &str, words: &str| {
         let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
         run(command.args(["--endpoints", endpoint]).args(words.split_whitespace()))
     };
     let ids = |words: &str| -> Result<Vec<String>> {
-        let list = ask(&first, words)?;
+        let list = ctl(&first, words)?;
         Ok(list.lines().filter_map(|line| Some(line.split_once(',')?.0.to_owned())).collect())
     };
     let removed = ids("member list")?.remove(0);
     let learner = etcd
-        .join(|url| ask(&first, &format!("member add n2 --learner --peer-urls={url}")).map(drop))?;
-    ask(&first, "put a before")?;
+        .join(|url| ctl(&first, &format!("member add n2 --learner --peer-urls={url}")).map(drop))?;
+    ctl(&first, "put a before")?;
     let promoted = ids("member list")?.into_iter().find(|id| *id != removed).context("two")?;
     // The promotion is rejected until the learner has caught up.
-    eventually("the promotion", || Ok(ask(&first, &format!("member promote {promoted}"))))?;
+    eventually("the promotion", || Ok(ctl(&first, &format!("member promote {promoted}"))))?;
     let second = etcd.endpoint(learner);
-    ask(&first, &format!("move-leader {promoted}"))?;
+    ctl(&first, &format!("move-leader {promoted}"))?;
     await_last_change(&etcd.client_address(learner))?;
-    ask(&second, &format!("member remove {removed}"))?;
-    ask(&second, "put a after")?;
+    ctl(&second, &format!("member remove {removed}"))?;
+    ctl(&second, "put a after")?;
     etcd.stop(learner)?;
-    let coracle = successor(&etcd.data_dir(learner))?;
-    let found = ask(&coracle.endpoint(0), "get a --print-value-only")?;
+    let coracle = start_on_etcd_data(&etcd.data_dir(learner))?;
+    let found = ctl(&coracle.endpoint(0), "get a --print-value-only")?;
     ensure!(found == "after\n", "{found}");
-    ensure!(!ask(&coracle.endpoint(0), "member list")?.contains("true"), "it is no learner");
+    ensure!(!ctl(&coracle.endpoint(0), "member list")?.contains("true"), "it is no learner");
     Ok(())
 }
 
@@ -453,20 +457,20 @@ async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<
 /// Compares the errors for invalid command lines with those of etcdutl.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn ctl_02_errors_and_exit_codes_are_those_of_etcdutl() -> Result<()> {
-    let folder = TempDir::new()?;
+async fn ctl_02_errors_and_exit_codes_match_etcdutl() -> Result<()> {
+    let dir = TempDir::new()?;
     let etcd = Cluster::start(Kind::Etcd, 1)?;
     member(&etcd, 0).await?.put("a", b"1", 0).await?;
-    save(&etcd, EtcdctlRelease::V35, &folder.path().join("s.db"))?;
-    let bytes = std::fs::read(folder.path().join("s.db"))?;
+    save(&etcd, EtcdctlRelease::V35, &dir.path().join("s.db"))?;
+    let bytes = std::fs::read(dir.path().join("s.db"))?;
     let mut flipped = bytes.clone();
     flipped[9_000] ^= 1;
     for (name, bytes) in [("short.db", &bytes[..5_000]), ("tiny.db", &bytes[..70])] {
-        std::fs::write(folder.path().join(name), bytes)?;
+        std::fs::write(dir.path().join(name), bytes)?;
     }
-    std::fs::write(folder.path().join("flipped.db"), &flipped)?;
-    std::fs::write(folder.path().join("plain.db"), &bytes[..bytes.len() - 32])?;
-    std::fs::create_dir_all(folder.path().join("full/member"))?;
+    std::fs::write(dir.path().join("flipped.db"), &flipped)?;
+    std::fs::write(dir.path().join("plain.db"), &bytes[..bytes.len() - 32])?;
+    std::fs::create_dir_all(dir.path().join("full/member"))?;
     for line in [
         "bogus",
         "version --help",
@@ -492,22 +496,25 @@ async fn ctl_02_errors_and_exit_codes_are_those_of_etcdutl() -> Result<()> {
         "defrag --help",
     ] {
         let words = || line.split_whitespace();
-        let in_folder = |mut command: Command| command.args(words()).current_dir(&folder).output();
-        let mut real = in_folder(Command::new(programs::etcdutl()?))?;
+        let run_in_dir = |mut command: Command| command.args(words()).current_dir(&dir).output();
+        let mut real = run_in_dir(Command::new(programs::etcdutl()?))?;
         if line == "snap stat s.db" {
-            // etcdutl 3.5 counts all records of the file, which has one key.
+            // etcdutl 3.5 counts all records in the file; Coracle counts only the one live key.
             let mut cells: Vec<&str> = std::str::from_utf8(&real.stdout)?.split(", ").collect();
             cells[2] = "1";
             real.stdout = cells.join(", ").into_bytes();
         }
         // Deletes the files that etcdutl leaves after an error.
-        _ = std::fs::remove_dir_all(folder.path().join("new"));
-        _ = std::fs::remove_dir_all(folder.path().join("new2"));
+        _ = std::fs::remove_dir_all(dir.path().join("new"));
+        _ = std::fs::remove_dir_all(dir.path().join("new2"));
         let mut as_etcdutl = Command::new(programs::coracle()?);
         as_etcdutl.arg0("etcdutl");
-        let ours = in_folder(as_etcdutl)?;
-        ensure!(said(&ours) == said(&real), "{line}:\n{ours:#?}\n{real:#?}");
-        _ = std::fs::remove_dir_all(folder.path().join("new"));
+        let ours = run_in_dir(as_etcdutl)?;
+        ensure!(
+            normalized_output(&ours) == normalized_output(&real),
+            "{line}:\n{ours:#?}\n{real:#?}"
+        );
+        _ = std::fs::remove_dir_all(dir.path().join("new"));
     }
     let lone = coracle_utl()?
         .args(["snapshot", "restore", "s.db", "--data-dir", "n"])
@@ -517,15 +524,15 @@ async fn ctl_02_errors_and_exit_codes_are_those_of_etcdutl() -> Result<()> {
     Ok(())
 }
 
-/// Tests a snapshot in which two pages lead to the same page.
+/// Tests a corrupt snapshot in which two branch entries point to the same page.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn mnt_07_a_damaged_snapshot_causes_etcdutls_error() -> Result<()> {
+async fn mnt_07_a_corrupt_snapshot_causes_etcdutls_error() -> Result<()> {
     const PAGE: usize = 4096;
-    /// The positions of the first and the second child in a branch page.
+    /// The offsets of the first and second child page IDs in a bbolt branch page.
     const CHILDREN: [usize; 2] = [16 + 8, 16 + 16 + 8];
-    let folder = TempDir::new()?;
-    let path = snapshot_path(&folder);
+    let dir = TempDir::new()?;
+    let path = snapshot_path(&dir);
     let etcd = Cluster::start(Kind::Etcd, 1)?;
     let mut client = member(&etcd, 0).await?;
     for number in 0..40 {
@@ -534,26 +541,27 @@ async fn mnt_07_a_damaged_snapshot_causes_etcdutls_error() -> Result<()> {
     save(&etcd, EtcdctlRelease::V35, &path)?;
     let mut bytes = std::fs::read(&path)?;
     let [first, second] = CHILDREN.map(|at| at..at + 8);
-    // One of these pages is in use; others may remain from earlier commits.
+    // Corrupt every branch page: one is in use, and the rest may be left over from earlier commits.
     for branch in bytes.chunks_exact_mut(PAGE).filter(|page| page[8..10] == [1, 0]) {
         branch.copy_within(first.clone(), second.start);
     }
     std::fs::write(&path, bytes)?;
-    // etcdutl prints the same text, or panics, because two of its searches run concurrently.
+    // etcdutl is not run here: it prints the same message or panics, because two of its checks
+    // race.
     let output = coracle_utl()?.args(["snapshot", "status"]).arg(&path).output()?;
-    let told = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let summary = "Error: snapshot file integrity check failed. 1 errors found.\npage ";
     ensure!(output.status.code() == Some(1), "{output:?}");
     ensure!(
-        told.starts_with(summary) && told.ends_with(": two other pages point to it\n"),
-        "{told}"
+        stderr.starts_with(summary) && stderr.ends_with(": two other pages point to it\n"),
+        "{stderr}"
     );
     Ok(())
 }
 
-/// The exit code and the output, without log lines, which begin with a time, the flag that etcdutl
-/// has since 3.7, and the help of Coracle's own commands.
-fn said(output: &Output) -> (Option<i32>, String, String) {
+/// Returns the exit code, stdout and stderr, without log lines (they have timestamps), the
+/// `--timeout` flag that etcdutl added in 3.7, and the help for Coracle-only commands.
+fn normalized_output(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);
         let lines = text.lines();

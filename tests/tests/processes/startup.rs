@@ -14,13 +14,13 @@ use coracle_tests::programs;
 use coracle_tests::running::free_port;
 use coracle_tests::wait::eventually;
 
-/// Each start is a new chance for the race that the test looks for.
-const STARTS: usize = 8;
+/// How many times the test starts a member. Each start is another chance to hit the race.
+const START_ATTEMPTS: usize = 8;
 
-/// Log lines that other programs' scripts, images and log analyses search for, and without which
-/// some wait for ever: when the member has started, when another one is lost, and when the member
-/// starts again.
-const STARTED: &[&str] = &[
+/// Log lines that third-party scripts, images and log analyzers search for; some of them wait
+/// forever if a line is missing. The three lists cover a member's first start, the loss of a peer,
+/// and a restart.
+const START_LINES: &[&str] = &[
     "\"msg\":\"starting local member\"",
     "\"msg\":\"serving peer traffic\"",
     "\"msg\":\"peer became active\"",
@@ -31,24 +31,24 @@ const STARTED: &[&str] = &[
     "\"msg\":\"successfully notified init daemon\"",
     "\"msg\":\"serving client traffic insecurely; this is strongly discouraged!\"",
 ];
-const LOST: &[&str] = &[
+const PEER_LOST_LINES: &[&str] = &[
     "\"msg\":\"lost TCP streaming connection with remote peer\"",
     "\"msg\":\"peer became inactive (message send to peer failed)\"",
     "\"msg\":\"prober detected unhealthy status\"",
     "connect: connection refused",
 ];
-const RESTARTED: &[&str] = &[
+const RESTART_LINES: &[&str] = &[
     "\"msg\":\"restarting local member\"",
     "\"msg\":\"peer became active\"",
     "\"msg\":\"established TCP streaming connection with remote peer\"",
     "\"msg\":\"ready to serve client requests\"",
 ];
 
-/// A member must not serve clients before its own name has been replicated. Otherwise, a client
-/// that connects early receives a member list without client URLs.
+/// A member must not serve clients before its name and client URLs have been published through
+/// Raft. Otherwise, a client that connects early receives a member list without client URLs.
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_01_a_member_serves_clients_only_after_its_name_was_replicated() -> Result<()> {
-    for start in 0..STARTS {
+    for start in 0..START_ATTEMPTS {
         let cluster = tokio::task::block_in_place(|| Cluster::start(Kind::Coracle, 1))?;
         let mut client = ClusterClient::connect(cluster.endpoint(0)).await?;
         let list = client.member_list(MemberListRequest::default()).await?.into_inner();
@@ -61,8 +61,8 @@ async fn cl_01_a_member_serves_clients_only_after_its_name_was_replicated() -> R
     Ok(())
 }
 
-/// A member without its data must not start again as the same member: its vote would count,
-/// although it has lost what it acknowledged.
+/// A member that has lost its data must not restart as the same member: its vote would count,
+/// although it has lost entries that it acknowledged.
 #[test]
 #[ignore = "needs etcd"]
 fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
@@ -78,25 +78,26 @@ fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
     Ok(())
 }
 
-/// The test also runs with etcd, which shows that the expected lines are right.
+/// The test also runs against etcd, to confirm that the expected lines are correct.
 #[test]
 #[ignore = "needs etcd"]
 fn log_01_the_log_has_the_lines_that_scripts_wait_for() -> Result<()> {
-    let clusters = [Kind::Etcd, Kind::Coracle].map(|kind| thread::spawn(move || tells(kind)));
+    let clusters =
+        [Kind::Etcd, Kind::Coracle].map(|kind| thread::spawn(move || check_log_lines(kind)));
     clusters.into_iter().try_for_each(|cluster| cluster.join().expect("it does not panic"))
 }
 
-fn tells(kind: Kind) -> Result<()> {
+fn check_log_lines(kind: Kind) -> Result<()> {
     let mut cluster = Cluster::start(kind, 3)?;
-    (0..3).try_for_each(|index| wait_for_lines(&cluster, index, 0, STARTED))?;
+    (0..3).try_for_each(|index| wait_for_lines(&cluster, index, 0, START_LINES))?;
     cluster.kill(1)?;
-    wait_for_lines(&cluster, 0, 0, LOST)?;
+    wait_for_lines(&cluster, 0, 0, PEER_LOST_LINES)?;
     let before = cluster.log(1).len();
     cluster.restart(1)?;
-    wait_for_lines(&cluster, 1, before, RESTARTED)
+    wait_for_lines(&cluster, 1, before, RESTART_LINES)
 }
 
-/// Waits until the log of member `index` has all `lines` from `start` on.
+/// Waits until the log of member `index` contains all `lines` after byte offset `start`.
 fn wait_for_lines(cluster: &Cluster, index: usize, start: usize, lines: &[&str]) -> Result<()> {
     for line in lines {
         eventually(line, || Ok(cluster.log(index)[start..].contains(line)))
@@ -105,10 +106,10 @@ fn wait_for_lines(cluster: &Cluster, index: usize, start: usize, lines: &[&str])
     Ok(())
 }
 
-/// To find the requests that overload a member, operators need the client and the keys. Log
-/// analyses expect the fields in etcd's order.
+/// To find the requests that overload a member, operators need the client address and the keys. Log
+/// analyzers expect the fields in etcd's order.
 #[tokio::test]
-async fn log_01_slow_requests_name_their_client_and_their_keys() -> Result<()> {
+async fn log_01_slow_requests_are_logged_with_client_and_keys() -> Result<()> {
     let flags = ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
     let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
@@ -133,12 +134,12 @@ async fn log_01_slow_requests_name_their_client_and_their_keys() -> Result<()> {
     Ok(())
 }
 
-/// The last line of the log must contain the error, the folder and a remedy.
+/// The last log line must contain the error, the data directory and a suggested fix.
 #[test]
-fn fs_01_the_error_of_a_failed_start_names_the_folder_and_a_remedy() -> Result<()> {
+fn fs_01_a_startup_error_names_the_data_directory_and_a_fix() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
-    let folder = cluster.data_dir(0);
-    let (in_use, free) = (folder.display().to_string(), tempfile::tempdir()?);
+    let dir = cluster.data_dir(0);
+    let (in_use, free) = (dir.display().to_string(), tempfile::tempdir()?);
     let free = free.path().display().to_string();
     let taken = cluster.endpoint(0);
     for (data_dir, client, [wrong, remedy]) in [
@@ -160,10 +161,10 @@ fn fs_01_the_error_of_a_failed_start_names_the_folder_and_a_remedy() -> Result<(
 }
 
 #[test]
-fn a_member_at_another_peer_url_names_the_command_that_corrects_the_list() -> Result<()> {
+fn a_member_with_a_changed_peer_url_suggests_member_update() -> Result<()> {
     const WARNING: &str = "peer URLs differ from the member list";
-    let folder = tempfile::tempdir()?;
-    let mut member = Member::new(Kind::Coracle, folder.path(), "n1", &[])?;
+    let dir = tempfile::tempdir()?;
+    let mut member = Member::new(Kind::Coracle, dir.path(), "n1", &[])?;
     member.start()?;
     member.wait_healthy()?;
     member.stop()?;

@@ -1,4 +1,4 @@
-//! Tests in which order a planned stop ends listeners, calls and streams.
+//! Tests the order in which a graceful shutdown closes listeners, calls and streams.
 
 use anyhow::Result;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
@@ -15,11 +15,10 @@ use tonic::transport::Channel;
 
 const LOGINS: usize = 8;
 
-/// etcd's Go client reopens a watch at once, and gives it up if the login for that fails with one
-/// of etcd's texts.
+/// etcd's Go client reopens a watch immediately, and abandons it if the login for the new stream
+/// fails with one of etcd's error messages.
 #[tokio::test]
-async fn a_planned_stop_closes_the_listener_before_streams_and_lets_logins_be_repeated()
--> Result<()> {
+async fn graceful_shutdown_closes_the_listener_first_and_lets_logins_retry() -> Result<()> {
     let flags = ["--unsafe-no-fsync", "--bcrypt-cost=9"];
     let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
     let address = cluster.client_address(0);
@@ -48,8 +47,8 @@ async fn a_planned_stop_closes_the_listener_before_streams_and_lets_logins_be_re
 
     assert_eq!(events.message().await.unwrap_err().code(), Code::Unavailable);
     assert!(TcpStream::connect(&address).await.is_err(), "a client could reach it again");
-    for refusal in logins.join_all().await.into_iter().filter_map(Result::err) {
-        assert_eq!(refusal.message(), "the member is stopping; log in again");
+    for rejection in logins.join_all().await.into_iter().filter_map(Result::err) {
+        assert_eq!(rejection.message(), "the member is stopping; log in again");
     }
     stopped.await??;
     Ok(())

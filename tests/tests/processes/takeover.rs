@@ -1,4 +1,4 @@
-//! etcd and Coracle take turns on the same data directories.
+//! Tests migration between etcd and Coracle, which run alternately on the same data directories.
 
 use std::fs;
 use std::path::Path;
@@ -18,15 +18,16 @@ use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::json;
 
-use crate::snapshots::{add_users, check, check_users, coracle_utl, etcdctl, member, run};
+use crate::snapshots::{add_users, check_state, check_users, coracle_utl, etcdctl, member, run};
 
-/// Copies the content of a folder. Most of etcd's log is zeros.
+/// Copies the content of a directory, as sparse files because most of etcd's WAL is zeros.
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     run(Command::new("cp").args(["-aT", "--sparse=always"]).arg(from).arg(to)).map(drop)
 }
 
-/// Starts the only member as `kind`; returns its log if it refuses.
-pub(crate) fn refusal(cluster: &mut Cluster, kind: Kind) -> Result<Option<String>> {
+/// Restarts the only member as `kind`. Returns its log if it refuses to start, and `None` if it
+/// becomes healthy.
+pub(crate) fn startup_failure(cluster: &mut Cluster, kind: Kind) -> Result<Option<String>> {
     let before = cluster.log(0).len();
     cluster.replace_program(0, kind);
     cluster.restart(0)?;
@@ -37,16 +38,17 @@ pub(crate) fn refusal(cluster: &mut Cluster, kind: Kind) -> Result<Option<String
     }
 }
 
-/// The starts on one directory so far.
+/// The sequence of starts on one data directory so far, and the values written during them.
 #[derive(Clone, Debug, Default)]
-struct History {
-    /// Each program, and whether it was killed; `None` if it refused.
+struct StartSequence {
+    /// The server of each start and whether it was killed; `None` if it refused to start.
     starts: Vec<(Kind, Option<bool>)>,
     keys: String,
 }
 
-/// Tries each next start on the member's current directory, and continues after each.
-fn explore(cluster: &mut Cluster, history: &History, starts: usize) -> Result<()> {
+/// Tries every possible next start on the member's current data directory, and recurses up to a
+/// depth of `starts`.
+fn explore(cluster: &mut Cluster, history: &StartSequence, starts: usize) -> Result<()> {
     let depth = history.starts.len();
     if depth == starts {
         return Ok(());
@@ -55,15 +57,15 @@ fn explore(cluster: &mut Cluster, history: &History, starts: usize) -> Result<()
     fs::rename(&data, &saved)?;
     let last = history.starts.iter().rev().find(|(_, end)| end.is_some());
     for kind in [Kind::Etcd, Kind::Coracle] {
-        // No start follows the last one, so its end does not matter.
+        // At the last start, it makes no difference whether the member is killed or stopped.
         for is_killed in [true, false].into_iter().take(if depth + 1 == starts { 1 } else { 2 }) {
             copy(&saved, &data)?;
-            let refused = refusal(cluster, kind)?;
+            let rejected = startup_failure(cluster, kind)?;
             let mut next = history.clone();
-            next.starts.push((kind, refused.is_none().then_some(is_killed)));
-            if let Some(log) = &refused {
-                let may_refuse = matches!((last, kind), (Some((Kind::Coracle, _)), Kind::Etcd));
-                ensure!(may_refuse, "{next:?}: {log}");
+            next.starts.push((kind, rejected.is_none().then_some(is_killed)));
+            if let Some(log) = &rejected {
+                let may_fail = matches!((last, kind), (Some((Kind::Coracle, _)), Kind::Etcd));
+                ensure!(may_fail, "{next:?}: {log}");
             } else {
                 let found = etcdctl(cluster, "get key --prefix --print-value-only")?;
                 ensure!(found == history.keys, "{next:?} has {found:?}");
@@ -80,7 +82,7 @@ fn explore(cluster: &mut Cluster, history: &History, starts: usize) -> Result<()
             }
             explore(cluster, &next, starts)?;
             fs::remove_dir_all(&data)?;
-            if refused.is_some() {
+            if rejected.is_some() {
                 break;
             }
         }
@@ -90,7 +92,7 @@ fn explore(cluster: &mut Cluster, history: &History, starts: usize) -> Result<()
 
 #[test]
 #[ignore = "needs etcd"]
-fn fs_01_in_any_order_of_two_starts_each_has_all_writes_or_refuses() -> Result<()> {
+fn fs_01_no_sequence_of_two_starts_loses_a_write() -> Result<()> {
     explore_all(2)
 }
 
@@ -99,11 +101,12 @@ fn explore_all(starts: usize) -> Result<()> {
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
     fs::create_dir(cluster.data_dir(0))?;
-    explore(&mut cluster, &History::default(), starts)
+    explore(&mut cluster, &StartSequence::default(), starts)
 }
 
-/// What clients may remember: the IDs, which must stay, and the numbers, which must not decrease.
-async fn remembered(cluster: &Cluster) -> Result<([u64; 2], [u64; 3])> {
+/// Returns the values that clients may cache: the cluster and member IDs, which must not change,
+/// and the term, Raft index and revision, which must not decrease.
+async fn ids_and_counters(cluster: &Cluster) -> Result<([u64; 2], [u64; 3])> {
     let mut client = member(cluster, 0).await?;
     let status = client.maintenance.status(StatusRequest {}).await?.into_inner();
     let header = status.header.context("a header")?;
@@ -113,20 +116,20 @@ async fn remembered(cluster: &Cluster) -> Result<([u64; 2], [u64; 3])> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_one_member_moves_there_and_back_and_nothing_decreases() -> Result<()> {
+async fn fs_01_ids_and_counters_survive_migration_and_rollback() -> Result<()> {
     for etcd in Kind::etcds() {
-        let folder = tempfile::tempdir()?;
-        let wal_dir = format!("--wal-dir={}/wal", folder.path().display());
+        let dir = tempfile::tempdir()?;
+        let wal_dir = format!("--wal-dir={}/wal", dir.path().display());
         let mut cluster = Cluster::start_with(etcd, 1, &[&wal_dir])?;
         let expected = member(&cluster, 0).await?.fill().await?;
         add_users(&cluster)?;
         for kind in [etcd, etcd, Kind::Coracle, etcd, Kind::Coracle, etcd, etcd] {
-            let before = remembered(&cluster).await?;
+            let before = ids_and_counters(&cluster).await?;
             cluster.move_to(kind)?;
-            let after = remembered(&cluster).await?;
+            let after = ids_and_counters(&cluster).await?;
             let has_grown = before.1.iter().zip(after.1).all(|(old, new)| *old <= new);
             ensure!(before.0 == after.0 && has_grown, "{kind:?}: {before:?}, then {after:?}");
-            check(&cluster, &expected).await.with_context(|| format!("{kind:?}"))?;
+            check_state(&cluster, &expected).await.with_context(|| format!("{kind:?}"))?;
         }
         check_users(&cluster)?;
     }
@@ -135,7 +138,7 @@ async fn fs_01_one_member_moves_there_and_back_and_nothing_decreases() -> Result
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_members_that_were_killed_under_load_go_back_with_all_writes() -> Result<()> {
+async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> Result<()> {
     for size in [1, 3] {
         let mut cluster = Cluster::start(Kind::Coracle, size)?;
         let mut writers = Vec::new();
@@ -166,13 +169,13 @@ async fn fs_01_members_that_were_killed_under_load_go_back_with_all_writes() -> 
             let found = state.ranges[&0].iter().find(|kv| kv.key == key);
             ensure!(found.is_some_and(|kv| kv.mod_revision == revision), "{key}: {found:?}");
         }
-        check(&cluster, &state).await?;
+        check_state(&cluster, &state).await?;
     }
     Ok(())
 }
 
-/// The leader's log ends with uncommitted transactions. By its own rules, etcd 3.5.1 would carry
-/// out the first one, and crash at the second one.
+/// The leader's log ends with uncommitted transactions. Under its own rules, etcd 3.5.1 would apply
+/// the first and crash on the second.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs etcd"]
 async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<()> {
@@ -190,7 +193,8 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
         reply.json()["token"].as_str().map(str::to_owned).context("a token")
     };
     let (eve, root) = (log_in("eve", "password").await?, log_in("root", "secret").await?);
-    // A follower that has not applied and stored the changes of users could not be converted.
+    // Wait until the followers have applied and persisted the auth changes; otherwise they cannot
+    // be converted.
     cluster.wait_healthy()?;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     cluster.stop(others[0])?;
@@ -235,7 +239,7 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
     Ok(())
 }
 
-/// Replaces the only member's data by a restored snapshot of it.
+/// Saves a snapshot of the only member and replaces its data directory with the restored snapshot.
 fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
     let (file, data) = (cluster.folder().join("s.db"), cluster.data_dir(0));
     etcdctl(cluster, &format!("snapshot save {}", file.display()))?;
@@ -250,14 +254,14 @@ fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn mnt_07_unchanged_data_gets_a_new_cluster_id_at_each_move_by_snapshot() -> Result<()> {
+async fn mnt_07_each_migration_by_snapshot_gets_a_new_cluster_id() -> Result<()> {
     for etcd in Kind::etcds() {
         let mut cluster = Cluster::start(etcd, 1)?;
-        let mut ids = vec![remembered(&cluster).await?.0[0]];
+        let mut ids = vec![ids_and_counters(&cluster).await?.0[0]];
         for _ in 0..2 {
             restore_own_snapshot(&mut cluster)?;
             cluster.move_to(Kind::Coracle)?;
-            let id = remembered(&cluster).await?.0[0];
+            let id = ids_and_counters(&cluster).await?.0[0];
             ensure!(!ids.contains(&id), "{etcd:?}: {id:x} is used again");
             ids.push(id);
             cluster.move_to(etcd)?;
@@ -268,25 +272,28 @@ async fn mnt_07_unchanged_data_gets_a_new_cluster_id_at_each_move_by_snapshot() 
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn mnt_07_the_term_continues_after_a_move_by_snapshot() -> Result<()> {
+async fn mnt_07_the_term_increases_after_a_migration_by_snapshot() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
     etcdctl(&cluster, "put a 1")?;
-    let term = remembered(&cluster).await?.1[0];
+    let term = ids_and_counters(&cluster).await?.1[0];
     restore_own_snapshot(&mut cluster)?;
-    ensure!(refusal(&mut cluster, Kind::Etcd)?.is_some(), "etcd starts on a restored directory");
+    ensure!(
+        startup_failure(&mut cluster, Kind::Etcd)?.is_some(),
+        "etcd starts on a restored directory"
+    );
     cluster.move_to(Kind::Coracle)?;
-    ensure!(remembered(&cluster).await?.1[0] > term);
+    ensure!(ids_and_counters(&cluster).await?.1[0] > term);
     Ok(())
 }
 
 #[test]
-fn fs_01_start_scripts_find_files_whose_copies_cannot_be_restored() -> Result<()> {
+fn fs_01_placeholder_files_exist_but_cannot_be_restored() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     cluster.stop(0)?;
     let data = cluster.data_dir(0);
     let placeholders = [data.join("member/snap/db"), data.join("member/wal/coracle.wal")];
-    // Directories of earlier releases lack them.
+    // Data directories of earlier releases lack the placeholder files.
     placeholders.iter().try_for_each(fs::remove_file)?;
     cluster.move_to(Kind::Coracle)?;
     cluster.stop(0)?;
@@ -303,7 +310,7 @@ fn fs_01_start_scripts_find_files_whose_copies_cannot_be_restored() -> Result<()
     ensure!(error.to_string().contains("contains no data"), "{error}");
     fs::create_dir_all(data.join("member/snap"))?;
     fs::copy(&backup, &placeholders[0])?;
-    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts without data")?;
+    let log = startup_failure(&mut cluster, Kind::Coracle)?.context("it starts without data")?;
     ensure!(log.contains("is only a placeholder"), "{log}");
     Ok(())
 }
@@ -321,8 +328,8 @@ async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
     cluster.restart(1)?;
     ensure!(cluster.wait_healthy().is_err(), "the removed member serves");
     ensure!(cluster.log(1).contains("cannot be migrated"), "{}", cluster.log(1));
-    // The flags still name both members.
-    ensure!(refusal(&mut cluster, Kind::Coracle)?.is_none(), "{}", cluster.log(0));
+    // `--initial-cluster` still lists both members.
+    ensure!(startup_failure(&mut cluster, Kind::Coracle)?.is_none(), "{}", cluster.log(0));
     etcdctl(&cluster, "put a 1")?;
     ensure!(etcdctl(&cluster, "member list")?.lines().count() == 1);
     Ok(())
@@ -330,7 +337,7 @@ async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn fs_01_an_outdated_log_of_etcd_is_refused() -> Result<()> {
+fn fs_01_a_stale_etcd_wal_is_rejected() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     cluster.stop(0)?;
     let (wal, old) = (cluster.data_dir(0).join("member/wal"), cluster.folder().join("old"));
@@ -339,7 +346,7 @@ fn fs_01_an_outdated_log_of_etcd_is_refused() -> Result<()> {
     etcdctl(&cluster, "put a 1")?;
     cluster.stop(0)?;
     copy(&old, &wal)?;
-    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts")?;
+    let log = startup_failure(&mut cluster, Kind::Coracle)?.context("it starts")?;
     ensure!(log.contains("its log is older than its database"), "{log}");
     Ok(())
 }
@@ -347,7 +354,7 @@ fn fs_01_an_outdated_log_of_etcd_is_refused() -> Result<()> {
 /// Earlier releases left etcd's files in place, and etcd could continue with them.
 #[test]
 #[ignore = "needs etcd"]
-fn fs_01_a_directory_with_two_histories_is_refused_until_one_is_chosen() -> Result<()> {
+fn fs_01_diverged_etcd_and_coracle_data_is_rejected_until_one_is_chosen() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     etcdctl(&cluster, "put a common")?;
     cluster.stop(0)?;
@@ -359,12 +366,13 @@ fn fs_01_a_directory_with_two_histories_is_refused_until_one_is_chosen() -> Resu
         cluster.stop(0)?;
         copy(&etcds, &data)?;
         if has_etcd_written {
-            ensure!(refusal(&mut cluster, Kind::Etcd)?.is_none());
+            ensure!(startup_failure(&mut cluster, Kind::Etcd)?.is_none());
             etcdctl(&cluster, "put a etcd")?;
             let running = cluster.convert_to_etcd(0).err().context("etcd's lock is ignored")?;
             ensure!(running.to_string().contains("etcd is still running"), "{running}");
             cluster.stop(0)?;
-            let log = refusal(&mut cluster, Kind::Coracle)?.context("a history is dropped")?;
+            let log =
+                startup_failure(&mut cluster, Kind::Coracle)?.context("a history is dropped")?;
             ensure!(log.contains("has writes that Coracle's lacks"), "{log}");
             fs::remove_file(data.join("member/snap/db"))?;
         }
@@ -376,25 +384,26 @@ fn fs_01_a_directory_with_two_histories_is_refused_until_one_is_chosen() -> Resu
 
 #[test]
 #[ignore = "needs etcd"]
-fn fs_01_an_interrupted_conversion_is_refused_by_both_and_can_be_finished() -> Result<()> {
+fn fs_01_an_interrupted_conversion_is_rejected_by_both_and_can_be_resumed() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     etcdctl(&cluster, "put a 1")?;
     cluster.stop(0)?;
     let (data, own) = (cluster.data_dir(0), cluster.folder().join("own"));
     copy(&data, &own)?;
     cluster.convert_to_etcd(0)?;
-    // The state after etcd's files are written, and before Coracle's are moved.
+    // Recreate the state after etcd's files are written and before Coracle's are moved away.
     fs::rename(data.join("member/snap/db"), data.join("member/snap/to-etcd.db"))?;
     copy(&own, &data)?;
     for kind in [Kind::Etcd, Kind::Coracle] {
-        ensure!(refusal(&mut cluster, kind)?.is_some(), "{kind:?} starts");
+        ensure!(startup_failure(&mut cluster, kind)?.is_some(), "{kind:?} starts");
     }
     cluster.move_to(Kind::Etcd)?;
     ensure!(etcdctl(&cluster, "get a --print-value-only")? == "1\n");
     Ok(())
 }
 
-/// kubeadm copies the directory of the running member, and back over it after a failed upgrade.
+/// kubeadm backs up the running member's data directory, and copies the backup over it after a
+/// failed upgrade.
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_a_member_starts_after_an_older_backup_was_copied_over_it() -> Result<()> {
@@ -409,7 +418,11 @@ fn fs_01_a_member_starts_after_an_older_backup_was_copied_over_it() -> Result<()
         cluster.stop(0)?;
         copy(&backup, &data)?;
         for _ in 0..2 {
-            ensure!(refusal(&mut cluster, Kind::Coracle)?.is_none(), "{}", cluster.log_tails());
+            ensure!(
+                startup_failure(&mut cluster, Kind::Coracle)?.is_none(),
+                "{}",
+                cluster.log_tails()
+            );
             ensure!(etcdctl(&cluster, "get a")? == "a\nnew\n");
             cluster.kill(0)?;
         }
@@ -417,13 +430,13 @@ fn fs_01_a_member_starts_after_an_older_backup_was_copied_over_it() -> Result<()
     Ok(())
 }
 
-/// The number of orders triples with each start.
+/// Long-running: the number of start sequences triples with each additional start.
 mod long {
     use super::*;
 
     #[test]
     #[ignore = "needs --long and etcd"]
-    fn fs_01_in_any_order_of_four_starts_each_has_all_writes_or_refuses() -> Result<()> {
+    fn fs_01_no_sequence_of_four_starts_loses_a_write() -> Result<()> {
         explore_all(4)
     }
 }

@@ -1,9 +1,9 @@
 //! Tests TLS and unix sockets with a table of server configurations and clients that must or must
 //! not be able to connect.
 //!
-//! Every row is tested with Coracle, and with etcd 3.5 if that has the flags, so that the table is
-//! known to match etcd. The clients are `etcdctl` 3.5, `coracle ctl`, and a plain TLS connection
-//! that uses HTTP/1.1 on the same port.
+//! Every row is tested against Coracle and, if it has the flags, against etcd 3.5, to confirm that
+//! the table matches etcd. The clients are `etcdctl` 3.5, `coracle ctl`, and a plain TLS connection
+//! that speaks HTTP/1.1 on the same port.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -27,9 +27,9 @@ use coracle_tests::wait::{DEADLINE, eventually};
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// A server's flags, and attempts to connect: the scheme, the client's flags, and whether it must
-/// succeed.
-struct Row {
+/// A test case: a server's flags and the connection attempts to make, each as (scheme, client
+/// flags, whether it must succeed).
+struct TlsCase {
     name: &'static str,
     scheme: &'static str,
     flags: &'static str,
@@ -38,157 +38,158 @@ struct Row {
     attempts: &'static [(&'static str, &'static str, bool)],
 }
 
-const CA: &str = "--cacert=$D/ca.pem";
-const CLIENT: &str = "--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key";
-const OTHER: &str = "--cacert=$D/ca.pem --cert=$D/other.pem --key=$D/other.key";
-const REVOKED: &str = "--cacert=$D/ca.pem --cert=$D/revoked.pem --key=$D/revoked.key";
-const EXPIRED: &str = "--cacert=$D/ca.pem --cert=$D/client-expired.pem --key=$D/client-expired.key";
-const STRANGER: &str = "--cacert=$D/ca.pem --cert=$D/stranger.pem --key=$D/stranger.key";
-const BLIND: &str = "--insecure-skip-tls-verify --insecure-transport=false";
+const CA_ONLY: &str = "--cacert=$D/ca.pem";
+const VALID_CLIENT: &str = "--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key";
+const OTHER_CLIENT: &str = "--cacert=$D/ca.pem --cert=$D/other.pem --key=$D/other.key";
+const REVOKED_CLIENT: &str = "--cacert=$D/ca.pem --cert=$D/revoked.pem --key=$D/revoked.key";
+const EXPIRED_CLIENT: &str =
+    "--cacert=$D/ca.pem --cert=$D/client-expired.pem --key=$D/client-expired.key";
+const UNTRUSTED_CLIENT: &str = "--cacert=$D/ca.pem --cert=$D/stranger.pem --key=$D/stranger.key";
+const SKIP_VERIFY: &str = "--insecure-skip-tls-verify --insecure-transport=false";
 
-const TABLE: &[Row] = &[
-    Row {
+const TLS_CASES: &[TlsCase] = &[
+    TlsCase {
         name: "plain",
         scheme: "http",
         flags: "",
         with_etcd: true,
-        attempts: &[("http", "", true), ("https", CA, false)],
+        attempts: &[("http", "", true), ("https", CA_ONLY, false)],
     },
-    Row {
+    TlsCase {
         name: "server TLS",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key",
         with_etcd: true,
         attempts: &[
-            ("https", CA, true),
-            ("https", BLIND, true),
+            ("https", CA_ONLY, true),
+            ("https", SKIP_VERIFY, true),
             ("https", "--cacert=$D/other-ca.pem", false),
             ("http", "", false),
         ],
     },
-    Row {
+    TlsCase {
         name: "one address with TLS and without",
         scheme: "both",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key",
         with_etcd: true,
         attempts: &[
             ("http", "", true),
-            ("https", CA, true),
+            ("https", CA_ONLY, true),
             ("https", "--cacert=$D/other-ca.pem", false),
         ],
     },
-    Row {
+    TlsCase {
         name: "mutual TLS",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem",
         with_etcd: true,
         attempts: &[
-            ("https", CLIENT, true),
-            ("https", REVOKED, true),
-            ("https", CA, false),
-            ("https", EXPIRED, false),
-            ("https", STRANGER, false),
+            ("https", VALID_CLIENT, true),
+            ("https", REVOKED_CLIENT, true),
+            ("https", CA_ONLY, false),
+            ("https", EXPIRED_CLIENT, false),
+            ("https", UNTRUSTED_CLIENT, false),
         ],
     },
-    Row {
+    TlsCase {
         name: "an authority alone is a demand for certificates",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem",
         with_etcd: true,
-        attempts: &[("https", CLIENT, true), ("https", CA, false)],
+        attempts: &[("https", VALID_CLIENT, true), ("https", CA_ONLY, false)],
     },
-    Row {
+    TlsCase {
         name: "revoked certificates",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-crl-file=$D/crl.der",
         with_etcd: true,
-        attempts: &[("https", CLIENT, true), ("https", REVOKED, false)],
+        attempts: &[("https", VALID_CLIENT, true), ("https", REVOKED_CLIENT, false)],
     },
-    Row {
+    TlsCase {
         name: "revoked certificates in PEM",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-crl-file=$D/crl.pem",
         with_etcd: true,
-        attempts: &[("https", CLIENT, true), ("https", REVOKED, false)],
+        attempts: &[("https", VALID_CLIENT, true), ("https", REVOKED_CLIENT, false)],
     },
-    Row {
+    TlsCase {
         name: "a list of revoked certificates that is not there",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-crl-file=$D/none",
         with_etcd: true,
-        attempts: &[("https", CLIENT, false)],
+        attempts: &[("https", VALID_CLIENT, false)],
     },
-    Row {
+    TlsCase {
         name: "an expired certificate of the server",
         scheme: "https",
         flags: "--cert-file=$D/server-expired.pem --key-file=$D/server-expired.key",
         with_etcd: true,
-        attempts: &[("https", CA, false), ("https", BLIND, true)],
+        attempts: &[("https", CA_ONLY, false), ("https", SKIP_VERIFY, true)],
     },
-    Row {
+    TlsCase {
         name: "allowed common name",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-cert-allowed-cn=someone,client",
         with_etcd: false,
-        attempts: &[("https", CLIENT, true), ("https", OTHER, false)],
+        attempts: &[("https", VALID_CLIENT, true), ("https", OTHER_CLIENT, false)],
     },
-    Row {
+    TlsCase {
         name: "allowed host name",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-cert-allowed-hostname=client.example",
         with_etcd: true,
-        attempts: &[("https", CLIENT, true), ("https", OTHER, false)],
+        attempts: &[("https", VALID_CLIENT, true), ("https", OTHER_CLIENT, false)],
     },
-    Row {
+    TlsCase {
         name: "a certificate for an address only",
         scheme: "https",
         flags: "--cert-file=$D/ip.pem --key-file=$D/ip.key",
         with_etcd: true,
-        attempts: &[("https", CA, true)],
+        attempts: &[("https", CA_ONLY, true)],
     },
-    Row {
+    TlsCase {
         name: "the curve of etcd's own keys",
         scheme: "https",
         flags: "--cert-file=$D/p521.pem --key-file=$D/p521.key",
         with_etcd: true,
-        attempts: &[("https", CA, true)],
+        attempts: &[("https", CA_ONLY, true)],
     },
-    Row {
+    TlsCase {
         name: "TLS 1.2 at most, with one cipher suite",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --tls-max-version=TLS1.2 \
                 --cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,\
                 TLS_RSA_WITH_AES_128_CBC_SHA",
         with_etcd: false,
-        attempts: &[("https", CA, true)],
+        attempts: &[("https", CA_ONLY, true)],
     },
-    Row {
+    TlsCase {
         name: "a cipher suite",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key \
                 --cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
         with_etcd: true,
-        attempts: &[("https", CA, true)],
+        attempts: &[("https", CA_ONLY, true)],
     },
-    Row {
+    TlsCase {
         name: "auto TLS",
         scheme: "https",
         flags: "--auto-tls",
         with_etcd: true,
         attempts: &[
-            ("https", BLIND, true),
+            ("https", SKIP_VERIFY, true),
             ("https", "--cacert=$STORE/fixtures/client/cert.pem", true),
-            ("https", CA, false),
+            ("https", CA_ONLY, false),
             ("http", "", false),
         ],
     },
-    Row {
+    TlsCase {
         name: "a unix socket",
         scheme: "unix",
         flags: "",
@@ -196,54 +197,54 @@ const TABLE: &[Row] = &[
         with_etcd: false,
         attempts: &[("unix", "", true)],
     },
-    Row {
+    TlsCase {
         name: "a unix socket with TLS",
         scheme: "unixs",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key",
         // etcd 3.5 requires `host:port` after `unix://`.
         with_etcd: false,
-        attempts: &[("unixs", CA, true), ("unixs", "--cacert=$D/other-ca.pem", false)],
+        attempts: &[("unixs", CA_ONLY, true), ("unixs", "--cacert=$D/other-ca.pem", false)],
     },
 ];
 
 const CLIENTS: [Client; 3] = [Client::Etcdctl35, Client::CoracleCtl, Client::Bare];
 
 /// Tries every attempt of `row` with every client; returns the unexpected results.
-fn run(row: &Row, kind: Kind, pki: &Pki) -> Result<Vec<String>> {
+fn run_case(row: &TlsCase, kind: Kind, pki: &Pki) -> Result<Vec<String>> {
     let server = Server::start(kind, row.scheme, &pki.fill(row.flags))?;
-    let mut surprises = Vec::new();
+    let mut mismatches = Vec::new();
     for (scheme, flags, expected) in row.attempts {
         let endpoint = format!("{scheme}://{}", server.address);
         let flags = server.fill(&pki.fill(flags));
         let outcomes = thread::scope(|scope| {
-            let ask = |client: Client| {
+            let attempt = |client: Client| {
                 let (endpoint, flags) = (&endpoint, &flags);
                 scope.spawn(move || (client, client.ask(endpoint, flags, *expected)))
             };
-            let asking = CLIENTS.map(ask);
-            asking.map(|one| one.join().expect("a client's thread does not panic"))
+            let handles = CLIENTS.map(attempt);
+            handles.map(|one| one.join().expect("a client's thread does not panic"))
         });
         for (client, outcome) in outcomes {
             if outcome.is_ok() != *expected {
                 let name = row.name;
-                surprises
+                mismatches
                     .push(format!("{kind:?}, {name}: {client:?} {endpoint} {flags}: {outcome:?}"));
             }
         }
     }
-    Ok(surprises)
+    Ok(mismatches)
 }
 
 fn run_table(kind: Kind) -> Result<()> {
     let pki = Pki::new()?;
-    let mut surprises = Vec::new();
-    for row in TABLE.iter().filter(|row| kind == Kind::Coracle || row.with_etcd) {
-        match run(row, kind, &pki) {
-            Ok(found) => surprises.extend(found),
-            Err(error) => surprises.push(format!("{kind:?}, {}: {error:#}", row.name)),
+    let mut mismatches = Vec::new();
+    for row in TLS_CASES.iter().filter(|row| kind == Kind::Coracle || row.with_etcd) {
+        match run_case(row, kind, &pki) {
+            Ok(found) => mismatches.extend(found),
+            Err(error) => mismatches.push(format!("{kind:?}, {}: {error:#}", row.name)),
         }
     }
-    ensure!(surprises.is_empty(), "{}", surprises.join("\n"));
+    ensure!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     Ok(())
 }
 
@@ -256,7 +257,7 @@ fn tls_01_w_01_w_02_the_table_holds_for_coracle() -> Result<()> {
 #[test]
 fn tls_02_versions_and_cipher_suites_can_be_set() -> Result<()> {
     let pki = Pki::new()?;
-    let ca = pki.fill(CA);
+    let ca = pki.fill(CA_ONLY);
     let (only12, only13) = (format!("{ca} tls=1.2"), format!("{ca} tls=1.3"));
     let server = |flags: &str| {
         let all = format!("--cert-file=$D/server.pem --key-file=$D/server.key {flags}");
@@ -284,9 +285,9 @@ fn tls_01_the_separate_http_listener_uses_tls_too() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key \
                  --listen-client-http-urls=unixs://$STORE.sock";
-    // Only the listener for HTTP uses TLS, not the client URL.
+    // Only the HTTP listener uses TLS; the client URL does not.
     let server = Server::start(Kind::Coracle, "http", &pki.fill(flags))?;
-    bare(&server.fill("unixs://$STORE.sock"), &pki.fill(CA))?;
+    bare(&server.fill("unixs://$STORE.sock"), &pki.fill(CA_ONLY))?;
     ensure!(bare(&server.fill("unix://$STORE.sock"), "").is_err(), "served plain");
     Ok(())
 }
@@ -322,8 +323,8 @@ fn tls_01_invalid_tls_flags_are_rejected() -> Result<()> {
         ),
         (vec![certificate, key, "--tls-min-version=TLS1.1"], "unexpected TLS version"),
     ] {
-        let said = refusal(Kind::Coracle, &flags)?;
-        ensure!(said.contains(text), "{flags:?}: {said}");
+        let log = refusal(Kind::Coracle, &flags)?;
+        ensure!(log.contains(text), "{flags:?}: {log}");
     }
     Ok(())
 }
@@ -349,9 +350,11 @@ fn tls_01_ctl_reports_why_the_server_rejects_its_certificate() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
     let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
-    for (flags, alert) in
-        [(CA, "CertificateRequired"), (STRANGER, "UnknownCA"), (EXPIRED, "CertificateExpired")]
-    {
+    for (flags, alert) in [
+        (CA_ONLY, "CertificateRequired"),
+        (UNTRUSTED_CLIENT, "UnknownCA"),
+        (EXPIRED_CLIENT, "CertificateExpired"),
+    ] {
         let mut ctl = commands::coracle_ctl()?
             .arg(format!("--endpoints=https://{}", server.address))
             .arg(format!("--dial-timeout={}s", DEADLINE.as_secs()))
@@ -379,9 +382,9 @@ fn tls_01_long_running_commands_exit_if_tls_fails() -> Result<()> {
     // Without flags, the client rejects the server. In the other cases, the server rejects it.
     for (endpoints, flags, command) in [
         (&alone, "", "lock name true"),
-        (&alone, STRANGER, "elect name proposal"),
+        (&alone, UNTRUSTED_CLIENT, "elect name proposal"),
         (&with_one_down, "", "watch key"),
-        (&with_one_down, CA, "elect --listen name"),
+        (&with_one_down, CA_ONLY, "elect --listen name"),
     ] {
         let mut ctl = commands::coracle_ctl()?;
         ctl.args([endpoints, "--command-timeout=100ms"]);
@@ -396,7 +399,7 @@ fn tls_01_long_running_commands_exit_if_tls_fails() -> Result<()> {
 }
 
 #[test]
-fn tls_01_certificates_and_authorities_are_replaced_while_it_runs() -> Result<()> {
+fn tls_01_certificates_and_cas_are_reloaded_without_a_restart() -> Result<()> {
     let pki = Pki::new()?;
     let path = |name: &str| pki.folder().join(name);
     for (from, to) in [("server", "live"), ("client", "shown")] {
@@ -409,37 +412,37 @@ fn tls_01_certificates_and_authorities_are_replaced_while_it_runs() -> Result<()
     let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
     let endpoint = format!("https://{}", server.address);
     let shown = || {
-        bare(&endpoint, &pki.fill(CLIENT))
+        bare(&endpoint, &pki.fill(VALID_CLIENT))
             .map(|agreed| agreed.map(|agreed| agreed.certificate).unwrap_or_default())
     };
     let before = shown()?;
-    // Replaces the files by renaming others.
+    // Replace the certificate and the key by renaming new files over them.
     fs::copy(path("ip.pem"), path("new.pem"))?;
     fs::copy(path("ip.key"), path("new.key"))?;
     fs::rename(path("new.pem"), path("live.pem"))?;
-    // Between the two renames, the certificate and the key do not match, and the former ones must
-    // stay in use.
+    // Between the two renames the certificate and the key do not match, so the old pair must stay
+    // in use.
     ensure!(shown()? == before);
     fs::rename(path("new.key"), path("live.key"))?;
     let renamed = shown()?;
     ensure!(renamed != before, "the certificate that was renamed is not shown");
-    // Replaces the content of the files.
+    // Overwrite the files in place.
     fs::copy(path("p521.pem"), path("live.pem"))?;
     fs::copy(path("p521.key"), path("live.key"))?;
     let copied = shown()?;
     ensure!(copied != before && copied != renamed);
-    // Replaces the list of revoked certificates.
-    ensure!(bare(&endpoint, &pki.fill(REVOKED)).is_err());
+    // Replace the certificate revocation list.
+    ensure!(bare(&endpoint, &pki.fill(REVOKED_CLIENT)).is_err());
     pki.revoke(&[])?;
-    bare(&endpoint, &pki.fill(REVOKED))?;
-    // Replaces the authorities as in a rotation: first both are trusted, then only the new one.
-    ensure!(bare(&endpoint, &pki.fill(STRANGER)).is_err());
+    bare(&endpoint, &pki.fill(REVOKED_CLIENT))?;
+    // Rotate the CA: first trust both, then only the new one.
+    ensure!(bare(&endpoint, &pki.fill(UNTRUSTED_CLIENT)).is_err());
     let both = [fs::read(path("ca.pem"))?, fs::read(path("other-ca.pem"))?].concat();
     fs::write(path("live-ca.pem"), both)?;
-    bare(&endpoint, &pki.fill(STRANGER))?;
+    bare(&endpoint, &pki.fill(UNTRUSTED_CLIENT))?;
     shown()?;
     fs::copy(path("other-ca.pem"), path("live-ca.pem"))?;
-    bare(&endpoint, &pki.fill(STRANGER))?;
+    bare(&endpoint, &pki.fill(UNTRUSTED_CLIENT))?;
     ensure!(shown().is_err(), "an authority that was taken away is still trusted");
     Ok(())
 }
@@ -453,7 +456,7 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
     for kind in [Kind::Coracle, Kind::Etcd] {
         let server = Server::start(kind, "https", &pki.fill(flags))?;
         let endpoint = format!("https://{}", server.address);
-        let (client, other) = (pki.fill(CLIENT), pki.fill(OTHER));
+        let (client, other) = (pki.fill(VALID_CLIENT), pki.fill(OTHER_CLIENT));
         for words in [
             "user add root:pw",
             "user grant-role root root",
@@ -474,11 +477,11 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
                 "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
                  Content-Length: 14\r\n\r\n{{\"key\":\"a2V5\"}}"
             );
-            let (answer, _) = say(&endpoint, &client, &request)?;
-            let refused = "CommonName of client sending a request against gateway will be ignored";
+            let (response, _) = say(&endpoint, &client, &request)?;
+            let rejected = "CommonName of client sending a request against gateway will be ignored";
             ensure!(
-                answer.starts_with("HTTP/1.1 400 ") && answer.contains(refused),
-                "{kind:?}, {path}: {answer}"
+                response.starts_with("HTTP/1.1 400 ") && response.contains(rejected),
+                "{kind:?}, {path}: {response}"
             );
         }
     }
@@ -487,7 +490,7 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn tls_01_a_self_signed_certificate_is_its_own_authority() -> Result<()> {
+fn tls_01_a_self_signed_certificate_is_its_own_ca() -> Result<()> {
     let pki = Pki::new()?;
     let flags = pki.fill("--cert-file=$D/self.pem --key-file=$D/self.key");
     let server = Server::start(Kind::Coracle, "https", &flags)?;
@@ -512,7 +515,7 @@ fn w_02_a_socket_file_of_a_killed_server_is_replaced() -> Result<()> {
 }
 
 /// Flags for mutual TLS between the members, as kubeadm and most manuals use them.
-const PEERS: &str = "--peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key \
+const PEER_MTLS_FLAGS: &str = "--peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key \
                      --peer-client-cert-auth --peer-trusted-ca-file=$D/ca.pem";
 
 fn cluster(pki: &Pki, peer_scheme: &'static str, flags: &str) -> Result<Cluster> {
@@ -521,7 +524,7 @@ fn cluster(pki: &Pki, peer_scheme: &'static str, flags: &str) -> Result<Cluster>
     Cluster::new(Kind::Coracle, 3, peer_scheme, &flags)?.started()
 }
 
-/// Puts a key through a member, and repeats it while the member has no leader after its start.
+/// Puts a key through member `index`, retrying while the newly started member has no leader.
 fn put_through(cluster: &Cluster, index: usize) -> Result<()> {
     eventually("a put", || Ok(Client::CoracleCtl.ask(&cluster.endpoint(index), "", true)))
 }
@@ -530,7 +533,7 @@ fn put_through(cluster: &Cluster, index: usize) -> Result<()> {
 fn tls_01_three_members_under_mutual_tls() -> Result<()> {
     let pki = Pki::new()?;
     for more in ["", "--peer-cert-allowed-cn=peer", "--peer-cert-allowed-hostname=localhost"] {
-        let mut cluster = cluster(&pki, "https", &format!("{PEERS} {more}"))?;
+        let mut cluster = cluster(&pki, "https", &format!("{PEER_MTLS_FLAGS} {more}"))?;
         for index in 0..3 {
             put_through(&cluster, index)?;
         }
@@ -547,7 +550,7 @@ fn tls_01_three_members_under_mutual_tls() -> Result<()> {
 }
 
 #[test]
-fn tls_01_peers_make_their_own_certificates() -> Result<()> {
+fn tls_01_peer_auto_tls_generates_certificates() -> Result<()> {
     let pki = Pki::new()?;
     let cluster = cluster(&pki, "https", "--peer-auto-tls")?;
     (0..3).try_for_each(|index| put_through(&cluster, index))
@@ -556,7 +559,7 @@ fn tls_01_peers_make_their_own_certificates() -> Result<()> {
 #[test]
 fn w_02_peers_connect_over_unix_sockets() -> Result<()> {
     let pki = Pki::new()?;
-    for (scheme, flags) in [("unix", ""), ("unixs", PEERS)] {
+    for (scheme, flags) in [("unix", ""), ("unixs", PEER_MTLS_FLAGS)] {
         let cluster = cluster(&pki, scheme, flags)?;
         (0..3).try_for_each(|index| put_through(&cluster, index))?;
     }
@@ -582,11 +585,11 @@ fn tls_01_peers_without_a_valid_certificate_are_rejected() -> Result<()> {
         let flags = pki.fill(flags);
         let flags: Vec<_> = flags.split_whitespace().collect();
         let cluster = Cluster::new(Kind::Coracle, 3, "https", &flags)?.spawned()?;
-        let told = |logs: &str| {
+        let is_logged = |logs: &str| {
             logs.contains("rejected connection on peer endpoint")
                 && logs.contains("peer became inactive (message send to peer failed)")
         };
-        eventually("a rejected peer", || Ok(told(&cluster.logs())))
+        eventually("a rejected peer", || Ok(is_logged(&cluster.logs())))
             .with_context(|| format!("{flags:?}:\n{}", cluster.log_tails()))?;
         ensure!(Client::CoracleCtl.ask(&cluster.endpoint(0), "", false).is_err(), "{flags:?}");
     }
@@ -594,7 +597,7 @@ fn tls_01_peers_without_a_valid_certificate_are_rejected() -> Result<()> {
 }
 
 /// The number of bytes in each value of a large range.
-const LARGE: usize = 1024 * 1024;
+const LARGE_VALUE_BYTES: usize = 1024 * 1024;
 const LARGE_KEYS: usize = 24;
 /// The number of events to wait for while large responses are sent on the same connection.
 const EVENTS: usize = 20;
@@ -604,10 +607,11 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
     let pki = Pki::new()?;
     let flags = pki.fill("--cert-file=$D/server.pem --key-file=$D/server.key");
     let server = Server::start(Kind::Coracle, "https", &flags)?;
-    let one = channel::connect(&server.address, &pki.fill(CA)).await?;
-    let mut kv = KvClient::new(one.clone()).max_decoding_message_size(LARGE * LARGE_KEYS * 2);
+    let one = channel::connect(&server.address, &pki.fill(CA_ONLY)).await?;
+    let mut kv =
+        KvClient::new(one.clone()).max_decoding_message_size(LARGE_VALUE_BYTES * LARGE_KEYS * 2);
     for index in 0..LARGE_KEYS {
-        kv.put(put(&format!("large/{index}"), LARGE)).await?;
+        kv.put(put(&format!("large/{index}"), LARGE_VALUE_BYTES)).await?;
     }
     let mut watch = WatchClient::new(one.clone());
     let create = pb::WatchCreateRequest { key: "event".into(), ..Default::default() };
@@ -618,11 +622,11 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
     requests.send(create).await?;
     let mut events = watch.watch(ReceiverStream::new(queue)).await?.into_inner();
     ensure!(events.message().await?.is_some_and(|created| created.created));
-    // Four responses of 24 MiB are always in progress.
-    let answered = Arc::new(AtomicUsize::new(0));
+    // Keep four responses of 24 MiB in flight at all times.
+    let completed = Arc::new(AtomicUsize::new(0));
     let mut readers = JoinSet::new();
     for _ in 0..4 {
-        let (mut kv, answered) = (kv.clone(), answered.clone());
+        let (mut kv, completed) = (kv.clone(), completed.clone());
         readers.spawn(async move {
             let range = pb::RangeRequest {
                 key: "large/".into(),
@@ -631,19 +635,19 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
                 ..Default::default()
             };
             while kv.range(range.clone()).await.is_ok() {
-                answered.fetch_add(1, Ordering::Relaxed);
+                completed.fetch_add(1, Ordering::Relaxed);
             }
         });
     }
-    let other = channel::connect(&server.address, &pki.fill(CA)).await?;
+    let other = channel::connect(&server.address, &pki.fill(CA_ONLY)).await?;
     let mut writer = KvClient::new(other);
     let mut slowest = 0;
     for _ in 0..EVENTS {
         writer.put(put("event", 1)).await?;
-        let before = answered.load(Ordering::Relaxed);
+        let before = completed.load(Ordering::Relaxed);
         let event = tokio::time::timeout(DEADLINE, events.message()).await??;
         ensure!(event.is_some_and(|event| event.events.len() == 1));
-        slowest = slowest.max(answered.load(Ordering::Relaxed) - before);
+        slowest = slowest.max(completed.load(Ordering::Relaxed) - before);
     }
     readers.abort_all();
     // If an event had to wait for large responses, all four would finish before it, more than once.
@@ -656,7 +660,7 @@ fn put(key: &str, length: usize) -> pb::PutRequest {
     pb::PutRequest { key, value, ..Default::default() }
 }
 
-/// The first checks the table itself, and the second writes ten thousand keys.
+/// Long-running tests: one validates the table against etcd, and the other writes 10,000 keys.
 mod long {
     use super::*;
 
@@ -666,8 +670,8 @@ mod long {
         run_table(Kind::Etcd)
     }
 
-    /// The command reads the server's memory usage from its metrics, over HTTP on the same TLS
-    /// port.
+    /// `check datascale` reads the server's memory usage from its metrics, over HTTP on the same
+    /// TLS port.
     #[test]
     #[ignore = "needs --long"]
     fn ctl_09_metrics_are_read_over_tls() -> Result<()> {

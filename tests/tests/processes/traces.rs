@@ -32,12 +32,12 @@ use tonic::{Request, Response, Status};
 const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT_ID: &str = "00f067aa0ba902b7";
 
-/// A span, with the attributes of the process that sent it.
-type Told = (Vec<KeyValue>, Span);
+/// A span, with the resource attributes of the process that exported it.
+type ExportedSpan = (Vec<KeyValue>, Span);
 
-/// A collector that stores what it receives.
+/// A mock OpenTelemetry collector that stores the spans it receives.
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Told>>>);
+struct Collector(Arc<Mutex<Vec<ExportedSpan>>>);
 
 #[tonic::async_trait]
 impl TraceService for Collector {
@@ -56,7 +56,7 @@ impl TraceService for Collector {
 }
 
 impl Collector {
-    /// Serves until the runtime ends; returns the host and port.
+    /// Serves until the runtime shuts down; returns the listen address.
     async fn serve(&self) -> Result<String> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();
@@ -68,11 +68,11 @@ impl Collector {
     }
 
     /// Waits for the first span with this name.
-    async fn span(&self, name: &str) -> Result<Told> {
-        eventually_async(name, async || Ok(self.named(name).into_iter().next())).await
+    async fn wait_for_span(&self, name: &str) -> Result<ExportedSpan> {
+        eventually_async(name, async || Ok(self.spans_named(name).into_iter().next())).await
     }
 
-    fn named(&self, name: &str) -> Vec<Told> {
+    fn spans_named(&self, name: &str) -> Vec<ExportedSpan> {
         let kept = self.0.lock();
         kept.iter().filter(|(_, span)| span.name == name).cloned().collect()
     }
@@ -85,7 +85,7 @@ fn block_on(test: impl Future<Output = Result<()>>) {
     }
 }
 
-/// The value of the attribute `key` as text.
+/// The value of the attribute `key` as a string.
 fn attribute(attributes: &[KeyValue], key: &str) -> Option<String> {
     let found = attributes.iter().find(|attribute| attribute.key == key)?;
     Some(match found.value.as_ref()?.value.as_ref()? {
@@ -96,7 +96,7 @@ fn attribute(attributes: &[KeyValue], key: &str) -> Option<String> {
     })
 }
 
-/// The trace context of a client that samples its call, or does not.
+/// Builds a `traceparent` header with the given sampling flag.
 fn traceparent(sampled: bool) -> String {
     format!("00-{TRACE_ID}-{PARENT_ID}-0{}", u8::from(sampled))
 }
@@ -123,7 +123,7 @@ fn txn() -> TxnRequest {
     TxnRequest { compare: vec![compare], success: vec![get], failure: Vec::new() }
 }
 
-/// Calls `path` with the trace context of a client that samples its call, or does not.
+/// Calls `path` with a `traceparent` header that has the given sampling flag.
 async fn call(
     client: &RawClient,
     path: &str,
@@ -136,12 +136,12 @@ async fn call(
 }
 
 /// Makes four calls with a sampled trace; one fails and one is cancelled.
-async fn four_calls(client: &RawClient) -> Result<()> {
+async fn make_sampled_calls(client: &RawClient) -> Result<()> {
     let range = RangeRequest { key: "a".into(), count_only: true, ..Default::default() };
     call(client, "/etcdserverpb.KV/Range", &range, true).await?;
     let put = PutRequest { key: "a".into(), lease: 7, ..Default::default() };
-    let refused = call(client, "/etcdserverpb.KV/Put", &put, true).await;
-    ensure!(refused.is_err(), "a put with a lease that does not exist");
+    let rejected = call(client, "/etcdserverpb.KV/Put", &put, true).await;
+    ensure!(rejected.is_err(), "a put with a lease that does not exist");
     call(client, "/etcdserverpb.KV/Txn", &txn(), true).await?;
     let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -167,34 +167,35 @@ fn traces_of_calls_reach_a_collector() {
                 "--experimental-distributed-tracing-instance-id=first",
             ];
             let cluster = Cluster::start_with(kind, 1, &flags)?;
-            four_calls(&RawClient::connect(cluster.endpoint(0)).await?).await?;
+            make_sampled_calls(&RawClient::connect(cluster.endpoint(0)).await?).await?;
             for (service, method, code) in [
                 ("etcdserverpb.KV", "Range", "0"),
                 ("etcdserverpb.KV", "Put", "5"),
                 ("etcdserverpb.KV", "Txn", "0"),
                 ("etcdserverpb.Watch", "Watch", "1"),
             ] {
-                let (resource, span) = collector.span(&format!("{service}/{method}")).await?;
+                let (resource, span) =
+                    collector.wait_for_span(&format!("{service}/{method}")).await?;
                 ensure!(span.trace_id == bytes_of(TRACE_ID), "{kind:?} {method}: another trace");
                 ensure!(span.parent_span_id == bytes_of(PARENT_ID), "{kind:?} {method}: parent");
                 ensure!(span.kind == SpanKind::Server as i32, "{kind:?} {method}: {}", span.kind);
                 ensure!(span.end_time_unix_nano >= span.start_time_unix_nano);
                 let own = [("service.name", "traced"), ("service.instance.id", "first")];
-                check(&resource, &own)?;
-                let told = [
+                check_attributes(&resource, &own)?;
+                let reported = [
                     ("rpc.system", "grpc"),
                     ("rpc.service", service),
                     ("rpc.method", method),
                     ("rpc.grpc.status_code", code),
                 ];
-                check(&span.attributes, &told)?;
+                check_attributes(&span.attributes, &reported)?;
             }
             Ok(())
         });
     }
 }
 
-/// etcd 3.7 reports these spans within those of calls; 3.5 does not have them.
+/// etcd 3.7 reports these child spans within the RPC spans; 3.5 does not have them.
 #[test]
 fn the_work_for_a_traced_call_has_its_own_span() {
     block_on(async {
@@ -202,7 +203,7 @@ fn the_work_for_a_traced_call_has_its_own_span() {
         let address = format!("--distributed-tracing-address={}", collector.serve().await?);
         let flags = ["--enable-distributed-tracing", &address];
         let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
-        four_calls(&RawClient::connect(cluster.endpoint(0)).await?).await?;
+        make_sampled_calls(&RawClient::connect(cluster.endpoint(0)).await?).await?;
         let range = [
             ("range_begin", "a"),
             ("range_end", ""),
@@ -224,17 +225,17 @@ fn the_work_for_a_traced_call_has_its_own_span() {
         for (method, name, attributes) in
             [("Range", "range", &range[..]), ("Put", "put", &[("key", "a")]), ("Txn", "txn", &txn)]
         {
-            let (_, outer) = collector.span(&format!("etcdserverpb.KV/{method}")).await?;
-            let (_, inner) = collector.span(name).await?;
+            let (_, outer) = collector.wait_for_span(&format!("etcdserverpb.KV/{method}")).await?;
+            let (_, inner) = collector.wait_for_span(name).await?;
             ensure!(inner.parent_span_id == outer.span_id, "{name} is not within {method}");
-            check(&inner.attributes, attributes)?;
+            check_attributes(&inner.attributes, attributes)?;
         }
         Ok(())
     });
 }
 
-/// A client's trace context decides whether a call is sampled. Spans that are not yet sent are sent
-/// when the member stops.
+/// A client's trace context decides whether a call is sampled. Pending spans are flushed when the
+/// member stops.
 #[test]
 fn calls_without_a_trace_context_are_sampled_at_the_configured_rate() {
     for (rate, traced) in [("0", 0), ("1000000", 1)] {
@@ -251,7 +252,7 @@ fn calls_without_a_trace_context_are_sampled_at_the_configured_rate() {
             client.call("/etcdserverpb.KV/Range", encoded(&range)).await?;
             call(&client, "/etcdserverpb.KV/Range", &range, false).await?;
             cluster.stop(0)?;
-            let spans = collector.named("etcdserverpb.KV/Range");
+            let spans = collector.spans_named("etcdserverpb.KV/Range");
             ensure!(spans.len() == traced, "{} spans at a rate of {rate}", spans.len());
             ensure!(spans.iter().all(|(_, span)| span.parent_span_id.is_empty()));
             Ok(())
@@ -280,10 +281,10 @@ fn calls_are_served_without_the_collector() {
     });
 }
 
-fn check(attributes: &[KeyValue], expected: &[(&str, &str)]) -> Result<()> {
+fn check_attributes(attributes: &[KeyValue], expected: &[(&str, &str)]) -> Result<()> {
     for (key, value) in expected {
-        let told = attribute(attributes, key);
-        ensure!(told.as_deref() == Some(*value), "{key} is {told:?}, not {value:?}");
+        let reported = attribute(attributes, key);
+        ensure!(reported.as_deref() == Some(*value), "{key} is {reported:?}, not {value:?}");
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use coracle_tests::extent::is_long;
 use coracle_tests::programs::{EtcdctlRelease, has_etcd34};
 use coracle_tests::transcript::{differences, expected_of_page, play};
 
-/// The number of transcripts that run at the same time; most of their time they wait for processes.
+/// Number of transcripts that are replayed concurrently; they mostly wait for processes.
 const PARALLEL: usize = 3;
 
 #[test]

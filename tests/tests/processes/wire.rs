@@ -13,12 +13,12 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tonic::Streaming;
 
-/// Unknown fields of newer clients are ignored. The number of an unknown sort order is kept, so
-/// that the server can reject it.
+/// Unknown fields from newer clients are ignored. An unknown sort order is preserved as a number,
+/// so that the server can reject it.
 #[test]
-fn w_10_unknown_fields_and_numbers_are_tolerated() -> Result<()> {
+fn w_10_unknown_fields_and_enum_values_are_tolerated() -> Result<()> {
     let mut bytes = PutRequest { key: "key".into(), ..Default::default() }.encode_to_vec();
-    // Field 99 with the number 7.
+    // Unknown field 99 with the varint value 7.
     bytes.extend([0x98, 0x06, 0x07]);
     assert_eq!(PutRequest::decode(&*bytes)?.key, "key");
     // Field 5 is the sort order.
@@ -35,7 +35,7 @@ async fn watch_19_a_half_closed_stream_continues() -> Result<()> {
         let mut watch = WatchClient::connect(cluster.endpoint(0)).await?;
         let create = WatchCreateRequest { key: "key".into(), ..Default::default() };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        // The stream of requests ends after the first one.
+        // The request stream is half-closed after the first request.
         let replies = watch.watch(tokio_stream::iter([request])).await;
         let mut replies = replies.with_context(|| format!("{kind:?}"))?.into_inner();
         assert!(next(&mut replies).await?.created, "{kind:?}");

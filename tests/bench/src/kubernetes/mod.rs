@@ -1,9 +1,9 @@
 //! The command `kubernetes`: both systems with objects of the sizes that Kubernetes stores.
 //!
-//! A [`store::Store`] is a cluster and a record of what it must contain, against which responses
-//! are checked. [`loads`] and [`front`] list the loads, [`sides`] runs each on etcd and then on
-//! Coracle, and [`table`] shows the figures. [`fairness`] measures small requests beside large
-//! ones. [`growth`] and [`capacity`] are commands of their own.
+//! A [`store::StoreState`] is a cluster and a record of what it must contain, against which
+//! responses are checked. [`loads`] and [`front`] list the loads, [`sides`] runs each on etcd and
+//! then on Coracle, and [`table`] shows the figures. [`fairness`] measures small requests beside
+//! large ones. [`growth`] and [`capacity`] are commands of their own.
 
 pub(crate) mod backup;
 mod bystanders;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::api::mvccpb::event::EventType;
-use coracle_lab::linearizability::{Interval, newest_known};
+use coracle_lab::linearizability::{Interval, newest_predecessors};
 
 use super::watch::revision_of;
 use super::{
@@ -338,7 +338,7 @@ fn for_each_with_known<'a>(
         let [started, ended] = [it.started, it.ended].map(|time| time.as_nanos() as u64);
         Interval { started, ended, revision: it.revision }
     };
-    let known = newest_known(&by_start.iter().map(interval).collect::<Vec<_>>());
+    let known = newest_predecessors(&by_start.iter().map(interval).collect::<Vec<_>>());
     for (sighting, known) in by_start.iter().zip(known) {
         if let Some(known) = known {
             judge(sighting, by_start[known]);

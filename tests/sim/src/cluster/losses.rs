@@ -21,7 +21,7 @@ impl Cluster {
         let voters: Vec<u64> = self.membership.borrow().newest().iter().map(|it| it.id).collect();
         for view in state.nodes.iter().filter(is_hit) {
             // The operator is replacing or adding this member.
-            if view.disk_lost || self.lab.conductor.is_changing(view.id) {
+            if view.disk_lost || self.lab.conductor.has_membership_change(view.id) {
                 continue;
             }
             match fault.kind {
@@ -42,7 +42,9 @@ impl Cluster {
             return;
         }
         let is_changing = |it: &NodeView| {
-            it.role == Role::Learner || it.disk_lost || self.lab.conductor.is_changing(it.id)
+            it.role == Role::Learner
+                || it.disk_lost
+                || self.lab.conductor.has_membership_change(it.id)
         };
         let have_started = self.membership.borrow().newest().iter().all(|it| it.has_started);
         self.is_deceived |= !have_started
@@ -77,7 +79,7 @@ impl Cluster {
             let answers = |other: &NodeView| {
                 other.id == asks.id
                     || (other.condition == Condition::Up
-                        && !self.lab.conductor.is_changing(other.id)
+                        && !self.lab.conductor.has_membership_change(other.id)
                         && self.lab.conductor.can_call(asks.id, other.id))
             };
             let may_delay = |(fault, victim): &(Fault, NodeNumber)| match fault.kind {
@@ -93,7 +95,7 @@ impl Cluster {
 
     pub(super) fn expect_no_difference(&mut self, state: &Lab) {
         for view in state.nodes.iter().filter(|_| !self.is_deceived) {
-            if let Some(found) = self.lab.standing(view.id).and_then(|mut it| it.differences.pop())
+            if let Some(found) = self.lab.standing(view.id).and_then(|mut it| it.divergences.pop())
             {
                 let (other, evidence) = (found.member.id, found.finding.describe());
                 let detail = format!("node {} differs from member {other:x}: {evidence}", view.id);
@@ -104,7 +106,7 @@ impl Cluster {
 
     /// Whether `node` runs, and refuses its clients.
     pub fn refuses(&self, node: NodeNumber) -> bool {
-        self.lab.standing(node).is_some_and(|standing| standing.is_refusing)
+        self.lab.standing(node).is_some_and(|standing| standing.is_rejecting)
     }
 
     /// Does the operator's explicit step.

@@ -4,7 +4,7 @@
 //! serving different data, and the operator's explicit step must bring a refusing member back.
 
 use coracle_core::trace::Role;
-use coracle_lab::protocol::{Answer, Condition, MILLISECOND, NodeNumber, NodeView, Request};
+use coracle_lab::protocol::{Condition, LabResponse, MILLISECOND, NodeNumber, NodeView, Request};
 
 use super::Run;
 use crate::violation::{Property, Violation};
@@ -36,7 +36,7 @@ impl Run<'_> {
     }
 
     fn expect_equal_data(&mut self) -> Result<(), Violation> {
-        let Ok(Answer::State(state)) = self.cluster.lab.ask(|id| Request::State { id }) else {
+        let Ok(LabResponse::State(state)) = self.cluster.lab.ask(|id| Request::State { id }) else {
             return Err(Violation::new(Property::NoSilentDifference, "no state"));
         };
         let running = state.nodes.iter().filter(|node| node.condition == Condition::Up);
@@ -98,7 +98,7 @@ impl Run<'_> {
         self.cluster.replace_data(node);
         let is_back = |run: &mut Run<'_>| {
             let is_equal =
-                run.cluster.lab.standing(node).is_some_and(|it| it.differences.is_empty());
+                run.cluster.lab.standing(node).is_some_and(|it| it.divergences.is_empty());
             is_equal
                 && view(run).is_some_and(|it| it.leader.is_some() && it.applied >= leader.applied)
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::RangeResponse;
 use coracle_core::api::mvccpb::Event;
-use coracle_lab::protocol::{Answer, Condition, MILLISECOND, Nanos, NodeNumber, Request};
+use coracle_lab::protocol::{Condition, LabResponse, MILLISECOND, Nanos, NodeNumber, Request};
 
 use super::Run;
 use crate::check::{self, Final, History, Report, Write, check};
@@ -212,7 +212,7 @@ impl<'a> Run<'a> {
     fn compare_states(&mut self) -> Result<(), Vec<Violation>> {
         let fail = |detail: String| Err(vec![Violation::new(Property::EqualStates, detail)]);
         let state = match self.cluster.lab.ask(|id| Request::State { id }) {
-            Ok(Answer::State(state)) => state,
+            Ok(LabResponse::State(state)) => state,
             other => return fail(format!("the state cannot be read: {other:?}")),
         };
         let mut hashes = BTreeMap::new();

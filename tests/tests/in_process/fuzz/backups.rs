@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use age::secrecy::ExposeSecret;
 use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::{Address, Reader};
-use coracle_backup::encoding::{Identity, Layers};
+use coracle_backup::encoding::{EncodingLayers, Identity};
 use coracle_backup::format::{Position, Span};
 use coracle_backup::log_file::Decoder;
 use coracle_backup::succession;
@@ -68,7 +68,7 @@ impl Log {
     fn read(span: Span, file: Reader) -> anyhow::Result<Log> {
         let mut decoder = Decoder::new(span, file)?;
         let mut commands = Vec::new();
-        while let Some((index, command)) = decoder.command()? {
+        while let Some((index, command)) = decoder.next_command()? {
             commands.push(Command { index, bytes: command.encode_to_vec() });
         }
         Ok(Log { span, commands })
@@ -107,10 +107,13 @@ impl Backup {
     /// Lets a member write a backup of [`WRITES`].
     fn new() -> Backup {
         let folder = tempfile::tempdir().unwrap();
-        let destination = Address::Folder(folder.path().to_owned()).open(&[]).unwrap();
+        let destination = Address::Directory(folder.path().to_owned()).open(&[]).unwrap();
         let member = Member::start(&[&format!("--backup-to={}", folder.path().display())]).unwrap();
-        let has_begun = |all: Vec<Catalog>| all[0].end.is_some();
-        eventually("a backup", || Ok(Catalog::all(&*destination).is_ok_and(has_begun))).unwrap();
+        let has_begun = |all: Vec<Catalog>| all[0].end_marker.is_some();
+        eventually("a backup", || {
+            Ok(Catalog::read_all_with_data(&*destination).is_ok_and(has_begun))
+        })
+        .unwrap();
         let mut client = HttpClient::new(member.endpoint().trim_start_matches("http://"));
         runtime().block_on(async move {
             for (path, json) in WRITES {
@@ -120,7 +123,7 @@ impl Backup {
         });
         // A member that stops backs its last writes up.
         drop(member);
-        let catalog = Catalog::all(&*destination).unwrap().remove(0);
+        let catalog = Catalog::read_all_with_data(&*destination).unwrap().remove(0);
         let position = catalog.snapshots[0];
         let read = |span: &Span| {
             Log::read(*span, destination.open(&catalog.log_name(*span)).unwrap().unwrap()).unwrap()
@@ -128,7 +131,7 @@ impl Backup {
         let logs = Vec::from_iter(catalog.logs.iter().map(read));
         assert!(logs.iter().map(|log| log.commands.len()).sum::<usize>() >= WRITES.len());
         Backup {
-            marker: serde_json::to_value(&catalog.end).unwrap(),
+            marker: serde_json::to_value(&catalog.end_marker).unwrap(),
             position,
             snapshot: fs::read(folder.path().join(catalog.snapshot_name(position))).unwrap(),
             logs,
@@ -167,10 +170,10 @@ impl Backup {
 
 /// Whether the names and the marker show no problem, as in `backup list` and before a restore.
 fn is_complete(root: &Path) -> bool {
-    let destination = Address::Folder(root.to_owned()).open(&[]).unwrap();
-    let Ok(all) = Catalog::all(&*destination) else { return false };
+    let destination = Address::Directory(root.to_owned()).open(&[]).unwrap();
+    let Ok(all) = Catalog::read_all_with_data(&*destination) else { return false };
     succession::heads(&all).all(|catalog| {
-        let newest = catalog.newest().unwrap_or_default();
+        let newest = catalog.newest_position().unwrap_or_default();
         succession::raised_revision(newest.revision) > 0 && catalog.problems().is_empty()
     })
 }
@@ -195,7 +198,7 @@ fn verify_accepts_or_refuses_a_mutated_backup() {
 /// A log as it is stored.
 struct Stored {
     span: Span,
-    layers: Layers,
+    layers: EncodingLayers,
     bytes: Vec<u8>,
 }
 
@@ -211,8 +214,10 @@ fn mutated_logs_are_read_or_refused_in_each_encoding() {
         let make = |mutator: &mut Mutator| {
             let mut log = mutator.pick(&backup.logs).clone();
             mutator.times(2).for_each(|_| log.mutate(mutator));
-            let layers =
-                Layers { is_compressed: mutator.one_in(2), is_encrypted: mutator.one_in(50) };
+            let layers = EncodingLayers {
+                is_compressed: mutator.one_in(2),
+                is_encrypted: mutator.one_in(50),
+            };
             let mut damaged = |mut bytes: Vec<u8>| {
                 if mutator.one_in(3) {
                     mutator.bytes(&mut bytes);

@@ -6,7 +6,7 @@ use std::fs;
 use std::sync::Arc;
 
 use coracle_net::socket::PlainStream;
-use coracle_net::tls::{Acceptor, Policy, Side, TlsFlags};
+use coracle_net::tls::{Acceptor, ListenerKind, TlsFlags, TlsPolicy};
 use coracle_tests::tls::pki::Pki;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, CrlDistributionPoint, CustomExtension, DnType,
@@ -124,7 +124,7 @@ impl Parties {
             ..TlsFlags::default()
         };
         Parties {
-            acceptor: Acceptor::new(&flags, Side::Clients, &Policy::default()).unwrap(),
+            acceptor: Acceptor::new(&flags, ListenerKind::Clients, &TlsPolicy::default()).unwrap(),
             chain: [
                 Signed { der: leaf.der().to_vec(), issuer: middle_key },
                 Signed { der: middle.der().to_vec(), issuer: root_key },

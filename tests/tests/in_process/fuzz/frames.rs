@@ -65,7 +65,7 @@ fn mutated(mutator: &mut Mutator, hello: &Hello) -> Vec<u8> {
         Request::HashKv(HashKvRequest { revision: 1 }),
         Request::Report(pb::ReportRequest { question: r#"{"a":[1]}"#.into() }),
     ] {
-        frames.push(Frame { kind: REQUEST, payload: PeerRequest::of(request).encode_to_vec() });
+        frames.push(Frame { kind: REQUEST, payload: PeerRequest::new(request).encode_to_vec() });
     }
     for _ in mutator.times(2) {
         let place = mutator.below(frames.len());

@@ -5,9 +5,9 @@ use std::mem::ManuallyDrop;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use coracle_lab::conductor::Boot;
-use coracle_lab::protocol::{Answer, MILLISECOND, Request};
-use coracle_lessons::play::moment::{from_fragment, to_fragment};
+use coracle_lab::conductor::BootConfig;
+use coracle_lab::protocol::{LabResponse, MILLISECOND, Request};
+use coracle_lessons::play::run_link::{from_fragment, to_fragment};
 use coracle_tests::laboratory::{Laboratory, settings};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
@@ -58,7 +58,8 @@ fn originals() -> [Value; 2] {
     let saved = lab.text(|id| Request::Save { id });
     lab.leader();
     lab.exec("put a 1", None);
-    let boot = Boot { settings: settings(2, 1), memory: lab.memory.clone(), disks: lab.images() };
+    let boot =
+        BootConfig { settings: settings(2, 1), memory: lab.memory.clone(), disks: lab.images() };
     let link = Laboratory::boot(boot).text(|id| Request::Link { id, until: None });
     [saved, link].map(|text| serde_json::from_str(&text).unwrap())
 }
@@ -123,7 +124,7 @@ fn shortened(text: String) -> String {
     run.to_string()
 }
 
-fn load(experiment: String) -> Result<Answer, String> {
+fn load(experiment: String) -> Result<LabResponse, String> {
     // After a panic it is not dropped, which could panic again.
     let mut lab = ManuallyDrop::new(Laboratory::with_pictures(settings(1, 1)));
     let answer = lab.ask(|id| Request::Load { id, experiment });

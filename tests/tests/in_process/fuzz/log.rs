@@ -4,8 +4,8 @@ use std::mem::ManuallyDrop;
 
 use coracle_core::api::coraclepb::Vote;
 use coracle_core::raft::storage::log::LOG_END_FILE;
-use coracle_core::wal::Kind;
-use coracle_lab::conductor::{Boot, DiskImage};
+use coracle_core::wal::RecordKind;
+use coracle_lab::conductor::{BootConfig, DiskImage};
 use coracle_lab::protocol::{Condition, Settings, Tuning};
 use coracle_tests::laboratory::{Laboratory, settings};
 use crc32c::{crc32c, crc32c_append};
@@ -65,7 +65,7 @@ impl Segment {
 /// A node that was killed, with several segments and with entries that its database lacks.
 #[derive(Clone)]
 struct Killed {
-    boot: Boot,
+    boot: BootConfig,
     segments: Vec<Segment>,
 }
 
@@ -82,7 +82,7 @@ impl Killed {
         for line in puts.into_iter().chain(others) {
             assert_eq!(lab.exec(line, None).code, 0, "{line}");
         }
-        let boot = Boot { settings, memory: lab.memory.clone(), disks: lab.images() };
+        let boot = BootConfig { settings, memory: lab.memory.clone(), disks: lab.images() };
         let files = boot.disks[&1].iter();
         let segments = files.filter_map(|(name, bytes)| Segment::parse(name, bytes)).collect();
         Killed { boot, segments }
@@ -133,9 +133,11 @@ fn mutate_record(mutator: &mut Mutator, record: &mut Record) {
             *kind = mutator.below(9) as u32;
             payload.truncate(LOG_ID_BYTES);
         }
-        _ if *kind == Kind::Start as u32 => mutate_message(mutator, payload, START_BYTES),
-        _ if *kind == Kind::Vote as u32 => mutate_message(mutator, payload, 0),
-        3..7 if *kind == Kind::Entry as u32 => mutate_message(mutator, payload, LOG_ID_BYTES + 1),
+        _ if *kind == RecordKind::Start as u32 => mutate_message(mutator, payload, START_BYTES),
+        _ if *kind == RecordKind::Vote as u32 => mutate_message(mutator, payload, 0),
+        3..7 if *kind == RecordKind::Entry as u32 => {
+            mutate_message(mutator, payload, LOG_ID_BYTES + 1)
+        }
         _ => {
             if let Some(number) = payload.as_chunks_mut::<8>().0.get_mut(mutator.below(2)) {
                 *number = mutator.number(u64::from_le_bytes(*number)).to_le_bytes();
@@ -154,8 +156,11 @@ fn mutated(mutator: &mut Mutator, mut killed: Killed) -> Killed {
             0 => mutator.list(records),
             1 if !records.is_empty() => {
                 let mut further = mutator.pick(records).clone();
-                further.kind =
-                    *mutator.pick(&[Kind::Truncate, Kind::Purge, Kind::Committed]) as u32;
+                further.kind = *mutator.pick(&[
+                    RecordKind::Truncate,
+                    RecordKind::Purge,
+                    RecordKind::Committed,
+                ]) as u32;
                 further.payload.truncate(LOG_ID_BYTES);
                 mutate_record(mutator, &mut further);
                 records.push(further);
@@ -194,25 +199,32 @@ fn a_node_with_a_mutated_log_runs_or_stops_with_an_error() {
 
 #[test]
 fn impossible_records_with_right_checksums_stop_the_node() {
-    let record = |kind: Kind, term: u64, index: u64| {
+    let record = |kind: RecordKind, term: u64, index: u64| {
         let mut payload = [term, index].map(u64::to_le_bytes).concat();
         // The tag of an entry without a command.
-        payload.extend((kind == Kind::Entry).then_some(0));
+        payload.extend((kind == RecordKind::Entry).then_some(0));
         Record { kind: kind as u32, durable_to: None, payload }
     };
     let killed = Killed::new();
     let all = killed.segments.iter().flat_map(|segment| &segment.records);
-    let last = all.rev().find(|record| record.kind == Kind::Entry as u32).unwrap();
+    let last = all.rev().find(|record| record.kind == RecordKind::Entry as u32).unwrap();
     let [term, index] = [0, 1].map(|at| u64::from_le_bytes(last.payload.as_chunks().0[at]));
     let vote = Vote { term: u64::MAX, ..Vote::default() }.encode_to_vec();
-    let mark = Record { kind: Kind::Mark as u32, durable_to: Some(u32::MAX), payload: Vec::new() };
+    let mark = Record {
+        kind: RecordKind::SyncMarker as u32,
+        durable_to: Some(u32::MAX),
+        payload: Vec::new(),
+    };
     for (further, reason) in [
         (mark, "claims a sync"),
-        (record(Kind::Purge, term, u64::MAX), "impossibly high"),
-        (record(Kind::Truncate, term, u64::MAX), "impossibly high"),
-        (Record { kind: Kind::Vote as u32, durable_to: None, payload: vote }, "impossibly high"),
-        (record(Kind::Entry, term + 9, index + 1), "impossible term"),
-        (record(Kind::Entry, term - 1, index + 1), "impossible term"),
+        (record(RecordKind::Purge, term, u64::MAX), "impossibly high"),
+        (record(RecordKind::Truncate, term, u64::MAX), "impossibly high"),
+        (
+            Record { kind: RecordKind::Vote as u32, durable_to: None, payload: vote },
+            "impossibly high",
+        ),
+        (record(RecordKind::Entry, term + 9, index + 1), "impossible term"),
+        (record(RecordKind::Entry, term - 1, index + 1), "impossible term"),
     ] {
         let mut killed = killed.clone();
         killed.segments.last_mut().unwrap().records.push(further);

@@ -96,7 +96,7 @@ fn mutated(mutator: &mut Mutator, mut steps: Vec<StepInput>) -> Vec<StepInput> {
 #[derive(Default)]
 struct Reaction {
     /// Why it has stopped.
-    stopped: Option<lab::Stopped>,
+    stopped: Option<lab::ExitReason>,
     highest_term: u64,
     /// The texts of the errors with which it has answered.
     errors: Vec<String>,

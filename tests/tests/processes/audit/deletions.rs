@@ -1,5 +1,5 @@
-//! Compares the manual's query for the deleter of a key with a watch, over random histories and
-//! with lines missing.
+//! Checks the manual's "who deleted this key" query against a watch, with random operations and
+//! with audit lines missing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,12 +19,12 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
-use super::{Audited, current_revision, query};
+use super::{AuditedCluster, current_revision, run_documented_query};
 
 const KEYS: [&str; 6] = ["a", "a/1", "a/2", "b", "/п/k", "/р/k"];
 const BOUNDS: [&[u8]; 7] = [b"\0", b"/\xd0", b"/\xd0\xc0", b"a/", b"a0", b"b", b"\xff"];
 
-async fn write_randomly(cluster: &Audited, random: &mut StdRng) -> Result<()> {
+async fn write_randomly(cluster: &AuditedCluster, random: &mut StdRng) -> Result<()> {
     let (mut kv, mut leases) =
         (KvClient::new(cluster.channel(0)?), LeaseClient::new(cluster.channel(0)?));
     let long_key = "a/".repeat(300);
@@ -50,8 +50,8 @@ async fn write_randomly(cluster: &Audited, random: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-/// The revisions at which a watch has seen each of [`KEYS`] deleted.
-fn watched_deletions(cluster: &Audited, last: i64) -> Result<Vec<BTreeSet<i64>>> {
+/// Returns, for each of [`KEYS`], the revisions at which a watch reports its deletion.
+fn watched_deletions(cluster: &AuditedCluster, last: i64) -> Result<Vec<BTreeSet<i64>>> {
     let mut command = commands::coracle_ctl()?;
     command.args(["--endpoints", &cluster.members[0].client_url, "watch", "", "--prefix"]);
     command.args(["--rev=1", "-w", "fields"]).stdout(std::process::Stdio::piped());
@@ -74,7 +74,7 @@ fn watched_deletions(cluster: &Audited, last: i64) -> Result<Vec<BTreeSet<i64>>>
     Ok(deletions)
 }
 
-/// What a crash, a timeout or a restore does to one line in twenty.
+/// Drops or alters one audit line in twenty, as a crash, a timeout or a restore would.
 fn with_losses(lines: &[Value], random: &mut StdRng) -> Vec<Value> {
     let mut kept = Vec::new();
     for mut line in lines.iter().cloned() {
@@ -93,21 +93,20 @@ fn with_losses(lines: &[Value], random: &mut StdRng) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
-async fn the_query_names_the_deletions_that_a_watch_sees_or_says_that_it_cannot_know() -> Result<()>
-{
+async fn the_query_finds_every_watched_deletion_or_reports_a_gap() -> Result<()> {
     let seed = extent::seed()?;
     let mut random = StdRng::seed_from_u64(seed);
-    let mut cluster = Audited::start(1)?;
+    let mut cluster = AuditedCluster::start(1)?;
     write_randomly(&cluster, &mut random).await?;
     let deletions = watched_deletions(&cluster, current_revision(cluster.channel(0)?).await?)?;
     ensure!(deletions.iter().all(|revisions| !revisions.is_empty()), "seed {seed}: {deletions:?}");
-    let mut lines = cluster.lines()?;
+    let mut lines = cluster.stop_and_read_logs()?;
     let complete = lines.clone();
     for round in 0..if extent::is_long() { 40 } else { 4 } {
         let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
         fs::write(cluster.directory.path().join("n0/audit.log"), text)?;
         for (key, deleted) in KEYS.iter().zip(&deletions) {
-            let output = query(cluster.directory.path(), key)?;
+            let output = run_documented_query(cluster.directory.path(), key)?;
             let named =
                 BTreeSet::from_iter(output.iter().filter_map(|line| line["revision"].as_i64()));
             let is_excused = |revision: &i64| {

@@ -1,4 +1,4 @@
-//! The audit log of real members.
+//! Tests the audit log of real members.
 
 mod deletions;
 
@@ -28,15 +28,15 @@ use tonic::transport::Channel;
 
 use crate::backup::ctl;
 
-/// Members that log to `NAME/audit.log`, and have a console.
-struct Audited {
+/// A cluster whose members each write an audit log to `NAME/audit.log` and serve a console.
+struct AuditedCluster {
     members: Vec<Member>,
     consoles: Vec<Console>,
     directory: TempDir,
 }
 
-impl Audited {
-    fn start(size: usize) -> Result<Audited> {
+impl AuditedCluster {
+    fn start(size: usize) -> Result<AuditedCluster> {
         let (directory, mut members, mut consoles) = (tempfile::tempdir()?, Vec::new(), Vec::new());
         for name in (0..size).map(|index| format!("n{index}")) {
             fs::create_dir(directory.path().join(&name))?;
@@ -57,7 +57,7 @@ impl Audited {
         members.iter_mut().for_each(|member| member.flags.push(list.clone()));
         members.iter_mut().try_for_each(Member::start)?;
         members.iter_mut().try_for_each(Member::wait_healthy)?;
-        Ok(Audited { members, consoles, directory })
+        Ok(AuditedCluster { members, consoles, directory })
     }
 
     fn channel(&self, index: usize) -> Result<Channel> {
@@ -65,17 +65,18 @@ impl Audited {
             .connect_lazy())
     }
 
-    /// Stops the members, and returns the lines of all.
-    fn lines(&mut self) -> Result<Vec<Value>> {
+    /// Stops the members and returns the lines of all their audit logs.
+    fn stop_and_read_logs(&mut self) -> Result<Vec<Value>> {
         self.members.iter_mut().try_for_each(|member| member.stop().map(drop))?;
         let path = |member: &Member| self.directory.path().join(&member.name).join("audit.log");
         let texts = self.members.iter().map(|member| fs::read_to_string(path(member)));
         parse(&texts.collect::<Result<String, _>>()?)
     }
 
-    /// The methods in the lines that the manual's query finds, or else what it says instead.
+    /// Runs the manual's query for who deleted `key`. Returns the method of each line that it finds
+    /// or, for other output, the name of the first field.
     fn who_deleted(&self, key: &str) -> Result<Vec<String>> {
-        let found = query(self.directory.path(), key)?.into_iter().skip(1);
+        let found = run_documented_query(self.directory.path(), key)?.into_iter().skip(1);
         let name = |line: Value| match line["method"].as_str() {
             Some(method) => Some(method.to_owned()),
             None => line.as_object()?.keys().next().cloned(),
@@ -84,8 +85,8 @@ impl Audited {
     }
 }
 
-/// The output of the manual's query for the logs in the subdirectories of `directory`.
-fn query(directory: &Path, key: &str) -> Result<Vec<Value>> {
+/// Runs the query in `audit.md` on the audit logs in the subdirectories of `directory`.
+fn run_documented_query(directory: &Path, key: &str) -> Result<Vec<Value>> {
     let page = fs::read_to_string("../docs/operations/audit.md")?;
     let query = page.split("```sh\n").nth(1).and_then(|it| it.split("```").next());
     let mut bash = Command::new("bash");
@@ -102,8 +103,8 @@ async fn current_revision(channel: Channel) -> Result<i64> {
     Ok(response.header.context("a header")?.revision)
 }
 
-/// Writes over each route, also in ways that create no revision.
-async fn write_over_all_routes(cluster: &Audited) -> Result<()> {
+/// Writes through every API route, including requests that create no revision.
+async fn write_over_all_routes(cluster: &AuditedCluster) -> Result<()> {
     let (mut kv, size) = (KvClient::new(cluster.channel(0)?), cluster.members.len());
     let mut leases = LeaseClient::new(cluster.channel(1)?);
     for (id, ttl) in [(1, 1), (2, 600), (3, 600), (4, 1)] {
@@ -114,7 +115,7 @@ async fn write_over_all_routes(cluster: &Audited) -> Result<()> {
     }
     kv.put(PutRequest { value: "a secret value".into(), ..put("app/a") }).await?;
     kv.delete_range(delete("missing", "")).await?;
-    // The end of the first prefix is not UTF-8.
+    // The range end of the first prefix is not valid UTF-8.
     for key in ["/п/k", "/р/k"] {
         kv.put(put(key)).await?;
     }
@@ -122,7 +123,7 @@ async fn write_over_all_routes(cluster: &Audited) -> Result<()> {
     kv.delete_range(DeleteRangeRequest { range_end, ..delete("/п", "") }).await?;
     let address = cluster.members[2 % size].health_address.clone();
     let mut json = HttpClient::new(&address);
-    // `app/b` is put, and then the failing branch deletes `app/` up to `app0`.
+    // Put `app/b`; then the txn's failure branch deletes the range from `app/` to `app0`.
     json.post("/v3/kv/put", r#"{"key":"YXBwL2I="}"#).await?;
     let compare = r#""compare":[{"key":"eA==","target":"VERSION","version":9}]"#;
     let failure =
@@ -154,10 +155,10 @@ async fn write_over_all_routes(cluster: &Audited) -> Result<()> {
 }
 
 async fn each_revision_has_one_line(size: usize) -> Result<()> {
-    let mut cluster = Audited::start(size)?;
+    let mut cluster = AuditedCluster::start(size)?;
     write_over_all_routes(&cluster).await?;
     let last = current_revision(cluster.channel(0)?).await?;
-    let lines = cluster.lines()?;
+    let lines = cluster.stop_and_read_logs()?;
     let mut revisions = Vec::from_iter(lines.iter().filter_map(|line| line["revision"].as_i64()));
     revisions.sort_unstable();
     assert_eq!(revisions, Vec::from_iter(2..=last));
@@ -181,7 +182,7 @@ async fn each_revision_has_one_line(size: usize) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
-async fn each_revision_has_one_line_and_the_manual_finds_deletions() -> Result<()> {
+async fn each_revision_has_one_line_and_the_documented_query_finds_deletions() -> Result<()> {
     each_revision_has_one_line(1).await
 }
 
@@ -196,7 +197,7 @@ async fn writes_continue_while_the_reader_of_both_logs_is_stalled() -> Result<()
     member.wrapper = ["sh", "-c", "exec \"$@\" >pipe 2>&1", "sh"].map(str::to_owned).into();
     member.start()?;
     member.wait_healthy()?;
-    // Each put adds about a kilobyte to the logs, and a pipe holds 64.
+    // Each put adds about 1 kB to the logs, and a pipe buffers 64 kB.
     let body = format!(r#"{{"key":"{}"}}"#, "a2V5".repeat(150));
     let mut json = HttpClient::new(&member.health_address);
     for _ in 0..300 {
@@ -279,7 +280,7 @@ mod long {
     fn a_full_disk_stops_no_write_and_is_reported() -> Result<()> {
         let cluster = Cluster::start_with(Kind::Coracle, 1, &["--audit-log=/dev/full"])?;
         ctl(&cluster, "put a 1; put b 2")?;
-        // The start, the bootstrap and both puts.
+        // Four lines are dropped: the start, the bootstrap and both puts.
         let dropped = "coracle_audit_dropped_lines_total 4";
         eventually(dropped, || {
             Ok(http_get(&cluster.client_address(0), "/metrics")?.contains(dropped))
@@ -292,8 +293,8 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn failed_and_cancelled_calls_are_logged_without_quoting_them() -> Result<()> {
-        let mut cluster = Audited::start(1)?;
+    async fn failed_and_cancelled_calls_are_logged_without_their_payload() -> Result<()> {
+        let mut cluster = AuditedCluster::start(1)?;
         let login = br#"{"name":"root","password":91827364}"#.to_vec();
         cluster.consoles[0].send(http::Method::POST, "/console/login", login).await?;
         let mut leases = LeaseClient::new(cluster.channel(0)?);
@@ -313,14 +314,14 @@ mod long {
         let mut auth = AuthClient::new(cluster.channel(0)?);
         let request = || AuthenticateRequest { name: "root".into(), password: "wrong".into() };
         ensure!(auth.authenticate(request()).await.is_err());
-        // Passwords are checked in a queue, so most logins still wait when the first one ends.
+        // Password checks are queued, so most logins are still waiting when the first one finishes.
         let logins =
             (0..40).map(|_| Box::pin(async { auth.clone().authenticate(request()).await }));
         drop(futures_util::future::select_all(logins).await);
         // This call follows the cancellations on the same connection.
         ensure!(auth.authenticate(request()).await.is_err());
 
-        let lines = cluster.lines()?;
+        let lines = cluster.stop_and_read_logs()?;
         let of = |method: &'static str| lines.iter().filter(move |line| line["method"] == method);
         ensure!(of("Console/login").count() == 1 && !format!("{lines:?}").contains("91827364"));
         let counts = Vec::from_iter(of("LeaseRevoke").filter_map(|line| line["count"].as_u64()));
@@ -330,22 +331,23 @@ mod long {
         Ok(())
     }
 
-    /// Puts keys `INDEX/NUMBER` through one member, and gives many of the calls up at once.
-    async fn put_impatiently(channel: Channel, index: usize, is_done: Arc<AtomicBool>) {
+    /// Puts keys `INDEX/NUMBER` through one member, with timeouts so short that many calls are
+    /// cancelled.
+    async fn put_with_short_timeouts(channel: Channel, index: usize, is_done: Arc<AtomicBool>) {
         let mut kv = KvClient::new(channel);
         for number in (0_u64..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
-            let patience = Duration::from_micros([500, 3_000, 500_000][number as usize % 3]);
-            _ = tokio::time::timeout(patience, kv.put(put(&format!("{index}/{number}")))).await;
+            let timeout = Duration::from_micros([500, 3_000, 500_000][number as usize % 3]);
+            _ = tokio::time::timeout(timeout, kv.put(put(&format!("{index}/{number}")))).await;
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_revision_without_its_line_is_unknown_or_in_a_marked_gap() -> Result<()> {
-        let (mut cluster, is_done) = (Audited::start(3)?, Arc::new(AtomicBool::new(false)));
+    async fn an_unlogged_revision_has_an_unknown_outcome_or_is_in_a_marked_gap() -> Result<()> {
+        let (mut cluster, is_done) = (AuditedCluster::start(3)?, Arc::new(AtomicBool::new(false)));
         let mut writers = Vec::new();
         for index in 0..3 {
-            writers.push(tokio::spawn(put_impatiently(
+            writers.push(tokio::spawn(put_with_short_timeouts(
                 cluster.channel(index)?,
                 index,
                 is_done.clone(),
@@ -377,13 +379,13 @@ mod long {
         futures_util::future::try_join_all(writers).await?;
         let stored = KvClient::new(observer).range(get("0", "9")).await?.into_inner().kvs;
 
-        let lines = cluster.lines()?;
+        let lines = cluster.stop_and_read_logs()?;
         let key_of = |line: &Value| line["operations"][0]["key"].as_str().map(str::to_owned);
         let by_key =
             BTreeMap::from_iter(lines.iter().filter_map(|line| Some((key_of(line)?, line))));
         let restart = lines.iter().position(|line| line["gap"] == true).context("the mark")?;
         let number = |line: &Value| key_of(line)?.strip_prefix("2/")?.parse::<u64>().ok();
-        // A cancellation is logged a moment after the client has gone on.
+        // A cancellation is logged shortly after the client has sent its next request.
         let last_before = lines[..restart].iter().rev().take(8).filter_map(number).min();
         let gap =
             last_before.unwrap_or(0)..lines[restart..].iter().find_map(number).context("a put")?;

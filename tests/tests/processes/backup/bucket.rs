@@ -1,5 +1,5 @@
-//! A small S3 server with one bucket, for the refusals and faults of providers that a test cannot
-//! have. `long` tests against a real server.
+//! A mock S3 server with one bucket, which simulates the rejections and faults of providers that
+//! tests cannot use. The `long` module tests against a real server.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -22,17 +22,17 @@ pub(super) struct Request {
     pub(super) exists: bool,
 }
 
-pub(super) enum Verdict {
+pub(super) enum BucketAction {
     Serve,
-    Refuse {
+    Reject {
         status: u16,
         message: &'static str,
     },
-    /// Sends so many bytes of the content, and closes the connection.
-    Cut(usize),
+    /// Sends only this many bytes of the body, and then closes the connection.
+    Truncate(usize),
 }
 
-type Rule = Arc<dyn Fn(&Request) -> Verdict + Send + Sync>;
+type Rule = Arc<dyn Fn(&Request) -> BucketAction + Send + Sync>;
 
 #[derive(Clone)]
 pub(super) struct Bucket {
@@ -41,8 +41,8 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// Serves until the test ends. The backup's variables have no keys, and lead every other
-    /// request for credentials to this server.
+    /// Starts the server, which runs until the test ends. The returned backup's environment has no
+    /// access keys, and directs all other credential lookups to this server.
     pub(super) fn start() -> Result<(Bucket, Backup)> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let mut backup = Backup::new()?;
@@ -51,25 +51,25 @@ impl Bucket {
         backup.variables = vec![
             format!("AWS_ENDPOINT_URL={url}"),
             format!("AWS_METADATA_ENDPOINT={url}"),
-            format!("HOME={}", backup.folder.path().display()),
+            format!("HOME={}", backup.dir.path().display()),
             "NO_PROXY=*".to_owned(),
         ];
         let inherited = std::env::vars().filter(|(name, _)| name.starts_with("AWS_"));
         backup.variables.splice(..0, inherited.map(|(name, _)| format!("{name}=")));
-        let rule: Rule = Arc::new(|_| Verdict::Serve);
+        let rule: Rule = Arc::new(|_| BucketAction::Serve);
         let bucket = Bucket { objects: Arc::default(), rule: Arc::new(Mutex::new(rule)) };
         let served = bucket.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let served = served.clone();
                 // A client may close its connection at any time.
-                thread::spawn(move || _ = served.answer(&stream));
+                thread::spawn(move || _ = served.handle_request(&stream));
             }
         });
         Ok((bucket, backup))
     }
 
-    pub(super) fn set_rule(&self, rule: impl Fn(&Request) -> Verdict + Send + Sync + 'static) {
+    pub(super) fn set_rule(&self, rule: impl Fn(&Request) -> BucketAction + Send + Sync + 'static) {
         *self.rule.lock() = Arc::new(rule);
     }
 
@@ -82,8 +82,8 @@ impl Bucket {
         self.objects.lock().remove(key);
     }
 
-    /// Answers one request.
-    fn answer(&self, mut stream: &TcpStream) -> Result<()> {
+    /// Handles one request.
+    fn handle_request(&self, mut stream: &TcpStream) -> Result<()> {
         let mut input = BufReader::new(stream);
         let mut head = String::new();
         while input.read_line(&mut head)? > 2 {}
@@ -100,10 +100,10 @@ impl Bucket {
         let stored = self.objects.lock().get(&key).cloned();
         let request = Request { method, key, head, exists: stored.is_some() };
         let rule = self.rule.lock().clone();
-        let verdict = rule(&request);
+        let action = rule(&request);
         let mut headers = String::new();
-        let (status, content) = match (&verdict, &*request.method, stored) {
-            (Verdict::Refuse { status, message }, ..) => {
+        let (status, content) = match (&action, &*request.method, stored) {
+            (BucketAction::Reject { status, message }, ..) => {
                 let error = format!("<Error><Code>No</Code><Message>{message}</Message></Error>");
                 (*status, error.into_bytes())
             }
@@ -123,10 +123,10 @@ impl Bucket {
                 (if offset.is_some() { 206 } else { 200 }, content[from..].to_vec())
             }
             (_, "GET", None) => (404, Vec::new()),
-            // Among these is the deletion of several keys at once.
+            // Not implemented, including multi-object delete.
             _ => (501, Vec::new()),
         };
-        let sent = if let Verdict::Cut(bytes) = verdict { bytes } else { usize::MAX };
+        let sent = if let BucketAction::Truncate(bytes) = action { bytes } else { usize::MAX };
         let head = format!(
             "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\nETag: \"e\"\r\n\
              Last-Modified: Mon, 02 Feb 2026 02:02:02 GMT\r\n{headers}\r\n",

@@ -1,8 +1,8 @@
-//! Compressed and encrypted backups.
+//! Tests compressed and encrypted backups.
 
 use super::*;
 
-/// The key of the stored backup in format 2.
+/// The age key file of the stored format-2 backup.
 pub(super) const KEY_FILE: &str = "data/backups/format-2.key";
 const OTHER_KEY: &str =
     "AGE-SECRET-KEY-1RAQ5R70HYV5U967ZVF75PFECUUV9VK84K8SYCNA54HDFMX0CNDTSV6FLNF";
@@ -27,17 +27,17 @@ fn only_the_private_key_reads_what_members_write_with_the_public_one() -> Result
         .add_flags(&[&format!("--backup-encrypt-to={}", public_key()?), "--backup-retention=7d"]);
     let cluster = backup.run(cluster)?;
     ctl(&cluster, "put late open-sesame; del late; compaction 4")?;
-    backed_up(&cluster, 0)?;
+    wait_for_backup(&cluster, 0)?;
     let identity = identity()?;
     let undo = format!("undo late --rev=3 --from-backup={}", backup.address);
-    refused(ctl(&cluster, &undo), "--identity=FILE")?;
+    expect_error(ctl(&cluster, &undo), "--identity=FILE")?;
     assert!(ctl(&cluster, &format!("{undo} {identity}"))?.contains("1 to create"));
     drop(cluster);
 
     assert!(backup.utl("list")?.contains(&public_key()?));
-    refused(backup.utl("verify"), "--identity=FILE")?;
-    fs::write(backup.folder.path().join("other"), OTHER_KEY)?;
-    refused(backup.utl("verify --identity=other"), "--identity has a different key")?;
+    expect_error(backup.utl("verify"), "--identity=FILE")?;
+    fs::write(backup.dir.path().join("other"), OTHER_KEY)?;
+    expect_error(backup.utl("verify --identity=other"), "--identity has a different key")?;
     backup.utl(&format!("verify {identity}"))?;
     let restored = backup.restore(Kind::Coracle, 1, &format!("--rev=3 {identity}"))?.started()?;
     assert_eq!(ctl(&restored, "get --from-key a")?, "early\nopen-sesame\nlate\nopen-sesame\n");
@@ -48,24 +48,25 @@ fn only_the_private_key_reads_what_members_write_with_the_public_one() -> Result
 }
 
 #[test]
-fn a_damaged_or_plain_file_in_an_encrypted_history_is_named() -> Result<()> {
-    let backup = files::stored("format-2")?;
+fn a_corrupt_or_plaintext_file_in_an_encrypted_generation_is_reported() -> Result<()> {
+    let backup = files::stored_backup("format-2")?;
     let verify = format!("verify {}", identity()?);
     let all = files_in(&backup.files())?;
     for kind in [".log.zst.age", ".db.zst.age"] {
         let file = all.iter().rfind(|it| it.to_string_lossy().ends_with(kind)).context(kind)?;
         let name = file.strip_prefix(backup.files())?.display().to_string();
         let bytes = fs::read(file)?;
-        // The first is within the header, where it looks like a wrong key.
-        for place in [50, bytes.len() - 1] {
+        // Offset 50 is in the header, where corruption looks like a wrong key.
+        for offset in [50, bytes.len() - 1] {
             let mut flipped = bytes.clone();
-            flipped[place] ^= 1;
+            flipped[offset] ^= 1;
             fs::write(file, flipped)?;
-            refused(backup.utl(&verify), &format!("{name} is corrupt"))?;
+            expect_error(backup.utl(&verify), &format!("{name} is corrupt"))?;
         }
         fs::write(file, bytes)?;
     }
     let log = all.iter().find(|it| it.to_string_lossy().contains("/log/")).context("a log")?;
     fs::write(log.with_extension("").with_extension(""), "")?;
-    refused(backup.utl(&verify), "is not compressed and encrypted like its generation").map(drop)
+    expect_error(backup.utl(&verify), "is not compressed and encrypted like its generation")
+        .map(drop)
 }

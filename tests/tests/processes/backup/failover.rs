@@ -35,19 +35,20 @@ fn expect_equal_restore(backup: &Backup, cluster: &Cluster) -> Result<()> {
     backup.utl("verify").map(drop)
 }
 
-/// A named pipe among the end markers. Members that open it hang until this is dropped.
-pub(super) struct Hang(PathBuf);
+/// A guard that blocks backup writers with a named pipe among the end markers. Members that open
+/// the pipe hang until the guard is dropped.
+pub(super) struct DestinationHang(PathBuf);
 
-impl Hang {
-    pub(super) fn new(backup: &Backup) -> Result<Hang> {
-        let history = fs::read_dir(backup.files())?.next().context("a history")??.path();
-        let pipe = history.join("end/0000000000000000");
+impl DestinationHang {
+    pub(super) fn new(backup: &Backup) -> Result<DestinationHang> {
+        let generation = fs::read_dir(backup.files())?.next().context("a history")??.path();
+        let pipe = generation.join("end/0000000000000000");
         mkfifoat(CWD, &pipe, Mode::RWXU)?;
-        Ok(Hang(pipe))
+        Ok(DestinationHang(pipe))
     }
 }
 
-impl Drop for Hang {
+impl Drop for DestinationHang {
     fn drop(&mut self) {
         let _other_end = File::options().read(true).write(true).open(&self.0);
         _ = fs::remove_file(&self.0);
@@ -58,9 +59,9 @@ impl Drop for Hang {
 fn another_member_continues_from_its_own_log_without_a_gap() -> Result<()> {
     let backup = Backup::new()?;
     let mut cluster = backup.start(3, &SHORT_LOG)?;
-    let hang = Hang::new(&backup)?;
+    let hang = DestinationHang::new(&backup)?;
     // A member that has applied each write before the next ones needs no Raft snapshot.
-    let writer = member_with(&cluster, IS_WRITER)?;
+    let writer = member_with_metric(&cluster, IS_WRITER)?;
     cluster.kill(writer)?;
     cluster.wait_healthy()?;
     let other = (writer + 1) % 3;
@@ -68,7 +69,7 @@ fn another_member_continues_from_its_own_log_without_a_gap() -> Result<()> {
     eventually("a warning", || Ok(cluster.log(other).contains("the backup is behind")))?;
     assert!(metric(&cluster, other, "coracle_backup_lag_seconds")? > 0.0);
     drop(hang);
-    backed_up(&cluster, other)?;
+    wait_for_backup(&cluster, other)?;
     assert_eq!(backup.periods()?, [[1, 401]]);
     expect_equal_restore(&backup, &cluster)
 }
@@ -77,22 +78,22 @@ fn another_member_continues_from_its_own_log_without_a_gap() -> Result<()> {
 fn a_paused_writer_does_no_harm_when_it_resumes() -> Result<()> {
     let backup = Backup::new()?;
     let mut cluster = backup.start(3, &[])?;
-    let writer = member_with(&cluster, IS_WRITER)?;
+    let writer = member_with_metric(&cluster, IS_WRITER)?;
     let other = (writer + 1) % 3;
     write_many(&cluster, writer)?;
     cluster.pause(writer)?;
     eventually("a write", || Ok(ctl_at(&cluster, other, "put k later")))?;
-    backed_up(&cluster, other)?;
+    wait_for_backup(&cluster, other)?;
     cluster.resume(writer)?;
     cluster.wait_healthy()?;
     eventually("a write", || Ok(ctl_at(&cluster, writer, "put k last")))?;
-    backed_up(&cluster, writer)?;
+    wait_for_backup(&cluster, writer)?;
     assert_eq!(backup.periods()?, [[1, revision(&cluster)?]]);
     expect_equal_restore(&backup, &cluster)
 }
 
 #[test]
-fn beyond_the_limit_of_the_backlog_a_gap_is_listed() -> Result<()> {
+fn exceeding_the_backlog_limit_leaves_a_listed_gap() -> Result<()> {
     let backup = Backup::new()?;
     let cluster = backup.start(1, &[SHORT_LOG[0], SHORT_LOG[1], "--backup-log-bytes=10000"])?;
     backup.set_reachable(false)?;
@@ -107,21 +108,21 @@ fn beyond_the_limit_of_the_backlog_a_gap_is_listed() -> Result<()> {
             && text.contains("Not a directory"))
     })?;
     backup.set_reachable(true)?;
-    backed_up(&cluster, 0)?;
+    wait_for_backup(&cluster, 0)?;
     ctl(&cluster, "put k after")?;
-    backed_up(&cluster, 0)?;
+    wait_for_backup(&cluster, 0)?;
     assert_eq!(backup.periods()?, [[1, 1], [401, 402]]);
     assert_eq!(metric(&cluster, 0, "coracle_backup_gaps_total")?, 1.0);
-    refused(backup.utl("restore --rev=200 --snapshot=s"), "gap:")?;
+    expect_error(backup.utl("restore --rev=200 --snapshot=s"), "gap:")?;
     expect_equal_restore(&backup, &cluster)
 }
 
 #[test]
-fn a_member_that_sees_other_files_begins_with_a_snapshot() -> Result<()> {
+fn a_member_with_a_new_destination_starts_with_a_snapshot() -> Result<()> {
     let (first, second) = (Backup::new()?, Backup::new()?);
     let mut cluster = first.start(1, &[])?;
     ctl(&cluster, "put k 1")?;
-    backed_up(&cluster, 0)?;
+    wait_for_backup(&cluster, 0)?;
     cluster.stop(0)?;
     let cluster = second.run(cluster)?;
     assert_eq!([first.periods()?, second.periods()?], [[[1, 2]], [[2, 2]]]);
@@ -135,7 +136,7 @@ fn the_retention_deletes_old_files_and_keeps_three_snapshots() -> Result<()> {
         backup.start(1, &["--backup-snapshot-interval=1s", "--backup-retention=1s"])?;
     let first = files_in(&backup.files())?.pop().context("the first snapshot")?;
     eventually("the deletion", || ctl(&cluster, "put k v").map(|_| !first.exists()))?;
-    backed_up(&cluster, 0)?;
+    wait_for_backup(&cluster, 0)?;
     let last = revision(&cluster)?;
     cluster.stop(0)?;
     assert!(matches!(backup.periods()?[..], [[from, to]] if from > 1 && to == last));
@@ -144,7 +145,7 @@ fn the_retention_deletes_old_files_and_keeps_three_snapshots() -> Result<()> {
 }
 
 #[test]
-fn a_cluster_that_has_lost_the_flag_warns_until_the_backup_is_ended() -> Result<()> {
+fn a_cluster_restarted_without_backup_to_warns_until_backup_end() -> Result<()> {
     const LAG: &str = "coracle_backup_lag_seconds";
     let backup = Backup::new()?;
     let mut cluster = backup.start(1, &[])?;
@@ -155,7 +156,7 @@ fn a_cluster_that_has_lost_the_flag_warns_until_the_backup_is_ended() -> Result<
     eventually("the lag", || Ok(metric(&cluster, 0, LAG)? > 0.0))?;
     assert!(diagnose(&cluster)?.contains("No member is running the backup"));
     assert!(cluster.log(0).contains("no member continues the backup"));
-    refused(ctl(&cluster, "auth enable; --user=ann:a backup end"), "permission denied")?;
+    expect_error(ctl(&cluster, "auth enable; --user=ann:a backup end"), "permission denied")?;
     assert!(ctl(&cluster, "--user=root:r backup end")?.contains("has ended"));
     ctl(&cluster, "--user=root:r auth disable")?;
     cluster.stop(0)?;
@@ -163,6 +164,6 @@ fn a_cluster_that_has_lost_the_flag_warns_until_the_backup_is_ended() -> Result<
     assert!(metric(&cluster, 0, LAG).is_err() && !diagnose(&cluster)?.contains("the backup"));
     cluster.stop(0)?;
     let _cluster = backup.run(cluster)?;
-    assert_eq!(backup.histories()?.len(), 2);
+    assert_eq!(backup.generations()?.len(), 2);
     Ok(())
 }

@@ -1,10 +1,11 @@
-//! One cluster with several generations, of which some cannot be read.
+//! Tests a cluster with several backup generations, some of which cannot be read.
 
-use super::bucket::{Bucket, Verdict};
-use super::s3::{DENIED, save, start};
+use super::bucket::{Bucket, BucketAction};
+use super::s3::{DENIED, put_and_back_up, start_bucket};
 use super::*;
 
-/// The key `k` is `old` at revision 2 in the first generation, and `new` at 4 in the second.
+/// A backup with two generations. The key `k` is `old` at revision 2 in the first, and `new` at
+/// revision 4 in the second.
 struct TwoGenerations {
     bucket: Bucket,
     backup: Backup,
@@ -15,33 +16,33 @@ struct TwoGenerations {
 
 impl TwoGenerations {
     fn new() -> Result<TwoGenerations> {
-        let (bucket, backup) = start()?;
+        let (bucket, backup) = start_bucket()?;
         let cluster = backup.start(1, &[])?;
-        save(&cluster, "old")?;
-        save(&cluster, "between")?;
+        put_and_back_up(&cluster, "old")?;
+        put_and_back_up(&cluster, "between")?;
         ctl(&cluster, "backup end")?;
-        save(&cluster, "new")?;
-        let name = |history: &Value| history["history"].as_str().map(str::to_owned);
-        let names = Vec::from_iter(backup.histories()?.iter().filter_map(name));
+        put_and_back_up(&cluster, "new")?;
+        let name = |generation: &Value| generation["history"].as_str().map(str::to_owned);
+        let names = Vec::from_iter(backup.generations()?.iter().filter_map(name));
         let [old, new] = <[String; 2]>::try_from(names).map_err(|all| anyhow!("{all:?}"))?;
         Ok(TwoGenerations { bucket, backup, cluster, old, new })
     }
 
-    fn refuse_downloads(&self, prefix: &str) {
+    fn deny_downloads(&self, prefix: &str) {
         let prefix = format!("of/{prefix}");
         self.bucket.set_rule(move |request| {
             if request.method == "GET" && request.key.starts_with(&prefix) {
                 DENIED
             } else {
-                Verdict::Serve
+                BucketAction::Serve
             }
         });
     }
 
-    /// Both outputs of a restore that succeeds.
+    /// Runs a restore, which must succeed, and returns its stdout and stderr.
     fn restore(&self, flags: &str) -> Result<String> {
-        let folder = TempDir::new()?;
-        let line = format!("restore {flags} --snapshot={}/db", folder.path().display());
+        let dir = TempDir::new()?;
+        let line = format!("restore {flags} --snapshot={}/db", dir.path().display());
         let output = self.backup.command(&line)?.output()?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         ensure!(output.status.success(), text);
@@ -70,23 +71,23 @@ fn the_commands_follow_the_generations_of_one_cluster() -> Result<()> {
 }
 
 #[test]
-fn an_unreadable_generation_is_passed_over_only_if_a_readable_one_continues_it() -> Result<()> {
+fn an_unreadable_generation_is_skipped_only_if_a_readable_one_continues_it() -> Result<()> {
     let mut two = TwoGenerations::new()?;
     two.cluster.kill(0)?;
     let TwoGenerations { backup, old, new, .. } = &two;
     for part in [old.clone(), format!("{old}/snapshot")] {
-        two.refuse_downloads(&part);
+        two.deny_downloads(&part);
         assert!(backup.utl("list")?.contains(new) && two.restore("")?.contains("revision 4"));
-        refused(two.restore("--rev=2"), "cannot be read")?;
+        expect_error(two.restore("--rev=2"), "cannot be read")?;
         let verified = backup.command("verify")?.output()?;
         let (checked, errors) = (String::from_utf8(verified.stdout)?, verified.stderr);
         assert!(!verified.status.success() && checked.contains("restored (keys: 1"), "{checked}");
         assert!(String::from_utf8(errors)?.contains(old));
     }
 
-    two.refuse_downloads(new);
-    refused(backup.utl("list"), "missing or corrupt")?;
-    refused(two.restore(""), &format!("the generation {new} cannot be read"))?;
+    two.deny_downloads(new);
+    expect_error(backup.utl("list"), "missing or corrupt")?;
+    expect_error(two.restore(""), &format!("the generation {new} cannot be read"))?;
     let text = two.restore(&format!("--history={old}"))?;
     assert!(text.contains(&format!("{new} may have newer writes")), "{text}");
 
@@ -94,7 +95,7 @@ fn an_unreadable_generation_is_passed_over_only_if_a_readable_one_continues_it()
     two.cluster.add_flags(&["--start-from-backup"]);
     two.cluster.restart(0)?;
     eventually("the wait", || Ok(two.cluster.logs().contains("cannot be read")))?;
-    two.refuse_downloads(&two.old);
+    two.deny_downloads(&two.old);
     two.cluster.wait_healthy()?;
     assert_eq!(ctl(&two.cluster, "get k")?, "k\nnew\n");
     Ok(())

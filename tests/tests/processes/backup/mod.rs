@@ -1,17 +1,18 @@
-//! Tests continuous backups, restores, times and `undo` with real members.
+//! Tests continuous backups, point-in-time recovery, revision timestamps and `undo` with real
+//! members.
 
 mod bucket;
 mod encrypted;
 mod failover;
 mod files;
 mod generations;
-mod histories;
 mod long;
+mod operator_errors;
 mod s3;
-mod slips;
-mod stops;
+mod shared_destination;
+mod shutdown;
+mod systemd_units;
 mod undo;
-mod units;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,10 +25,11 @@ use coracle_tests::{commands, programs};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A log of few entries, so that the backup depends on the backlog that members keep for it.
+/// Flags that keep the Raft log short, so that the backup depends on the backlog that members
+/// retain for it.
 const SHORT_LOG: [&str; 2] = ["--snapshot-count=50", "--snapshot-catchup-entries=5"];
 
-/// The standard output, or standard error as the error.
+/// Runs `command` and returns its stdout, or its stderr as the error if it fails.
 fn run(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -35,19 +37,19 @@ fn run(command: &mut Command) -> Result<String> {
 }
 
 /// Checks that `result` is an error that contains `text`; returns its message.
-pub(crate) fn refused(result: Result<String>, text: &str) -> Result<String> {
+pub(crate) fn expect_error(result: Result<String>, text: &str) -> Result<String> {
     let error = result.err().with_context(|| format!("no error with {text:?}"))?.to_string();
     ensure!(error.contains(text), "{text:?} is not in: {error}");
     Ok(error)
 }
 
-fn running(cluster: &Cluster) -> impl Iterator<Item = usize> {
+fn running_members(cluster: &Cluster) -> impl Iterator<Item = usize> {
     (0..cluster.size()).filter(|index| cluster.process_id(*index).is_some())
 }
 
-/// Runs the commands in `lines`, which `;` separates, in the cluster's folder.
+/// Runs the `;`-separated `ctl` commands in `lines`, in the cluster's directory.
 pub(crate) fn ctl(cluster: &Cluster, lines: &str) -> Result<String> {
-    ctl_at(cluster, running(cluster).next().context("no member runs")?, lines)
+    ctl_at(cluster, running_members(cluster).next().context("no member runs")?, lines)
 }
 
 fn ctl_at(cluster: &Cluster, member: usize, lines: &str) -> Result<String> {
@@ -70,22 +72,22 @@ pub(crate) fn metric(cluster: &Cluster, member: usize, name: &str) -> Result<f64
     Ok(value.with_context(|| format!("no metric {name}"))?.parse()?)
 }
 
-/// What `diagnose` prints, whether or not it finds anything.
+/// Returns the output of `diagnose`, whether or not it has findings.
 fn diagnose(cluster: &Cluster) -> Result<String> {
     let mut command = commands::coracle_ctl()?;
     let found = command.args(["diagnose", "--endpoints", &cluster.endpoints()]).output()?;
     Ok(String::from_utf8(found.stdout)?)
 }
 
-/// A running member whose metric `name` is 1.
-pub(crate) fn member_with(cluster: &Cluster, name: &str) -> Result<usize> {
+/// Waits for a running member whose metric `name` is 1, and returns its index.
+pub(crate) fn member_with_metric(cluster: &Cluster, name: &str) -> Result<usize> {
     eventually(name, || {
-        Ok(running(cluster).find(|it| metric(cluster, *it, name).is_ok_and(|it| it == 1.0)))
+        Ok(running_members(cluster).find(|it| metric(cluster, *it, name).is_ok_and(|it| it == 1.0)))
     })
 }
 
-/// Waits until the backup has all that `member` has applied.
-pub(crate) fn backed_up(cluster: &Cluster, member: usize) -> Result<()> {
+/// Waits until the backup contains everything that `member` has applied.
+pub(crate) fn wait_for_backup(cluster: &Cluster, member: usize) -> Result<()> {
     let read = |name| metric(cluster, member, name);
     eventually("the backup", || {
         Ok(read("coracle_backup_lag_seconds")? == 0.0
@@ -94,10 +96,10 @@ pub(crate) fn backed_up(cluster: &Cluster, member: usize) -> Result<()> {
     .with_context(|| cluster.log_tails())
 }
 
-/// All files below `folder`, in order.
-fn files_in(folder: &Path) -> Result<Vec<PathBuf>> {
+/// Returns all files under `dir`, sorted.
+fn files_in(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         files.extend(if path.is_dir() { files_in(&path)? } else { vec![path] });
     }
@@ -105,36 +107,37 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// A destination.
+/// A backup destination in a temporary directory.
 pub(crate) struct Backup {
-    folder: TempDir,
+    dir: TempDir,
     address: String,
-    /// `NAME=VALUE` for the programs that use it.
+    /// Environment variables (`NAME=VALUE`) for the processes that access this destination.
     variables: Vec<String>,
 }
 
 impl Backup {
-    /// The address is a link to `files`, so that the folder can be taken away in one step.
+    /// Creates a destination whose address is a symlink to `files`, so that it can be made
+    /// unreachable atomically.
     pub(crate) fn new() -> Result<Backup> {
-        let folder = TempDir::new()?;
-        let address = folder.path().join("link").display().to_string();
-        let backup = Backup { folder, address, variables: Vec::new() };
+        let dir = TempDir::new()?;
+        let address = dir.path().join("link").display().to_string();
+        let backup = Backup { dir, address, variables: Vec::new() };
         fs::create_dir(backup.files())?;
         backup.set_reachable(true).map(|()| backup)
     }
 
     fn files(&self) -> PathBuf {
-        self.folder.path().join("files")
+        self.dir.path().join("files")
     }
 
     fn set_reachable(&self, is_reachable: bool) -> Result<()> {
-        let new = self.folder.path().join("new");
+        let new = self.dir.path().join("new");
         std::os::unix::fs::symlink(if is_reachable { "files" } else { "/dev/null" }, &new)?;
         Ok(fs::rename(new, &self.address)?)
     }
 
-    /// Has the members of `cluster` back up here from their next start on. Variables set this,
-    /// because released versions ignore them.
+    /// Makes the members of `cluster` back up to this destination from their next start. Uses
+    /// environment variables, which older releases ignore.
     pub(crate) fn attach(&self, cluster: &mut Cluster) {
         let to = format!("ETCD_BACKUP_TO={}", self.address);
         let words = ["env", &to, "ETCD_BACKUP_MAX_LAG=1s"].into_iter();
@@ -148,7 +151,7 @@ impl Backup {
     fn run(&self, mut cluster: Cluster) -> Result<Cluster> {
         self.attach(&mut cluster);
         let cluster = cluster.started()?;
-        backed_up(&cluster, 0).map(|()| cluster)
+        wait_for_backup(&cluster, 0).map(|()| cluster)
     }
 
     /// Runs `coracle utl backup`.
@@ -158,44 +161,45 @@ impl Backup {
 
     fn command(&self, line: &str) -> Result<Command> {
         let mut command = commands::isolated("env");
-        command.args(&self.variables).arg(programs::coracle()?).current_dir(self.folder.path());
+        command.args(&self.variables).arg(programs::coracle()?).current_dir(self.dir.path());
         command.args(["utl", "backup"]).args(line.split_whitespace()).arg(&self.address);
         Ok(command)
     }
 
-    fn histories(&self) -> Result<Vec<Value>> {
+    fn generations(&self) -> Result<Vec<Value>> {
         Ok(serde_json::from_str(&self.utl("list -w json")?)?)
     }
 
-    /// The first and the last revision of each period of the only history.
+    /// Returns the first and last revision of each restorable period of the only generation.
     pub(crate) fn periods(&self) -> Result<Vec<[i64; 2]>> {
-        let [history] =
-            <[Value; 1]>::try_from(self.histories()?).map_err(|all| anyhow!("{all:?}"))?;
+        let [generation] =
+            <[Value; 1]>::try_from(self.generations()?).map_err(|all| anyhow!("{all:?}"))?;
         let ends = |period: &Value| {
             ["from", "to"].map(|end| period[end]["revision"].as_i64().unwrap_or(0))
         };
-        Ok(history["periods"].as_array().into_iter().flatten().map(ends).collect())
+        Ok(generation["periods"].as_array().into_iter().flatten().map(ends).collect())
     }
 
-    /// A restored cluster that does not run yet. etcd gets a snapshot, which its own tool restores.
+    /// Restores the backup into a new cluster, without starting it. For etcd, it writes a snapshot
+    /// and restores that with etcdutl.
     pub(crate) fn restore(&self, kind: Kind, size: usize, flags: &str) -> Result<Cluster> {
         let cluster = Cluster::new(kind, size, "http", &[])?;
         for index in 0..size {
-            let (folder, name, peer) = (
+            let (dir, name, peer) = (
                 cluster.data_dir(index).display().to_string(),
                 cluster.name(index),
                 cluster.peer_address(index),
             );
             let member = format!(
-                "--data-dir={folder} --name={name} --initial-advertise-peer-urls=http://{peer} \
+                "--data-dir={dir} --name={name} --initial-advertise-peer-urls=http://{peer} \
                  --initial-cluster={} --initial-cluster-token=restored",
                 cluster.initial_cluster()
             );
             if kind == Kind::Coracle {
                 self.utl(&format!("restore {flags} {member}"))?;
             } else {
-                self.utl(&format!("restore {flags} --snapshot={folder}.db"))?;
-                let line = format!("snapshot restore {folder}.db {member}");
+                self.utl(&format!("restore {flags} --snapshot={dir}.db"))?;
+                let line = format!("snapshot restore {dir}.db {member}");
                 run(Command::new(programs::etcdutl()?).args(line.split(' ')))?;
             }
         }

@@ -1,4 +1,4 @@
-//! Reads from a time, and `coracle ctl undo`.
+//! Tests point-in-time reads (`--time`) and `coracle ctl undo`.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -15,7 +15,7 @@ pub(super) fn time_of(cluster: &Cluster, revision: i64) -> Result<String> {
 }
 
 #[test]
-fn all_members_keep_the_same_times_through_snapshots_and_restarts() -> Result<()> {
+fn all_members_keep_the_same_timestamps_through_snapshots_and_restarts() -> Result<()> {
     let mut cluster = Cluster::start_with(
         Kind::Coracle,
         3,
@@ -29,20 +29,20 @@ fn all_members_keep_the_same_times_through_snapshots_and_restarts() -> Result<()
     cluster.kill(1)?;
     let cluster = cluster.started()?;
     for member in 0..3 {
-        let answers =
+        let responses =
             ctl_at(&cluster, member, &format!("revision --time={time}; get k --time={time}"))?;
-        assert_eq!(answers, format!("3, {time}\nk\n3\n"));
+        assert_eq!(responses, format!("3, {time}\nk\n3\n"));
     }
     let mut watch = commands::coracle_ctl()?;
     watch.args(["--endpoints", &cluster.endpoints(), "watch", "k", "--time", &time]);
     let mut watch = Running(watch.stdout(Stdio::piped()).spawn()?);
     let mut lines = BufReader::new(watch.0.stdout.take().context("the output")?).lines();
     assert_eq!(lines.nth(2).context("an event")??, "3");
-    refused(ctl(&cluster, "get k --time=2999-01-01T00:00:00Z"), "in the future").map(drop)
+    expect_error(ctl(&cluster, "get k --time=2999-01-01T00:00:00Z"), "in the future").map(drop)
 }
 
 #[test]
-fn an_undo_keeps_later_writes_and_revives_no_lock() -> Result<()> {
+fn an_undo_keeps_later_writes_and_does_not_recreate_locks() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     let grant =
         || anyhow::Ok(ctl(&cluster, "lease grant 5000")?[6..22].trim_start_matches('0').to_owned());
@@ -66,7 +66,7 @@ fn an_undo_keeps_later_writes_and_revives_no_lock() -> Result<()> {
     let preview = ctl(&cluster, &format!("undo --prefix a/ --time={time}"))?;
     assert!(preview.contains("1 to change, 4 to create, 1 to delete, 2 to skip"), "{preview}");
     assert_eq!(revision(&cluster)?, before);
-    // The copy is what an undo leaves if it is killed after its last write.
+    // Copy the plan to simulate an undo that is killed after its last write.
     fs::copy(cluster.folder().join("undo.plan"), cluster.folder().join("copy"))?;
 
     let applied = ctl(&cluster, &format!("put a/raced 3; lease revoke {ending}; undo --apply"))?;
@@ -86,7 +86,7 @@ fn an_undo_keeps_later_writes_and_revives_no_lock() -> Result<()> {
     ctl(&cluster, &format!("undo --prefix a/ --time={time}"))?;
     assert_eq!(fs::read_to_string(&skipped)?, kept);
     let (other, plan) = (Cluster::start(Kind::Coracle, 1)?, cluster.folder().join("undo.plan"));
-    refused(ctl(&other, &format!("undo --apply --plan={}", plan.display())), "another cluster")
+    expect_error(ctl(&other, &format!("undo --apply --plan={}", plan.display())), "another cluster")
         .map(drop)
 }
 
@@ -95,8 +95,8 @@ fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()>
     let backup = Backup::new()?;
     let cluster = backup.start(1, &[])?;
     ctl(&cluster, "put a1 v; put a2 v; del --prefix a; compaction 4")?;
-    backed_up(&cluster, 0)?;
-    refused(ctl(&cluster, "undo --prefix a --rev=3"), "--from-backup")?;
+    wait_for_backup(&cluster, 0)?;
+    expect_error(ctl(&cluster, "undo --prefix a --rev=3"), "--from-backup")?;
     let preview = format!("undo --prefix a --rev=3 --from-backup={}", backup.address);
     ctl(&cluster, &preview)?;
     // This user may write only the second key.
@@ -106,28 +106,28 @@ fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()>
          grant-role ann half; role grant-permission half read a --prefix; role grant-permission \
          half readwrite a2; auth enable",
     )?;
-    refused(ctl(&cluster, "--user=ann:a undo --apply"), "unfinished (keys denied: 1)")?;
+    expect_error(ctl(&cluster, "--user=ann:a undo --apply"), "unfinished (keys denied: 1)")?;
     assert_eq!(ctl(&cluster, "--user=ann:a get --prefix a")?, "a2\nv\n");
     ctl(&cluster, "--user=root:r auth disable; put a2 later")?;
-    refused(ctl(&cluster, &preview), "only partly applied")?;
-    refused(ctl(&cluster, "undo --apply"), "keys with newer writes: 1")?;
+    expect_error(ctl(&cluster, &preview), "only partly applied")?;
+    expect_error(ctl(&cluster, "undo --apply"), "keys with newer writes: 1")?;
     assert_eq!(ctl(&cluster, "get --prefix a")?, "a1\nv\na2\nlater\n");
     Ok(())
 }
 
 #[test]
-fn a_repetition_keeps_its_plan_until_newer_writes_are_overwritten() -> Result<()> {
+fn a_retried_undo_keeps_its_plan_until_newer_writes_are_overwritten() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     ctl(&cluster, "put a 1; put b 1; put c 1; put d 1; put a 2; del b; put c 2; put d 2; put e 2")?;
     ctl(&cluster, "undo a z --rev=5; del a; put b 3; put c 1; put d 3; put e 3; compaction 15")?;
-    // This is what an interrupted attempt leaves.
+    // Create the marker file that an interrupted undo leaves behind.
     fs::write(cluster.folder().join("undo.plan.begun"), "")?;
     let path = cluster.folder().join("undo.plan");
     let plan = fs::read_to_string(&path)?;
     for _ in 0..2 {
-        refused(ctl(&cluster, "undo --apply"), "keys with newer writes: 4")?;
+        expect_error(ctl(&cluster, "undo --apply"), "keys with newer writes: 4")?;
     }
-    refused(ctl(&cluster, "undo --overwrite"), "needs --apply")?;
+    expect_error(ctl(&cluster, "undo --overwrite"), "needs --apply")?;
     assert_eq!(fs::read_to_string(&path)?, plan);
     fs::write(&path, plan.replace("change \"d\"", "# change \"d\""))?;
     let applied = ctl(&cluster, "undo --apply --overwrite")?;
@@ -144,8 +144,8 @@ fn skipped_values_stay_until_they_are_written() -> Result<()> {
     assert!(first.contains("`undo --apply --overwrite --plan=undo.plan.skipped`"), "{first}");
     let second = ctl(&cluster, "undo a --rev=3; put a 4; undo --apply; compaction 5")?;
     assert!(second.contains("are in undo.plan.skipped-2."), "{second}");
-    refused(ctl(&cluster, "undo --plan=undo.plan.skipped"), "has the values of skipped keys")?;
-    refused(ctl(&cluster, "undo --apply --plan=undo.plan.skipped"), "with --overwrite")?;
+    expect_error(ctl(&cluster, "undo --plan=undo.plan.skipped"), "has the values of skipped keys")?;
+    expect_error(ctl(&cluster, "undo --apply --plan=undo.plan.skipped"), "with --overwrite")?;
     ctl(&cluster, "undo --apply --overwrite --plan=undo.plan.skipped")?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
     assert!(!cluster.folder().join("undo.plan.skipped").exists());
@@ -159,19 +159,19 @@ fn skipped_values_stay_until_they_are_written() -> Result<()> {
 }
 
 #[test]
-fn no_failure_of_a_preview_leaves_the_plan_before_it() -> Result<()> {
+fn a_failed_preview_removes_the_previous_plan() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     ctl(&cluster, "put k 1; put k 2; compaction 3; put new v")?;
     for failing in ["k --rev=2", "k --time=1h", "k --time=soon", "k --rev=x", "k --tmie=1h", "k"] {
         ctl(&cluster, "undo new --rev=3")?;
-        refused(ctl(&cluster, &format!("undo {failing}")), "Error")?;
-        refused(ctl(&cluster, "undo --apply"), "cannot open the plan").context(failing)?;
+        expect_error(ctl(&cluster, &format!("undo {failing}")), "Error")?;
+        expect_error(ctl(&cluster, "undo --apply"), "cannot open the plan").context(failing)?;
     }
     Ok(())
 }
 
 #[test]
-fn neither_a_struck_line_nor_a_large_value_keeps_the_other_keys_away() -> Result<()> {
+fn a_commented_out_line_or_an_oversized_value_does_not_block_other_keys() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     for (key, bytes) in [("a", 1), ("b", 20_000), ("c", 1_000_000), ("d", 1), ("e", 1)] {
         let value = cluster.folder().join("value");
@@ -180,7 +180,7 @@ fn neither_a_struck_line_nor_a_large_value_keeps_the_other_keys_away() -> Result
         run(put.args(["--endpoints", &cluster.endpoints(), "put", key]).stdin(File::open(value)?))?;
     }
     ctl(&cluster, "del a z; undo a z --rev=6")?;
-    // The first large value exceeds this limit, and the second that of gRPC too.
+    // The first large value exceeds this limit, and the second also exceeds gRPC's message limit.
     cluster.stop(0)?;
     cluster.add_flags(&["--max-request-bytes=10000"]);
     let cluster = cluster.started()?;
@@ -188,39 +188,44 @@ fn neither_a_struck_line_nor_a_large_value_keeps_the_other_keys_away() -> Result
     assert_eq!(plan.metadata()?.permissions().mode() & 0o777, 0o600);
     let edit = |from, to| fs::write(&plan, fs::read_to_string(&plan)?.replace(from, to));
     edit("create \"e\"", "create \"f\"")?;
-    refused(ctl(&cluster, "undo --apply"), "line 8 of the plan")?;
+    expect_error(ctl(&cluster, "undo --apply"), "line 8 of the plan")?;
     assert_eq!(revision(&cluster)?, 7);
     edit("create \"f\"", "# ")?;
-    refused(ctl(&cluster, "undo --apply"), "values too large: 2")?;
+    expect_error(ctl(&cluster, "undo --apply"), "values too large: 2")?;
     assert_eq!(ctl(&cluster, "get a z")?, "a\nv\nd\nv\n");
     Ok(())
 }
 
-/// Brings the key `a` back to 1, and calls `meddle` until it has changed the key, which is before
-/// the undo reads it again. Returns the undo's report, and whether it has succeeded.
-fn undo_beside(cluster: &Cluster, meddle: impl Fn() -> Result<bool>) -> Result<(String, bool)> {
-    // The line about this key fills a pipe, so the undo waits until its output is read.
+/// Runs an undo that reverts the key `a` to 1, and calls `interfere` until it has changed the key,
+/// before the undo reads it back. Returns the undo's report and whether it succeeded.
+fn undo_with_concurrent_write(
+    cluster: &Cluster,
+    interfere: impl Fn() -> Result<bool>,
+) -> Result<(String, bool)> {
+    // The output line for this long key fills the pipe, so the undo blocks until its output is
+    // read.
     let long = "z".repeat(100_000);
     ctl(cluster, &format!("put a 1; put {long} 1; del --from-key a"))?;
     ctl(cluster, &format!("undo a {{ --rev=3; put {long} 2"))?;
     let mut apply = commands::coracle_ctl()?;
     apply.current_dir(cluster.folder()).args(["--endpoints", &cluster.endpoints()]);
     let mut apply = Running(apply.args(["undo", "--apply"]).stdout(Stdio::piped()).spawn()?);
-    eventually("the key", meddle)?;
+    eventually("the key", interfere)?;
     let report = std::io::read_to_string(apply.0.stdout.take().context("the output")?)?;
     Ok((report, apply.0.wait()?.success()))
 }
 
 #[test]
-fn a_key_that_is_deleted_again_is_named_and_the_plan_stays() -> Result<()> {
+fn a_key_that_is_deleted_again_is_reported_and_the_plan_is_kept() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
-    let (report, has_succeeded) = undo_beside(&cluster, || Ok(ctl(&cluster, "del a")? == "1\n"))?;
+    let (report, has_succeeded) =
+        undo_with_concurrent_write(&cluster, || Ok(ctl(&cluster, "del a")? == "1\n"))?;
     assert!(report.contains("gone   \"a\": it was deleted again") && !has_succeeded);
     assert!(
         report.contains("reverted: 0, already reverted: 0, skipped: 1, changed again: 1."),
         "{report}"
     );
-    refused(ctl(&cluster, "undo --apply"), "keys with newer writes: 1")?;
+    expect_error(ctl(&cluster, "undo --apply"), "keys with newer writes: 1")?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
     Ok(())
 }
@@ -228,8 +233,9 @@ fn a_key_that_is_deleted_again_is_named_and_the_plan_stays() -> Result<()> {
 #[test]
 fn the_value_of_a_key_that_is_written_again_is_kept() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
-    let (report, _) =
-        undo_beside(&cluster, || Ok(ctl(&cluster, "put a 2 --ignore-lease").is_ok()))?;
+    let (report, _) = undo_with_concurrent_write(&cluster, || {
+        Ok(ctl(&cluster, "put a 2 --ignore-lease").is_ok())
+    })?;
     assert!(report.contains("newer  \"a\": it was written after the undo"));
     ctl(&cluster, "undo --apply --overwrite --plan=undo.plan.skipped")?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
@@ -237,12 +243,12 @@ fn the_value_of_a_key_that_is_written_again_is_kept() -> Result<()> {
 }
 
 #[test]
-fn a_local_time_is_shown_in_its_zone_and_refused_if_that_is_unknown() -> Result<()> {
+fn a_local_time_is_shown_in_its_zone_and_an_unknown_zone_is_rejected() -> Result<()> {
     let in_zone = |zone: &str| {
         let mut command = commands::isolated(programs::coracle()?);
         command.env("TZ", zone).args(["utl", "backup", "restore", "none", "--snapshot=none"]);
         run(command.arg("--time=2026-07-01 12:00"))
     };
-    refused(in_zone("Europe/Berlin"), "is read as Wed 2026-07-01 12:00:00.000 CEST (+02:00)")?;
-    refused(in_zone("Europe/Nowhere"), "TZ=Europe/Nowhere is not a known time zone").map(drop)
+    expect_error(in_zone("Europe/Berlin"), "is read as Wed 2026-07-01 12:00:00.000 CEST (+02:00)")?;
+    expect_error(in_zone("Europe/Nowhere"), "TZ=Europe/Nowhere is not a known time zone").map(drop)
 }

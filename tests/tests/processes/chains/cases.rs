@@ -1,4 +1,5 @@
-//! Combines the properties in `tests/data/certificates/properties.txt` to descriptions of chains.
+//! Combines the properties in `tests/data/certificates/properties.txt` into descriptions of
+//! certificate chains.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,22 +9,22 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-/// The number of chains with a random property at each of root, intermediate and leaf.
-const RANDOM: usize = 300;
+/// The number of chains whose root, intermediate and leaf each have a random property.
+const RANDOM_CHAINS: usize = 300;
 
 /// The fields of a certificate, by name.
 pub(super) type Fields = BTreeMap<String, String>;
 
-pub(super) struct Case {
+pub(super) struct ChainCase {
     /// The properties of the certificates, as in `chains.txt`.
     pub(super) text: String,
-    /// Whether Coracle must accept the chain. If this is `None`, it must do what etcd does.
+    /// Whether Coracle must accept the chain. If `None`, it must agree with etcd.
     pub(super) expected: Option<bool>,
 }
 
 struct Property {
     name: String,
-    places: String,
+    positions: String,
     fields: Fields,
 }
 
@@ -34,9 +35,9 @@ impl Properties {
         let mut properties: Vec<Property> = Vec::new();
         for (name, mut rest) in rows("properties.txt")? {
             if !name.is_empty() {
-                let places;
-                (places, rest) = first_word(&rest);
-                properties.push(Property { name, places, fields: Fields::new() });
+                let positions;
+                (positions, rest) = first_word(&rest);
+                properties.push(Property { name, positions, fields: Fields::new() });
             }
             let fields = &mut properties.last_mut().context("a property has a name")?.fields;
             fields.extend(rest.split_terminator("; ").map(first_word));
@@ -44,7 +45,8 @@ impl Properties {
         Ok(Properties(properties))
     }
 
-    /// The fields of each certificate in the chain that `text` describes, the root's first.
+    /// Returns the fields of each certificate in the chain that `text` describes, starting with the
+    /// root.
     pub(super) fn fields(&self, text: &str) -> Result<Vec<Fields>> {
         let mut chain = Vec::new();
         let mut certificates = text.split(" > ").peekable();
@@ -60,10 +62,11 @@ impl Properties {
         Ok(chain)
     }
 
-    /// Each property at each of its places, each name under each constraint, and random chains.
-    pub(super) fn combinations(&self) -> Vec<Case> {
-        let at = |place: char| -> Vec<&Property> {
-            self.0.iter().filter(|one| one.places.to_lowercase().contains(place)).collect()
+    /// Generates test cases: each property at each chain position that it allows, each name under
+    /// each name constraint, and random chains.
+    pub(super) fn combinations(&self) -> Vec<ChainCase> {
+        let at = |position: char| -> Vec<&Property> {
+            self.0.iter().filter(|one| one.positions.to_lowercase().contains(position)).collect()
         };
         let plain = &self.0[0];
         let mut cases = Vec::new();
@@ -82,7 +85,7 @@ impl Properties {
         }
         let mut random = StdRng::seed_from_u64(1);
         let choices = ['r', 'i', 'l'].map(at);
-        for _ in 0..RANDOM {
+        for _ in 0..RANDOM_CHAINS {
             let chosen = choices.iter().filter_map(|all| all.choose(&mut random).copied());
             cases.push(case(&chosen.collect::<Vec<_>>()));
         }
@@ -90,20 +93,21 @@ impl Properties {
     }
 }
 
-fn case(chain: &[&Property]) -> Case {
-    let places = if chain.len() == 2 { "RL" } else { "RIL" };
-    let is_marked = chain.iter().zip(places.chars()).any(|(one, place)| one.places.contains(place));
+fn case(chain: &[&Property]) -> ChainCase {
+    let positions = if chain.len() == 2 { "RL" } else { "RIL" };
+    let is_marked =
+        chain.iter().zip(positions.chars()).any(|(one, position)| one.positions.contains(position));
     let names: Vec<_> = chain.iter().map(|property| property.name.as_str()).collect();
-    Case { text: names.join(" > "), expected: is_marked.then_some(false) }
+    ChainCase { text: names.join(" > "), expected: is_marked.then_some(false) }
 }
 
-/// The chains in `chains.txt`.
-pub(super) fn listed() -> Result<Vec<Case>> {
-    let case = |(result, text)| Case { text, expected: Some(result == "accept") };
+/// Reads the test cases in `chains.txt`.
+pub(super) fn listed_cases() -> Result<Vec<ChainCase>> {
+    let case = |(result, text)| ChainCase { text, expected: Some(result == "accept") };
     Ok(rows("chains.txt")?.into_iter().map(case).collect())
 }
 
-/// The first word and the rest of each line that is not a comment.
+/// Splits each non-comment line of `file` into its first word and the rest.
 fn rows(file: &str) -> Result<Vec<(String, String)>> {
     let text = fs::read_to_string(format!("data/certificates/{file}"))?;
     Ok(text

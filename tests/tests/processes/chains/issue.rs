@@ -39,16 +39,16 @@ const EXTENSIONS: [(&str, &str); 15] = [
 ];
 
 pub(super) struct Chain {
-    /// The certificates for the file of authorities, in PEM.
+    /// The certificates for the trusted CA file, in PEM.
     pub(super) trusted: String,
-    /// The certificates that are sent, and the leaf's key.
+    /// The certificates that are sent in the handshake, and the leaf's private key.
     pub(super) identity: Arc<SingleCertAndKey>,
 }
 
-/// Creates chains, each with its own names.
+/// Issues certificate chains, each with unique subject names.
 pub(super) struct Issuer {
-    folder: TempDir,
-    /// Chains share keys, because RSA keys take long to create.
+    dir: TempDir,
+    /// Key cache. Chains share keys, because RSA key generation is slow.
     keys: BTreeMap<String, Key>,
     chains: usize,
 }
@@ -60,7 +60,7 @@ struct Key {
 }
 
 /// The subject of a certificate.
-struct Owner<'a> {
+struct Subject<'a> {
     name: String,
     key: Key,
     fields: &'a Fields,
@@ -68,11 +68,11 @@ struct Owner<'a> {
 
 impl Issuer {
     pub(super) fn new() -> Result<Issuer> {
-        let folder = TempDir::with_prefix("coracle-chains-")?;
-        Ok(Issuer { folder, keys: BTreeMap::new(), chains: 0 })
+        let dir = TempDir::with_prefix("coracle-chains-")?;
+        Ok(Issuer { dir, keys: BTreeMap::new(), chains: 0 })
     }
 
-    /// Creates a chain from the fields of its certificates, the root's first.
+    /// Creates a chain from the fields of its certificates, starting with the root.
     pub(super) fn chain(&mut self, certificates: &[Fields]) -> Result<Chain> {
         self.chains += 1;
         let (mut trusted, mut sent, mut above) = (String::new(), Vec::new(), Vec::new());
@@ -81,8 +81,8 @@ impl Issuer {
             let field = |name| fields.get(name).unwrap_or(&depth);
             let (chain, number, more) = (self.chains, field("name-number"), &fields["subject"]);
             let name = format!("(31((2.5.4.10 0c('{chain}-{number}'))) {more})");
-            let owner = Owner { name, key: self.key(fields, field("key-number"))?, fields };
-            let der = self.certificate(&owner, above.last().unwrap_or(&owner))?;
+            let subject = Subject { name, key: self.key(fields, field("key-number"))?, fields };
+            let der = self.certificate(&subject, above.last().unwrap_or(&subject))?;
             let usual = if above.is_empty() { "trusted" } else { "sent" };
             let uses = fields.get("is").map_or(usual, String::as_str);
             if uses.contains("trusted") {
@@ -92,10 +92,10 @@ impl Issuer {
                 sent.push(der.into());
             }
             if !fields.contains_key("sibling") {
-                above.push(owner);
+                above.push(subject);
             }
         }
-        // Only the leaf has a fixed position.
+        // Move the leaf to the front; the order of the other certificates is arbitrary.
         sent.rotate_right(1);
         let key = &above.last().context("a chain has a leaf")?.key.pem;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
@@ -104,19 +104,19 @@ impl Issuer {
     }
 
     fn key(&mut self, fields: &Fields, number: &str) -> Result<Key> {
-        let (folder, kind, form) = (self.folder.path(), &fields["key"], &fields["key-form"]);
+        let (dir, kind, form) = (self.dir.path(), &fields["key"], &fields["key-form"]);
         let name = format!("{number} {kind} {form}");
         if !self.keys.contains_key(&name) {
-            openssl(folder, &format!("genpkey -out key -algorithm {kind}"))?;
-            let public = openssl(folder, &format!("pkey -in key -pubout -outform DER {form}"))?;
-            let pem = fs::read_to_string(folder.join("key"))?;
+            openssl(dir, &format!("genpkey -out key -algorithm {kind}"))?;
+            let public = openssl(dir, &format!("pkey -in key -pubout -outform DER {form}"))?;
+            let pem = fs::read_to_string(dir.join("key"))?;
             self.keys.insert(name.clone(), Key { pem, public });
         }
         Ok(self.keys[&name].clone())
     }
 
-    fn certificate(&self, owner: &Owner<'_>, issuer: &Owner<'_>) -> Result<Vec<u8>> {
-        let field = |name: &str| owner.fields[name].as_str();
+    fn certificate(&self, subject: &Subject<'_>, issuer: &Subject<'_>) -> Result<Vec<u8>> {
+        let field = |name: &str| subject.fields[name].as_str();
         let algorithm = ["algorithm", "hash", "mask", "salt"].map(|name| &*issuer.fields[name]);
         let algorithm = match algorithm {
             [id, "", ..] => format!("({id})"),
@@ -124,24 +124,24 @@ impl Issuer {
         };
         let start =
             [field("version"), field("serial"), &algorithm, &issuer.name, field("validity")];
-        let start = encode(&(start.join(" ") + &owner.name))?;
-        let end = encode(&format!("{} {}", field("unique-ids"), extensions(owner.fields)))?;
-        let body = element(SEQUENCE, &[start, owner.key.public.clone(), end].concat());
-        let message = if owner.fields.contains_key("forged") { &body[1..] } else { &body };
+        let start = encode(&(start.join(" ") + &subject.name))?;
+        let end = encode(&format!("{} {}", field("unique-ids"), extensions(subject.fields)))?;
+        let body = element(SEQUENCE, &[start, subject.key.public.clone(), end].concat());
+        let message = if subject.fields.contains_key("forged") { &body[1..] } else { &body };
         let signature = element(BIT_STRING, &[vec![0], self.sign(issuer, message)?].concat());
-        let algorithm = encode(owner.fields.get("outer-algorithm").unwrap_or(&algorithm))?;
+        let algorithm = encode(subject.fields.get("outer-algorithm").unwrap_or(&algorithm))?;
         Ok(element(SEQUENCE, &[body, algorithm, signature].concat()))
     }
 
-    /// Starts `openssl` only for the signatures that rcgen cannot make.
-    fn sign(&self, issuer: &Owner<'_>, message: &[u8]) -> Result<Vec<u8>> {
+    /// Signs `message`, using `openssl` only for the signatures that rcgen cannot create.
+    fn sign(&self, issuer: &Subject<'_>, message: &[u8]) -> Result<Vec<u8>> {
         let Some(options) = issuer.fields.get("signs") else {
             return Ok(KeyPair::from_pem(&issuer.key.pem)?.sign(message)?);
         };
-        let folder = self.folder.path();
-        fs::write(folder.join("key"), &issuer.key.pem)?;
-        fs::write(folder.join("message"), message)?;
-        openssl(folder, &format!("dgst -sign key {options} message"))
+        let dir = self.dir.path();
+        fs::write(dir.join("key"), &issuer.key.pem)?;
+        fs::write(dir.join("message"), message)?;
+        openssl(dir, &format!("dgst -sign key {options} message"))
     }
 }
 
@@ -162,9 +162,8 @@ pub(super) fn pem(label: &str, der: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
 }
 
-fn openssl(folder: &Path, line: &str) -> Result<Vec<u8>> {
-    let output =
-        Command::new("openssl").current_dir(folder).args(line.split_whitespace()).output()?;
+fn openssl(dir: &Path, line: &str) -> Result<Vec<u8>> {
+    let output = Command::new("openssl").current_dir(dir).args(line.split_whitespace()).output()?;
     ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(output.stdout)
 }

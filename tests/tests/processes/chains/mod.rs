@@ -1,7 +1,7 @@
 //! Compares which certificate chains and revocation lists Coracle and etcd accept.
 //!
-//! Coracle must accept no chain that etcd rejects. It may reject a chain that etcd accepts only if
-//! the tables in `tests/data/certificates` say so; its README lists these kinds.
+//! Coracle must not accept any chain that etcd rejects. It may reject a chain that etcd accepts
+//! only if the tables in `tests/data/certificates` say so; the README there lists these cases.
 
 mod cases;
 mod issue;
@@ -17,24 +17,24 @@ use coracle_tests::tls::pki::Pki;
 
 use self::cases::Properties;
 use self::issue::{Chain, Issuer, pem};
-use self::present::{Member, Role, accepted};
+use self::present::{CertificateRole, TlsMember, check_acceptance};
 
-fn create<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Chain>> {
+fn create_chains<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Chain>> {
     let (properties, mut issuer) = (Properties::read()?, Issuer::new()?);
     texts.into_iter().map(|text| issuer.chain(&properties.fields(text)?)).collect()
 }
 
-/// Compares the listed chains, and every `step`-th combination; the default run takes an eleventh
-/// of those.
-async fn compare(role: Role, step: usize) -> Result<()> {
+/// Compares etcd and Coracle on the listed chains and on every `step`-th generated combination. The
+/// default run uses a step 11 times as large.
+async fn compare(role: CertificateRole, step: usize) -> Result<()> {
     let step = if is_long() { step } else { step * 11 };
-    let mut cases = cases::listed()?;
+    let mut cases = cases::listed_cases()?;
     let combinations = Properties::read()?.combinations();
     ensure!(cases.len() + combinations.len() >= 500);
     cases.extend(combinations.into_iter().step_by(step));
-    let chains = create(cases.iter().map(|case| case.text.as_str()))?;
-    let by_etcd = accepted(Kind::Etcd, role, &chains).await?;
-    let by_coracle = accepted(Kind::Coracle, role, &chains).await?;
+    let chains = create_chains(cases.iter().map(|case| case.text.as_str()))?;
+    let by_etcd = check_acceptance(Kind::Etcd, role, &chains).await?;
+    let by_coracle = check_acceptance(Kind::Coracle, role, &chains).await?;
     let count = |results: &[bool]| results.iter().filter(|result| **result).count();
     let (total, etcd, coracle) = (cases.len(), count(&by_etcd), count(&by_coracle));
     println!("{role:?}: of {total} chains, etcd accepts {etcd} and Coracle {coracle}");
@@ -51,18 +51,18 @@ async fn compare(role: Role, step: usize) -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd and openssl"]
 async fn tls_01_chains_of_clients_are_checked_as_by_etcd() -> Result<()> {
-    compare(Role::Client, 1).await
+    compare(CertificateRole::Client, 1).await
 }
 
 #[tokio::test]
 #[ignore = "needs etcd and openssl"]
 async fn tls_01_chains_of_peers_are_checked_as_by_etcd() -> Result<()> {
-    compare(Role::Peer, 3).await
+    compare(CertificateRole::Peer, 3).await
 }
 
-/// Revocation lists: the version, the fields after the first time, and whether they allow a chain
-/// without the serial number 0x8001 and one with it. `T` stands for a time.
-const LISTS: [(&str, &str, [bool; 2]); 12] = [
+/// CRL test cases: the version, the fields after `thisUpdate`, and whether a chain is accepted
+/// without and with the serial number 0x8001. `T` is a placeholder for a timestamp.
+const CRL_CASES: [(&str, &str, [bool; 2]); 12] = [
     ("", "T", [true, true]),
     ("", "T ((02(008001) T))", [true, false]),
     ("02(01)", "T ()", [true, true]),
@@ -81,12 +81,13 @@ const LISTS: [(&str, &str, [bool; 2]); 12] = [
 #[ignore = "needs etcd and openssl"]
 async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
     let pki = Pki::new()?;
-    let chains = create(["plain > plain", "plain > serial-8001", "plain > serial-8001 > plain"])?;
+    let chains =
+        create_chains(["plain > plain", "plain > serial-8001", "plain > serial-8001 > plain"])?;
     for kind in [Kind::Etcd, Kind::Coracle] {
-        for role in [Role::Client, Role::Peer] {
+        for role in [CertificateRole::Client, CertificateRole::Peer] {
             pki.revoke(&[])?;
-            let member = Member::start(kind, role, &pki, &chains)?;
-            for (version, rest, [without, with]) in LISTS {
+            let member = TlsMember::start(kind, role, &pki, &chains)?;
+            for (version, rest, [without, with]) in CRL_CASES {
                 let algorithm = "(1.2.840.10045.4.3.2)";
                 let list = format!("(({version} {algorithm} () T {rest}) {algorithm} 03(0000))");
                 let der = notation::encode(&list.replace('T', "17('200101000000Z')"))?;
@@ -103,13 +104,13 @@ async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
     Ok(())
 }
 
-/// This starts two processes for each chain.
+/// Long-running: this test starts two processes for each chain.
 mod long {
     use super::*;
 
     #[tokio::test]
     #[ignore = "needs --long and etcd's tools and openssl"]
     async fn tls_01_chains_of_servers_are_checked_as_by_etcdctl() -> Result<()> {
-        compare(Role::Server, 7).await
+        compare(CertificateRole::Server, 7).await
     }
 }

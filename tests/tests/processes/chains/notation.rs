@@ -1,6 +1,6 @@
-//! A notation for DER in which malformed certificates can be written, too.
+//! A text notation for DER that can also express malformed certificates.
 //!
-//! | text | stands for |
+//! | text | encodes |
 //! |---|---|
 //! | `0aff` | these bytes |
 //! | `'text'` | the bytes of the text |
@@ -22,7 +22,7 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 
 pub(super) fn encode(text: &str) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    // The tags of the unfinished elements, and where their contents begin.
+    // A stack of the open elements: each tag, and the offset at which its content starts.
     let mut open = Vec::new();
     for token in TOKEN.find_iter(text).map(|token| token.as_str()) {
         if token.starts_with('\'') {
@@ -43,7 +43,7 @@ pub(super) fn encode(text: &str) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// An element with less than 64 KiB of content.
+/// Encodes a DER element with less than 64 KiB of content.
 pub(super) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     match content.len().to_be_bytes() {
         [.., 0, low @ ..0x80] => [&[tag, low], content].concat(),

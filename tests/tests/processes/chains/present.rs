@@ -1,4 +1,5 @@
-//! Presents chains to etcd or Coracle, and finds out whether they are accepted.
+//! Presents certificate chains to etcd or Coracle in a TLS handshake, and reports whether they are
+//! accepted.
 
 use std::fs;
 use std::process::Stdio;
@@ -23,25 +24,30 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::issue::Chain;
 
-/// A member sends the names of its authorities in each handshake, where at most 64 KiB fit.
+/// Maximum number of chains that one member trusts. It sends the names of all its CAs in each
+/// handshake, and they must fit in 64 KiB.
 const CHAINS_PER_MEMBER: usize = 400;
 
-/// Whose certificate the leaf is.
+/// The TLS role in which the leaf certificate is presented.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
+pub(super) enum CertificateRole {
     Client,
     Peer,
     Server,
 }
 
-/// For each chain, whether `kind` accepts it.
-pub(super) async fn accepted(kind: Kind, role: Role, chains: &[Chain]) -> Result<Vec<bool>> {
+/// Returns, for each chain, whether the implementation `kind` accepts it.
+pub(super) async fn check_acceptance(
+    kind: Kind,
+    role: CertificateRole,
+    chains: &[Chain],
+) -> Result<Vec<bool>> {
     let pki = Pki::new()?;
     let mut results = Vec::new();
     for chains in chains.chunks(CHAINS_PER_MEMBER) {
         let member = match role {
-            Role::Server => None,
-            _ => Some(Member::start(kind, role, &pki, chains)?),
+            CertificateRole::Server => None,
+            _ => Some(TlsMember::start(kind, role, &pki, chains)?),
         };
         for chain in chains {
             results.push(match &member {
@@ -53,30 +59,35 @@ pub(super) async fn accepted(kind: Kind, role: Role, chains: &[Chain]) -> Result
     Ok(results)
 }
 
-/// A member that requires certificates on one of its ports.
-pub(super) enum Member {
+/// A member that requires mTLS on its client port or on its peer port.
+pub(super) enum TlsMember {
     ForClients(Box<Server>),
     ForPeers(Cluster),
 }
 
-impl Member {
+impl TlsMember {
     /// Starts a member that trusts the roots of `chains`, and has the revocation list `crl.der`.
-    pub(super) fn start(kind: Kind, role: Role, pki: &Pki, chains: &[Chain]) -> Result<Member> {
+    pub(super) fn start(
+        kind: Kind,
+        role: CertificateRole,
+        pki: &Pki,
+        chains: &[Chain],
+    ) -> Result<TlsMember> {
         let mut trusted = fs::read_to_string(pki.folder().join("ca.pem"))?;
         trusted.extend(chains.iter().map(|chain| chain.trusted.as_str()));
         fs::write(pki.folder().join("trusted.pem"), trusted)?;
         let flags = "--cert-file=$D/peer.pem --key-file=$D/peer.key --client-cert-auth \
                      --trusted-ca-file=$D/trusted.pem";
-        if let Role::Client = role {
+        if let CertificateRole::Client = role {
             let flags = pki.fill(&format!("{flags} --client-crl-file=$D/crl.der"));
-            return Ok(Member::ForClients(Box::new(Server::start(kind, "https", &flags)?)));
+            return Ok(TlsMember::ForClients(Box::new(Server::start(kind, "https", &flags)?)));
         }
         let flags = pki.fill(&format!("{flags} --crl-file=$D/crl.der").replace("--", "--peer-"));
         let flags: Vec<_> = flags.split_whitespace().collect();
-        Ok(Member::ForPeers(Cluster::new(kind, 1, "https", &flags)?.started()?))
+        Ok(TlsMember::ForPeers(Cluster::new(kind, 1, "https", &flags)?.started()?))
     }
 
-    /// Whether the member answers a request from the owner of `chain`.
+    /// Whether the member responds to a request from a client that presents `chain`.
     pub(super) async fn serves(&self, pki: &Pki, chain: &Chain) -> Result<bool> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(pki.folder().join("ca.pem"))?)?;
@@ -85,8 +96,8 @@ impl Member {
             .with_root_certificates(roots)
             .with_client_cert_resolver(chain.identity.clone());
         let stream = match self {
-            Member::ForClients(server) => TcpStream::connect(&server.address).await?,
-            Member::ForPeers(cluster) => TcpStream::connect(cluster.peer_address(0)).await?,
+            TlsMember::ForClients(server) => TcpStream::connect(&server.address).await?,
+            TlsMember::ForPeers(cluster) => TcpStream::connect(cluster.peer_address(0)).await?,
         };
         stream.set_nodelay(true)?;
         let request = async {
@@ -99,7 +110,7 @@ impl Member {
     }
 }
 
-/// Whether `etcdctl` or `coracle ctl` completes a handshake with a server that has `chain`.
+/// Whether `etcdctl` or `coracle ctl` completes a handshake with a server that presents `chain`.
 async fn client_accepts(kind: Kind, pki: &Pki, chain: &Chain) -> Result<bool> {
     let other = fs::read_to_string(pki.folder().join("ca.pem"))?;
     fs::write(pki.folder().join("trusted.pem"), other + &chain.trusted)?;

@@ -1,4 +1,5 @@
-//! All disks are lost, and the members start with their usual command lines.
+//! Tests `--start-from-backup`: all disks are lost, and the members restart with their usual
+//! command lines.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +11,11 @@ use serde_json::Value;
 
 use super::machines::Machines;
 
-pub(super) const BACKUP: &str = "--backup-to=$D/backup --backup-max-lag=1s --start-from-backup";
+pub(super) const BACKUP_FLAGS: &str =
+    "--backup-to=$D/backup --backup-max-lag=1s --start-from-backup";
 const PUBLIC_KEY: &str = "age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87";
 
-pub(super) fn mount(machines: &Machines) -> Result<()> {
+pub(super) fn mount_backup_dir(machines: &Machines) -> Result<()> {
     fs::create_dir(machines.path("backup"))?;
     Ok(fs::write(machines.path("backup/mounted"), "")?)
 }
@@ -30,16 +32,16 @@ pub(super) fn put_and_back_up(machines: &Machines, key: &str) -> Result<f64> {
     Ok(revision)
 }
 
-/// One member that has backed up the key `a`, and has then lost its disk.
-pub(super) fn after_a_loss(flags: &str) -> Result<Machines> {
-    let mut machines = Machines::new(1, 1, &format!("{BACKUP} {flags}"))?;
+/// Returns a single member that has backed up the key `a` and then lost its disk.
+pub(super) fn member_after_disk_loss(flags: &str) -> Result<Machines> {
+    let mut machines = Machines::new(1, 1, &format!("{BACKUP_FLAGS} {flags}"))?;
     machines.members[0].flags.retain(|flag| !flag.starts_with("--join"));
-    mount(&machines)?;
+    mount_backup_dir(&machines)?;
     machines.start(&[0])?;
     machines.expect_voters(&[0])?;
     put_and_back_up(&machines, "first")?;
     put_and_back_up(&machines, "a")?;
-    machines.destroy(&[0])?;
+    machines.wipe(&[0])?;
     Ok(machines)
 }
 
@@ -49,15 +51,15 @@ pub(super) fn expect_restored(machines: &mut Machines) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn histories(backup: &Path) -> Result<Vec<std::path::PathBuf>> {
+pub(super) fn generation_dirs(backup: &Path) -> Result<Vec<std::path::PathBuf>> {
     Ok(fs::read_dir(backup)?.flatten().map(|it| it.path()).filter(|it| it.is_dir()).collect())
 }
 
 #[test]
-fn a_grown_cluster_comes_back_twice_once_all_its_members_are_empty() -> Result<()> {
+fn a_grown_cluster_is_restored_twice_once_all_its_members_are_empty() -> Result<()> {
     let all = [0, 1, 2, 3];
-    let mut machines = Machines::new(4, 3, &format!("{BACKUP} --former-peers-wait=0s"))?;
-    mount(&machines)?;
+    let mut machines = Machines::new(4, 3, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
+    mount_backup_dir(&machines)?;
     machines.start(&all)?;
     machines.expect_voters(&all)?;
     let mut former_revision = -1e9;
@@ -65,7 +67,7 @@ fn a_grown_cluster_comes_back_twice_once_all_its_members_are_empty() -> Result<(
         let revision = put_and_back_up(&machines, key)?;
         ensure!(revision > former_revision + 1e9);
         former_revision = revision;
-        machines.destroy(&all)?;
+        machines.wipe(&all)?;
         machines.start(&all[..3])?;
         machines.expect_waiting(0, "may have newer data: n3")?;
         machines.members[0].kill();
@@ -80,9 +82,9 @@ fn a_grown_cluster_comes_back_twice_once_all_its_members_are_empty() -> Result<(
 #[test]
 fn the_first_member_waits_while_another_one_sees_more_of_the_backup() -> Result<()> {
     let all = [0, 1, 2];
-    let mut machines = Machines::new(3, 3, &format!("{BACKUP} --former-peers-wait=0s"))?;
+    let mut machines = Machines::new(3, 3, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
     let [backup, empty, older] = ["backup", "empty", "older"].map(|name| machines.path(name));
-    mount(&machines)?;
+    mount_backup_dir(&machines)?;
     copy_folder(&backup, &empty)?;
     machines.start(&all)?;
     machines.expect_voters(&all)?;
@@ -92,10 +94,10 @@ fn the_first_member_waits_while_another_one_sees_more_of_the_backup() -> Result<
     machines.start(&all)?;
     machines.expect_voters(&all)?;
     put_and_back_up(&machines, "b")?;
-    machines.destroy(&all)?;
+    machines.wipe(&all)?;
     machines.start(&[1, 2])?;
-    for folder in [&empty, &older] {
-        machines.members[0].flags.push(format!("--backup-to={}", folder.display()));
+    for dir in [&empty, &older] {
+        machines.members[0].flags.push(format!("--backup-to={}", dir.display()));
         machines.start(&[0])?;
         machines.expect_waiting(0, "n1 sees backup files that this member lacks")?;
         machines.members[0].kill();
@@ -112,9 +114,9 @@ fn the_first_member_waits_while_another_one_sees_more_of_the_backup() -> Result<
 #[test]
 fn a_member_waits_for_its_mount_for_an_intact_log_and_for_the_key() -> Result<()> {
     let flags = format!("--backup-encrypt-to={PUBLIC_KEY} --backup-identity=$D/age.key");
-    let mut machines = after_a_loss(&flags)?;
+    let mut machines = member_after_disk_loss(&flags)?;
     let backup = machines.path("backup");
-    let logs = histories(&backup)?[0].join("log");
+    let logs = generation_dirs(&backup)?[0].join("log");
     fs::rename(&logs, machines.path("logs"))?;
     fs::rename(&backup, machines.path("unmounted"))?;
     fs::create_dir(&backup)?;
@@ -131,8 +133,8 @@ fn a_member_waits_for_its_mount_for_an_intact_log_and_for_the_key() -> Result<()
 #[test]
 fn without_the_flag_a_cluster_warns_and_its_backup_does_not_replace_the_earlier_one() -> Result<()>
 {
-    let mut machines = after_a_loss("")?;
-    let earlier = histories(&machines.path("backup"))?;
+    let mut machines = member_after_disk_loss("")?;
+    let earlier = generation_dirs(&machines.path("backup"))?;
     machines.members[0].flags.push("--start-from-backup=false".to_owned());
     machines.start(&[0])?;
     machines.expect_voters(&[0])?;
@@ -140,22 +142,22 @@ fn without_the_flag_a_cluster_warns_and_its_backup_does_not_replace_the_earlier_
     put_and_back_up(&machines, "b")?;
     machines.members[0].stop()?;
     machines.start(&[0])?;
-    machines.wait_for_any(0, &["the destination has an earlier backup"])?;
+    machines.wait_for_any_log(0, &["the destination has an earlier backup"])?;
     let report = String::from_utf8(machines.admin().command("diagnose")?.output()?.stdout)?;
     ensure!(report.contains("without the data of an earlier backup"), "{report}");
 
-    machines.destroy(&[0])?;
+    machines.wipe(&[0])?;
     machines.members[0].flags.pop();
     machines.start(&[0])?;
     machines.expect_waiting(0, "none continues the others")?;
     let right = earlier[0].file_name().unwrap_or_default().to_string_lossy();
-    machines.follow(0, "--history=GENERATION", &[("GENERATION", &right)])?;
+    machines.run_suggested_command(0, "--history=GENERATION", &[("GENERATION", &right)])?;
     expect_restored(&mut machines)
 }
 
 #[test]
-fn the_history_after_a_change_of_flags_is_the_one_that_is_restored() -> Result<()> {
-    let mut machines = after_a_loss("")?;
+fn the_generation_started_by_a_flag_change_is_restored() -> Result<()> {
+    let mut machines = member_after_disk_loss("")?;
     machines.start(&[0])?;
     expect_restored(&mut machines)?;
     put_and_back_up(&machines, "b")?;
@@ -163,8 +165,8 @@ fn the_history_after_a_change_of_flags_is_the_one_that_is_restored() -> Result<(
     machines.members[0].flags.push("--backup-compress".to_owned());
     machines.start(&[0])?;
     put_and_back_up(&machines, "c")?;
-    ensure!(histories(&machines.path("backup"))?.len() == 3);
-    machines.destroy(&[0])?;
+    ensure!(generation_dirs(&machines.path("backup"))?.len() == 3);
+    machines.wipe(&[0])?;
     machines.start(&[0])?;
     ensure!(machines.ctl("get a d")? == "a\n1\nb\n1\nc\n1\n");
     Ok(())

@@ -1,4 +1,5 @@
-//! A new cluster begins with a snapshot. `tests/containers` does that with one of a running etcd.
+//! Tests bootstrapping a new cluster from a snapshot. `tests/containers` does the same with a
+//! snapshot of a running etcd.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -7,21 +8,21 @@ use anyhow::{Result, ensure};
 use coracle_tests::programs;
 use coracle_tests::released::archive::read;
 
-use super::from_backup::{BACKUP, mount, put_and_back_up};
+use super::from_backup::{BACKUP_FLAGS, mount_backup_dir, put_and_back_up};
 use super::machines::Machines;
-use crate::backup::refused;
+use crate::backup::expect_error;
 use crate::snapshots::run;
 
-/// The password of its user root is that of [`Machines`].
+/// A stored snapshot, whose root user has the password that [`Machines`] uses.
 const SNAPSHOT: &str = "data/released/57013dc0/snapshot.db.gz";
 const FLAGS: &str = "--start-from-snapshot --former-peers-wait=0s";
-const WAITS: &str = "--start-from-snapshot needs a snapshot";
+const WAIT_REASON: &str = "--start-from-snapshot needs a snapshot";
 
 fn snapshot() -> Result<Vec<u8>> {
     read(SNAPSHOT.as_ref())
 }
 
-fn receive(machines: &Machines, bytes: &[u8]) -> Result<String> {
+fn send_snapshot(machines: &Machines, bytes: &[u8]) -> Result<String> {
     let file = machines.path("sent.db");
     fs::write(&file, bytes)?;
     let mut command = Command::new(programs::coracle()?);
@@ -38,19 +39,19 @@ fn three_members_wait_for_a_whole_snapshot_and_use_it_only_once() -> Result<()> 
     let all = [0, 1, 2];
     let mut machines = Machines::new(3, 3, FLAGS)?;
     machines.start(&all)?;
-    machines.expect_waiting(0, WAITS)?;
+    machines.expect_waiting(0, WAIT_REASON)?;
     let whole = snapshot()?;
     for (length, error) in [(0, "is empty"), (whole.len() - 512, "not a complete file")] {
-        refused(receive(&machines, &whole[..length]), error)?;
+        expect_error(send_snapshot(&machines, &whole[..length]), error)?;
     }
     let mut restore = Command::new(programs::coracle()?);
     restore.args(["restore", "-", "--data-dir"]).arg(&machines.members[0].data_dir);
     fs::write(machines.path("sent.db"), &whole)?;
     run(restore.stdin(File::open(machines.path("sent.db"))?))?;
     machines.expect_voters(&all)?;
-    refused(receive(&machines, &whole), "has data")?;
+    expect_error(send_snapshot(&machines, &whole), "has data")?;
 
-    machines.destroy(&[0])?;
+    machines.wipe(&[0])?;
     machines.start(&[0])?;
     machines.expect_voters(&all)?;
     ensure!(has_snapshots_key(&machines)?);
@@ -60,30 +61,30 @@ fn three_members_wait_for_a_whole_snapshot_and_use_it_only_once() -> Result<()> 
         fs::remove_dir_all(member.data_dir.join("member"))?;
     }
     machines.start(&all)?;
-    machines.expect_waiting(0, WAITS)
+    machines.expect_waiting(0, WAIT_REASON)
 }
 
 #[test]
-fn a_backup_comes_before_the_snapshot() -> Result<()> {
-    let mut machines = Machines::new(1, 1, &format!("{FLAGS} {BACKUP}"))?;
-    mount(&machines)?;
+fn a_backup_takes_precedence_over_the_snapshot() -> Result<()> {
+    let mut machines = Machines::new(1, 1, &format!("{FLAGS} {BACKUP_FLAGS}"))?;
+    mount_backup_dir(&machines)?;
     for keys in ["", "later\n1\n"] {
         fs::create_dir(&machines.members[0].data_dir)?;
-        receive(&machines, &snapshot()?)?;
+        send_snapshot(&machines, &snapshot()?)?;
         machines.start(&[0])?;
         machines.expect_voters(&[0])?;
         ensure!(has_snapshots_key(&machines)? && machines.ctl("get later")? == keys);
         ensure!(machines.has_logged(0, "has no use for") != keys.is_empty());
         put_and_back_up(&machines, "later")?;
-        machines.destroy(&[0])?;
+        machines.wipe(&[0])?;
     }
     Ok(())
 }
 
 #[test]
-fn an_empty_member_names_the_data_of_etcd_and_begins_no_cluster_above_it() -> Result<()> {
-    let mut machines = Machines::new(1, 1, &format!("{BACKUP} --former-peers-wait=0s"))?;
-    mount(&machines)?;
+fn an_empty_member_reports_nested_etcd_data_and_does_not_bootstrap() -> Result<()> {
+    let mut machines = Machines::new(1, 1, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
+    mount_backup_dir(&machines)?;
     fs::write(machines.path("backup/saved.db"), snapshot()?)?;
     let former = machines.members[0].data_dir.join("data");
     fs::create_dir_all(former.join("member/snap"))?;

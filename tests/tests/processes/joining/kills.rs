@@ -1,4 +1,4 @@
-//! Members lose their disks under load, and are killed at random steps of their return.
+//! Tests members that lose their disks under load and are killed at random steps while they rejoin.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,24 +10,27 @@ use coracle_tests::extent;
 use coracle_tests::wait::DEADLINE;
 use rand::prelude::*;
 
-use super::from_backup::{BACKUP, mount, put_and_back_up};
-use super::machines::{Admin, IS_VOTER, Machines, SERVES};
+use super::from_backup::{BACKUP_FLAGS, mount_backup_dir, put_and_back_up};
+use super::machines::{AdminClient, Machines, SERVING_LOG_LINE, VOTER_LOG_LINE};
 
-const ALL: [usize; 3] = [0, 1, 2];
-/// A member is killed shortly after one of these lines, or once it is a voter.
-const JOIN_STEPS: [&str; 4] = [LOOKS, "has added this member", "found this member", SERVES];
-const REPAIR_STEPS: [&str; 4] = [LOOKS, "found this member", "for a copy", "replaced its log"];
+const ALL_MEMBERS: [usize; 3] = [0, 1, 2];
+/// Log lines that mark the steps of a join, a repair and a restore. A member is killed shortly
+/// after one of them, or once it is a voter.
+const JOIN_STEPS: [&str; 4] =
+    [SEARCH_LOG_LINE, "has added this member", "found this member", SERVING_LOG_LINE];
+const REPAIR_STEPS: [&str; 4] =
+    [SEARCH_LOG_LINE, "found this member", "for a copy", "replaced its log"];
 const RESTORE_STEPS: [&str; 2] = ["reading the backup", "restored the end"];
-const LOOKS: &str = "looking for the cluster";
+const SEARCH_LOG_LINE: &str = "looking for the cluster";
 
 #[test]
-fn members_return_after_kills_and_lost_disks_with_every_write() -> Result<()> {
+fn members_rejoin_after_kills_and_disk_loss_with_every_write() -> Result<()> {
     let rounds = if extent::is_long() { 100 } else { 4 };
     let mut random = StdRng::seed_from_u64(extent::seed()?);
-    let mut machines = Machines::new(3, 3, BACKUP)?;
-    mount(&machines)?;
-    machines.start(&ALL)?;
-    machines.expect_voters(&ALL)?;
+    let mut machines = Machines::new(3, 3, BACKUP_FLAGS)?;
+    mount_backup_dir(&machines)?;
+    machines.start(&ALL_MEMBERS)?;
+    machines.expect_voters(&ALL_MEMBERS)?;
     let admin = machines.admin();
     let is_over = AtomicBool::new(false);
     let acknowledged = thread::scope(|scope| {
@@ -43,21 +46,22 @@ fn members_return_after_kills_and_lost_disks_with_every_write() -> Result<()> {
     expect_keys(&machines, &acknowledged)?;
 
     put_and_back_up(&machines, "last")?;
-    machines.destroy(&ALL)?;
-    machines.start(&ALL)?;
+    machines.wipe(&ALL_MEMBERS)?;
+    machines.start(&ALL_MEMBERS)?;
     for step in RESTORE_STEPS {
         kill_after(&mut machines, 0, step, &mut random)?;
     }
     kill_after(&mut machines, 1, "following the member", &mut random)?;
-    machines.expect_voters(&ALL)?;
+    machines.expect_voters(&ALL_MEMBERS)?;
     expect_keys(&machines, &acknowledged)
 }
 
-/// A member that is also removed must join as a new one.
+/// Wipes a random member and checks that it rejoins. If `is_removed`, it is also removed from the
+/// cluster and must join as a new member.
 fn lose_a_disk(machines: &mut Machines, is_removed: bool, random: &mut StdRng) -> Result<()> {
-    let index = random.random_range(0..ALL.len());
+    let index = random.random_range(0..ALL_MEMBERS.len());
     let before = machines.ctl("member list")?;
-    machines.destroy(&[index])?;
+    machines.wipe(&[index])?;
     if is_removed {
         machines.remove(index)?;
     }
@@ -67,25 +71,25 @@ fn lose_a_disk(machines: &mut Machines, is_removed: bool, random: &mut StdRng) -
             kill_after(machines, index, step, random)?;
         }
         if random.random_bool(0.1) {
-            machines.destroy(&[index])?;
+            machines.wipe(&[index])?;
             machines.start(&[index])?;
         }
     }
-    let after = machines.expect_voters(&ALL)?;
+    let after = machines.expect_voters(&ALL_MEMBERS)?;
     ensure!((after != before) == is_removed, "{before}became\n{after}");
     Ok(())
 }
 
-/// Starts the member again at once.
+/// Kills the member shortly after it logs `step`, and restarts it immediately.
 fn kill_after(
     machines: &mut Machines,
     index: usize,
     step: &str,
     random: &mut StdRng,
 ) -> Result<()> {
-    // The pauses of `eventually` grow, and would miss the short steps.
+    // Poll at a fixed rate: the backoff of `eventually` would miss the short steps.
     let began = Instant::now();
-    while !machines.has_logged(index, step) && !machines.has_logged(index, IS_VOTER) {
+    while !machines.has_logged(index, step) && !machines.has_logged(index, VOTER_LOG_LINE) {
         let member = &mut machines.members[index];
         ensure!(began.elapsed() < DEADLINE && !member.has_exited()?, member.log_tail());
         thread::sleep(Duration::from_millis(10));
@@ -95,8 +99,8 @@ fn kill_after(
     machines.start(&[index])
 }
 
-/// Returns the keys whose puts were acknowledged.
-fn write(admin: &Admin, is_over: &AtomicBool) -> Result<Vec<String>> {
+/// Puts keys until `is_over` is set; returns the keys whose puts were acknowledged.
+fn write(admin: &AdminClient, is_over: &AtomicBool) -> Result<Vec<String>> {
     let mut acknowledged = Vec::new();
     for number in (0..u64::MAX).take_while(|_| !is_over.load(Ordering::Relaxed)) {
         let key = format!("key-{number}");

@@ -1,4 +1,5 @@
-//! Members with `--join`, TLS and a root password. Each keeps its command line through a test.
+//! A test fixture of members with `--join`, TLS and a root password. Each member keeps its command
+//! line throughout a test.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,26 +15,28 @@ use coracle_tests::{commands, programs};
 
 use crate::snapshots::run;
 
-const SECURITY: &str = "--cert-file=$D/peer.pem --key-file=$D/peer.key --trusted-ca-file=$D/ca.pem \
+const SECURITY_FLAGS: &str = "--cert-file=$D/peer.pem --key-file=$D/peer.key --trusted-ca-file=$D/ca.pem \
     --peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key --peer-trusted-ca-file=$D/ca.pem \
     --client-cert-auth --peer-client-cert-auth --root-password-file=$D/password";
-const ADMIN: &str =
+const ADMIN_FLAGS: &str =
     "--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key --user=root:secret";
 
 pub(super) struct Machines {
     pub(super) members: Vec<Member>,
     /// The length of each member's log before its last start.
     log_offsets: Vec<usize>,
-    /// Its folder also has the members' data, so it is the last field.
+    /// The certificates. Their directory also holds the members' data, so this field must be
+    /// dropped last.
     pki: Pki,
 }
 
 impl Machines {
-    /// The first `founders` have `--initial-cluster`. In `flags`, `$D` is the test's folder.
-    pub(super) fn new(count: usize, founders: usize, flags: &str) -> Result<Machines> {
+    /// Creates `count` members, of which the first `initial_members` get `--initial-cluster`. In
+    /// `flags`, `$D` expands to the test's directory.
+    pub(super) fn new(count: usize, initial_members: usize, flags: &str) -> Result<Machines> {
         let pki = Pki::new()?;
         fs::write(pki.folder().join("password"), "secret\r\n")?;
-        let flags = pki.fill(&format!("{SECURITY} {DEFAULT_ELECTIONS} {flags}"));
+        let flags = pki.fill(&format!("{SECURITY_FLAGS} {DEFAULT_ELECTIONS} {flags}"));
         let flags = Vec::from_iter(flags.split_whitespace());
         let mut members = Vec::new();
         for index in 0..count {
@@ -45,9 +48,9 @@ impl Machines {
             member.flags.push(format!("--listen-metrics-urls=http://{}", member.health_address));
             members.push(member);
         }
-        let list = format!("--initial-cluster={}", initial_cluster(&members[..founders]));
+        let list = format!("--initial-cluster={}", initial_cluster(&members[..initial_members]));
         let join = format!("--join={}", endpoints(&members[..count.min(3)]));
-        members[..founders].iter_mut().for_each(|member| member.flags.push(list.clone()));
+        members[..initial_members].iter_mut().for_each(|member| member.flags.push(list.clone()));
         members.iter_mut().for_each(|member| member.flags.push(join.clone()));
         Ok(Machines { members, log_offsets: vec![0; count], pki })
     }
@@ -64,10 +67,10 @@ impl Machines {
     }
 
     /// Kills the members, and deletes their data.
-    pub(super) fn destroy(&mut self, indexes: &[usize]) -> Result<()> {
+    pub(super) fn wipe(&mut self, indexes: &[usize]) -> Result<()> {
         indexes.iter().for_each(|&index| self.members[index].kill());
-        let folders = indexes.iter().map(|&index| &self.members[index].data_dir);
-        Ok(folders.filter(|folder| folder.exists()).try_for_each(fs::remove_dir_all)?)
+        let dirs = indexes.iter().map(|&index| &self.members[index].data_dir);
+        Ok(dirs.filter(|dir| dir.exists()).try_for_each(fs::remove_dir_all)?)
     }
 
     /// Whether the member has logged `text` since its last start.
@@ -75,7 +78,7 @@ impl Machines {
         self.members[index].log()[self.log_offsets[index]..].contains(text)
     }
 
-    pub(super) fn wait_for_any(&mut self, index: usize, texts: &[&str]) -> Result<()> {
+    pub(super) fn wait_for_any_log(&mut self, index: usize, texts: &[&str]) -> Result<()> {
         eventually(texts[0], || {
             self.members[index].ensure_running()?;
             Ok(texts.iter().any(|text| self.has_logged(index, text)))
@@ -83,18 +86,20 @@ impl Machines {
         .with_context(|| self.members[index].log_tail())
     }
 
-    /// Waits until the member gives `reason`. It must be alive for probes, and serve no clients.
+    /// Waits until the member logs `wait_for_reason` for waiting. It must pass liveness probes, but
+    /// not be ready or serve clients.
     pub(super) fn expect_waiting(&mut self, index: usize, reason: &str) -> Result<()> {
-        self.wait_for_any(index, &[reason, SERVES])?;
+        self.wait_for_any_log(index, &[reason, SERVING_LOG_LINE])?;
         let member = &self.members[index];
-        ensure!(!self.has_logged(index, SERVES), "{}", member.log_tail());
+        ensure!(!self.has_logged(index, SERVING_LOG_LINE), "{}", member.log_tail());
         ensure!(http_get(&member.health_address, "/livez")? == "ok\n");
         ensure!(http_get(&member.health_address, "/readyz")?.contains("the member is waiting"));
         Ok(())
     }
 
-    /// Waits until the metrics port gives a reason with `text`, which must also be in the log.
-    pub(super) fn reason(&mut self, index: usize, text: &str) -> Result<String> {
+    /// Waits until `/readyz` reports a wait reason that contains `text`, and returns that reason.
+    /// `text` must also be in the log.
+    pub(super) fn wait_for_reason(&mut self, index: usize, text: &str) -> Result<String> {
         let member = &mut self.members[index];
         let found = eventually(text, || {
             member.ensure_running()?;
@@ -103,25 +108,25 @@ impl Machines {
             Ok(line.and_then(|line| line.split_once(": ")).map(|(_, reason)| reason.to_owned()))
         });
         let reason = found.with_context(|| self.members[index].log_tail())?;
-        self.wait_for_any(index, &[text])?;
+        self.wait_for_any_log(index, &[text])?;
         Ok(reason)
     }
 
-    /// Runs the command in the member's reason with `text`, after replacing its placeholders.
-    /// Returns its output; `diagnose` may exit with 1.
-    pub(super) fn follow(
+    /// Runs the command that the member suggests in its wait reason containing `text`, after
+    /// substituting `placeholders`. Returns the command's output; `diagnose` may exit with 1.
+    pub(super) fn run_suggested_command(
         &mut self,
         index: usize,
         text: &str,
         placeholders: &[(&str, &str)],
     ) -> Result<String> {
-        let reason = self.reason(index, text)?;
+        let reason = self.wait_for_reason(index, text)?;
         let line = reason.split('`').find(|it| it.starts_with("coracle ")).context("a command")?;
         let line = placeholders.iter().fold(line.to_owned(), |it, (from, to)| it.replace(from, to));
         let mut command = commands::isolated(programs::coracle()?);
         command.args(line.split(' ').skip(1));
         if line.starts_with("coracle ctl") {
-            command.args(self.pki.fill(ADMIN).split(' '));
+            command.args(self.pki.fill(ADMIN_FLAGS).split(' '));
         }
         if line.contains("diagnose") {
             let output = command.output()?;
@@ -132,27 +137,27 @@ impl Machines {
         eventually(&line, || Ok(run(&mut command)))
     }
 
-    /// Restarts the member with a further flag, which overrides earlier ones.
+    /// Restarts the member with an additional flag, which overrides earlier ones.
     pub(super) fn restart_with(&mut self, index: usize, flag: &str) -> Result<()> {
         self.members[index].kill();
         self.members[index].flags.push(flag.to_owned());
         self.start(&[index])
     }
 
-    /// Starts the member, which must stop and give `reason`.
-    pub(super) fn expect_refusal(&mut self, index: usize, reason: &str) -> Result<()> {
+    /// Starts the member, which must exit with an error and log `wait_for_reason`.
+    pub(super) fn expect_start_failure(&mut self, index: usize, reason: &str) -> Result<()> {
         self.start(&[index])?;
         let has_failed = !self.members[index].wait_for_exit()?.success();
         ensure!(has_failed && self.has_logged(index, reason), self.members[index].log_tail());
         Ok(())
     }
 
-    /// Waits until these members work. They must be the cluster's only members, and voters. Returns
-    /// the output of `member list`.
+    /// Waits until the members in `indexes` are healthy, and checks that they are voters and the
+    /// cluster's only members. Returns the output of `member list`.
     pub(super) fn expect_voters(&mut self, indexes: &[usize]) -> Result<String> {
         for &index in indexes {
-            self.wait_for_any(index, &[IS_VOTER])?;
-            self.wait_for_any(index, &["published local member"])?;
+            self.wait_for_any_log(index, &[VOTER_LOG_LINE])?;
+            self.wait_for_any_log(index, &["published local member"])?;
             self.members[index].wait_healthy()?;
         }
         let list = self.ctl("member list")?;
@@ -163,16 +168,17 @@ impl Machines {
         Ok(list)
     }
 
-    pub(super) fn admin(&self) -> Admin {
-        Admin { flags: self.pki.fill(ADMIN), endpoints: endpoints(&self.members) }
+    pub(super) fn admin(&self) -> AdminClient {
+        AdminClient { flags: self.pki.fill(ADMIN_FLAGS), endpoints: endpoints(&self.members) }
     }
 
-    /// Runs a command that can be repeated, as soon as the cluster has a leader.
+    /// Runs an idempotent `ctl` command, retrying until the cluster has a leader.
     pub(super) fn ctl(&self, line: &str) -> Result<String> {
         self.admin().run(line)
     }
 
-    /// Removes the member with the peer URL of `index`, if there is one.
+    /// Removes the member that has the peer URL of member `index` from the cluster, if there is
+    /// one.
     pub(super) fn remove(&self, index: usize) -> Result<()> {
         let url = format!("{},", self.members[index].peer_url);
         eventually("the removal", || {
@@ -186,21 +192,22 @@ impl Machines {
     }
 }
 
-pub(super) const SERVES: &str = "ready to serve client requests";
-/// A member tells systemd that it is ready only after its promotion.
-pub(super) const IS_VOTER: &str = "notified init daemon";
+pub(super) const SERVING_LOG_LINE: &str = "ready to serve client requests";
+/// The log line that shows that a member is a voter: it notifies systemd only after its promotion.
+pub(super) const VOTER_LOG_LINE: &str = "notified init daemon";
 
-/// `coracle ctl` as the user root.
-pub(super) struct Admin {
+/// Runs `coracle ctl` as the root user.
+pub(super) struct AdminClient {
     flags: String,
     pub(super) endpoints: String,
 }
 
-impl Admin {
-    /// A client of one member, with only a certificate. A login would be retried for long.
-    pub(super) fn without_password(self, member: &Member) -> Admin {
+impl AdminClient {
+    /// Returns a client of `member` alone that authenticates only by certificate. A password login
+    /// would be retried for a long time.
+    pub(super) fn without_password(self, member: &Member) -> AdminClient {
         let flags = self.flags.replace(" --user=root:secret", "");
-        Admin { flags, endpoints: member.client_url.clone() }
+        AdminClient { flags, endpoints: member.client_url.clone() }
     }
 
     pub(super) fn command(&self, line: &str) -> Result<Command> {

@@ -1,12 +1,12 @@
-//! `--join`, `--start-from-backup` and `--start-from-snapshot`, with real members.
+//! Tests `--join`, `--start-from-backup` and `--start-from-snapshot` with real members.
 
 mod from_backup;
 mod from_snapshot;
+mod join_policy;
 mod kills;
 mod long;
 mod machines;
 mod restore;
-mod trust;
 
 use std::fs;
 
@@ -20,7 +20,7 @@ use rustix::process::Signal;
 use self::machines::Machines;
 
 #[test]
-fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result<()> {
+fn a_cluster_grows_from_one_member_which_rejoins_with_its_id() -> Result<()> {
     let mut machines = Machines::new(3, 1, "")?;
     machines.start(&[1, 2])?;
     machines.expect_waiting(1, "no member with a majority responds")?;
@@ -28,9 +28,9 @@ fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result
     let list = machines.expect_voters(&[0, 1, 2])?;
     ensure!(machines.ctl("auth status")?.contains("true"));
     machines.ctl("put a 1")?;
-    // Members that hang do not call, but their client ports still accept connections.
+    // Paused members do not contact their peers, but their client ports still accept connections.
     machines.members[1..].iter().try_for_each(|member| member.signal(Signal::STOP))?;
-    machines.destroy(&[0])?;
+    machines.wipe(&[0])?;
     machines.start(&[0])?;
     machines.expect_waiting(0, "no member with a majority responds")?;
     machines.members[1..].iter().try_for_each(|member| member.signal(Signal::CONT))?;
@@ -38,22 +38,22 @@ fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result
     ensure!(machines.has_logged(0, "replaced its log and database"));
     ensure!(machines.ctl("get a")? == "a\n1\n");
 
-    // With data, a member needs no other one for its start.
+    // A member that has data starts without any other member.
     machines.members[2].stop()?;
     machines.members[..2].iter_mut().for_each(Member::kill);
     machines.start(&[2])?;
-    machines.wait_for_any(2, &[machines::IS_VOTER])
+    machines.wait_for_any_log(2, &[machines::VOTER_LOG_LINE])
 }
 
 #[test]
-fn two_empty_members_begin_no_cluster_beside_the_third() -> Result<()> {
+fn two_wiped_members_do_not_bootstrap_while_the_third_has_data() -> Result<()> {
     let mut machines = Machines::new(3, 3, "")?;
     machines.start(&[0, 1, 2])?;
     machines.expect_voters(&[0, 1, 2])?;
     machines.ctl("put a 1")?;
     machines.members[2].wait_healthy()?;
     machines.members[2].stop()?;
-    machines.destroy(&[0, 1])?;
+    machines.wipe(&[0, 1])?;
     machines.start(&[0, 1])?;
     machines.expect_waiting(0, "has not confirmed that it is empty")?;
     machines.start(&[2])?;
@@ -66,18 +66,18 @@ fn two_empty_members_begin_no_cluster_beside_the_third() -> Result<()> {
     let list = machines.expect_voters(&[0, 1, 2])?;
     ensure!(machines.ctl("get a")? == "a\n1\n");
 
-    // The forgotten flag must not remove the others again, also after a power cut.
+    // The leftover flag must not remove the other members again, even after a power failure.
     machines.members.iter_mut().for_each(Member::kill);
     machines.start(&[2])?;
-    machines.wait_for_any(2, &["ignoring --force-new-cluster"])?;
+    machines.wait_for_any_log(2, &["ignoring --force-new-cluster"])?;
     machines.start(&[0, 1])?;
     ensure!(machines.expect_voters(&[0, 1, 2])? == list);
 
-    // Nor after a change of address.
+    // The flag must not take effect again after a change of address either.
     let moved = "--initial-advertise-peer-urls=https://127.0.0.1:1";
     machines.members[2].kill();
     machines.members[2].flags.push(moved.to_owned());
-    machines.expect_refusal(2, "has already acted on this data")
+    machines.expect_start_failure(2, "has already acted on this data")
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn wrong_flags_leave_the_cluster_unchanged() -> Result<()> {
         ("--join=".to_owned(), "--join is empty"),
     ] {
         machines.members[1].flags.push(flag);
-        machines.expect_refusal(1, reason)?;
+        machines.expect_start_failure(1, reason)?;
         machines.members[1].flags.pop();
     }
     for (flag, reason) in [
@@ -111,14 +111,15 @@ fn wrong_flags_leave_the_cluster_unchanged() -> Result<()> {
     }
     machines.members[1].flags.retain(|flag| !flag.starts_with("--join"));
     machines.members[1].wrapper = vec!["env".to_owned(), "ETCD_JOIN=".to_owned()];
-    machines.expect_refusal(1, "--join is empty")?;
+    machines.expect_start_failure(1, "--join is empty")?;
     ensure!(machines.ctl("member list")? == list);
     Ok(())
 }
 
-/// The record is what a joiner leaves if it is killed before it gets the answer to `member add`.
+/// A joiner leaves such a learner entry in the member list if it is killed before it gets the
+/// response to `member add`.
 #[test]
-fn a_dead_learner_is_named_and_later_adopts_its_record() -> Result<()> {
+fn a_dead_learner_is_reported_and_later_resumes_its_join() -> Result<()> {
     let mut machines = Machines::new(3, 1, "--former-peers-wait=0s")?;
     machines.start(&[0])?;
     machines.expect_voters(&[0])?;
@@ -133,13 +134,13 @@ fn a_dead_learner_is_named_and_later_adopts_its_record() -> Result<()> {
 }
 
 #[test]
-fn a_member_returns_that_has_only_its_log_and_an_unfinished_file() -> Result<()> {
+fn a_member_with_only_its_wal_and_a_partial_file_rejoins() -> Result<()> {
     let mut machines = Machines::new(3, 3, "--former-peers-wait=0s")?;
     let log = machines.path("log");
     machines.members[2].flags.push(format!("--wal-dir={}", log.display()));
     machines.start(&[0, 1, 2])?;
     let list = machines.expect_voters(&[0, 1, 2])?;
-    machines.destroy(&[2])?;
+    machines.wipe(&[2])?;
     let snap = machines.members[2].data_dir.join("member/snap");
     fs::create_dir_all(&snap)?;
     fs::write(snap.join("members"), "")?;
@@ -150,7 +151,7 @@ fn a_member_returns_that_has_only_its_log_and_an_unfinished_file() -> Result<()>
 }
 
 #[test]
-fn probes_are_answered_during_a_repair() -> Result<()> {
+fn health_probes_are_served_during_a_repair() -> Result<()> {
     let mut machines = Machines::new(3, 3, "--former-peers-wait=0s")?;
     machines.start(&[0, 1, 2])?;
     machines.expect_voters(&[0, 1, 2])?;

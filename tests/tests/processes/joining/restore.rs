@@ -1,4 +1,5 @@
-//! `coracle restore` with flags. `tests/machines` runs it with the settings of systemd.
+//! Tests `coracle restore` with explicit flags. `tests/machines` runs it with the settings of a
+//! systemd unit.
 
 use std::fs;
 use std::path::Path;
@@ -7,21 +8,22 @@ use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::{commands, programs};
 
-use crate::backup::{ctl, refused};
+use crate::backup::{ctl, expect_error};
 use crate::snapshots::{coracle_utl, run};
 
-/// Runs `coracle restore` without a `systemctl` in the search path.
+/// Runs `coracle restore` without `systemctl` in `PATH`.
 pub(super) fn restore(arguments: &str) -> Result<String> {
     let mut command = commands::isolated(programs::coracle()?);
     run(command.env("PATH", "").arg("restore").args(arguments.split_whitespace()))
 }
 
-/// The arguments of the command that `output` gives for the other members.
+/// Extracts the arguments of the `coracle restore` command that `output` prints for the other
+/// members.
 pub(super) fn printed_arguments(output: &str) -> Result<&str> {
     output.lines().find_map(|it| it.trim().strip_prefix("coracle restore ")).context("a command")
 }
 
-fn old_data(data_dir: &Path) -> Result<String> {
+fn inspect_old_data(data_dir: &Path) -> Result<String> {
     let paths = fs::read_dir(data_dir)?.flatten().map(|entry| entry.path());
     let old = paths.filter(|path| !path.ends_with("member")).max().context("the old data")?;
     run(coracle_utl()?.arg("inspect").arg(old))
@@ -34,7 +36,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     let (file, data_dir) = (cluster.folder().join("saved.db"), cluster.data_dir(0));
     let source = format!("{} --data-dir={}", file.display(), data_dir.display());
     let own = format!("{source} --name=n1 --initial-cluster={}", cluster.initial_cluster());
-    refused(restore(&own), "a member is running")?;
+    expect_error(restore(&own), "a member is running")?;
     for arguments in [&own, &file.display().to_string()] {
         ensure!(restore(&format!("{arguments} --dry-run"))?.contains("nothing was changed"));
     }
@@ -50,7 +52,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
         (format!("{own} --rev=3"), "a snapshot of revision 2"),
         (own.replace("saved.db", "n1.log"), "not an intact snapshot"),
     ] {
-        refused(restore(&arguments), error)?;
+        expect_error(restore(&arguments), error)?;
         ensure!(!data_dir.join("member/snap/from-backup.tmp").exists(), "{arguments}");
     }
     ensure!(fs::read_dir(&data_dir)?.count() == 1, "a failed restore has left files");
@@ -59,7 +61,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     for revision in ["2000000000", "4000000000"] {
         let id = format!("--restore-id={revision}");
         ensure!(restore(&format!("{own} {id}"))?.contains(&format!("bumped to {revision}")));
-        ensure!(old_data(&data_dir)?.contains("keys:             1"));
+        ensure!(inspect_old_data(&data_dir)?.contains("keys:             1"));
         cluster.restart(0)?;
         cluster.wait_healthy()?;
         ensure!(ctl(&cluster, "get a")? == "a\ngood\n");
@@ -67,17 +69,17 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
         headers.extend(fields.lines().find(|line| line.contains("ClusterID")).map(str::to_owned));
         cluster.stop(0)?;
         let again = format!("{own} --new-revision={revision}");
-        refused(restore(&format!("{again} {id}")), "has run since it was restored")?;
-        refused(restore(&again), "this member has served")?;
+        expect_error(restore(&format!("{again} {id}")), "has run since it was restored")?;
+        expect_error(restore(&again), "this member has served")?;
     }
     ensure!(headers[0] != headers[1], "both restores have {}", headers[0]);
 
     fs::rename(data_dir.join("member/wal"), cluster.folder().join("log"))?;
-    refused(restore(&own), "specify the member's --wal-dir")?;
+    expect_error(restore(&own), "specify the member's --wal-dir")?;
     Ok(())
 }
 
-/// The standard error of a `coracle restore` that succeeds, and its standard output.
+/// Runs `coracle restore`, which must succeed, and returns its stderr followed by its stdout.
 fn warnings_and_output(arguments: &str) -> Result<String> {
     let mut command = commands::isolated(programs::coracle()?);
     let output = command.env("PATH", "").arg("restore").args(arguments.split(' ')).output()?;
@@ -88,20 +90,20 @@ fn warnings_and_output(arguments: &str) -> Result<String> {
 
 #[test]
 fn errors_about_the_source_name_their_cause() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("saved.db").display().to_string();
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("saved.db").display().to_string();
     for (start, cause) in [(&b"\x1f\x8b\x08"[..], "gzip -d"), (b"\x28\xb5\x2f\xfd", "zstd -d")] {
         fs::write(&file, start)?;
-        refused(restore(&format!("{file} --dry-run")), cause)?;
+        expect_error(restore(&format!("{file} --dry-run")), cause)?;
     }
     for time in ["2027-01-31 14:05", "10 minutes ago"] {
-        refused(restore(&format!("{file} --dry-run --time {time}")), "quote a time")?;
+        expect_error(restore(&format!("{file} --dry-run --time {time}")), "quote a time")?;
     }
     Ok(())
 }
 
 #[test]
-fn a_restore_starts_above_all_that_the_member_knows_or_warns() -> Result<()> {
+fn a_restore_bumps_the_revision_above_all_known_ones_or_warns() -> Result<()> {
     const WARNING: &str = "nothing shows the cluster";
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     ctl(&cluster, "put a 1; snapshot save saved.db")?;
@@ -124,20 +126,21 @@ fn a_restore_starts_above_all_that_the_member_knows_or_warns() -> Result<()> {
     cluster.add_flags(&[to.trim()]);
     cluster.restart(0)?;
     cluster.wait_healthy()?;
-    crate::backup::backed_up(&cluster, 0)?;
+    crate::backup::wait_for_backup(&cluster, 0)?;
     cluster.stop(0)?;
 
     expect("", "4000000000", "")?;
     fs::remove_dir_all(data_dir.join("member/wal"))?;
     expect(&format!(" --wal-dir={}/member/wal", data_dir.display()), "4000000000", "")?;
     fs::rename(data_dir.join("member"), data_dir.join("old-1"))?;
-    // That looks like a second restore, whose cluster has started at 4000000000.
+    // The `old-1` directory suggests a second restore, whose cluster started at
+    // revision 4000000000.
     expect("", "6000000000", WARNING)?;
     fs::remove_dir_all(&data_dir)?;
     expect("", "2000000000", WARNING)?;
     expect(&to, "4000000000", "")?;
     expect(&format!("{to} --new-revision=77"), "77", "revisions will repeat")?;
-    // As for a member that is restored after the others have started.
+    // Simulate a member that is restored after its peers have started.
     expect(&format!("{to} --restore-id=first"), "2000000000", "has already reached")?;
     expect(" --backup-to=/dev/null/lost", "2000000000", "unless you set --new-revision")
 }

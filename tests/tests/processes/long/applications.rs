@@ -1,4 +1,5 @@
-//! Patroni and Kubernetes' API server keep running while their store moves to Coracle and back.
+//! Tests that Patroni and the Kubernetes API server keep running while their store is migrated from
+//! etcd to Coracle and back.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,10 +15,10 @@ use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde_json::{Value, json};
 
-/// The seconds after which Patroni's leader key expires; its smallest allowed value.
+/// The TTL of Patroni's leader key, in seconds; the smallest value that Patroni allows.
 const TTL: u64 = 20;
 
-fn applications() -> Result<PathBuf> {
+fn applications_dir() -> Result<PathBuf> {
     programs::from_environment("CORACLE_APPLICATIONS", "a folder with postgres and kube-apiserver")
 }
 
@@ -36,12 +37,12 @@ fn read(log: &Path) -> String {
     fs::read_to_string(log).unwrap_or_default()
 }
 
-/// Ends with SIGTERM, so that it stops PostgreSQL.
+/// A Patroni process, which gets SIGTERM on drop so that it stops PostgreSQL.
 struct Patroni(Running);
 
 impl Drop for Patroni {
     fn drop(&mut self) {
-        // These fail only if the process has ended.
+        // These calls fail only if the process has already exited.
         _ = kill_process(Pid::from_child(&self.0.0), Signal::TERM);
         _ = self.0.0.wait();
     }
@@ -53,7 +54,7 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     // Each start raises the term, which Patroni remembers.
     (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
-    let (folder, bin) = (cluster.folder().to_owned(), applications()?);
+    let (dir, bin) = (cluster.folder().to_owned(), applications_dir()?);
     let (port, api_port) = (free_port()?, free_port()?);
     let config = json!({
         "scope": "example",
@@ -64,9 +65,9 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
         "postgresql": {
             "listen": format!("127.0.0.1:{port}"),
             "bin_dir": bin,
-            "data_dir": folder.join("postgres"),
-            "pgpass": folder.join("pgpass"),
-            "parameters": { "unix_socket_directories": folder },
+            "data_dir": dir.join("postgres"),
+            "pgpass": dir.join("pgpass"),
+            "parameters": { "unix_socket_directories": dir },
             "authentication": {
                 "superuser": { "username": "postgres" },
                 "replication": { "username": "replicator" },
@@ -74,10 +75,10 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
         },
         "watchdog": { "mode": "off" },
     });
-    let (file, log) = (folder.join("patroni.yaml"), folder.join("patroni.log"));
+    let (file, log) = (dir.join("patroni.yaml"), dir.join("patroni.log"));
     fs::write(&file, config.to_string())?;
     let mut command = Command::new("env");
-    // PostgreSQL does not run as root.
+    // PostgreSQL refuses to run as root.
     if geteuid().is_root() {
         command.args(["unshare", "--map-user=65534", "--map-group=65534"]);
     }
@@ -107,11 +108,11 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
 #[ignore = "needs --long and Kubernetes' API server"]
 fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Etcd, 3, &[DEFAULT_ELECTIONS])?;
-    let (folder, port) = (cluster.folder().to_owned(), free_port()?);
-    run(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(&folder))?;
-    fs::write(folder.join("tokens"), "example,admin,1,system:masters\n")?;
-    let mut command = Command::new(applications()?.join("kube-apiserver"));
-    command.current_dir(&folder).args([
+    let (dir, port) = (cluster.folder().to_owned(), free_port()?);
+    run(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(&dir))?;
+    fs::write(dir.join("tokens"), "example,admin,1,system:masters\n")?;
+    let mut command = Command::new(applications_dir()?.join("kube-apiserver"));
+    command.current_dir(&dir).args([
         &format!("--etcd-servers={}", cluster.endpoints()),
         &format!("--secure-port={port}"),
         "--bind-address=127.0.0.1",
@@ -123,7 +124,7 @@ fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
         "--service-account-key-file=key",
         "--service-account-signing-key-file=key",
     ]);
-    let (log, events) = (folder.join("apiserver.log"), folder.join("events"));
+    let (log, events) = (dir.join("apiserver.log"), dir.join("events"));
     let _server = spawn(&mut command, &log)?;
     let curl = |path: &str| {
         let mut curl = Command::new("curl");
@@ -147,8 +148,8 @@ fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
         for _ in 0..20 {
             let name = format!("m{}", created.len());
             let map = json!({ "metadata": { "name": name }, "data": { "own": name } });
-            let answer = run(curl(maps).arg("--json").arg(map.to_string()))?;
-            created.push(serde_json::from_str(&answer)?);
+            let response = run(curl(maps).arg("--json").arg(map.to_string()))?;
+            created.push(serde_json::from_str(&response)?);
         }
         for (number, map) in created.iter().enumerate() {
             let found = run(&mut curl(&format!("{maps}/m{number}")))?;

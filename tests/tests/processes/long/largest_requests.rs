@@ -1,7 +1,7 @@
 //! Sends each RPC with its largest arguments to members that have 1 GB of data and 512 MB of
-//! memory. Each must be answered or clearly refused, and no member may end.
+//! memory. Each request must be served or rejected with a clear error, and no member may crash.
 //!
-//! It prints how long small reads have waited meanwhile.
+//! The test also prints the worst latency of concurrent small reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,13 +21,13 @@ use tonic::{Code, Status};
 use crate::large_data::call;
 
 const LEASE: i64 = 7;
-/// Nearly `--max-request-bytes`.
-const LARGEST: usize = 1_500_000;
+/// A request size just below `--max-request-bytes`.
+const LARGEST_REQUEST_BYTES: usize = 1_500_000;
 
 /// The method, a description of the request, and the request.
-type Case = (String, &'static str, Vec<u8>);
+type RequestCase = (String, &'static str, Vec<u8>);
 
-fn case(method: &str, what: &'static str, request: impl Message) -> Case {
+fn case(method: &str, what: &'static str, request: impl Message) -> RequestCase {
     (format!("etcdserverpb.{method}"), what, request.encode_to_vec())
 }
 
@@ -46,7 +46,8 @@ fn range(key: &'static str, end: &'static str) -> RangeRequest {
     RangeRequest { key: key.into(), range_end: end.into(), ..<_>::default() }
 }
 
-/// 800 values of 1 MB below `l`, and 200,000 of 1 kB below `s`, all with one lease.
+/// Puts 800 values of 1 MB with the prefix `l`, and 200,000 of 1 kB with the prefix `s`, all with
+/// one lease.
 async fn fill(client: &RawClient) -> Result<()> {
     call::<()>(client, "Lease/LeaseGrant", LeaseGrantRequest { id: LEASE, ttl: 100_000 }).await?;
     for number in 0..800 {
@@ -63,7 +64,7 @@ async fn fill(client: &RawClient) -> Result<()> {
     Ok(())
 }
 
-fn reads() -> Vec<Case> {
+fn read_cases() -> Vec<RequestCase> {
     let all = || range("a", "z");
     let sorted = |sort_target, limit| RangeRequest { sort_target, sort_order: 2, limit, ..all() };
     let (keys, many) =
@@ -85,7 +86,7 @@ fn reads() -> Vec<Case> {
         case("KV/RangeStream", "sorted by value", sorted(4, 0)),
         case("KV/Txn", "all, 128 times", many(all())),
         case("KV/Txn", "all keys, 128 times", many(keys)),
-        case("KV/Txn", "compares all values 128 times", comparing(txn([]))),
+        case("KV/Txn", "compares all values 128 times", with_compares(txn([]))),
         case(
             "Watch/Watch",
             "the whole history",
@@ -100,7 +101,7 @@ fn reads() -> Vec<Case> {
     ]
 }
 
-fn comparing(txn: TxnRequest) -> TxnRequest {
+fn with_compares(txn: TxnRequest) -> TxnRequest {
     let differs = Compare {
         key: "a".into(),
         range_end: "z".into(),
@@ -111,7 +112,7 @@ fn comparing(txn: TxnRequest) -> TxnRequest {
     TxnRequest { compare: vec![differs; 128], ..txn }
 }
 
-fn writes() -> Vec<Case> {
+fn write_cases() -> Vec<RequestCase> {
     let small = || Op::RequestPut(put("put".into(), 1));
     let reading = |it, times| txn([vec![small()], vec![Op::RequestRange(it); times]].concat());
     let nested = |op: &dyn Fn(usize) -> Op| {
@@ -124,12 +125,16 @@ fn writes() -> Vec<Case> {
         prev_kv,
     };
     vec![
-        case("KV/Put", "1.5 MB", PutRequest { prev_kv: true, ..put("l000".into(), LARGEST) }),
+        case(
+            "KV/Put",
+            "1.5 MB",
+            PutRequest { prev_kv: true, ..put("l000".into(), LARGEST_REQUEST_BYTES) },
+        ),
         case("KV/Txn", "a put and 127 ranges", reading(range("a", "z"), 127)),
         case("KV/Txn", "a put and 65 MB", reading(range("l", "l065"), 1)),
         case("KV/Txn", "a put and 250 MB", reading(range("l", "l250"), 1)),
         case("KV/Txn", "a put and 200,000 values", reading(range("s", "t"), 1)),
-        case("KV/Txn", "a put after comparing all", comparing(txn([small()]))),
+        case("KV/Txn", "a put after comparing all", with_compares(txn([small()]))),
         case("KV/Txn", "64,000 reads of 1 MB", nested(&|_| Op::RequestRange(range("l001", "")))),
         case("KV/Txn", "64,000 puts", nested(&|n| Op::RequestPut(put(format!("n{n}"), 0)))),
         case("KV/DeleteRange", "all, with values", delete("z", true)),
@@ -141,14 +146,15 @@ fn writes() -> Vec<Case> {
     ]
 }
 
-/// Each RPC that `covered` lacks. Its first field, a name if it has one, is as long as possible.
-fn others(covered: &[Case]) -> Vec<Case> {
-    let long_name = AuthRoleAddRequest { name: "x".repeat(LARGEST) }.encode_to_vec();
+/// Returns a case for each RPC that is not in `covered`. If the request's first field is a name, it
+/// is as long as possible.
+fn remaining_cases(covered: &[RequestCase]) -> Vec<RequestCase> {
+    let long_name = AuthRoleAddRequest { name: "x".repeat(LARGEST_REQUEST_BYTES) }.encode_to_vec();
     let rest = coracle_core::rpcs::ALL
         .iter()
         .map(|rpc| rpc.path.trim_start_matches('/'))
         .filter(|it| covered.iter().all(|case| case.0 != *it));
-    // An observer is a watch of single keys, and does not end.
+    // Skip `Observe`: it watches single keys and never finishes.
     rest.filter(|it| !it.ends_with("/Observe"))
         .map(|method| {
             let has_name = ["Auth/", "Lock/", "/Campaign", "/Leader", "/MemberAdd"]
@@ -159,26 +165,27 @@ fn others(covered: &[Case]) -> Vec<Case> {
         .collect()
 }
 
-/// Returns the bytes of the answer.
+/// Sends a request and returns the total size of its responses, in bytes.
 async fn send(client: &RawClient, method: &str, request: Vec<u8>) -> Result<Result<usize, Status>> {
     let mut grpc = tonic::client::Grpc::new(client.channel()).max_decoding_message_size(usize::MAX);
     grpc.ready().await?;
     let (requests, path) = (stream::iter([Bytes::from(request)]), format!("/{method}").parse()?);
     let read = async {
-        let (mut answers, mut bytes) =
+        let (mut responses, mut bytes) =
             (grpc.streaming(tonic::Request::new(requests), path, Plain).await?.into_inner(), 0);
-        // A watch does not end.
+        // A watch never finishes, so stop after 1 GB.
         while (bytes < 1_000_000_000 || !method.ends_with("Watch"))
-            && let Some(answer) = answers.next().await
+            && let Some(response) = responses.next().await
         {
-            bytes += answer?.len();
+            bytes += response?.len();
         }
         Ok(bytes)
     };
     Ok(read.await)
 }
 
-/// Reads a small key on a thread and a connection of its own, until that fails.
+/// Reads a small key in a loop, with its own runtime and connection, and records the worst latency
+/// in `longest_ms`. Returns when a read fails.
 fn read_small(endpoint: String, longest_ms: Arc<AtomicU64>) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let client = RawClient::connect(endpoint).await?;
@@ -200,7 +207,7 @@ fn peak_megabytes(cluster: &Cluster, index: usize) -> Option<u64> {
 
 #[tokio::test]
 #[ignore = "needs --long"]
-async fn no_request_ends_a_member() -> Result<()> {
+async fn no_request_crashes_a_member() -> Result<()> {
     let mut cluster = Cluster::new(Kind::Coracle, 3, "http", &["--front-threads=1"])?;
     cluster.wrap(&["sh", "-c", "ulimit -d 524288 && exec \"$@\"", "sh"]);
     let mut cluster = cluster.started()?;
@@ -212,7 +219,8 @@ async fn no_request_ends_a_member() -> Result<()> {
     });
     println!("\n| request | outcome | small reads here, elsewhere (ms) | peak memory (MB) |");
     for (method, what, request) in
-        [reads(), others(&[reads(), writes()].concat()), writes()].concat()
+        [read_cases(), remaining_cases(&[read_cases(), write_cases()].concat()), write_cases()]
+            .concat()
     {
         let outcome = match send(&client, &method, request).await? {
             Ok(bytes) => format!("{bytes} bytes"),

@@ -1,5 +1,5 @@
-//! Gives one of three real members a fault that does not end, with Coracle and with etcd, and
-//! prints for how long the two others confirm no write.
+//! Injects a permanent fault into one of three real members, with Coracle and with etcd, and prints
+//! how long writes are unavailable on the other two.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -20,30 +20,30 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use super::network::{LinkFault, LinksTo, Network};
+use super::network::{InboundLinks, LinkFault, Network};
 
-/// Each healthy member gets this many puts, one every [`INTERVAL`].
+/// Number of puts sent to each healthy member, one every [`INTERVAL`].
 const PUTS: u32 = 150;
 const INTERVAL: Duration = Duration::from_millis(100);
-/// etcdctl's time limit for a command.
-const PUT_LIMIT: Duration = Duration::from_secs(5);
-/// A member serves if it confirms one of this many last puts.
+/// The timeout of a put, which equals etcdctl's default command timeout.
+const PUT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A member counts as available if it acknowledges at least one of the last `LAST_PUTS` puts.
 const LAST_PUTS: usize = 20;
 
 #[derive(Clone, Copy)]
 enum Fault {
     Signal(Signal),
     Link(LinkFault),
-    /// What strace does to the system calls that write and sync files.
+    /// The fault that strace injects into the system calls that write and sync files.
     Disk(&'static str),
 }
 
 const FAULTS: [(&str, Fault); 8] = [
     ("dead", Fault::Signal(Signal::KILL)),
     ("paused", Fault::Signal(Signal::STOP)),
-    ("deaf", Fault::Link(LinkFault::Deaf)),
-    ("mute", Fault::Link(LinkFault::Mute)),
-    ("not dialled", Fault::Link(LinkFault::NotDialled)),
+    ("deaf", Fault::Link(LinkFault::DropInbound)),
+    ("mute", Fault::Link(LinkFault::DropOutbound)),
+    ("not dialled", Fault::Link(LinkFault::RejectInbound)),
     ("slow link", Fault::Link(LinkFault::Slow)),
     ("hung disk", Fault::Disk("delay_enter=600s")),
     ("full disk", Fault::Disk("error=ENOSPC")),
@@ -62,7 +62,8 @@ fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
             (Kind::Coracle, false),
             (Kind::Etcd, false),
         ];
-        let runs = cases.map(|(kind, leads)| thread::spawn(move || measure(kind, leads, fault)));
+        let runs = cases
+            .map(|(kind, leads)| thread::spawn(move || measure_unavailability(kind, leads, fault)));
         let gaps = runs.map(|run| run.join().expect("no panic"));
         let mut row = format!("| {name} |");
         for (gap, (kind, _)) in gaps.into_iter().zip(cases) {
@@ -80,11 +81,16 @@ fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
     Ok(())
 }
 
-/// The longest time without a confirmed write at a healthy member; `None` if writes do not resume.
+/// Injects `fault` and returns the longest write unavailability on a healthy member; `None` if
+/// writes do not resume.
 #[tokio::main(flavor = "current_thread")]
-async fn measure(kind: Kind, on_leader: bool, fault: Fault) -> Result<Option<Duration>> {
-    let (folder, network) = (TempDir::new()?, Arc::new(Network::default()));
-    let (members, _relays) = start(kind, &folder, &network).await?;
+async fn measure_unavailability(
+    kind: Kind,
+    on_leader: bool,
+    fault: Fault,
+) -> Result<Option<Duration>> {
+    let (dir, network) = (TempDir::new()?, Arc::new(Network::default()));
+    let (members, _relays) = start_behind_relays(kind, &dir, &network).await?;
     let mut faulty = None;
     for (index, member) in members.iter().enumerate() {
         let mut client = HttpClient::new(&member.client_address());
@@ -99,26 +105,27 @@ async fn measure(kind: Kind, on_leader: bool, fault: Fault) -> Result<Option<Dur
     match fault {
         Fault::Signal(signal) => members[faulty].signal(signal)?,
         Fault::Link(fault) => _ = network.fault.set((faulty, fault)),
-        Fault::Disk(effect) => _tracer = Some(break_disk(process, effect, &folder).await?),
+        Fault::Disk(effect) => _tracer = Some(break_disk(process, effect, &dir).await?),
     }
     let healthy = members.iter().enumerate().filter(|(index, _)| *index != faulty);
     let gaps = join_all(healthy.map(|(_, member)| longest_gap(member.client_address()))).await;
     Ok(gaps.into_iter().try_fold(Duration::ZERO, |longest, gap| Some(longest.max(gap?))))
 }
 
-/// Starts three members behind relays, and waits until each confirms a write.
-pub(super) async fn start(
+/// Starts three members behind relays, and waits until each acknowledges a write.
+pub(super) async fn start_behind_relays(
     kind: Kind,
-    folder: &TempDir,
+    dir: &TempDir,
     network: &Arc<Network>,
 ) -> Result<(Vec<Member>, Vec<Relay>)> {
     let mut members = Vec::new();
     let mut relays = Vec::new();
     for index in 0..3 {
-        let mut member =
-            Member::new(kind, folder.path(), &format!("n{index}"), &[DEFAULT_ELECTIONS])?;
+        let mut member = Member::new(kind, dir.path(), &format!("n{index}"), &[DEFAULT_ELECTIONS])?;
         member.is_alone = false;
-        relays.push(member.put_behind_relay(LinksTo { network: network.clone(), member: index })?);
+        relays.push(
+            member.put_behind_relay(InboundLinks { network: network.clone(), member: index })?,
+        );
         members.push(member);
     }
     let initial = initial_cluster(&members);
@@ -134,21 +141,25 @@ pub(super) async fn start(
     Ok((members, relays))
 }
 
-/// Attaches strace to the process; the disk is broken until the result is dropped.
-async fn break_disk(process: u32, effect: &str, folder: &TempDir) -> Result<Running> {
+/// Attaches strace to the process to inject a disk fault, which lasts until the returned value is
+/// dropped.
+async fn break_disk(process: u32, effect: &str, dir: &TempDir) -> Result<Running> {
     const CALLS: &str = "fsync,fdatasync,pwrite64,fallocate";
-    let log = folder.path().join("strace.log");
+    let log = dir.path().join("strace.log");
     let mut strace = Command::new("strace");
     strace.args(["-f", "-o", "/dev/null", "-p", &process.to_string()]);
     strace.args([format!("--trace={CALLS}"), format!("--inject={CALLS}:{effect}")]);
     let mut tracer = Running(strace.stderr(File::create(&log)?).spawn()?);
     eventually_async("strace", async || {
         let has_ended = tracer.0.try_wait()?.is_some();
-        let said = fs::read_to_string(&log)?;
-        if said.contains("attached") {
+        let output = fs::read_to_string(&log)?;
+        if output.contains("attached") {
             return Ok(true);
         }
-        ensure!(!has_ended, "strace cannot attach; root or kernel.yama.ptrace_scope=0 may: {said}");
+        ensure!(
+            !has_ended,
+            "strace cannot attach; root or kernel.yama.ptrace_scope=0 may: {output}"
+        );
         Ok(false)
     })
     .await?;
@@ -157,7 +168,7 @@ async fn break_disk(process: u32, effect: &str, folder: &TempDir) -> Result<Runn
 
 async fn longest_gap(address: String) -> Option<Duration> {
     let begun = Instant::now();
-    // Closed connections would fill the table of sockets that the relays search.
+    // Reuse connections: closed ones would fill `/proc/net/tcp`, which the relays search.
     let idle = RefCell::new(Vec::new());
     let confirmed = join_all((0..PUTS).map(async |number| {
         sleep(INTERVAL * number).await;
@@ -175,6 +186,6 @@ async fn longest_gap(address: String) -> Option<Duration> {
 }
 
 async fn put(client: &mut HttpClient) -> bool {
-    let reply = timeout(PUT_LIMIT, client.post("/v3/kv/put", r#"{"key":"YQ=="}"#)).await;
+    let reply = timeout(PUT_TIMEOUT, client.post("/v3/kv/put", r#"{"key":"YQ=="}"#)).await;
     matches!(reply, Ok(Ok(reply)) if reply.status.is_success())
 }

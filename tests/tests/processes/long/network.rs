@@ -1,4 +1,4 @@
-//! Tells the relays in front of the members' peer ports how to disturb the traffic of one member.
+//! Network fault injection for one member, through relays in front of the members' peer ports.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -13,18 +13,18 @@ const DELAY: Duration = Duration::from_millis(600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkFault {
-    /// The member receives nothing.
-    Deaf,
-    /// Nothing that it sends arrives.
-    Mute,
-    /// Connections to its peer port are closed; its own connections work.
-    NotDialled,
+    /// All traffic to the member is dropped.
+    DropInbound,
+    /// All traffic from the member is dropped.
+    DropOutbound,
+    /// Incoming connections to the member's peer port are closed; its outgoing connections work.
+    RejectInbound,
     Slow,
-    /// Nothing passes between it and this other member.
-    Apart(usize),
+    /// All traffic between the member and the member with this index is dropped.
+    PartitionedFrom(usize),
 }
 
-/// Shared by the relays of one cluster. Members are identified by their index.
+/// Fault state shared by the relays of one cluster. Members are identified by their index.
 #[derive(Default)]
 pub(crate) struct Network {
     pub(crate) processes: OnceLock<Vec<u32>>,
@@ -32,20 +32,20 @@ pub(crate) struct Network {
 }
 
 /// The links that lead to the peer port of `member`.
-pub(crate) struct LinksTo {
+pub(crate) struct InboundLinks {
     pub(crate) network: Arc<Network>,
     pub(crate) member: usize,
 }
 
-impl Links for LinksTo {
+impl Links for InboundLinks {
     type Caller = usize;
 
     fn accept(&self, connection: &TcpStream) -> Option<usize> {
-        if self.network.has(self.member, LinkFault::NotDialled) {
+        if self.network.has_fault(self.member, LinkFault::RejectInbound) {
             return None;
         }
         let from = connection.peer_addr().ok()?.port();
-        self.network.dialler(from, connection.local_addr().ok()?.port())
+        self.network.connecting_member(from, connection.local_addr().ok()?.port())
     }
 
     fn handshake(&self) -> Duration {
@@ -58,15 +58,16 @@ impl Links for LinksTo {
             Direction::ToTarget => (caller, self.member),
             Direction::ToCaller => (self.member, caller),
         };
-        if network.has(self.member, LinkFault::NotDialled) {
+        if network.has_fault(self.member, LinkFault::RejectInbound) {
             Passage::Cut
-        } else if network.has(from, LinkFault::Mute)
-            || network.has(to, LinkFault::Deaf)
-            || network.has(from, LinkFault::Apart(to))
-            || network.has(to, LinkFault::Apart(from))
+        } else if network.has_fault(from, LinkFault::DropOutbound)
+            || network.has_fault(to, LinkFault::DropInbound)
+            || network.has_fault(from, LinkFault::PartitionedFrom(to))
+            || network.has_fault(to, LinkFault::PartitionedFrom(from))
         {
             Passage::Lost
-        } else if network.has(from, LinkFault::Slow) || network.has(to, LinkFault::Slow) {
+        } else if network.has_fault(from, LinkFault::Slow) || network.has_fault(to, LinkFault::Slow)
+        {
             Passage::Delayed(DELAY)
         } else {
             Passage::Delayed(Duration::ZERO)
@@ -75,13 +76,14 @@ impl Links for LinksTo {
 }
 
 impl Network {
-    fn has(&self, member: usize, fault: LinkFault) -> bool {
+    fn has_fault(&self, member: usize, fault: LinkFault) -> bool {
         self.fault.get() == Some(&(member, fault))
     }
 
-    /// The member whose process has connected from port `from` to port `to`.
-    fn dialler(&self, from: u16, to: u16) -> Option<usize> {
-        // The table has each socket's own end, its other end, and seven columns later its inode.
+    /// Returns the member whose process has connected from port `from` to port `to`.
+    fn connecting_member(&self, from: u16, to: u16) -> Option<usize> {
+        // Each row has a socket's local address, its remote address and, seven columns later, its
+        // inode.
         let host = u32::from_ne_bytes([127, 0, 0, 1]);
         let ends = format!("{host:08X}:{from:04X} {host:08X}:{to:04X}");
         let mut rows =

@@ -7,7 +7,8 @@ use anyhow::{Context, Result, ensure};
 use coracle_tests::clients::{run, start};
 use coracle_tests::programs::{from_environment, scratch};
 
-/// `cargo VERB` in a project that uses `etcd-client`. The projects share their target folder.
+/// Builds the command `cargo VERB` for a project that uses `etcd-client`. The projects share one
+/// target directory.
 pub(crate) fn cargo(verb: &str, project: &Path) -> Result<Command> {
     let protoc = from_environment("CORACLE_PROTOC", "the protobuf compiler protoc")?;
     let mut command = Command::new(env!("CARGO"));

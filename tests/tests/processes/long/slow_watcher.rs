@@ -1,4 +1,5 @@
-//! A watcher that needs longer for one response than a compaction waits for a stalled one.
+//! Tests a slow watcher, which takes longer to read one response than a compaction waits for a
+//! stalled watcher.
 
 use std::time::Duration;
 

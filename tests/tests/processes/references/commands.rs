@@ -1,4 +1,4 @@
-//! `docs/commands.md`, from the output of `coracle outline`.
+//! Generates `docs/commands.md` from the output of `coracle outline`.
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::{commands, programs};
@@ -15,8 +15,9 @@ the gRPC proxy. For `coracle serve`, see [Configuration flags](flags.md).
 A test generates this page from the program's definitions.
 ";
 
-/// etcd's commands in each group. The page has all others, so a new command cannot be left out.
-const IN_ETCD: &[(&str, &str)] = &[
+/// The commands that etcd also has, by parent command. The page documents all the rest, so a new
+/// command cannot be left out.
+const ETCD_COMMANDS: &[(&str, &str)] = &[
     ("", "ctl serve utl"),
     ("ctl", "alarm auth check compaction completion defrag del downgrade elect endpoint get help"),
     ("ctl", "lease lock make-mirror member move-leader options put role snapshot txn user"),
@@ -34,8 +35,8 @@ const IN_ETCD: &[(&str, &str)] = &[
     ("utl", "completion defrag hashkv help migrate snapshot version"),
     ("utl snapshot", "restore status"),
 ];
-/// How the help marks Coracle's own flags.
-const OWN: &str = " (not in etcd)";
+/// The suffix that marks Coracle-only flags in the help text.
+const CORACLE_ONLY_SUFFIX: &str = " (not in etcd)";
 
 #[derive(Deserialize)]
 struct Command {
@@ -65,23 +66,25 @@ impl Flag {
 }
 
 #[derive(Default)]
-struct Page {
+struct CommandsPage {
     index: String,
     sections: String,
-    /// The rows for Coracle's own flags of etcd's commands.
+    /// Table rows for the flags that Coracle adds to etcd's commands.
     added_flags: String,
 }
 
-impl Page {
-    /// Adds the commands below `group`, which the words in `path` select.
+impl CommandsPage {
+    /// Adds the subcommands of `group`, recursively. `path` is the group's full command name.
     fn add_group(&mut self, path: &str, group: &Command) {
         for command in &group.commands {
             let full_name = format!("{path} {}", command.name).trim_start().to_owned();
-            let known = IN_ETCD.iter().filter(|(group, _)| *group == path);
+            let known = ETCD_COMMANDS.iter().filter(|(group, _)| *group == path);
             let is_in_etcd =
                 known.flat_map(|(_, names)| names.split(' ')).any(|it| it == command.name);
             if is_in_etcd && full_name != "serve" {
-                for flag in command.flags.iter().filter(|flag| flag.help.contains(OWN)) {
+                for flag in
+                    command.flags.iter().filter(|flag| flag.help.contains(CORACLE_ONLY_SUFFIX))
+                {
                     self.added_flags += &format!("| `{full_name}` {}", flag.row());
                 }
             } else if !is_in_etcd && command.commands.is_empty() {
@@ -110,9 +113,9 @@ impl Page {
     }
 }
 
-/// A help text in one line, with a capital letter and a full stop.
+/// Formats a help text as one line, with a capital letter and a full stop.
 fn sentence(help: &str) -> String {
-    let mut text = help.replace(OWN, "").replace('\n', " ");
+    let mut text = help.replace(CORACLE_ONLY_SUFFIX, "").replace('\n', " ");
     text[..1].make_ascii_uppercase();
     format!("{}.", text.trim_end_matches('.'))
 }
@@ -129,10 +132,10 @@ fn outline() -> Result<Command> {
 }
 
 #[test]
-fn the_page_of_commands_is_the_outline() -> Result<()> {
-    let mut page = Page::default();
+fn the_command_reference_matches_the_outline() -> Result<()> {
+    let mut page = CommandsPage::default();
     page.add_group("", &outline()?);
-    let Page { index, sections, added_flags } = page;
+    let CommandsPage { index, sections, added_flags } = page;
     let text = format!(
         "{INTRODUCTION}\n| command | description |\n|---|---|\n{index}{sections}\n\
          ## Flags added to etcd's commands\n\n\
@@ -141,9 +144,10 @@ fn the_page_of_commands_is_the_outline() -> Result<()> {
     super::expect_page("commands.md", &text)
 }
 
-/// The help of the program itself, of the demo and of the gateway is not made from the outline.
+/// The help of `coracle` itself, of `demo` and of `gateway` is not generated from the outline, so
+/// check that they agree.
 #[test]
-fn the_outline_has_what_the_help_lists() -> Result<()> {
+fn the_outline_matches_the_help() -> Result<()> {
     let listed = |arguments: &[&str], pattern| -> Result<Vec<String>> {
         let help = output(arguments)?;
         Ok(Regex::new(pattern)?.captures_iter(&help).map(|found| found[1].to_owned()).collect())

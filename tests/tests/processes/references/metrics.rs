@@ -1,4 +1,5 @@
-//! `docs/metrics.md`, from `/metrics` of a member with a backup and from the edge's source text.
+//! Generates `docs/metrics.md` from the `/metrics` output of a member with a backup, and from the
+//! edge's source code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,8 +22,9 @@ curl http://127.0.0.1:2379/metrics
 Most match etcd's, so etcd's dashboards and alerts work unchanged.
 This page lists the metrics that Coracle adds. A test generates it from the program's definitions.
 ";
-const BACKUP: &str = "coracle_backup_";
-/// A member reports only the flags that it has, so its metrics cannot list them all.
+const BACKUP_PREFIX: &str = "coracle_backup_";
+/// The label values of the certificate metrics. They are listed by hand, because a member reports
+/// only the flags that it was given.
 const CERTIFICATE_LABELS: &str = "`flag`: `--cert-file` or `--auto-tls`, `--client-cert-file`, \
                                   `--trusted-ca-file`, and the same with `--peer-`";
 
@@ -33,8 +35,8 @@ struct Metric {
     help: String,
 }
 
-/// Coracle's own metrics in a page of Prometheus' text format.
-fn served(page: &str) -> Result<Vec<Metric>> {
+/// Parses the `coracle_*` metrics from a page in Prometheus' text format.
+fn parse_coracle_metrics(page: &str) -> Result<Vec<Metric>> {
     let family = Regex::new(r"# HELP (coracle_\w+) (.*)\n# TYPE \w+ (\w+)\n([^#]*)")?;
     let label = Regex::new(r#"(\w+)="([^"]*)""#)?;
     let mut metrics = Vec::new();
@@ -52,8 +54,9 @@ fn served(page: &str) -> Result<Vec<Metric>> {
     Ok(metrics)
 }
 
-/// The metrics that only the edge has. Running it would need a build for WebAssembly.
-fn of_edge() -> Result<Vec<Metric>> {
+/// Extracts the edge-only metrics from the source code, because running the edge would need a
+/// WebAssembly build.
+fn edge_metrics() -> Result<Vec<Metric>> {
     let call = Regex::new(r#"\.(gauge|counter)\(\s*"(coracle_\w+)",[^"]*"([^"]*)""#)?;
     let source = source_text(Path::new("../edge/src"))?;
     let metrics = call.captures_iter(&source).map(|found| {
@@ -63,7 +66,7 @@ fn of_edge() -> Result<Vec<Metric>> {
     Ok(metrics.collect())
 }
 
-/// The text of all files below `path`.
+/// Returns the concatenated content of all files under `path`.
 fn source_text(path: &Path) -> Result<String> {
     if path.is_dir() {
         return fs::read_dir(path)?.map(|entry| source_text(&entry?.path())).collect();
@@ -81,7 +84,8 @@ fn section(title: &str, mut metrics: Vec<Metric>) -> String {
     text
 }
 
-/// A rule with a misspelt metric would never fire, although its own test passes.
+/// Checks the packaged Prometheus rules. A rule with a misspelt metric would never fire, although
+/// its own unit test passes.
 fn check_rules(page: &str) -> Result<()> {
     let rules = fs::read_to_string("../xtask/packaging/prometheus/rules.yaml")?;
     for name in Regex::new(r"(coracle|process)_\w+")?.find_iter(&rules).map(|it| it.as_str()) {
@@ -96,21 +100,21 @@ fn check_rules(page: &str) -> Result<()> {
 }
 
 #[test]
-fn the_page_of_metrics_has_all_of_coracles_own() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let flag = format!("--backup-to={}", folder.path().display());
+fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let flag = format!("--backup-to={}", dir.path().display());
     let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag, "--peer-auto-tls"])?;
     let page = eventually("the backup's metrics", || {
         let page = http_get(&cluster.client_address(0), "/metrics")?;
-        Ok(page.contains(BACKUP).then_some(page))
+        Ok(page.contains(BACKUP_PREFIX).then_some(page))
     })?;
-    let mut general = served(&page)?;
+    let mut general = parse_coracle_metrics(&page)?;
     let mut take = |prefixes: &[&str]| -> Vec<Metric> {
         general
             .extract_if(.., |it| prefixes.iter().any(|start| it.name.starts_with(start)))
             .collect()
     };
-    let backup = take(&[BACKUP]);
+    let backup = take(&[BACKUP_PREFIX]);
     let clients = take(&["coracle_client_", "coracle_limits_"]);
     let mut certificates = take(&["coracle_certificate_"]);
     for metric in &mut certificates {
@@ -122,12 +126,12 @@ fn the_page_of_metrics_has_all_of_coracles_own() -> Result<()> {
         + &section("Clients and limits", clients)
         + &section("Only with TLS, for each flag that gives a certificate", certificates)
         + &section("Only in a cluster with a backup", backup)
-        + &section("Only at the edge", of_edge()?);
+        + &section("Only at the edge", edge_metrics()?);
 
-    // Finds a metric that a member serves only in another state, or with other flags.
+    // Catch metrics that a member serves only in another state or with other flags.
     let name = Regex::new(r#""(coracle_\w+)["{]"#)?;
-    for folder in ["../crates/gateway/src", "../edge/src", "../server/src"] {
-        for found in name.captures_iter(&source_text(Path::new(folder))?) {
+    for dir in ["../crates/gateway/src", "../edge/src", "../server/src"] {
+        for found in name.captures_iter(&source_text(Path::new(dir))?) {
             ensure!(text.contains(&found[1]), "this test's member does not serve {}", &found[1]);
         }
     }

@@ -1,5 +1,5 @@
-//! Generates the manual's references from the running program, and checks that they are current.
-//! Run these tests with `CORACLE_BLESS=1` to write the pages again.
+//! Generates the manual's reference pages from the running binary, and checks that they are up to
+//! date. Run these tests with `CORACLE_BLESS=1` to regenerate the pages.
 
 mod commands;
 mod metrics;

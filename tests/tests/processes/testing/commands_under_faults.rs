@@ -9,26 +9,27 @@ use coracle_tests::commands;
 use coracle_tests::running::Running;
 use coracle_tests::wait::eventually;
 
-use super::Private;
+use super::TestCluster;
 
-/// A program with all endpoints of a cluster, and the file with its output.
-struct Program {
+/// A running client program that is given all endpoints of a cluster, and the file that captures
+/// its output.
+struct ClientProgram {
     running: Running,
     output: PathBuf,
 }
 
-impl Program {
-    fn start(cluster: &Private, command: &mut Command) -> Result<Program> {
+impl ClientProgram {
+    fn start(cluster: &TestCluster, command: &mut Command) -> Result<ClientProgram> {
         let (file, output) = tempfile::NamedTempFile::new_in(&cluster.directory)?.keep()?;
         for name in ["ETCD_ENDPOINTS", "ETCDCTL_ENDPOINTS"] {
             command.env(name, cluster.field("/env/ETCD_ENDPOINTS"));
         }
         let running = Running(command.stdout(File::try_clone(&file)?).stderr(file).spawn()?);
-        Ok(Program { running, output })
+        Ok(ClientProgram { running, output })
     }
 
-    fn ctl(cluster: &Private, line: &str) -> Result<Program> {
-        Program::start(cluster, commands::coracle_ctl()?.args(line.split(' ')))
+    fn ctl(cluster: &TestCluster, line: &str) -> Result<ClientProgram> {
+        ClientProgram::start(cluster, commands::coracle_ctl()?.args(line.split(' ')))
     }
 
     fn output(&self) -> Result<String> {
@@ -44,13 +45,13 @@ impl Program {
 }
 
 #[test]
-fn a_watch_and_a_waiter_leave_an_isolated_member() -> Result<()> {
-    let cluster = Private::start(&[])?;
+fn a_watch_and_a_lock_waiter_fail_over_from_an_isolated_member() -> Result<()> {
+    let cluster = TestCluster::start(&[])?;
     let majority = |line| cluster.ctl("/direct_endpoints/1", line);
     majority("put job/holder x")?;
     majority("put key one")?;
-    let mut watch = Program::ctl(&cluster, "watch key --rev=1")?;
-    let mut waiter = Program::ctl(&cluster, "lock --ttl=600 job")?;
+    let mut watch = ClientProgram::ctl(&cluster, "watch key --rev=1")?;
+    let mut waiter = ClientProgram::ctl(&cluster, "lock --ttl=600 job")?;
     watch.wait_for("one", 1)?;
     eventually("the waiter", || Ok(majority("get job/ --prefix")?.matches("job/").count() == 2))?;
     cluster.fault("isolate member-1")?;
@@ -59,7 +60,7 @@ fn a_watch_and_a_waiter_leave_an_isolated_member() -> Result<()> {
     watch.wait_for("two", 1)?;
     waiter.wait_for("job/", 1)?;
     assert_eq!(watch.output()?, "PUT\nkey\none\nPUT\nkey\ntwo\n");
-    // A short command avoids it too.
+    // A one-shot command also avoids the isolated member.
     assert_eq!(cluster.ctl("/env/ETCD_ENDPOINTS", "put key three")?, "OK\n");
     Ok(())
 }
@@ -73,16 +74,16 @@ mod long {
     use coracle_tests::programs;
     use tempfile::TempDir;
 
-    use super::super::{coracle_test, succeeded};
+    use super::super::{coracle_test, stdout_on_success};
     use super::*;
     use crate::long::rust_clients::cargo;
 
-    /// The faults after which no lease has expired and no event is lost, so nothing may exit.
-    const SURVIVABLE: &str = "--faults=crash-leader,isolate-leader,add-latency,move-leader,\
+    /// The faults that expire no lease and lose no event, so no command may exit during them.
+    const SURVIVABLE_FAULTS: &str = "--faults=crash-leader,isolate-leader,add-latency,move-leader,\
                               lose-quorum,lose-response,freeze-follower,disconnect-copy,\
                               cut-off-copy";
 
-    /// Each script runs one command. `$ctl` is `coracle ctl`.
+    /// Shell scripts that each run one long-running command. `$ctl` is `coracle ctl`.
     const SCRIPTS: [&str; 6] = [
         "$ctl put config/a 1; read=$($ctl get config/ --prefix -w fields | grep '^\"Revision') \
          && $ctl watch config/ --prefix --rev=$((${read##* } + 1))",
@@ -94,7 +95,7 @@ mod long {
          && $ctl put services/$CORACLE_COPY up --lease=$id && $ctl lease keep-alive $id",
     ];
 
-    fn passes(faults: &str, program: &[&str]) -> Result<()> {
+    fn run_under_faults(faults: &str, program: &[&str]) -> Result<()> {
         let directory = TempDir::new()?;
         let flags = [faults, "--strict", "--copies=3", "--report=", "--"];
         let mut command = coracle_test(directory.path(), &[&flags, program].concat())?;
@@ -103,7 +104,9 @@ mod long {
             command.env_remove(name);
         }
         command.env("ctl", format!("{} ctl", fs::canonicalize(programs::coracle()?)?.display()));
-        succeeded(command.output()?).map(drop).map_err(|error| error.context(program.join(" ")))
+        stdout_on_success(command.output()?)
+            .map(drop)
+            .map_err(|error| error.context(program.join(" ")))
     }
 
     fn in_parallel<T: Sync>(cases: &[T], test: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
@@ -121,7 +124,7 @@ mod long {
     fn commands_do_not_exit_while_their_leases_and_events_survive() -> Result<()> {
         in_parallel(&SCRIPTS, |script| {
             let script = script.replace("sleep 1", "sleep 3600");
-            passes(SURVIVABLE, &["sh", "-c", &script])
+            run_under_faults(SURVIVABLE_FAULTS, &["sh", "-c", &script])
         })
     }
 
@@ -130,18 +133,22 @@ mod long {
     #[ignore = "needs --long"]
     fn commands_that_are_restarted_pass_every_fault() -> Result<()> {
         in_parallel(&SCRIPTS, |script| {
-            passes("--faults", &["sh", "-c", &format!("while :; do {script}; sleep 0.5; done")])
+            run_under_faults(
+                "--faults",
+                &["sh", "-c", &format!("while :; do {script}; sleep 0.5; done")],
+            )
         })
     }
 
-    /// Injects each fault into each kind of member, for a minute. `step` must keep succeeding.
-    fn with_a_bad_member<State>(
-        start: impl Fn(&Private) -> Result<State> + Sync,
-        step: impl Fn(&Private, &mut State, usize) -> Result<()> + Sync,
+    /// Freezes or isolates a leader or a follower for a minute, in all four combinations. `step`
+    /// must keep succeeding.
+    fn with_a_faulty_member<State>(
+        start: impl Fn(&TestCluster) -> Result<State> + Sync,
+        step: impl Fn(&TestCluster, &mut State, usize) -> Result<()> + Sync,
     ) -> Result<()> {
         let cases = [("freeze", 1), ("freeze", 2), ("isolate", 1), ("isolate", 2)];
         in_parallel(&cases, |(fault, leader)| {
-            let cluster = Private::start(&[])?;
+            let cluster = TestCluster::start(&[])?;
             cluster.fault(&format!("move-leader member-{leader}"))?;
             let mut state = start(&cluster)?;
             step(&cluster, &mut state, 1)?;
@@ -151,7 +158,7 @@ mod long {
                 count += 1;
                 step(&cluster, &mut state, count)?;
             }
-            // Members that return apply the requests that they still have.
+            // After healing, the member applies the requests that it still has queued.
             cluster.fault("heal")?;
             (count + 1..count + 10).try_for_each(|count| step(&cluster, &mut state, count))
         })
@@ -159,28 +166,28 @@ mod long {
 
     #[test]
     #[ignore = "needs --long"]
-    fn locks_and_elections_change_hands_and_watches_deliver_with_a_bad_member() -> Result<()> {
-        let start = |cluster: &Private| {
+    fn locks_elections_and_watches_make_progress_with_a_faulty_member() -> Result<()> {
+        let start = |cluster: &TestCluster| {
             let job = "flock -n \"$0\" sleep 0.2 && echo locked || echo twice";
             let contender = |script: &str| {
                 let mut shell = Command::new("sh");
                 shell.args(["-c", &format!("while :; do {script}; done"), "sh", job]);
                 shell.arg(cluster.directory.path().join("held")).arg(programs::coracle()?);
-                Program::start(cluster, &mut shell)
+                ClientProgram::start(cluster, &mut shell)
             };
             let lock = "\"$3\" ctl lock job -- sh -c \"$1\" \"$2\"";
             let elect = "timeout 3 \"$3\" ctl elect scheduler led";
             let contenders = [lock, lock, lock, elect, elect].map(contender);
             let contenders = contenders.into_iter().collect::<Result<Vec<_>>>()?;
-            Ok((Program::ctl(cluster, "watch key --rev=1")?, contenders))
+            Ok((ClientProgram::ctl(cluster, "watch key --rev=1")?, contenders))
         };
-        with_a_bad_member(start, |cluster, (watch, contenders), count| {
+        with_a_faulty_member(start, |cluster, (watch, contenders), count| {
             cluster.ctl("/direct_endpoints/2", "put key value")?;
             watch.wait_for("PUT", count)?;
             ensure!(watch.output()? == "PUT\nkey\nvalue\n".repeat(count));
             for (text, programs) in [("locked\n", &contenders[..3]), ("\nled\n", &contenders[3..])]
             {
-                let all = || programs.iter().map(Program::output).collect::<Result<String>>();
+                let all = || programs.iter().map(ClientProgram::output).collect::<Result<String>>();
                 let before = all()?.matches(text).count();
                 eventually(text, || Ok(all()?.matches(text).count() > before))?;
                 ensure!(!all()?.contains("twice"), "a lock was held twice");
@@ -192,14 +199,14 @@ mod long {
     #[test]
     #[ignore = "needs --long"]
     fn a_watch_of_a_quiet_key_fails_over_after_a_compaction() -> Result<()> {
-        let cluster = Private::start(&[])?;
+        let cluster = TestCluster::start(&[])?;
         let majority = |line: &str| cluster.ctl("/direct_endpoints/1", line);
         majority("put key one")?;
-        let mut watch = Program::ctl(&cluster, "watch key --rev=1")?;
+        let mut watch = ClientProgram::ctl(&cluster, "watch key --rev=1")?;
         watch.wait_for("one", 1)?;
         (0..3).try_for_each(|_| majority("put other value").map(drop))?;
         majority("compaction 5")?;
-        // The watch needs two progress reports, which it does not print.
+        // Wait for two progress notifications, which the watch needs but does not print.
         thread::sleep(Duration::from_secs(15));
         cluster.fault("freeze member-1")?;
         majority("put key two")?;
@@ -210,16 +217,16 @@ mod long {
 
     #[test]
     #[ignore = "needs --long and protoc"]
-    fn rust_concurrency_passes_every_fault_and_a_minute_with_a_bad_member() -> Result<()> {
+    fn rust_concurrency_passes_every_fault_and_a_minute_with_a_faulty_member() -> Result<()> {
         let mut build = cargo("build", Path::new("../crates/concurrency"))?;
-        succeeded(build.args(["--example", "worker"]).output()?)?;
+        stdout_on_success(build.args(["--example", "worker"]).output()?)?;
         let worker =
             fs::canonicalize(programs::scratch()?.join("client-smoke/debug/examples/worker"))?;
-        passes("--faults", &[&worker.to_string_lossy()])?;
-        let start = |cluster: &Private| {
-            (0..3).map(|_| Program::start(cluster, &mut Command::new(&worker))).collect()
+        run_under_faults("--faults", &[&worker.to_string_lossy()])?;
+        let start = |cluster: &TestCluster| {
+            (0..3).map(|_| ClientProgram::start(cluster, &mut Command::new(&worker))).collect()
         };
-        with_a_bad_member(start, |_, workers: &mut Vec<Program>, _| {
+        with_a_faulty_member(start, |_, workers: &mut Vec<ClientProgram>, _| {
             for (worker, text) in
                 (0..3).flat_map(|it| ["locked", "led\n", "observed"].map(|text| (it, text)))
             {

@@ -1,4 +1,4 @@
-//! The effect of each verb of `coracle fault` on clients over gRPC and JSON.
+//! Tests the effect of each `coracle fault` subcommand on gRPC and JSON clients.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -11,10 +11,10 @@ use coracle_tests::http::HttpClient;
 use coracle_tests::running::Running;
 use serde_json::{Value, json};
 
-use super::{Private, succeeded, text};
+use super::{TestCluster, stdout_on_success, text};
 
-const FIRST: &str = "/endpoints/0";
-const DIRECT: &str = "/direct_endpoints/1";
+const FIRST_ENDPOINT: &str = "/endpoints/0";
+const DIRECT_ENDPOINT: &str = "/direct_endpoints/1";
 
 fn address(url: &str) -> &str {
     url.trim_start_matches("http://")
@@ -25,8 +25,9 @@ fn states(outcome: &Value) -> Vec<&str> {
     members.filter_map(|member| member["state"].as_str()).collect()
 }
 
-/// Sends a request that a working member answers immediately; the connection stays open.
-fn ask_version(url: &str) -> Result<TcpStream> {
+/// Sends a `/version` request, to which a healthy member responds immediately. Returns the open
+/// connection.
+fn request_version(url: &str) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(address(url))?;
     stream.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
     Ok(stream)
@@ -49,27 +50,27 @@ fn responds(stream: &mut TcpStream) -> Result<bool> {
     Ok(response.starts_with(b"HTTP/1.1 200"))
 }
 
-fn failure(result: Result<String>) -> String {
+fn error_message(result: Result<String>) -> String {
     result.map_or_else(|error| error.to_string(), |output| format!("no failure: {output}"))
 }
 
 #[test]
 fn a_crashed_member_refuses_connections_and_a_frozen_one_is_silent() -> Result<()> {
-    let cluster = Private::start(&[])?;
-    cluster.ctl(FIRST, "put a 1")?;
+    let cluster = TestCluster::start(&[])?;
+    cluster.ctl(FIRST_ENDPOINT, "put a 1")?;
     assert_eq!(cluster.fault("move-leader member-1")?["leader"], "member-1");
     let crashed = cluster.fault("crash leader")?;
     assert_eq!((&crashed["targets"], states(&crashed)[0]), (&json!(["member-1"]), "down"));
     assert!(crashed["leader"].is_string() && crashed["leader"] != "member-1");
-    let refused = TcpStream::connect(address(cluster.field(FIRST))).unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+    let rejected = TcpStream::connect(address(cluster.field(FIRST_ENDPOINT))).unwrap_err();
+    assert_eq!(rejected.kind(), ErrorKind::ConnectionRefused);
     cluster.ctl("/endpoints/1", "put a 2")?;
     cluster.fault("restart")?;
-    assert_eq!(cluster.ctl(FIRST, "get a --consistency=s")?, "a\n2\n");
+    assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a --consistency=s")?, "a\n2\n");
 
-    let frozen = cluster.fault(&format!("freeze {}", cluster.field(FIRST)))?;
+    let frozen = cluster.fault(&format!("freeze {}", cluster.field(FIRST_ENDPOINT)))?;
     assert_eq!(states(&frozen), ["frozen", "running", "running"]);
-    let mut stream = ask_version(cluster.field(FIRST))?;
+    let mut stream = request_version(cluster.field(FIRST_ENDPOINT))?;
     assert!(is_silent(&mut stream)?);
     cluster.fault("heal member-1")?;
     assert!(responds(&mut stream)?);
@@ -78,30 +79,30 @@ fn a_crashed_member_refuses_connections_and_a_frozen_one_is_silent() -> Result<(
 
 #[tokio::test]
 async fn a_minority_serves_only_stale_reads() -> Result<()> {
-    let cluster = Private::start(&["--members=5"])?;
-    cluster.ctl(FIRST, "put a old")?;
+    let cluster = TestCluster::start(&["--members=5"])?;
+    cluster.ctl(FIRST_ENDPOINT, "put a old")?;
     cluster.fault("move-leader member-1")?;
     let split = cluster.fault("partition leader,follower")?;
     assert_eq!(states(&split), ["partitioned", "partitioned", "running", "running", "running"]);
     cluster.ctl("/endpoints/4", "put a new")?;
-    assert_eq!(cluster.ctl(FIRST, "get a --consistency=s")?, "a\nold\n");
-    let mut client = HttpClient::new(address(cluster.field(FIRST)));
+    assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a --consistency=s")?, "a\nold\n");
+    let mut client = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
     let status = client.post("/v3/maintenance/status", "{}").await?.json();
     assert_eq!(status["errors"], json!(["etcdserver: no leader"]));
 
     cluster.fault("isolate member-5 --no-wait")?;
     assert_eq!(states(&cluster.fault("heal member-1")?)[4], "isolated");
-    assert_eq!(cluster.ctl(FIRST, "get a --consistency=s")?, "a\nnew\n");
+    assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a --consistency=s")?, "a\nnew\n");
     cluster.fault("latency member-1 50ms")?;
     let began = Instant::now();
-    assert!(responds(&mut ask_version(cluster.field(FIRST))?)?);
+    assert!(responds(&mut request_version(cluster.field(FIRST_ENDPOINT))?)?);
     assert!(began.elapsed() >= Duration::from_millis(100));
     cluster.close()
 }
 
 #[tokio::test]
 async fn each_copy_has_its_own_endpoints_and_faults() -> Result<()> {
-    let cluster = Private::start(&["--copies=2"])?;
+    let cluster = TestCluster::start(&["--copies=2"])?;
     for copy in 0..2 {
         let endpoint = format!("/copies/{copy}/0");
         let mut client = HttpClient::new(address(cluster.field(&endpoint)));
@@ -114,12 +115,14 @@ async fn each_copy_has_its_own_endpoints_and_faults() -> Result<()> {
         }
     }
     let [one, other] = ["/copies/0/0", "/copies/1/0"].map(|endpoint| cluster.field(endpoint));
-    let (mut open, mut spared) = (ask_version(one)?, ask_version(other)?);
+    let (mut open, mut spared) = (request_version(one)?, request_version(other)?);
     assert!(responds(&mut open)? && responds(&mut spared)?);
     cluster.fault("cut-off --copy=1")?;
     open.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
-    let mut new = ask_version(one)?;
-    assert!(is_silent(&mut open)? && is_silent(&mut new)? && responds(&mut ask_version(other)?)?);
+    let mut new = request_version(one)?;
+    assert!(
+        is_silent(&mut open)? && is_silent(&mut new)? && responds(&mut request_version(other)?)?
+    );
     cluster.fault("heal")?;
     assert!(responds(&mut open)? && responds(&mut new)?);
     cluster.fault("disconnect --copy=1")?;
@@ -129,60 +132,70 @@ async fn each_copy_has_its_own_endpoints_and_faults() -> Result<()> {
 
 #[tokio::test]
 async fn only_a_write_that_changes_the_store_loses_its_response() -> Result<()> {
-    let cluster = Private::start(&["--members=1"])?;
-    let mut json = HttpClient::new(address(cluster.field(FIRST)));
+    let cluster = TestCluster::start(&["--members=1"])?;
+    let mut json = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
     cluster.fault("lose-response a")?;
     let put = json!([{ "request_put": { "key": "YQ==", "value": "MQ==" } }]);
     let txn =
         |version| json!({ "compare": [{ "key": "YQ==", "version": version }], "success": put });
     assert!(json.post("/v3/kv/txn", &txn(5).to_string()).await?.status.is_success());
     for line in ["put b 1", "del a", "get a", "lease grant 100"] {
-        cluster.ctl(FIRST, line)?;
+        cluster.ctl(FIRST_ENDPOINT, line)?;
     }
     assert_eq!(cluster.fault("status")?["warnings"].as_array().map(Vec::len), Some(1));
     let lost = json.post("/v3/kv/txn", &txn(0).to_string()).await?;
     assert_eq!(lost.status, 503);
     assert_eq!(lost.json()["message"], "etcdserver: request timed out");
-    assert_eq!(cluster.ctl(FIRST, "get a")?, "a\n1\n");
+    assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a")?, "a\n1\n");
     cluster.fault("lose-response a")?;
-    assert!(failure(cluster.ctl(FIRST, "del 0 z")).contains("etcdserver: request timed out"));
-    assert_eq!(cluster.ctl(FIRST, "get a")?, "");
+    assert!(
+        error_message(cluster.ctl(FIRST_ENDPOINT, "del 0 z"))
+            .contains("etcdserver: request timed out")
+    );
+    assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a")?, "");
     assert_eq!(cluster.fault("heal")?["warnings"], json!([]));
     cluster.close()
 }
 
 #[tokio::test]
 async fn one_lease_of_a_stream_expires_and_a_resumed_watch_is_compacted() -> Result<()> {
-    let cluster = Private::start(&["--members=1"])?;
-    let mut json = HttpClient::new(address(cluster.field(FIRST)));
+    let cluster = TestCluster::start(&["--members=1"])?;
+    let mut json = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
     let mut watch = commands::coracle_ctl()?;
-    watch.args(["--endpoints", cluster.field(FIRST), "watch", "--prefix", "lock/", "--rev=1"]);
+    watch.args([
+        "--endpoints",
+        cluster.field(FIRST_ENDPOINT),
+        "watch",
+        "--prefix",
+        "lock/",
+        "--rev=1",
+    ]);
     let mut watch = Running(watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?);
     for (id, ttl, key) in [(1, 8, "lock/z"), (2, 500, "lock/a")] {
         json.post("/v3/lease/grant", &json!({ "ID": id, "TTL": ttl }).to_string()).await?;
-        cluster.ctl(FIRST, &format!("put {key} v --lease={id}"))?;
+        cluster.ctl(FIRST_ENDPOINT, &format!("put {key} v --lease={id}"))?;
     }
     let mut renewals = json.post_stream("/v3/lease/keepalive").await?;
     let expiry = cluster.fault_command("expire-lease lock/")?.stdout(Stdio::piped()).spawn()?;
     let mut overtaken = 0;
     'renewing: loop {
         renewals.say("{\"ID\": 1}\n{\"ID\": 2}\n").await?;
-        let mut is_answered = false;
+        let mut is_renewed = false;
         loop {
             let line = renewals.line().await?.context("the stream has ended")?;
             match (line["result"]["ID"].as_str(), line["result"]["TTL"].as_str()) {
                 (Some("1"), None) => break 'renewing,
-                (Some("1"), Some(_)) => is_answered = true,
+                (Some("1"), Some(_)) => is_renewed = true,
                 _ => break,
             }
         }
-        overtaken += usize::from(!is_answered);
+        overtaken += usize::from(!is_renewed);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert!(overtaken > 0, "the other lease must be renewed meanwhile");
-    let expired = succeeded(expiry.wait_with_output()?)?;
+    let expired = stdout_on_success(expiry.wait_with_output()?)?;
     assert_eq!(expired, "let 1 lease expire: 0000000000000001\n");
-    assert_eq!(cluster.ctl(FIRST, "get lock/ --prefix --keys-only")?, "lock/a\n\n");
+    assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get lock/ --prefix --keys-only")?, "lock/a\n\n");
 
     watch.0.stdout.as_mut().context("no output")?.read_exact(&mut [0; 3])?;
     cluster.fault("compact")?;
@@ -194,16 +207,16 @@ async fn one_lease_of_a_stream_expires_and_a_resumed_watch_is_compacted() -> Res
 
 #[test]
 fn reset_ends_all_faults_and_leaves_an_empty_store() -> Result<()> {
-    let cluster = Private::start(&["--member-flag=--quota-backend-bytes=3000000"])?;
-    let lease = cluster.ctl(FIRST, "lease grant 500")?;
+    let cluster = TestCluster::start(&["--member-flag=--quota-backend-bytes=3000000"])?;
+    let lease = cluster.ctl(FIRST_ENDPOINT, "lease grant 500")?;
     let lease = lease.split(' ').nth(1).context("no ID")?;
-    cluster.ctl(FIRST, &format!("put leased v --lease={lease}"))?;
+    cluster.ctl(FIRST_ENDPOINT, &format!("put leased v --lease={lease}"))?;
     let large = format!("put large {}", "v".repeat(100_000));
-    while !failure(cluster.ctl(FIRST, &large)).contains("database space exceeded") {}
+    while !error_message(cluster.ctl(FIRST_ENDPOINT, &large)).contains("database space exceeded") {}
     for line in ["user add root:secret", "role add r", "user grant-role root root", "auth enable"] {
-        cluster.ctl(FIRST, line)?;
+        cluster.ctl(FIRST_ENDPOINT, line)?;
     }
-    let mut held = ask_version(cluster.field(FIRST))?;
+    let mut held = request_version(cluster.field(FIRST_ENDPOINT))?;
     assert!(responds(&mut held)?);
     for line in ["freeze member-1", "lose-response", "crash member-2", "cut-off member-3"] {
         cluster.fault(line)?;
@@ -215,27 +228,28 @@ fn reset_ends_all_faults_and_leaves_an_empty_store() -> Result<()> {
     let reset = cluster.fault("reset")?;
     assert_eq!(states(&reset), ["running"; 3]);
     assert!(reset["warnings"][0].to_string().contains("has not fired"));
-    for endpoint in ["/endpoints/2", DIRECT] {
+    for endpoint in ["/endpoints/2", DIRECT_ENDPOINT] {
         for line in ["get  --prefix --consistency=s", "alarm list", "user list", "role list"] {
             assert_eq!(cluster.ctl(endpoint, line)?, "", "{line}");
         }
     }
-    assert_eq!(cluster.ctl(FIRST, "lease list")?, "found 0 leases\n");
-    assert!(cluster.ctl(FIRST, "put a 1 -w fields")?.contains("\"Revision\" : "));
-    assert!(!cluster.ctl(FIRST, "get a -w fields")?.contains("\"ModRevision\" : 2\n"));
+    assert_eq!(cluster.ctl(FIRST_ENDPOINT, "lease list")?, "found 0 leases\n");
+    assert!(cluster.ctl(FIRST_ENDPOINT, "put a 1 -w fields")?.contains("\"Revision\" : "));
+    assert!(!cluster.ctl(FIRST_ENDPOINT, "get a -w fields")?.contains("\"ModRevision\" : 2\n"));
     cluster.close()
 }
 
 #[test]
 fn reset_interrupts_waiting_faults_and_frees_the_quota() -> Result<()> {
-    let cluster = Private::start(&["--members=1", "--member-flag=--quota-backend-bytes=3000000"])?;
-    cluster.ctl(FIRST, "lease grant 500")?;
+    let cluster =
+        TestCluster::start(&["--members=1", "--member-flag=--quota-backend-bytes=3000000"])?;
+    cluster.ctl(FIRST_ENDPOINT, "lease grant 500")?;
     let expire =
         || anyhow::Ok(cluster.fault_command("expire-lease")?.stderr(Stdio::null()).spawn()?);
     let waiting = [expire()?, expire()?];
     let large = format!("put large {}", "v".repeat(100_000));
     for _ in 0..8 {
-        (0..5).try_for_each(|_| cluster.ctl(FIRST, &large).map(drop))?;
+        (0..5).try_for_each(|_| cluster.ctl(FIRST_ENDPOINT, &large).map(drop))?;
         cluster.fault("reset")?;
     }
     for mut fault in waiting {
@@ -245,8 +259,8 @@ fn reset_interrupts_waiting_faults_and_frees_the_quota() -> Result<()> {
 }
 
 #[test]
-fn a_fault_awaits_the_fast_members_and_a_member_without_its_leader_is_partitioned() -> Result<()> {
-    let cluster = Private::start(&["--members=5"])?;
+fn a_fault_waits_only_for_fast_members_and_reports_partitioned_ones() -> Result<()> {
+    let cluster = TestCluster::start(&["--members=5"])?;
     cluster.fault("move-leader member-1")?;
     cluster.fault("latency member-5 2s")?;
     let isolated = cluster.fault("isolate leader")?;
@@ -259,9 +273,9 @@ fn a_fault_awaits_the_fast_members_and_a_member_without_its_leader_is_partitione
 }
 
 #[tokio::test]
-async fn interception_keeps_the_order_of_renewals_and_the_metrics() -> Result<()> {
-    let cluster = Private::start(&["--members=1"])?;
-    let mut json = HttpClient::new(address(cluster.field(FIRST)));
+async fn interception_preserves_keep_alive_order_and_metrics() -> Result<()> {
+    let cluster = TestCluster::start(&["--members=1"])?;
+    let mut json = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
     let mut renewals = json.post_stream("/v3/lease/keepalive").await?;
     renewals.say(&String::from_iter((1..=500).map(|id| format!("{{\"ID\": {id}}}\n")))).await?;
     for id in 1..=500 {
@@ -269,9 +283,9 @@ async fn interception_keeps_the_order_of_renewals_and_the_metrics() -> Result<()
         assert_eq!(line["result"]["ID"], id.to_string());
     }
     for key in 0..12 {
-        cluster.ctl(FIRST, &format!("put {key} {}", "v".repeat(100_000)))?;
+        cluster.ctl(FIRST_ENDPOINT, &format!("put {key} {}", "v".repeat(100_000)))?;
     }
-    assert!(cluster.ctl(FIRST, "get  --prefix")?.len() > 1_200_000);
+    assert!(cluster.ctl(FIRST_ENDPOINT, "get  --prefix")?.len() > 1_200_000);
     let metrics = json.get("/metrics").await?.text();
     let is_ok = |line: &&str| line.contains(r#"grpc_code="OK",grpc_method="Range""#);
     assert!(metrics.lines().find(is_ok).is_some_and(|line| line.ends_with(" 1")), "{metrics}");
@@ -279,9 +293,9 @@ async fn interception_keeps_the_order_of_renewals_and_the_metrics() -> Result<()
 }
 
 #[tokio::test]
-async fn a_wrong_request_gets_one_error_and_members_have_no_route_for_faults() -> Result<()> {
-    let cluster = Private::start(&["--members=1"])?;
-    let at_member = format!("status --url={}", cluster.field(FIRST));
+async fn an_invalid_request_gets_one_error_and_members_serve_no_fault_route() -> Result<()> {
+    let cluster = TestCluster::start(&["--members=1"])?;
+    let at_member = format!("status --url={}", cluster.field(FIRST_ENDPOINT));
     for (line, error) in [
         ("explode", "\"explode\" is not a fault; use one of crash, "),
         ("crash", "the usage is `coracle fault crash MEMBER`"),

@@ -1,4 +1,5 @@
-//! What a command is told, what its run returns, and that nothing is left behind.
+//! Tests what `coracle test` passes to its command, which exit code it returns, and that it leaves
+//! nothing behind.
 
 use std::fs;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -11,11 +12,11 @@ use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 
-use super::{coracle_test, has_left_nothing, processes_in, succeeded, text};
+use super::{coracle_test, is_cleaned_up, processes_in, stdout_on_success, text};
 
-/// Leaves a read-only directory, a frozen member, and an orphan that has no environment and ignores
-/// `SIGTERM`.
-const LITTER: &str = r#"mkdir -p {dir}/a/b; chmod 500 {dir}/a
+/// A script that leaves behind a read-only directory, a frozen member, and an orphan process that
+/// has no environment and ignores `SIGTERM`.
+const LEFTOVERS_SCRIPT: &str = r#"mkdir -p {dir}/a/b; chmod 500 {dir}/a
     coracle fault freeze member-1 --no-wait
     (env -i /bin/sh -c 'trap "" TERM; exec sleep 999' >/dev/null 2>&1 &)"#;
 
@@ -31,7 +32,7 @@ fn a_command_gets_the_endpoints_its_input_and_its_exit_code() -> Result<()> {
     let output = command.output()?;
     assert_eq!(text(&output.stdout), "OK\ngreeting\n{copy} is 1\n5\n", "{output:?}");
     assert_eq!((output.status.code(), &*text(&output.stderr)), (Some(42), ""));
-    assert!(has_left_nothing(directory.path())?);
+    assert!(is_cleaned_up(directory.path())?);
     Ok(())
 }
 
@@ -50,18 +51,18 @@ fn failures_have_the_exit_codes_of_a_shell() -> Result<()> {
         let output = coracle_test(directory.path(), &["--members=1"])?.args(arguments).output()?;
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert!(text(&output.stderr).contains(error), "{output:?}");
-        assert!(has_left_nothing(directory.path())?, "{arguments:?}");
+        assert!(is_cleaned_up(directory.path())?, "{arguments:?}");
     }
     Ok(())
 }
 
 #[test]
-fn what_a_command_leaves_is_removed_except_daemons() -> Result<()> {
+fn leftovers_of_a_command_are_removed_except_daemons() -> Result<()> {
     let directory = TempDir::new()?;
     let daemon = "setsid sh -c 'echo $$ >daemon; exec sleep 999' >/dev/null 2>&1 &";
-    let script = format!("{LITTER}\n{daemon}\nuntil test -s daemon; do sleep 0.01; done");
+    let script = format!("{LEFTOVERS_SCRIPT}\n{daemon}\nuntil test -s daemon; do sleep 0.01; done");
     let arguments = ["--members=1", "--", "sh", "-c", &script];
-    succeeded(coracle_test(directory.path(), &arguments)?.output()?)?;
+    stdout_on_success(coracle_test(directory.path(), &arguments)?.output()?)?;
     let daemon: u32 = fs::read_to_string(directory.path().join("daemon"))?.trim().parse()?;
     let left = processes_in(directory.path());
     kill_process(Pid::from_raw(daemon as i32).context("no ID")?, Signal::KILL)?;
@@ -79,7 +80,7 @@ fn nothing_is_left_after_a_signal_to_the_launcher_its_group_or_the_supervisor() 
     }
     let run = |(faults, target, signal, code): (&[&str], Target, Signal, Option<i32>)| {
         let directory = TempDir::new()?;
-        let script = format!("{LITTER}\necho $PPID >supervisor; sleep 999");
+        let script = format!("{LEFTOVERS_SCRIPT}\necho $PPID >supervisor; sleep 999");
         let mut command = coracle_test(directory.path(), &["--members=1"])?;
         command.args(faults).args(["--", "sh", "-c", &script]).stdout(Stdio::null());
         let mut running = Running(command.process_group(0).spawn()?);
@@ -93,7 +94,7 @@ fn nothing_is_left_after_a_signal_to_the_launcher_its_group_or_the_supervisor() 
             Target::Supervisor => kill_process(supervisor, signal)?,
         }
         assert_eq!(running.0.wait()?.code(), code);
-        eventually("the cleanup", || has_left_nothing(directory.path()))
+        eventually("the cleanup", || is_cleaned_up(directory.path()))
     };
     let cases = [
         (&[][..], Target::Launcher, Signal::KILL, None),
@@ -110,12 +111,12 @@ fn nothing_is_left_after_a_signal_to_the_launcher_its_group_or_the_supervisor() 
 }
 
 #[test]
-fn without_a_command_it_prints_its_line_even_if_its_input_is_closed() -> Result<()> {
+fn without_a_command_the_description_is_printed_even_if_stdin_is_closed() -> Result<()> {
     let directory = TempDir::new()?;
     let mut command = coracle_test(directory.path(), &["--members=1"])?;
-    let printed = succeeded(command.stdin(Stdio::null()).output()?)?;
+    let printed = stdout_on_success(command.stdin(Stdio::null()).output()?)?;
     assert!(printed.starts_with('{') && printed.lines().count() == 1, "{printed}");
-    assert!(has_left_nothing(directory.path())?);
+    assert!(is_cleaned_up(directory.path())?);
     Ok(())
 }
 
@@ -150,16 +151,16 @@ fn the_command_keeps_the_callers_limit_and_ignored_signals() -> Result<()> {
         "$0" test --members=1 -- sh -c 'ulimit -Sn; kill -HUP 0 $PPID; coracle ctl put a 1'"#;
     let mut command = Command::new("sh");
     command.args(["-c", script]).arg(programs::coracle()?).env("TMPDIR", directory.path());
-    assert_eq!(succeeded(command.process_group(0).output()?)?, "500\nOK\n");
+    assert_eq!(stdout_on_success(command.process_group(0).output()?)?, "500\nOK\n");
     Ok(())
 }
 
 #[test]
-fn a_nested_run_has_its_directory_in_that_of_the_outer_one() -> Result<()> {
+fn a_nested_run_uses_a_subdirectory_of_the_outer_run() -> Result<()> {
     let directory = TempDir::new()?;
     let script = r#"echo {dir}; coracle test --members=1 -- printenv CORACLE_COPY_DIR"#;
     let mut command = coracle_test(directory.path(), &["--members=1", "--", "sh", "-c", script])?;
-    let printed = succeeded(command.output()?)?;
+    let printed = stdout_on_success(command.output()?)?;
     let (outer, inner) = printed.split_once('\n').context("one line")?;
     assert!(inner.starts_with(&format!("{outer}/")), "{printed}");
     Ok(())
@@ -174,8 +175,8 @@ fn twenty_parallel_runs_have_their_own_clusters() -> Result<()> {
         Ok(command.arg(number.to_string()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
     };
     for (number, run) in (0..20).map(start).collect::<Result<Vec<_>>>()?.into_iter().enumerate() {
-        assert_eq!(succeeded(run.wait_with_output()?)?, format!("OK\nrun-{number}\n\n"));
+        assert_eq!(stdout_on_success(run.wait_with_output()?)?, format!("OK\nrun-{number}\n\n"));
     }
-    assert!(has_left_nothing(directory.path())?);
+    assert!(is_cleaned_up(directory.path())?);
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Tests `coracle test` and `coracle fault`. `tests/clients` has those with etcd's Go client.
+//! Tests `coracle test` and `coracle fault`. The tests that use etcd's Go client are in
+//! `tests/clients`.
 
 mod commands_under_faults;
 mod faults;
@@ -16,7 +17,8 @@ use coracle_tests::{commands, programs};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// `coracle test`, which runs in `directory` and has its temporary files in `directory/tmp`.
+/// Builds a `coracle test` command that runs in `directory` and keeps its temporary files in
+/// `directory/tmp`.
 fn coracle_test(directory: &Path, arguments: &[&str]) -> Result<Command> {
     fs::create_dir_all(directory.join("tmp"))?;
     let mut command = commands::isolated(fs::canonicalize(programs::coracle()?)?);
@@ -29,7 +31,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn succeeded(output: Output) -> Result<String> {
+fn stdout_on_success(output: Output) -> Result<String> {
     ensure!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
     Ok(text(&output.stdout))
 }
@@ -42,26 +44,26 @@ fn processes_in(directory: &Path) -> Vec<u32> {
         .collect()
 }
 
-fn has_left_nothing(directory: &Path) -> Result<bool> {
+fn is_cleaned_up(directory: &Path) -> Result<bool> {
     Ok(processes_in(directory).is_empty() && fs::read_dir(directory.join("tmp"))?.count() == 0)
 }
 
-/// `coracle test` without a command.
-struct Private {
+/// A test cluster, started by running `coracle test` without a command.
+struct TestCluster {
     running: Running,
-    /// The line that it has printed.
+    /// The JSON description of the cluster that `coracle test` printed.
     description: Value,
     directory: TempDir,
 }
 
-impl Private {
-    fn start(arguments: &[&str]) -> Result<Private> {
+impl TestCluster {
+    fn start(arguments: &[&str]) -> Result<TestCluster> {
         let directory = TempDir::new()?;
         let mut command = coracle_test(directory.path(), arguments)?;
         let mut running = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         let mut line = String::new();
         BufReader::new(running.0.stdout.take().context("no output")?).read_line(&mut line)?;
-        Ok(Private { running, description: serde_json::from_str(&line)?, directory })
+        Ok(TestCluster { running, description: serde_json::from_str(&line)?, directory })
     }
 
     /// The string at this JSON pointer in the description.
@@ -78,21 +80,23 @@ impl Private {
     }
 
     fn fault(&self, line: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&succeeded(self.fault_command(line)?.arg("--json").output()?)?)?)
+        Ok(serde_json::from_str(&stdout_on_success(
+            self.fault_command(line)?.arg("--json").output()?,
+        )?)?)
     }
 
     /// Runs `coracle ctl` against the endpoint at this JSON pointer.
     fn ctl(&self, endpoint: &str, line: &str) -> Result<String> {
         let mut command = commands::coracle_ctl()?;
         command.arg("--endpoints").arg(self.field(endpoint)).args(line.split(' '));
-        succeeded(command.output()?)
+        stdout_on_success(command.output()?)
     }
 
-    /// Closes the input, which must end the run.
+    /// Closes stdin, which must make `coracle test` clean up and exit.
     fn close(mut self) -> Result<()> {
         drop(self.running.0.stdin.take());
         ensure!(self.running.0.wait()?.success());
-        ensure!(has_left_nothing(self.directory.path())?, "something is left behind");
+        ensure!(is_cleaned_up(self.directory.path())?, "something is left behind");
         Ok(())
     }
 }

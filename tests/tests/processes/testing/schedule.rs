@@ -1,4 +1,4 @@
-//! `coracle test --faults`, with shell scripts as programs.
+//! Tests `coracle test --faults`, with shell scripts as the programs under test.
 
 use std::fs;
 
@@ -6,12 +6,13 @@ use anyhow::Result;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{coracle_test, has_left_nothing, text};
+use super::{coracle_test, is_cleaned_up, text};
 
 #[test]
 fn copies_are_paused_until_their_leases_expire_and_restarted_when_they_exit() -> Result<()> {
     let directory = TempDir::new()?;
-    // Its registration is gone, so the run waits until it exits or registers again.
+    // When its lease expires the script loses its key, so the run waits until it exits or registers
+    // again.
     let script = r#"echo {copy} {endpoints} {dir} >>starts
         lease=$(coracle ctl lease grant 8 | cut -d' ' -f2)
         coracle ctl lease keep-alive $lease &
@@ -42,7 +43,7 @@ fn copies_are_paused_until_their_leases_expire_and_restarted_when_they_exit() ->
     assert_eq!(starts.len(), 3, "only the paused copy is restarted: {starts:?}\n{printed}");
     starts.dedup();
     assert!(starts.len() == 2 && (0..3).all(|field| starts[0][field] != starts[1][field]));
-    assert!(has_left_nothing(directory.path())?);
+    assert!(is_cleaned_up(directory.path())?);
     Ok(())
 }
 

@@ -1,4 +1,5 @@
-//! A folder and a real S3 server on a small disk, and their faults.
+//! Backup destinations with fault injection: a directory and a real S3 server, each on a small
+//! disk.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -12,14 +13,14 @@ use coracle_tests::running::Running;
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::backup::failover::Hang;
+use crate::backup::failover::DestinationHang;
 use crate::backup::{Backup, run};
 
 pub(super) const CREDENTIALS: [&str; 2] = ["id-of-the-test", "secret-of-the-test"];
-/// The test has its own network, so SeaweedFS can have its usual ports.
+/// The S3 endpoint. The test has its own network namespace, so SeaweedFS can use its default ports.
 const ENDPOINT: &str = "http://127.0.0.1:8333";
 
-/// Runs `test` in a process that has its own network and may mount disks.
+/// Runs `test` in a process with its own network and mount namespaces.
 pub(super) fn in_namespace(test: impl FnOnce() -> Result<()>) -> Result<()> {
     const INSIDE: &str = "CORACLE_IN_NAMESPACE";
     if env::var_os(INSIDE).is_some() {
@@ -70,7 +71,7 @@ impl Destination {
     }
 
     /// Runs `work` while the destination has `fault`.
-    pub(super) fn with(
+    pub(super) fn with_fault(
         &mut self,
         fault: Fault,
         work: impl FnOnce() -> Result<()> + Send,
@@ -91,7 +92,8 @@ impl Destination {
             (Fault::Slow, server) => thread::scope(|scope| {
                 let work = scope.spawn(work);
                 while !work.is_finished() {
-                    let hang = server.is_none().then(|| Hang::new(backup)).transpose()?;
+                    let hang =
+                        server.is_none().then(|| DestinationHang::new(backup)).transpose()?;
                     server.iter().try_for_each(|server| signal(server, Signal::STOP))?;
                     thread::sleep(Duration::from_secs(2));
                     server.iter().try_for_each(|server| signal(server, Signal::CONT))?;
@@ -101,11 +103,11 @@ impl Destination {
                 work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             }),
             (Fault::Full, _) => {
-                fill(&ballast).and_then(|()| work())?;
+                fill_disk(&ballast).and_then(|()| work())?;
                 fs::remove_file(ballast)?;
                 // SeaweedFS keeps its volumes read-only until it is restarted.
                 let nothing: fn() -> Result<()> = || Ok(());
-                self.with(Fault::Stopped, nothing)
+                self.with_fault(Fault::Stopped, nothing)
             }
         }
     }
@@ -115,14 +117,14 @@ fn signal(server: &Running, signal: Signal) -> Result<()> {
     Ok(kill_process(Pid::from_child(&server.0), signal)?)
 }
 
-fn fill(ballast: &Path) -> Result<()> {
+fn fill_disk(ballast: &Path) -> Result<()> {
     let filled = io::copy(&mut io::repeat(0), &mut File::create(ballast)?);
     ensure!(filled.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull));
     Ok(())
 }
 
 pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<Running> {
-    let log = File::create(backup.folder.path().join("seaweedfs.log"))?;
+    let log = File::create(backup.dir.path().join("seaweedfs.log"))?;
     let mut command = Command::new("env");
     command
         .args(&backup.variables)
@@ -138,7 +140,7 @@ pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<Running> {
     ]);
     command.args(flags);
     let server =
-        Running(command.current_dir(&backup.folder).stdout(log.try_clone()?).stderr(log).spawn()?);
+        Running(command.current_dir(&backup.dir).stdout(log.try_clone()?).stderr(log).spawn()?);
     let put = |path: &str| {
         let mut curl = Command::new("curl");
         curl.args([
@@ -155,7 +157,7 @@ pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<Running> {
         ]);
         run(curl.arg(CREDENTIALS.join(":")).arg(format!("{ENDPOINT}/{path}")))
     };
-    // After a restart, the bucket exists.
+    // After a restart the bucket already exists, so put an object instead.
     eventually("the S3 server", || Ok(put("backups").or_else(|_| put("backups/ready"))))?;
     Ok(server)
 }

@@ -1,5 +1,5 @@
-//! The packaged binary, with only the files of the container image around it, backs up to a real
-//! S3 server over TLS, compressed and encrypted.
+//! Tests that the packaged binary, with only the container image's files available, writes a
+//! compressed and encrypted backup to a real S3 server over TLS.
 
 use coracle_tests::running::Running;
 use coracle_tests::tls::pki::Pki;
@@ -7,8 +7,9 @@ use coracle_tests::tls::pki::Pki;
 use super::destinations::{CREDENTIALS, in_namespace, start_server};
 use crate::backup::*;
 
-/// Adds the devices for random numbers, which every container has, and enters the root `$0`.
-const ENTER: &str = r#"mkdir -p "$0/dev"
+/// A shell script that adds the random devices, which every container has, and changes the root
+/// directory to `$0`.
+const CHROOT_SCRIPT: &str = r#"mkdir -p "$0/dev"
 for device in /dev/random /dev/urandom; do : >> "$0$device"; mount --bind $device "$0$device"; done
 exec unshare --root "$0" "$@""#;
 
@@ -18,12 +19,16 @@ struct Image {
 }
 
 impl Image {
-    /// A command within the image, with no variables but ours.
+    /// Builds a command that runs inside the image, with only `PATH` and `self.variables` in its
+    /// environment.
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new("unshare");
         command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin");
         command.envs(self.variables.iter().filter_map(|it| it.split_once('=')));
-        command.args(["--mount", "sh", "-ec", ENTER]).arg(self.root.path()).args(line.split(' '));
+        command
+            .args(["--mount", "sh", "-ec", CHROOT_SCRIPT])
+            .arg(self.root.path())
+            .args(line.split(' '));
         command
     }
 
@@ -37,7 +42,7 @@ impl Image {
     }
 }
 
-/// Random values, so that the compressed snapshot is uploaded in parts.
+/// Puts random (incompressible) values, so that the compressed snapshot needs a multipart upload.
 fn fill(image: &Image) -> Result<()> {
     let file = image.root.path().join("tmp/value");
     for number in 0..18 {
@@ -47,8 +52,8 @@ fn fill(image: &Image) -> Result<()> {
     Ok(())
 }
 
-/// Downloads the file `name` without Coracle, and decodes it with the common tools.
-fn decode_by_hand(name: &str, key: &Path) -> Result<String> {
+/// Downloads the file `name` without Coracle, and decodes it with `age` and `zstd`.
+fn decode_with_standard_tools(name: &str, key: &Path) -> Result<String> {
     let tools = programs::from_environment("CORACLE_DECODERS", "a folder with age and zstd")?;
     let script = "set -o pipefail; curl -sSf \"$1\" | \"$0/age\" -d -i \"$2\" | \"$0/zstd\" -d";
     let mut command = Command::new("bash");
@@ -81,9 +86,9 @@ fn back_up_and_restore() -> Result<()> {
     image
         .variables
         .extend(["AWS_ENDPOINT_URL=https://127.0.0.1:8443", "TZ=Europe/Berlin"].map(Into::into));
-    // Mozilla's authorities, which the binary contains, have not signed this server's certificate.
+    // The binary's built-in Mozilla root CAs have not signed this server's certificate.
     eventually("TLS", || {
-        Ok(refused(image.run("etcdutl backup list s3://backups"), "UnknownIssuer"))
+        Ok(expect_error(image.run("etcdutl backup list s3://backups"), "UnknownIssuer"))
     })?;
     image.variables.push("AWS_CA_BUNDLE=/tmp/ca.pem".to_owned());
 
@@ -111,17 +116,20 @@ fn back_up_and_restore() -> Result<()> {
     image.run("etcdutl backup verify s3://backups --identity=/tmp/key")?;
     let restore =
         "etcdutl backup restore s3://backups --identity=/tmp/key --data-dir=/tmp/restored";
-    refused(image.run(&format!("{restore} --time=2026-07-01T12:00")), "CEST (+02:00)")?;
+    expect_error(image.run(&format!("{restore} --time=2026-07-01T12:00")), "CEST (+02:00)")?;
     image.run(restore)?;
     let _restored = image.serve("--data-dir=/tmp/restored")?;
     assert!(contents()? == expected && expected.as_array().is_some_and(|all| all.len() == 19));
 
-    let folder = format!("{}/log", first["history"].as_str().context("a history")?);
-    let url = format!("http://127.0.0.1:8888/buckets/backups/{folder}/");
+    let dir = format!("{}/log", first["history"].as_str().context("a history")?);
+    let url = format!("http://127.0.0.1:8888/buckets/backups/{dir}/");
     let listed = run(Command::new("curl").args(["-sSf", "-H", "Accept: application/json", &url]))?;
     let listed: Value = serde_json::from_str(&listed)?;
     let path = listed["Entries"].as_array().and_then(|all| all.last()?["FullPath"].as_str());
-    let log = decode_by_hand(path.context("a log")?.trim_start_matches("/buckets/backups/"), &key)?;
+    let log = decode_with_standard_tools(
+        path.context("a log")?.trim_start_matches("/buckets/backups/"),
+        &key,
+    )?;
     assert!(log.starts_with("coracle backup 1\n") && log.contains("open-sesame"));
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! A deleted namespace comes back with `undo`, under a real API server and controller manager.
+//! Tests that `undo` restores a deleted Kubernetes namespace, with a real API server and controller
+//! manager.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,11 +20,11 @@ impl Kubernetes {
     fn command(&self, line: &str) -> Command {
         let mut command = commands::isolated("bash");
         let path = std::env::var("PATH").unwrap_or_default();
-        let folder = self.cluster.folder();
-        command.env("PATH", format!("{}:{}:{path}", folder.display(), self.programs.display()));
-        command.env("HOME", folder).env("KUBECONFIG", "config").env("NO_PROXY", "*");
+        let dir = self.cluster.folder();
+        command.env("PATH", format!("{}:{}:{path}", dir.display(), self.programs.display()));
+        command.env("HOME", dir).env("KUBECONFIG", "config").env("NO_PROXY", "*");
         command.env("ETCDCTL_ENDPOINTS", self.cluster.endpoints());
-        command.current_dir(folder).args(["-ec", line]);
+        command.current_dir(dir).args(["-ec", line]);
         command
     }
 
@@ -79,8 +80,9 @@ impl Kubernetes {
         eventually("the deletion", || Ok(self.run(find)?.is_empty()))
     }
 
-    /// Waits until the garbage collector has removed an orphan, and so has seen the objects before.
-    fn wait_for_collector(&self) -> Result<()> {
+    /// Waits until the garbage collector has removed a new orphan, which shows that it has
+    /// processed the earlier objects.
+    fn wait_for_garbage_collector(&self) -> Result<()> {
         self.run(
             r#"echo '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "orphan",
                 "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "n", "uid": "n"}]
@@ -88,14 +90,14 @@ impl Kubernetes {
         )?;
         let find = "kubectl -n shop get configmap orphan --ignore-not-found";
         eventually("the collector", || Ok(self.run(find)?.is_empty()))?;
-        // The other controllers give no such sign.
+        // The other controllers give no signal that they have caught up.
         std::thread::sleep(std::time::Duration::from_secs(10));
         Ok(())
     }
 }
 
-/// The commands of the manual's section.
-fn steps_of_the_manual() -> Result<String> {
+/// Extracts the commands of the manual's section "Restore a Kubernetes namespace".
+fn documented_steps() -> Result<String> {
     let page = fs::read_to_string("../docs/operations/undo.md")?;
     let (_, section) = page.split_once("# Restore a Kubernetes namespace").context("the title")?;
     let blocks = section.split("```bash\n").skip(1).take(2).filter_map(|it| it.split_once("\n```"));
@@ -104,7 +106,7 @@ fn steps_of_the_manual() -> Result<String> {
 
 #[test]
 #[ignore = "needs --long and Kubernetes"]
-fn a_deleted_namespace_comes_back_whole() -> Result<()> {
+fn undo_restores_a_deleted_namespace_completely() -> Result<()> {
     let programs = programs::from_environment("CORACLE_APPLICATIONS", "a folder with Kubernetes")?;
     let kubernetes = Kubernetes { cluster: Cluster::start(Kind::Coracle, 1)?, programs };
     let _server = kubernetes.start_api_server()?;
@@ -112,7 +114,8 @@ fn a_deleted_namespace_comes_back_whole() -> Result<()> {
     let manifest = fs::canonicalize("data/backups/shop.yaml")?;
     kubernetes.run("kubectl create namespace shop; kubectl create namespace other")?;
     kubernetes.run(&format!("kubectl -n shop create -f {}", manifest.display()))?;
-    // These fill several transactions between the claims and their owner, by the order of keys.
+    // In key order, these secrets put several transactions between the volume claims and their
+    // owner.
     kubernetes.run(
         r#"for n in $(seq 150); do
              echo '{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s'$n'"}}'
@@ -122,24 +125,25 @@ fn a_deleted_namespace_comes_back_whole() -> Result<()> {
         anyhow::Ok(kubernetes.objects()?.keys().filter(|name| name.contains(kind)).count())
     };
     eventually("the pods", || Ok(count("\"Pod\"")? == 10 && count("PersistentVolumeClaim")? == 8))?;
-    kubernetes.wait_for_collector()?;
+    kubernetes.wait_for_garbage_collector()?;
     let expected = kubernetes.objects()?;
     let before = undo::time_of(&kubernetes.cluster, 0)?;
-    let steps = format!("before={before}\n{}", steps_of_the_manual()?);
+    let steps = format!("before={before}\n{}", documented_steps()?);
 
     kubernetes.delete_namespace()?;
     kubernetes.run("kubectl -n other create configmap later")?;
     controllers.take();
     println!("{}", kubernetes.run(&steps)?.lines().last().unwrap_or_default());
     let _controllers = kubernetes.start_controllers()?;
-    kubernetes.wait_for_collector()?;
+    kubernetes.wait_for_garbage_collector()?;
     assert_eq!(kubernetes.objects()?, expected);
     kubernetes.run("kubectl -n other get configmap later")?;
 
-    // If the controllers keep running, the order alone saves the claims. A pod may be replaced.
+    // If the controllers keep running, only the order of the undo's writes preserves the claims. A
+    // pod may be replaced.
     kubernetes.delete_namespace()?;
     println!("{:?}", kubernetes.run(&steps).map(|it| it.lines().last().map(str::to_owned)));
-    kubernetes.wait_for_collector()?;
+    kubernetes.wait_for_garbage_collector()?;
     let found = kubernetes.objects()?;
     for (name, uid) in expected.iter().filter(|(name, _)| !name.contains("\"Pod\"")) {
         assert_eq!(found.get(name), Some(uid), "{name}");

@@ -1,5 +1,5 @@
-//! Three members under load, with killed leaders and a failing destination. Restores to random
-//! revisions must equal what the cluster had there.
+//! Backs up three members under load, while leaders are killed and the destination fails. A restore
+//! to a random revision must match the cluster's state at that revision.
 
 mod destinations;
 mod image;
@@ -23,10 +23,10 @@ use super::*;
 
 const RESTORES: usize = 50;
 
-/// The revisions that clients were told, and when.
+/// The revisions acknowledged to clients, each with the time of its acknowledgement.
 type Acknowledged = Arc<Mutex<Vec<(i64, Instant)>>>;
 
-async fn write_for_ever(endpoint: String, acknowledged: Acknowledged) {
+async fn write_forever(endpoint: String, acknowledged: Acknowledged) {
     let write = async || -> Result<()> {
         let mut member = Member::connect(endpoint.clone()).await?;
         loop {
@@ -43,8 +43,8 @@ async fn write_for_ever(endpoint: String, acknowledged: Acknowledged) {
     }
 }
 
-/// The keys and their hash at `revision`, and the current leases, users and roles.
-fn describe(cluster: &Cluster, revision: i64) -> Result<(Value, Value, Vec<String>)> {
+/// Returns the keys and their hash at `revision`, and the current leases, users and roles.
+fn cluster_state(cluster: &Cluster, revision: i64) -> Result<(Value, Value, Vec<String>)> {
     let json = |line| {
         anyhow::Ok(serde_json::from_str::<Value>(&ctl(
             cluster,
@@ -62,8 +62,9 @@ fn describe(cluster: &Cluster, revision: i64) -> Result<(Value, Value, Vec<Strin
     Ok((keys, hash, rest))
 }
 
-/// Changes something besides the load, and returns a revision after that.
-fn change(cluster: &Cluster, random: &mut StdRng) -> Result<i64> {
+/// Makes a random change (to users, roles, leases or keys, or a compaction) during the load, and
+/// returns a revision after it.
+fn random_change(cluster: &Cluster, random: &mut StdRng) -> Result<i64> {
     let (name, leases) = (random.random::<u32>(), ctl(cluster, "lease grant 9000; lease list")?);
     let lease = leases.lines().skip(2).choose(random).context("a lease")?;
     ctl(
@@ -88,26 +89,27 @@ fn survives_faults(is_s3: bool) -> Result<()> {
         &[DEFAULT_ELECTIONS, "--snapshot-count=1000", "--backup-snapshot-interval=15s"],
     )?;
     ctl(&cluster, "user add ann:a; role add reader")?;
-    let (load, acknowledged, mut moments) = (Runtime::new()?, Acknowledged::default(), Vec::new());
-    // Snapshots are large enough to be uploaded in parts.
+    let (load, acknowledged, mut restore_points) =
+        (Runtime::new()?, Acknowledged::default(), Vec::new());
+    // Make the snapshots large enough for multipart uploads.
     let mut member = load.block_on(Member::connect(cluster.endpoint(0)))?;
     (0..18).try_for_each(|it| {
         load.block_on(member.put(&format!("big/{it}"), &vec![it; 1 << 20], 0)).map(drop)
     })?;
     (0..3).for_each(|index| {
-        _ = load.spawn(write_for_ever(cluster.endpoint(index), acknowledged.clone()))
+        _ = load.spawn(write_forever(cluster.endpoint(index), acknowledged.clone()))
     });
     for fault in [Fault::None, Fault::Stopped, Fault::Slow, Fault::Full, Fault::None] {
-        destination.with(fault, || {
+        destination.with_fault(fault, || {
             for role in ["etcd_server_is_leader", IS_WRITER] {
-                let victim = member_with(&cluster, role)?;
+                let victim = member_with_metric(&cluster, role)?;
                 cluster.kill(victim)?;
                 for _ in 0..10 {
                     let mut record = || {
-                        change(&cluster, &mut random)
-                            .and_then(|at| Ok((at, describe(&cluster, at)?)))
+                        random_change(&cluster, &mut random)
+                            .and_then(|at| Ok((at, cluster_state(&cluster, at)?)))
                     };
-                    moments.push(eventually("a leader", || Ok(record()))?);
+                    restore_points.push(eventually("a leader", || Ok(record()))?);
                 }
                 cluster.restart(victim).and_then(|()| cluster.wait_healthy())?;
             }
@@ -132,12 +134,12 @@ fn survives_faults(is_s3: bool) -> Result<()> {
         lost.map(|(_, at)| destroyed - at).unwrap_or_default()
     );
     for (number, (revision, expected)) in
-        moments.iter().sample(&mut random, RESTORES).into_iter().enumerate()
+        restore_points.iter().sample(&mut random, RESTORES).into_iter().enumerate()
     {
         let kind = if number == 0 { Kind::Etcd } else { Kind::Coracle };
         let restored =
             backup.restore(kind, 1, &format!("--rev={revision} --keep-revisions"))?.started()?;
-        let found = describe(&restored, 0)?;
+        let found = cluster_state(&restored, 0)?;
         assert_eq!(
             (super::revision(&restored)?, &found.1, &found.2),
             (*revision, &expected.1, &expected.2),
@@ -150,7 +152,7 @@ fn survives_faults(is_s3: bool) -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn a_folder_survives_faults() -> Result<()> {
+fn a_directory_destination_survives_faults() -> Result<()> {
     in_namespace(|| survives_faults(false))
 }
 
@@ -162,15 +164,15 @@ fn a_bucket_survives_faults() -> Result<()> {
 
 #[test]
 #[ignore = "needs SeaweedFS"]
-fn a_member_starts_from_its_bucket_once_that_answers() -> Result<()> {
+fn a_member_starts_from_its_bucket_once_the_bucket_is_reachable() -> Result<()> {
     in_namespace(|| {
         let mut destination = Destination::new(true)?;
         let mut cluster = destination.backup.start(1, &["--start-from-backup"])?;
         ctl(&cluster, "put a 1")?;
-        backed_up(&cluster, 0)?;
+        wait_for_backup(&cluster, 0)?;
         cluster.kill(0)?;
         fs::remove_dir_all(cluster.data_dir(0))?;
-        destination.with(Fault::Stopped, || {
+        destination.with_fault(Fault::Stopped, || {
             cluster.restart(0)?;
             eventually("the reason", || Ok(cluster.log(0).contains("cannot start from the backup")))
         })?;

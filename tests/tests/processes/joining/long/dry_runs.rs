@@ -1,4 +1,5 @@
-//! A running member reports the settings that would fail after a loss, until they are corrected.
+//! Tests that a running member reports settings that would make recovery from data loss fail, until
+//! they are corrected.
 
 use std::fs;
 
@@ -6,7 +7,9 @@ use anyhow::{Result, ensure};
 use coracle_tests::cluster::{copy_folder, http_get};
 use coracle_tests::wait::eventually;
 
-use crate::joining::from_backup::{BACKUP, after_a_loss, histories, mount, put_and_back_up};
+use crate::joining::from_backup::{
+    BACKUP_FLAGS, generation_dirs, member_after_disk_loss, mount_backup_dir, put_and_back_up,
+};
 use crate::joining::machines::Machines;
 
 fn expect_finding(machines: &Machines, text: &str, is_reported: bool) -> Result<()> {
@@ -33,17 +36,17 @@ fn a_changed_password_is_reported_before_a_member_needs_it() -> Result<()> {
 }
 
 #[test]
-fn unequal_flags_and_a_second_generation_are_reported() -> Result<()> {
-    let mut machines = Machines::new(2, 2, &format!("{BACKUP} --former-peers-wait=0s"))?;
-    mount(&machines)?;
+fn mismatched_flags_and_a_second_generation_are_reported() -> Result<()> {
+    let mut machines = Machines::new(2, 2, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
+    mount_backup_dir(&machines)?;
     machines.start(&[0, 1])?;
     machines.expect_voters(&[0, 1])?;
     put_and_back_up(&machines, "a")?;
     machines.restart_with(1, "--start-from-backup=false")?;
     expect_finding(&machines, "disagree on --start-from-backup", true)?;
 
-    let other = after_a_loss("")?;
-    let foreign = histories(&other.path("backup"))?.remove(0);
+    let other = member_after_disk_loss("")?;
+    let foreign = generation_dirs(&other.path("backup"))?.remove(0);
     let copy = machines.path("backup").join(foreign.file_name().unwrap_or_default());
     copy_folder(&foreign, &copy)?;
     expect_finding(&machines, "none continues the others", true)?;
@@ -53,7 +56,7 @@ fn unequal_flags_and_a_second_generation_are_reported() -> Result<()> {
 }
 
 #[test]
-fn a_forgotten_force_new_cluster_is_reported() -> Result<()> {
+fn a_leftover_force_new_cluster_is_reported() -> Result<()> {
     let mut machines = Machines::new(2, 1, "--former-peers-wait=0s")?;
     machines.start(&[0])?;
     machines.expect_voters(&[0])?;

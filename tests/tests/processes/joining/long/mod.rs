@@ -1,5 +1,5 @@
-//! Recoveries that wait for timeouts of real members.
+//! Recovery tests that are slow because they wait for the timeouts of real members.
 
 mod dry_runs;
-mod reasons;
 mod restores;
+mod wait_reasons;

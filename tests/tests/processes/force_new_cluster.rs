@@ -1,4 +1,5 @@
-//! Tests when `--force-new-cluster` acts a second time, as cluster managers for two machines need.
+//! Tests when `--force-new-cluster` takes effect a second time, which cluster managers for
+//! two-machine setups need.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -8,8 +9,8 @@ use coracle_tests::commands;
 use coracle_tests::member::DEFAULT_ELECTIONS;
 use coracle_tests::wait::{DEADLINE, eventually};
 
-const IGNORED: &str = "ignoring --force-new-cluster";
-const NO_QUORUM: &str = "no quorum, and --force-new-cluster was ignored";
+const FLAG_IGNORED_MESSAGE: &str = "ignoring --force-new-cluster";
+const NO_QUORUM_STATUS: &str = "no quorum, and --force-new-cluster was ignored";
 
 fn ctl(cluster: &Cluster, member: usize, line: &str) -> Result<String> {
     let mut command = commands::coracle_ctl()?;
@@ -18,7 +19,8 @@ fn ctl(cluster: &Cluster, member: usize, line: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// A cluster in which every member was forced once, and has kept the flag.
+/// Starts a cluster in which every member has already used `--force-new-cluster` once and still has
+/// the flag set.
 fn with_leftover_flags(size: usize) -> Result<Cluster> {
     let flags = [DEFAULT_ELECTIONS, "--wait-cluster-ready-timeout=100ms"];
     let mut cluster = Cluster::start_with(Kind::Coracle, size, &flags)?;
@@ -39,12 +41,12 @@ fn wait_for_log(cluster: &Cluster, member: usize, text: &str) -> Result<()> {
     eventually(text, || Ok(cluster.log(member).contains(text)))
 }
 
-fn voters(cluster: &Cluster, member: usize) -> Result<usize> {
+fn voter_count(cluster: &Cluster, member: usize) -> Result<usize> {
     Ok(ctl(cluster, member, "member list")?.lines().count())
 }
 
 #[test]
-fn after_a_crash_the_flag_is_reported_as_ignored_and_a_clean_restart_makes_it_act() -> Result<()> {
+fn the_flag_is_ignored_after_a_crash_and_takes_effect_after_a_clean_restart() -> Result<()> {
     let mut cluster = with_leftover_flags(2)?;
     cluster.kill(1)?;
     wait_until_leaderless(&cluster, 0)?;
@@ -57,7 +59,7 @@ fn after_a_crash_the_flag_is_reported_as_ignored_and_a_clean_restart_makes_it_ac
     let mut buffer = [0; 1024];
     eventually("the status", || {
         let length = systemd.recv(&mut buffer)?;
-        Ok(buffer[..length].starts_with(format!("STATUS={NO_QUORUM}").as_bytes()))
+        Ok(buffer[..length].starts_with(format!("STATUS={NO_QUORUM_STATUS}").as_bytes()))
     })?;
     wait_for_log(&cluster, 0, "restart this member cleanly")?;
     eventually(
@@ -68,7 +70,7 @@ fn after_a_crash_the_flag_is_reported_as_ignored_and_a_clean_restart_makes_it_ac
     cluster.stop(0)?;
     cluster.restart(0)?;
     ensure!(ctl(&cluster, 0, "get a")? == "a\nsaved\n");
-    eventually("a single voter", || Ok(voters(&cluster, 0)? == 1))
+    eventually("a single voter", || Ok(voter_count(&cluster, 0)? == 1))
 }
 
 #[test]
@@ -82,7 +84,7 @@ fn the_flag_stays_ignored_after_a_stop_with_a_leader_or_with_three_voters() -> R
         cluster.stop(0)?;
         cluster.kill(1)?;
         cluster.restart(0)?;
-        wait_for_log(&cluster, 0, IGNORED)?;
+        wait_for_log(&cluster, 0, FLAG_IGNORED_MESSAGE)?;
     }
     Ok(())
 }
@@ -92,9 +94,9 @@ mod long {
 
     #[test]
     #[ignore = "needs --long"]
-    fn two_members_that_have_both_stopped_without_a_leader_do_not_force_each_other() -> Result<()> {
+    fn two_members_that_both_stopped_leaderless_do_not_force_a_new_cluster() -> Result<()> {
         let mut cluster = with_leftover_flags(2)?;
-        // Each sees the other one fail, as in a network partition.
+        // Each member sees the other fail, as in a network partition.
         cluster.pause(1)?;
         wait_until_leaderless(&cluster, 0)?;
         cluster.stop(0)?;
@@ -105,13 +107,16 @@ mod long {
             cluster.data_dir(member).join("member/force-again").exists()
         };
         ensure!(is_rearmed(&cluster, 0) && is_rearmed(&cluster, 1));
-        // Each asks for this long, so their attempts overlap on a busy machine too.
+        // Each member probes its peer for this long, so their attempts overlap even on a busy
+        // machine.
         cluster.add_flags(&["--election-timeout=15000"]);
         (0..2).try_for_each(|member| cluster.restart(member))?;
         cluster.wait_healthy()?;
         for member in 0..2 {
-            ensure!(cluster.log(member).contains(IGNORED) && !is_rearmed(&cluster, member));
-            ensure!(voters(&cluster, member)? == 2);
+            ensure!(
+                cluster.log(member).contains(FLAG_IGNORED_MESSAGE) && !is_rearmed(&cluster, member)
+            );
+            ensure!(voter_count(&cluster, member)? == 2);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Moves whole clusters from etcd to Coracle in place.
+//! Tests in-place migration of whole clusters from etcd to Coracle.
 
 mod files;
 mod load;
@@ -19,11 +19,11 @@ use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::json;
 
-use crate::snapshots::{add_users, check, etcdctl, member, run};
-use crate::takeover::refusal;
+use crate::snapshots::{add_users, check_state, etcdctl, member, run};
+use crate::takeover::startup_failure;
 
-/// With these flags, etcd's writes stay in its log alone.
-const UNFLUSHED: [&str; 2] = ["--backend-batch-interval=1h", "--backend-batch-limit=100000"];
+/// With these flags, etcd does not flush its backend, so writes exist only in its WAL.
+const NO_FLUSH_FLAGS: [&str; 2] = ["--backend-batch-interval=1h", "--backend-batch-limit=100000"];
 
 fn command(cluster: &Cluster, index: usize, line: &str) -> Result<Command> {
     let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
@@ -31,7 +31,7 @@ fn command(cluster: &Cluster, index: usize, line: &str) -> Result<Command> {
     Ok(command)
 }
 
-fn ask(cluster: &Cluster, index: usize, line: &str) -> Result<String> {
+fn etcdctl_at(cluster: &Cluster, index: usize, line: &str) -> Result<String> {
     run(&mut command(cluster, index, line)?)
 }
 
@@ -47,8 +47,8 @@ fn kill_all(cluster: &mut Cluster) -> Result<()> {
     (0..cluster.size()).try_for_each(|index| cluster.kill(index))
 }
 
-/// The three members, the leader first.
-async fn roles(cluster: &Cluster) -> Result<[usize; 3]> {
+/// Returns the indexes of the three members, starting with the leader.
+async fn leader_first(cluster: &Cluster) -> Result<[usize; 3]> {
     let clients =
         try_join_all((0..3).map(|index| RawClient::connect(cluster.endpoint(index)))).await?;
     let leader = leader_of(&clients).await?;
@@ -59,15 +59,13 @@ fn wait_for_log(cluster: &Cluster, index: usize, text: &str) -> Result<()> {
     eventually(text, || Ok(cluster.log(index).contains(text))).with_context(|| cluster.log_tails())
 }
 
-/// The names and checksums of all files.
-fn fingerprint(folder: &Path) -> Result<String> {
-    run(Command::new("sh")
-        .args(["-c", "find . -type f -exec cksum {} + | sort"])
-        .current_dir(folder))
+/// Returns the names and checksums of all files under `dir`.
+fn fingerprint(dir: &Path) -> Result<String> {
+    run(Command::new("sh").args(["-c", "find . -type f -exec cksum {} + | sort"]).current_dir(dir))
 }
 
-/// Kills the followers, lets the leader log the request in `line`, which contains `text`, and kills
-/// it too.
+/// Leaves an uncommitted entry in the leader's WAL: kills the followers, runs the command `line`,
+/// waits until the WAL contains `text`, and kills the leader.
 fn leave_uncommitted(
     cluster: &mut Cluster,
     [leader, b, c]: [usize; 3],
@@ -89,9 +87,9 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
         let mut cluster = Cluster::start_with(
             etcd,
             3,
-            &[UNFLUSHED[0], UNFLUSHED[1], "--strict-reconfig-check=false"],
+            &[NO_FLUSH_FLAGS[0], NO_FLUSH_FLAGS[1], "--strict-reconfig-check=false"],
         )?;
-        let [a, b, down] = roles(&cluster).await?;
+        let [a, b, down] = leader_first(&cluster).await?;
         cluster.kill(down)?;
         let mut client = member(&cluster, a).await?;
         client.fill().await?;
@@ -100,9 +98,9 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
         wait_for_log(&cluster, learner, "ready to serve client requests")?;
         let newest = client.put("only in the log", b"", 77).await?;
         let (expected, members) =
-            (client.picture(&[newest]).await?, ask(&cluster, a, "member list")?);
+            (client.picture(&[newest]).await?, etcdctl_at(&cluster, a, "member list")?);
         eventually("the learner", || {
-            Ok(!ask(&cluster, learner, "get only --prefix --consistency=s")?.is_empty())
+            Ok(!etcdctl_at(&cluster, learner, "get only --prefix --consistency=s")?.is_empty())
         })?;
         kill_all(&mut cluster)?;
         for indexes in [&[a, b][..], &[down]] {
@@ -113,7 +111,7 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
                     member(&cluster, index).await?.picture(&[newest]).await? == expected,
                     "{etcd:?}: member {index}"
                 );
-                assert_eq!(ask(&cluster, index, "member list")?, members, "{etcd:?}");
+                assert_eq!(etcdctl_at(&cluster, index, "member list")?, members, "{etcd:?}");
             }
         }
         start_as(&mut cluster, Kind::Coracle, &[learner])?;
@@ -126,16 +124,16 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
     Ok(())
 }
 
-/// If the first member fetched the leader's state, its damaged value would have a majority.
+/// If the lagging member fetched the leader's state, the leader's corrupt value would gain a
+/// majority.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_a_member_that_lags_keeps_its_own_data_and_differing_data_raises_the_alarm()
--> Result<()> {
+async fn fs_01_a_lagging_member_keeps_its_data_and_divergence_raises_the_alarm() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 3)?;
-    let [leader, lagging, other] = roles(&cluster).await?;
-    ask(&cluster, lagging, "put a right-value")?;
+    let [leader, lagging, other] = leader_first(&cluster).await?;
+    etcdctl_at(&cluster, lagging, "put a right-value")?;
     cluster.stop(lagging)?;
-    ask(&cluster, leader, "put b 1")?;
+    etcdctl_at(&cluster, leader, "put b 1")?;
     cluster.kill(other)?;
     cluster.stop(leader)?;
     run(Command::new("sed")
@@ -143,7 +141,7 @@ async fn fs_01_a_member_that_lags_keeps_its_own_data_and_differing_data_raises_t
         .arg(cluster.data_dir(leader).join("member/snap/db")))?;
     start_as(&mut cluster, Kind::Coracle, &[leader, lagging])?;
     wait_for_log(&cluster, lagging, "this member refuses clients")?;
-    let alarms = ask(&cluster, lagging, "alarm list")?;
+    let alarms = etcdctl_at(&cluster, lagging, "alarm list")?;
     ensure!(alarms.contains("CORRUPT"), "{alarms}");
     let files =
         run(Command::new("grep").args(["-rl", "wrong-value"]).arg(cluster.data_dir(lagging)));
@@ -151,18 +149,19 @@ async fn fs_01_a_member_that_lags_keeps_its_own_data_and_differing_data_raises_t
     Ok(())
 }
 
-/// The way back must keep the terms too, or the deposed leader could win there.
+/// A rollback to etcd must also preserve the terms, or the deposed leader could win an election
+/// afterwards.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_the_log_of_a_deposed_leader_loses() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &UNFLUSHED)?;
-    let [deposed, b, c] = roles(&cluster).await?;
+async fn fs_01_uncommitted_entries_of_a_deposed_leader_are_discarded() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &NO_FLUSH_FLAGS)?;
+    let [deposed, b, c] = leader_first(&cluster).await?;
     leave_uncommitted(&mut cluster, [deposed, b, c], "put key-lost 1", "key-lost")?;
     start_as(&mut cluster, Kind::Etcd, &[b, c])?;
     cluster.wait_healthy()?;
-    ask(&cluster, b, "put key-kept 1")?;
+    etcdctl_at(&cluster, b, "put key-kept 1")?;
     kill_all(&mut cluster)?;
-    // No election takes place before `b` goes back.
+    // Prevent an election before `b` is converted back to etcd.
     cluster.add_flags(&["--election-timeout=50000"]);
     start_as(&mut cluster, Kind::Coracle, &[b, c])?;
     wait_for_log(&cluster, b, "took over the state of etcd")?;
@@ -172,16 +171,16 @@ async fn fs_01_the_log_of_a_deposed_leader_loses() -> Result<()> {
     for indexes in [&[deposed, b][..], &[c]] {
         start_as(&mut cluster, Kind::Coracle, indexes)?;
         cluster.wait_healthy()?;
-        ensure!(ask(&cluster, indexes[0], "get key --prefix")? == "key-kept\n1\n");
+        ensure!(etcdctl_at(&cluster, indexes[0], "get key --prefix")? == "key-kept\n1\n");
     }
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_a_member_that_is_switched_alone_waits_and_can_go_back() -> Result<()> {
+async fn fs_01_a_member_that_is_migrated_alone_waits_and_can_roll_back() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 3)?;
-    let [a, b, early] = roles(&cluster).await?;
+    let [a, b, early] = leader_first(&cluster).await?;
     for round in 1..=2 {
         cluster.stop(early)?;
         let before = fingerprint(&cluster.data_dir(early))?;
@@ -194,16 +193,16 @@ async fn fs_01_a_member_that_is_switched_alone_waits_and_can_go_back() -> Result
             cluster.stop(early)?;
             ensure!(fingerprint(&cluster.data_dir(early))? == before);
         }
-        // This leaves a prepared import behind, which must not be used later.
+        // The kill leaves a prepared import behind, which must not be used later.
         cluster.kill(early)?;
         start_as(&mut cluster, Kind::Etcd, &[early])?;
         cluster.wait_healthy()?;
     }
     cluster.kill(b)?;
-    ask(&cluster, a, "put a 1")?;
+    etcdctl_at(&cluster, a, "put a 1")?;
     cluster.kill(early)?;
     start_as(&mut cluster, Kind::Coracle, &[early, b])?;
-    ensure!(eventually("a leader", || Ok(ask(&cluster, b, "get a")))? == "a\n1\n");
+    ensure!(eventually("a leader", || Ok(etcdctl_at(&cluster, b, "get a")))? == "a\n1\n");
     cluster.kill(b)?;
     start_as(&mut cluster, Kind::Etcd, &[b])?;
     ensure!(!cluster.wait_for_exit(b)?.success());
@@ -212,9 +211,9 @@ async fn fs_01_a_member_that_is_switched_alone_waits_and_can_go_back() -> Result
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_a_pending_change_of_members_is_refused() -> Result<()> {
+async fn fs_01_a_pending_membership_change_blocks_the_migration() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Etcd, 3, &["--strict-reconfig-check=false"])?;
-    let roles @ [leader, ..] = roles(&cluster).await?;
+    let roles @ [leader, ..] = leader_first(&cluster).await?;
     leave_uncommitted(
         &mut cluster,
         roles,
@@ -245,7 +244,7 @@ async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
     let (database, old) =
         (cluster.data_dir(0).join("member/snap/db"), cluster.folder().join("old"));
     cluster.stop(0)?;
-    // With this copy, all that follows is only in the log.
+    // Once this copy is put back, all later writes exist only in the WAL.
     std::fs::copy(&database, &old)?;
     cluster.move_to(Kind::Etcd)?;
     add_users(&cluster)?;
@@ -262,14 +261,14 @@ async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
     cluster.kill(0)?;
     std::fs::copy(&old, &database)?;
     cluster.move_to(Kind::Coracle)?;
-    check(&cluster, &expected).await?;
+    check_state(&cluster, &expected).await?;
     crate::snapshots::check_users(&cluster)
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &UNFLUSHED)?;
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &NO_FLUSH_FLAGS)?;
     add_users(&cluster)?;
     etcdctl(&cluster, "auth enable")?;
     let mut client = HttpClient::new(&cluster.client_address(0));
@@ -289,7 +288,7 @@ async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart(
         .await?;
     etcdctl(&cluster, "put /own 1 --user=eve:password")?;
     cluster.kill(0)?;
-    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts")?;
+    let log = startup_failure(&mut cluster, Kind::Coracle)?.context("it starts")?;
     ensure!(log.contains("some etcd releases permit that request"), "{log}");
     cluster.move_to(Kind::Etcd)?;
     cluster.move_to(Kind::Coracle)?;
@@ -299,7 +298,7 @@ async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart(
 
 #[test]
 #[ignore = "needs etcd"]
-fn fs_01_the_check_lists_differences_and_problems() -> Result<()> {
+fn fs_01_check_takeover_lists_differences_and_problems() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Etcd, 3, &["--enable-v2"])?;
     let check = |cluster: &Cluster| {
         let output = commands::coracle_ctl()?

@@ -1,4 +1,5 @@
-//! Real members keep to their own cluster, and follow the ways out that their logs name.
+//! Tests the join policy: real members join only their own cluster, and the recovery steps in their
+//! logs work.
 
 use std::fs;
 use std::io::copy;
@@ -16,7 +17,7 @@ use tokio::runtime::Runtime;
 use super::machines::Machines;
 use crate::snapshots::run;
 
-const EVIDENCE: &str = "member/former-cluster";
+const FORMER_CLUSTER_FILE: &str = "member/former-cluster";
 
 fn ctl(member: &Member, line: &str) -> Result<String> {
     let endpoint = format!("--endpoints={}", member.client_url);
@@ -29,22 +30,24 @@ fn expect_logged(member: &mut Member, text: &str) -> Result<()> {
     logged.map_err(|error| error.context(member.log_tail()))
 }
 
-/// A member that does not run yet, in the folder of `cluster`.
-fn machine(cluster: &Cluster, name: &str, flags: &[&str]) -> Result<Member> {
+/// Creates a member in the directory of `cluster`, without starting it.
+fn new_member(cluster: &Cluster, name: &str, flags: &[&str]) -> Result<Member> {
     Member::new(Kind::Coracle, cluster.folder(), name, &[&[DEFAULT_ELECTIONS], flags].concat())
 }
 
-/// n0 has begun the cluster alone. It and n1 have lost their disks, and have heard of n2, which is
-/// stopped now and has the only data.
+/// n0 has bootstrapped the cluster alone. n0 and n1 have since lost their disks and been contacted
+/// by n2, which is now stopped and has the only data.
 fn with_stopped_survivor() -> Result<Machines> {
     let mut machines = Machines::new(3, 1, "--former-peers-wait=0s")?;
     machines.start(&[0, 1, 2])?;
     machines.expect_voters(&[0, 1, 2])?;
     machines.ctl("put a 1")?;
     machines.members[2].wait_healthy()?;
-    machines.destroy(&[0, 1])?;
+    machines.wipe(&[0, 1])?;
     machines.start(&[0, 1])?;
-    eventually("the evidence", || Ok(machines.members[0].data_dir.join(EVIDENCE).exists()))?;
+    eventually("the evidence", || {
+        Ok(machines.members[0].data_dir.join(FORMER_CLUSTER_FILE).exists())
+    })?;
     machines.members[2].stop()?;
     machines.members[0].kill();
     machines.start(&[0])?;
@@ -53,29 +56,29 @@ fn with_stopped_survivor() -> Result<Machines> {
 }
 
 #[test]
-fn a_wiped_member_waits_for_the_stopped_survivor_also_after_a_restart() -> Result<()> {
+fn a_wiped_member_waits_for_the_stopped_survivor_even_after_a_restart() -> Result<()> {
     let mut machines = with_stopped_survivor()?;
     machines.members[2].flags.push("--force-new-cluster".to_owned());
     machines.start(&[2])?;
     machines.expect_voters(&[0, 1, 2])?;
     ensure!(machines.ctl("get a")? == "a\n1\n");
-    ensure!(!machines.members[0].data_dir.join(EVIDENCE).exists());
+    ensure!(!machines.members[0].data_dir.join(FORMER_CLUSTER_FILE).exists());
     Ok(())
 }
 
 #[test]
 fn the_wait_ends_when_the_survivor_is_wiped_too() -> Result<()> {
     let mut machines = with_stopped_survivor()?;
-    machines.destroy(&[2])?;
+    machines.wipe(&[2])?;
     machines.start(&[2])?;
     machines.expect_voters(&[0, 1, 2]).map(drop)
 }
 
 #[test]
-fn the_wait_ends_when_the_operator_gives_the_former_cluster_up() -> Result<()> {
+fn the_wait_ends_when_the_operator_runs_forget_cluster() -> Result<()> {
     let mut machines = with_stopped_survivor()?;
     machines.members[1].kill();
-    machines.follow(0, "forget-cluster", &[])?;
+    machines.run_suggested_command(0, "forget-cluster", &[])?;
     machines.expect_voters(&[0]).map(drop)
 }
 
@@ -98,13 +101,13 @@ fn without_join_a_wiped_member_waits_until_all_its_former_peers_are_wiped() -> R
 }
 
 #[test]
-fn a_wiped_member_returns_to_its_own_of_two_clusters_and_reports_the_other() -> Result<()> {
+fn a_wiped_member_rejoins_its_own_cluster_and_reports_the_other() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
-    let mut other = machine(&cluster, "other", &[])?;
+    let mut other = new_member(&cluster, "other", &[])?;
     other.start()?;
     other.wait_healthy()?;
     let join = format!("--join={},{}", other.client_url, cluster.endpoints());
-    let mut joiner = machine(&cluster, "joiner", &[&join])?;
+    let mut joiner = new_member(&cluster, "joiner", &[&join])?;
     joiner.start()?;
     expect_logged(&mut joiner, "two clusters respond")?;
 
@@ -121,10 +124,10 @@ fn a_wiped_member_returns_to_its_own_of_two_clusters_and_reports_the_other() -> 
 #[test]
 fn diagnose_reports_a_clone_that_ignores_join() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    let mut clone = machine(&cluster, "clone", &[&format!("--join={}", cluster.endpoint(0))])?;
+    let mut clone = new_member(&cluster, "clone", &[&format!("--join={}", cluster.endpoint(0))])?;
     cluster.stop(0)?;
     copy_folder(&cluster.data_dir(0), &clone.data_dir)?;
-    // The original need not run when the clone starts.
+    // The original member does not have to be running when the clone starts.
     clone.start()?;
     clone.wait_healthy()?;
     cluster.restart(0)?;
@@ -138,15 +141,15 @@ fn diagnose_reports_a_clone_that_ignores_join() -> Result<()> {
 #[test]
 fn a_member_with_join_completes_the_majority_after_member_add() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
-    let mut second = machine(&cluster, "second", &[&format!("--join={}", cluster.endpoint(0))])?;
+    let mut second = new_member(&cluster, "second", &[&format!("--join={}", cluster.endpoint(0))])?;
     let add = ["member", "add", "second", "--peer-urls", &second.peer_url];
     run(coracle_ctl()?.args(["--endpoints", &cluster.endpoint(0)]).args(add))?;
     second.start()?;
     ctl(&second, "put a 1").map(drop)
 }
 
-/// Like the sidecar of a mesh, it calls `url` only after a connection's first bytes. Returns its
-/// own URL.
+/// Starts a proxy for `url` that, like a service mesh's sidecar, connects upstream only after a
+/// connection's first bytes. Returns the proxy's URL.
 fn sidecar(url: &str) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let own = format!("http://{}", listener.local_addr()?);
@@ -173,10 +176,10 @@ fn sidecar(url: &str) -> Result<String> {
 }
 
 #[test]
-fn a_cluster_begins_behind_sidecars_unless_a_url_has_no_known_owner() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+fn a_cluster_bootstraps_behind_sidecars_unless_a_join_url_is_unknown() -> Result<()> {
+    let dir = tempfile::tempdir()?;
     let flags = [DEFAULT_ELECTIONS, "--former-peers-wait=0s"];
-    let new = |name| Member::new(Kind::Coracle, folder.path(), name, &flags);
+    let new = |name| Member::new(Kind::Coracle, dir.path(), name, &flags);
     let mut members = [new("a")?, new("b")?];
     let list = format!("--initial-cluster={}", initial_cluster(&members));
     let urls = [sidecar(&members[0].client_url)?, sidecar(&members[1].client_url)?];
@@ -196,7 +199,7 @@ fn a_cluster_begins_behind_sidecars_unless_a_url_has_no_known_owner() -> Result<
 }
 
 #[test]
-fn a_corrupt_member_is_replaced_by_the_steps_of_the_manual() -> Result<()> {
+fn the_documented_steps_replace_a_corrupt_member() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
     let alarm = r#"{"action":"ACTIVATE","alarm":"CORRUPT","memberID":"1"}"#;
     let mut client = HttpClient::new(&cluster.client_address(0));

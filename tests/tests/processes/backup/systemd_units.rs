@@ -1,5 +1,5 @@
-//! `coracle restore` with the settings of a unit. A script prints what `systemctl` would;
-//! `tests/machines` has real systemd.
+//! Tests how `coracle restore` reads the settings of a systemd unit. A script mocks `systemctl`;
+//! `tests/machines` uses the real systemd.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,8 +11,8 @@ use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::{commands, programs};
 use tempfile::TempDir;
 
-use super::bucket::{Bucket, Verdict};
-use super::{ctl, refused, run};
+use super::bucket::{Bucket, BucketAction};
+use super::{ctl, expect_error, run};
 
 const SYSTEMCTL: &str = "#!/bin/sh
 case $1 in
@@ -21,41 +21,48 @@ show-environment) echo \"OF_MANAGER=\\$'$HOME/a b'\" ;;
 show) cat \"$HOME/properties\" ;;
 esac";
 
-struct Host(TempDir);
+struct MockHost(TempDir);
 
-impl Host {
-    fn new() -> Result<Host> {
-        let host = Host(TempDir::new()?);
+impl MockHost {
+    fn new() -> Result<MockHost> {
+        let host = MockHost(TempDir::new()?);
         let script = host.0.path().join("systemctl");
         fs::write(&script, SYSTEMCTL)?;
         fs::set_permissions(script, fs::Permissions::from_mode(0o755)).map(|()| Ok(host))?
     }
 
     /// Replaces `@` by the host's directory.
-    fn fill(&self, text: &str) -> String {
+    fn expand(&self, text: &str) -> String {
         text.replace('@', &self.0.path().to_string_lossy())
     }
 
-    /// `|` separates the `properties`. Earlier ones count.
+    /// Defines the unit that the mock `systemctl` reports. `properties` are separated by `|`; the
+    /// first occurrence of a property wins.
     fn set_unit(&self, command: &str, properties: &str) -> Result<()> {
         let unit = format!(
             "{properties}|Id=coracle.service|LoadState=loaded|ActiveState=inactive|\
              ExecStart={{ path=/bin/x ; argv[]={command} ; ignore_errors=no ; pid=0 }}"
         );
-        Ok(fs::write(self.fill("@/properties"), self.fill(&unit).replace('|', "\n"))?)
+        Ok(fs::write(self.expand("@/properties"), self.expand(&unit).replace('|', "\n"))?)
     }
 
     fn restore(&self, arguments: &str, shell: &str) -> Result<String> {
         let mut command = commands::isolated(programs::coracle()?);
-        command.env_clear().env("PATH", self.fill("@:/usr/bin:/bin")).env("HOME", self.fill("@"));
+        command
+            .env_clear()
+            .env("PATH", self.expand("@:/usr/bin:/bin"))
+            .env("HOME", self.expand("@"));
         command.envs(shell.split(' ').filter_map(|variable| variable.split_once('=')));
-        run(command.current_dir(self.0.path()).arg("restore").args(self.fill(arguments).split(' ')))
+        run(command
+            .current_dir(self.0.path())
+            .arg("restore")
+            .args(self.expand(arguments).split(' ')))
     }
 
-    /// With a snapshot in `saved.db`.
-    fn with_snapshot() -> Result<Host> {
-        let (host, cluster) = (Host::new()?, Cluster::start(Kind::Coracle, 1)?);
-        ctl(&cluster, &host.fill("snapshot save @/saved.db")).map(|_| host)
+    /// Creates a host with a snapshot in `saved.db`.
+    fn with_snapshot() -> Result<MockHost> {
+        let (host, cluster) = (MockHost::new()?, Cluster::start(Kind::Coracle, 1)?);
+        ctl(&cluster, &host.expand("snapshot save @/saved.db")).map(|_| host)
     }
 }
 
@@ -63,8 +70,11 @@ const DRY_RUN: &str = "saved.db --initial-cluster=default=http://localhost:2380 
 
 #[test]
 fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
-    let host = Host::with_snapshot()?;
-    fs::write(host.fill("@/a b.env"), host.fill("ETCD_DATA_DIR=@/file\nFLAGS='--name default'\n"))?;
+    let host = MockHost::with_snapshot()?;
+    fs::write(
+        host.expand("@/a b.env"),
+        host.expand("ETCD_DATA_DIR=@/file\nFLAGS='--name default'\n"),
+    )?;
     let files = "Environment=ETCD_DATA_DIR=/unit \"WAL=@/a b\" ETCD_NAME=gone|\
                  EnvironmentFiles=/missing (ignore_errors=yes)|\
                  EnvironmentFiles=@/a b.env (ignore_errors=no)|UnsetEnvironment=ETCD_NAME";
@@ -85,16 +95,19 @@ fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
     ] {
         host.set_unit(command, properties)?;
         let output = host.restore(DRY_RUN, "")?;
-        ensure!(output.contains(&host.fill(&format!(" in {directory}\n"))), "{command}: {output}");
+        ensure!(
+            output.contains(&host.expand(&format!(" in {directory}\n"))),
+            "{command}: {output}"
+        );
     }
     Ok(())
 }
 
 #[test]
-fn a_setting_that_cannot_be_known_is_named_with_the_command_to_fill_in() -> Result<()> {
-    let host = Host::with_snapshot()?;
+fn an_unresolvable_setting_is_reported_with_a_command_template() -> Result<()> {
+    let host = MockHost::with_snapshot()?;
     let serve = "coracle serve --data-dir=@/d";
-    fs::write(host.fill("@/etcd"), "#!/bin/sh")?;
+    fs::write(host.expand("@/etcd"), "#!/bin/sh")?;
     for (command, properties, named) in [
         (serve, "NeedDaemonReload=yes", "daemon-reload"),
         (serve, "EnvironmentFiles=/missing (ignore_errors=no)", "EnvironmentFile=/missing"),
@@ -118,37 +131,37 @@ fn a_setting_that_cannot_be_known_is_named_with_the_command_to_fill_in() -> Resu
         ("nice env ETCD_DATA_DIR=/d coracle serve", "", "ExecStart="),
     ] {
         host.set_unit(command, properties)?;
-        let error = refused(host.restore("saved.db", ""), named)?;
+        let error = expect_error(host.restore("saved.db", ""), named)?;
         ensure!(error.contains("\n  coracle restore saved.db --data-dir=DIR "), "{error}");
     }
-    ensure!(!fs::exists(host.fill("@/d"))?);
+    ensure!(!fs::exists(host.expand("@/d"))?);
     host.set_unit(serve, "LoadState=masked")?;
-    refused(host.restore("saved.db --unit=coracle", ""), "no startable unit")?;
+    expect_error(host.restore("saved.db --unit=coracle", ""), "no startable unit")?;
 
-    // The flags do not make the command forget the unit.
+    // Even with explicit flags, the command still checks the unit.
     let flags = "saved.db --data-dir=@/d --initial-cluster=default=http://localhost:2380";
     host.set_unit("/bin/start", "ActiveState=activating")?;
-    refused(host.restore(flags, ""), "systemctl stop coracle.service")?;
+    expect_error(host.restore(flags, ""), "systemctl stop coracle.service")?;
     host.set_unit("/bin/start", "User=no-such-user")?;
-    refused(host.restore(flags, ""), "User=no-such-user")?;
+    expect_error(host.restore(flags, ""), "User=no-such-user")?;
     ensure!(host.restore(&format!("{flags} --unit="), "")?.contains("Restored."));
     Ok(())
 }
 
 #[test]
-fn the_source_is_read_with_the_keys_of_the_service_unless_the_shell_has_its_own() -> Result<()> {
-    let (host, (bucket, backup)) = (Host::new()?, Bucket::start()?);
+fn the_backup_is_read_with_the_units_credentials_unless_the_shell_has_its_own() -> Result<()> {
+    let (host, (bucket, backup)) = (MockHost::new()?, Bucket::start()?);
     let head = Arc::new(Mutex::new(String::new()));
     let last = head.clone();
     bucket.set_rule(move |request| {
         last.lock().clone_from(&request.head);
-        Verdict::Serve
+        BucketAction::Serve
     });
     let is_address = |it: &&String| it.contains("=http://") || it.starts_with("NO_PROXY");
     let addresses = Vec::from_iter(backup.variables.iter().filter(is_address).cloned()).join(" ");
-    fs::create_dir_all(host.fill("@/service/.aws"))?;
+    fs::create_dir_all(host.expand("@/service/.aws"))?;
     let profile = "[default]\naws_access_key_id=profile\naws_secret_access_key=x\n";
-    fs::write(host.fill("@/service/.aws/credentials"), profile)?;
+    fs::write(host.expand("@/service/.aws/credentials"), profile)?;
     let keys = "AWS_ACCESS_KEY_ID=service AWS_SECRET_ACCESS_KEY=x";
     let session = &*format!("{keys} AWS_SESSION_TOKEN=t");
     for (command, service, shell, key, has_token) in [
@@ -167,7 +180,10 @@ fn the_source_is_read_with_the_keys_of_the_service_unless_the_shell_has_its_own(
     ] {
         host.set_unit(command, &format!("Environment=ETCD_DATA_DIR=@/d {addresses} {service}"))?;
         let arguments = format!("{} --data-dir=@/d --dry-run", backup.address);
-        refused(host.restore(&arguments, &format!("{addresses} {shell}")), "there is no backup")?;
+        expect_error(
+            host.restore(&arguments, &format!("{addresses} {shell}")),
+            "there is no backup",
+        )?;
         let head = std::mem::take(&mut *head.lock());
         ensure!(head.contains(&format!("credential={key}/")), "{service}, {shell}: {head}");
         ensure!(head.contains("\nx-amz-security-token") == has_token, "{service}, {shell}");

@@ -1,5 +1,5 @@
-//! Tests members with a wrong folder: an older copy, an empty mount point, another member's log.
-//! The tests also run etcd where it handles the case.
+//! Tests members that start with the wrong directory: a stale copy, an empty mount point, or
+//! another member's WAL. Where etcd handles the case, the tests also run against etcd.
 
 use std::fs;
 use std::path::Path;
@@ -31,7 +31,7 @@ fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let mut cluster = Cluster::start_with(kind, 3, kind.like_etcd())?;
         etcdctl(&cluster, 0, &["put", "a", "old"])?;
-        // Another member becomes the leader and keeps track of what this one acknowledges.
+        // After this stop another member is the leader, and it tracks what member 1 acknowledges.
         cluster.stop(1)?;
         let (data, old) = (cluster.data_dir(1), cluster.folder().join("old"));
         copy(&data, &old)?;
@@ -46,8 +46,8 @@ fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
         cluster.restart(1)?;
         cluster.wait_for_exit(1)?;
         let logs = cluster.logs();
-        let said = logs.lines().find(|line| line.contains("corrupted, truncated, or lost?"));
-        println!("{kind:?}: {}", said.with_context(|| format!("it does not say why:\n{logs}"))?);
+        let message = logs.lines().find(|line| line.contains("corrupted, truncated, or lost?"));
+        println!("{kind:?}: {}", message.with_context(|| format!("it does not say why:\n{logs}"))?);
         ensure!(etcdctl(&cluster, 0, &["get", "a", "--print-value-only"])? == "new\n");
     }
     Ok(())
@@ -55,13 +55,13 @@ fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn a_member_whose_log_folder_is_not_mounted_does_not_start() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (wal, elsewhere) = (folder.path().join("wal"), folder.path().join("elsewhere"));
+fn a_member_whose_wal_directory_is_not_mounted_does_not_start() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (wal, elsewhere) = (dir.path().join("wal"), dir.path().join("elsewhere"));
     let mut cluster =
         Cluster::start_with(Kind::Coracle, 1, &[&format!("--wal-dir={}", wal.display())])?;
     etcdctl(&cluster, 0, &["put", "a", "1"])?;
-    // The member stops, so that its database contains the put.
+    // Stop the member cleanly, so that the put is flushed to its database.
     cluster.stop(0)?;
     fs::rename(&wal, &elsewhere)?;
     fs::create_dir(&wal)?;
@@ -81,21 +81,20 @@ fn a_member_whose_log_folder_is_not_mounted_does_not_start() -> Result<()> {
 }
 
 #[test]
-fn two_members_do_not_share_a_log_folder() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let flag = format!("--wal-dir={}", folder.path().display());
+fn two_members_cannot_share_a_wal_directory() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let flag = format!("--wal-dir={}", dir.path().display());
     let mut cluster = Cluster::new(Kind::Coracle, 2, "http", &[&flag])?.spawned()?;
     eventually("the exit of a member", || Ok(cluster.has_exited(0)? || cluster.has_exited(1)?))?;
     let logs = cluster.logs();
-    let text =
-        format!("the WAL directory {} is in use by another process", folder.path().display());
+    let text = format!("the WAL directory {} is in use by another process", dir.path().display());
     ensure!(logs.contains(&text), "it does not say why:\n{logs}");
     Ok(())
 }
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn the_remedy_in_the_error_saves_the_rest_of_a_damaged_database() -> Result<()> {
+fn the_command_in_the_error_salvages_a_corrupt_database() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     for number in 1..=9 {
         etcdctl(&cluster, 0, &["put", &format!("key-{number}"), &format!("value-{number}")])?;
@@ -118,8 +117,8 @@ fn the_remedy_in_the_error_saves_the_rest_of_a_damaged_database() -> Result<()> 
     let command = command.with_context(|| format!("it does not say what to do:\n{logs}"))?;
     let output =
         Command::new(programs::coracle()?).args(command.split_whitespace().skip(1)).output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success() && said.contains("\"revision\": 6"), "{command}: {said}");
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success() && message.contains("\"revision\": 6"), "{command}: {message}");
     fs::remove_dir_all(&data)?;
     fs::rename(data.with_extension("data.restored"), &data)?;
     cluster.restart(0)?;

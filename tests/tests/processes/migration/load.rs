@@ -1,4 +1,5 @@
-//! Clients write and watch while three members move to Coracle and back, and are killed meanwhile.
+//! Clients write and watch while three members are migrated to Coracle and back, and are killed
+//! along the way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,36 +25,36 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{kill_all, start_as};
-use crate::snapshots::{check, etcdctl, member};
+use crate::snapshots::{check_state, etcdctl, member};
 
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
-struct Seen {
+struct Observations {
     /// The key and the revision of each acknowledged put.
     puts: Vec<(String, i64)>,
     events: Vec<(Bytes, i64)>,
-    highest: i64,
-    has_gone_back: bool,
+    highest_revision: i64,
+    revision_regressed: bool,
 }
 
-async fn write(writer: usize, mut client: Member, seen: Arc<Mutex<Seen>>) {
+async fn write(writer: usize, mut client: Member, observed: Arc<Mutex<Observations>>) {
     for key in (0..).map(|number| format!("{writer}/{number}")) {
-        let highest = seen.lock().highest;
+        let highest = observed.lock().highest_revision;
         if let Ok(revision) = client.put(&key, b"", 0).await {
-            let mut seen = seen.lock();
-            seen.has_gone_back |= revision <= highest;
-            seen.highest = seen.highest.max(revision);
-            seen.puts.push((key, revision));
+            let mut observed = observed.lock();
+            observed.revision_regressed |= revision <= highest;
+            observed.highest_revision = observed.highest_revision.max(revision);
+            observed.puts.push((key, revision));
         }
         sleep(PAUSE).await;
     }
 }
 
-/// Continues after its last event at each member in turn.
-async fn watch(endpoints: Vec<String>, seen: Arc<Mutex<Seen>>) {
+/// Watches all keys. After a failure, resumes from the last event at the next member.
+async fn watch(endpoints: Vec<String>, observed: Arc<Mutex<Observations>>) {
     for endpoint in endpoints.into_iter().cycle() {
-        let start_revision = seen.lock().events.last().map_or(1, |(_, revision)| revision + 1);
+        let start_revision = observed.lock().events.last().map_or(1, |(_, revision)| revision + 1);
         let create = WatchCreateRequest {
             key: "0".into(),
             range_end: "\0".into(),
@@ -68,7 +69,7 @@ async fn watch(endpoints: Vec<String>, seen: Arc<Mutex<Seen>>) {
                 WatchClient::new(client.channel()).watch(requests.chain(stream::pending())).await
         {
             while let Ok(Some(response)) = responses.get_mut().message().await {
-                seen.lock().events.extend(
+                observed.lock().events.extend(
                     response
                         .events
                         .into_iter()
@@ -81,8 +82,8 @@ async fn watch(endpoints: Vec<String>, seen: Arc<Mutex<Seen>>) {
     }
 }
 
-/// Ends the members in any order, and starts two or three of them as `kind`.
-fn switch(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Result<()> {
+/// Kills the members in random order, and restarts two or three of them as `kind`.
+fn switch_servers(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Result<()> {
     let mut order = [0, 1, 2];
     order.shuffle(random);
     for index in order {
@@ -95,7 +96,7 @@ fn switch(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Result<()> 
         started.iter().try_for_each(|index| cluster.convert_to_etcd(*index))?;
     }
     start_as(cluster, kind, started)?;
-    // These kills hit the takeover itself.
+    // Kill the members again during the takeover itself.
     for &index in started.iter().filter(|_| kind == Kind::Coracle) {
         std::thread::sleep(PAUSE * random.random_range(0..40));
         cluster.kill(index)?;
@@ -106,20 +107,21 @@ fn switch(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs etcd"]
-async fn fs_01_clients_lose_nothing_through_moves_with_kills() -> Result<()> {
-    let (mut random, seen) = (StdRng::seed_from_u64(seed()?), Arc::<Mutex<Seen>>::default());
+async fn fs_01_clients_lose_nothing_during_migrations_with_kills() -> Result<()> {
+    let (mut random, observed) =
+        (StdRng::seed_from_u64(seed()?), Arc::<Mutex<Observations>>::default());
     let mut cluster =
         Cluster::start_with(Kind::Etcd, 3, &[DEFAULT_ELECTIONS, "--snapshot-count=150"])?;
     let mut writers = JoinSet::new();
     for writer in 0..6 {
-        writers.spawn(write(writer, member(&cluster, writer % 3).await?, seen.clone()));
+        writers.spawn(write(writer, member(&cluster, writer % 3).await?, observed.clone()));
     }
-    tokio::spawn(watch((0..3).map(|index| cluster.endpoint(index)).collect(), seen.clone()));
+    tokio::spawn(watch((0..3).map(|index| cluster.endpoint(index)).collect(), observed.clone()));
     for kind in [Kind::Coracle, Kind::Etcd].repeat(if is_long() { 20 } else { 2 }) {
-        let wanted = seen.lock().puts.len() + random.random_range(20..200);
-        eventually("more puts", || Ok(seen.lock().puts.len() >= wanted))
+        let wanted = observed.lock().puts.len() + random.random_range(20..200);
+        eventually("more puts", || Ok(observed.lock().puts.len() >= wanted))
             .with_context(|| cluster.log_tails())?;
-        switch(&mut cluster, kind, &mut random)?;
+        switch_servers(&mut cluster, kind, &mut random)?;
     }
     writers.shutdown().await;
     kill_all(&mut cluster)?;
@@ -128,24 +130,27 @@ async fn fs_01_clients_lose_nothing_through_moves_with_kills() -> Result<()> {
     let mut client = member(&cluster, 0).await?;
     let newest = client.put("last", b"", 0).await?;
     let state = client.picture(&[newest]).await?;
-    check(&cluster, &state).await?;
+    check_state(&cluster, &state).await?;
     eventually("the last event", || {
-        Ok(seen.lock().events.last().is_some_and(|(_, revision)| *revision == newest))
+        Ok(observed.lock().events.last().is_some_and(|(_, revision)| *revision == newest))
     })?;
-    let (stored, seen) = (
+    let (stored, observed) = (
         BTreeMap::from_iter(state.ranges[&0].iter().map(|kv| (kv.mod_revision, &kv.key))),
-        seen.lock(),
+        observed.lock(),
     );
-    ensure!(!seen.has_gone_back && etcdctl(&cluster, "alarm list")?.is_empty());
+    ensure!(!observed.revision_regressed && etcdctl(&cluster, "alarm list")?.is_empty());
     ensure!(
-        seen.puts.iter().all(|(key, revision)| stored.get(revision).is_some_and(|it| **it == *key)),
+        observed
+            .puts
+            .iter()
+            .all(|(key, revision)| stored.get(revision).is_some_and(|it| **it == *key)),
         "a put is lost"
     );
     ensure!(
-        seen.events.iter().map(|(key, revision)| (*revision, key)).eq(stored),
+        observed.events.iter().map(|(key, revision)| (*revision, key)).eq(stored),
         "the watcher has seen another history"
     );
-    println!("{} acknowledged puts, {} events", seen.puts.len(), seen.events.len());
+    println!("{} acknowledged puts, {} events", observed.puts.len(), observed.events.len());
     Ok(())
 }
 
@@ -159,8 +164,8 @@ mod long {
 
     const KEYS: i64 = 100_000;
 
-    /// Fails unless each member has all keys, and makes each write its database. etcd 3.5.0 to
-    /// 3.5.2 can store the index of an entry before its changes, and skip that entry after a kill.
+    /// Checks that each member has all keys, and makes each flush its backend. etcd 3.5.0 to 3.5.2
+    /// can persist the index of an entry before its changes, and then skip that entry after a kill.
     async fn check_and_flush(cluster: &Cluster, kind: Kind) -> Result<()> {
         for index in 0..cluster.size() {
             let mut client = member(cluster, index).await?;
@@ -174,10 +179,11 @@ mod long {
         Ok(())
     }
 
-    /// Prints the time without writes. `cargo xtask test dist` runs it with the packaged binary.
+    /// Prints how long writes are unavailable during the migration. `cargo xtask test dist` runs
+    /// this test with the packaged binary.
     #[tokio::test]
     #[ignore = "needs --long and etcd"]
-    async fn fs_01_a_gigabyte_moves() -> Result<()> {
+    async fn fs_01_a_gigabyte_is_migrated() -> Result<()> {
         for size in [1, 3] {
             let mut cluster = Cluster::start_with(Kind::Etcd, size, &["--snapshot-count=100"])?;
             let mut client = member(&cluster, 0).await?;

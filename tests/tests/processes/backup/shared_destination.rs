@@ -1,4 +1,5 @@
-//! Restored clusters, and several clusters with one destination.
+//! Tests the backup generations of restored clusters, and of several clusters that share one
+//! destination.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -8,34 +9,35 @@ use coracle_tests::http::HttpClient;
 use super::*;
 
 #[test]
-fn each_restore_has_new_revisions_and_its_own_history() -> Result<()> {
+fn each_restore_has_new_revisions_and_its_own_generation() -> Result<()> {
     let backup = Backup::new()?;
     let original = backup.start(1, &[])?;
     ctl(&original, "put k 1; put k 2")?;
-    backed_up(&original, 0)?;
-    let (time, first) = (undo::time_of(&original, 2)?, backup.histories()?.remove(0));
-    let moment = format!("--time={time} --history={}", first["history"].as_str().context("an ID")?);
+    wait_for_backup(&original, 0)?;
+    let (time, first) = (undo::time_of(&original, 2)?, backup.generations()?.remove(0));
+    let restore_point =
+        format!("--time={time} --history={}", first["history"].as_str().context("an ID")?);
     for (size, raised) in [(3, 2_000_000_000), (1, 4_000_000_000)] {
-        let restored = backup.run(backup.restore(Kind::Coracle, size, &moment)?)?;
+        let restored = backup.run(backup.restore(Kind::Coracle, size, &restore_point)?)?;
         assert_eq!((revision(&restored)?, &ctl(&restored, "get k")?[..]), (raised, "k\n1\n"));
-        refused(ctl(&restored, "get k --rev=2"), "compacted")?;
+        expect_error(ctl(&restored, "get k --rev=2"), "compacted")?;
         ctl(&restored, "put k 3")?;
-        backed_up(&restored, 0)?;
+        wait_for_backup(&restored, 0)?;
     }
-    assert_eq!(backup.histories()?.len(), 3);
-    refused(backup.utl("restore --snapshot=s"), "choose one with --history")?;
+    assert_eq!(backup.generations()?.len(), 3);
+    expect_error(backup.utl("restore --snapshot=s"), "choose one with --history")?;
     backup.utl("verify").map(drop)
 }
 
 #[test]
-fn a_generation_behind_a_dead_link_is_unreadable_and_not_absent() -> Result<()> {
-    let backup = files::stored("57013dc0")?;
+fn a_generation_behind_a_dangling_symlink_is_reported_as_unreadable() -> Result<()> {
+    let backup = files::stored_backup("57013dc0")?;
     std::os::unix::fs::symlink("absent", backup.files().join("00000000000000aa"))?;
-    refused(backup.utl("restore --snapshot=s"), "00000000000000aa cannot be read").map(drop)
+    expect_error(backup.utl("restore --snapshot=s"), "00000000000000aa cannot be read").map(drop)
 }
 
 #[test]
-fn a_copied_disk_ends_the_common_history() -> Result<()> {
+fn a_cloned_disk_forks_the_generation() -> Result<()> {
     let backup = Backup::new()?;
     let mut original = backup.start(1, &[])?;
     original.stop(0)?;
@@ -44,18 +46,18 @@ fn a_copied_disk_ends_the_common_history() -> Result<()> {
     let clusters = [backup.run(original)?, backup.run(copy)?];
     for (cluster, value) in clusters.iter().zip(["original", "copy"]) {
         ctl(cluster, &format!("put k {value}"))?;
-        backed_up(cluster, 0)?;
+        wait_for_backup(cluster, 0)?;
     }
     for cluster in &clusters {
         eventually("the finding", || Ok(diagnose(cluster)?.contains("A copy of this cluster")))?;
     }
     let mut found = Vec::new();
-    for history in backup.histories()? {
-        let flag = format!("--history={}", history["history"].as_str().context("an ID")?);
+    for generation in backup.generations()? {
+        let flag = format!("--history={}", generation["history"].as_str().context("an ID")?);
         let restored = backup.restore(Kind::Coracle, 1, &flag)?.started()?;
         found.push(format!(
             "{} {}",
-            history["is_forked"],
+            generation["is_forked"],
             ctl(&restored, "get k --print-value-only")?
         ));
     }
@@ -71,15 +73,15 @@ async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> R
     let post =
         async |path, body| HttpClient::new(&cluster.client_address(0)).post(path, body).await;
     post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#).await?;
-    refused(ctl(&cluster, "put refused v"), "space exceeded")?;
+    expect_error(ctl(&cluster, "put refused v"), "space exceeded")?;
     ctl(&cluster, "user add root:open-sesame; user grant-role root root; auth enable")?;
     let login =
         post("/v3/auth/authenticate", r#"{"name":"root","password":"open-sesame"}"#).await?.json();
     let (token, _) =
         login["token"].as_str().and_then(|it| it.split_once('.')).context("a token")?;
-    refused(ctl(&cluster, "revision"), "user name is empty")?;
+    expect_error(ctl(&cluster, "revision"), "user name is empty")?;
     ctl(&cluster, "--user=root:open-sesame role add last")?;
-    backed_up(&cluster, 0)?;
+    wait_for_backup(&cluster, 0)?;
     drop(cluster);
     for file in files_in(&backup.files())? {
         let text = String::from_utf8_lossy(&fs::read(&file)?).into_owned();
@@ -96,18 +98,21 @@ async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> R
 }
 
 #[test]
-fn the_history_of_another_cluster_is_never_chosen_by_its_moment() -> Result<()> {
+fn a_restore_point_never_selects_another_clusters_generation() -> Result<()> {
     let backup = Backup::new()?;
     let (idle, busy) = (backup.start(1, &[])?, backup.start(1, &[])?);
     ctl(&busy, "put k 2; put k 3")?;
-    backed_up(&busy, 0)?;
-    for moment in ["--rev=2".to_owned(), format!("--time={}", undo::time_of(&busy, 2)?)] {
-        refused(backup.utl(&format!("restore --snapshot=s {moment}")), "with --history")?;
-        let undo = format!("undo k {moment} --from-backup={}", backup.address);
-        refused(ctl(&idle, &undo), "cannot restore")?;
+    wait_for_backup(&busy, 0)?;
+    for restore_point in ["--rev=2".to_owned(), format!("--time={}", undo::time_of(&busy, 2)?)] {
+        expect_error(
+            backup.utl(&format!("restore --snapshot=s {restore_point}")),
+            "with --history",
+        )?;
+        let undo = format!("undo k {restore_point} --from-backup={}", backup.address);
+        expect_error(ctl(&idle, &undo), "cannot restore")?;
         assert!(ctl(&busy, &undo)?.contains("1 to change"));
     }
     let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2";
-    refused(backup.utl(&format!("restore --data-dir=d {members}")), "--initial-cluster-token")
+    expect_error(backup.utl(&format!("restore --data-dir=d {members}")), "--initial-cluster-token")
         .map(drop)
 }

@@ -1,4 +1,5 @@
-//! Slips of an operator reach `diagnose`. The writer's own tests have the cases, in virtual time.
+//! Tests that `diagnose` reports operator errors with backups. The backup writer's own tests cover
+//! the individual cases, in virtual time.
 
 use super::*;
 
@@ -10,7 +11,7 @@ fn expect_finding(cluster: &Cluster, text: &str) -> Result<()> {
 fn the_writer_takes_the_longer_retention_of_another_member() -> Result<()> {
     let backup = Backup::new()?;
     let mut cluster = backup.start(3, &["--backup-retention=1h"])?;
-    let writer = member_with(&cluster, "coracle_backup_is_writer")?;
+    let writer = member_with_metric(&cluster, "coracle_backup_is_writer")?;
     let other = (writer + 1) % 3;
     cluster.kill(other)?;
     cluster.add_flags(&["--backup-retention=2h"]);
@@ -23,7 +24,7 @@ fn the_writer_takes_the_longer_retention_of_another_member() -> Result<()> {
 }
 
 #[test]
-fn a_lost_file_and_a_key_that_is_not_there_are_findings() -> Result<()> {
+fn a_lost_file_and_an_empty_encryption_key_are_findings() -> Result<()> {
     let mut backup = Backup::new()?;
     let mut cluster = backup.start(1, &["--backup-snapshot-interval=1s"])?;
     let snapshots = || {

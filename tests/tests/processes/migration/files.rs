@@ -1,4 +1,5 @@
-//! Takes over files that are damaged, or that etcd has left between two steps.
+//! Tests the takeover of etcd files that are corrupt, or that an etcd crash has left in an
+//! intermediate state.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,9 +13,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use super::{UNFLUSHED, fingerprint, wait_for_log};
-use crate::snapshots::{check, etcdctl, member};
-use crate::takeover::{copy, refusal};
+use super::{NO_FLUSH_FLAGS, fingerprint, wait_for_log};
+use crate::snapshots::{check_state, etcdctl, member};
+use crate::takeover::{copy, startup_failure};
 
 const KEYS: usize = 45;
 const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
@@ -37,8 +38,8 @@ fn has_all_keys(cluster: &Cluster) -> Result<bool> {
     Ok(etcdctl(cluster, "get key --prefix --print-value-only")? == "value\n".repeat(KEYS))
 }
 
-fn save(data: &Path, to: &Path) -> Result<()> {
-    // Copying 64 MB of zeros would take most of the time.
+fn save_data_dir(data: &Path, to: &Path) -> Result<()> {
+    // Truncate the preallocated WAL files: copying 64 MB of zeros would dominate the run time.
     for entry in fs::read_dir(data.join("member/wal"))? {
         fs::File::options().write(true).open(entry?.path())?.set_len(32 << 10)?;
     }
@@ -47,17 +48,20 @@ fn save(data: &Path, to: &Path) -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_no_damage_that_etcd_notices_loses_a_write() -> Result<()> {
+async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
     let mut random = StdRng::seed_from_u64(seed()?);
-    let mut cluster =
-        Cluster::start_with(Kind::Etcd, 1, &[UNFLUSHED[0], UNFLUSHED[1], "--snapshot-count=30"])?;
+    let mut cluster = Cluster::start_with(
+        Kind::Etcd,
+        1,
+        &[NO_FLUSH_FLAGS[0], NO_FLUSH_FLAGS[1], "--snapshot-count=30"],
+    )?;
     put_keys(&cluster).await?;
     wait_for_log(&cluster, 0, "saved snapshot")?;
     cluster.kill(0)?;
     let (data, saved) = (cluster.data_dir(0), cluster.folder().join("saved"));
     let files = [data.join(LOG), data.join("member/snap/db"), newest_snapshot(&data)?];
-    save(&data, &saved)?;
-    let (mut refused, mut unnoticed) = (0, 0);
+    save_data_dir(&data, &saved)?;
+    let (mut rejected, mut unnoticed) = (0, 0);
     for path in files.iter().cycle().take(if is_long() { 600 } else { 24 }) {
         let mut bytes = fs::read(saved.join(path.strip_prefix(&data)?))?;
         let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
@@ -75,22 +79,22 @@ async fn fs_01_no_damage_that_etcd_notices_loses_a_write() -> Result<()> {
             fingerprint(&data)
         };
         let (before, case) = (prepare(&mut cluster)?, format!("{} at {at}, {how}", path.display()));
-        if let Some(log) = refusal(&mut cluster, Kind::Coracle)? {
+        if let Some(log) = startup_failure(&mut cluster, Kind::Coracle)? {
             ensure!(
                 log.contains("Nothing was changed") && fingerprint(&data)? == before,
                 "{case}: {log}"
             );
-            refused += 1;
+            rejected += 1;
         } else if !has_all_keys(&cluster).unwrap_or(false) {
             prepare(&mut cluster)?;
-            let is_silent = refusal(&mut cluster, Kind::Etcd)?.is_none()
+            let is_silent = startup_failure(&mut cluster, Kind::Etcd)?.is_none()
                 && !has_all_keys(&cluster).unwrap_or(false);
             ensure!(is_silent, "{case}: {}", cluster.log_tails());
             unnoticed += 1;
         }
     }
-    println!("{refused} refused, {unnoticed} unnoticed by both programs");
-    ensure!(refused > 0);
+    println!("{rejected} refused, {unnoticed} unnoticed by both programs");
+    ensure!(rejected > 0);
     Ok(())
 }
 
@@ -107,7 +111,8 @@ async fn fs_01_a_received_database_that_was_not_installed_yet_is_used() -> Resul
     cluster.stop(0)?;
     let new = fs::read(&database)?;
     fs::rename(&old, &database)?;
-    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts without the state")?;
+    let log =
+        startup_failure(&mut cluster, Kind::Coracle)?.context("it starts without the state")?;
     let missing =
         log.split(' ').find(|word| word.ends_with(".snap.db")).with_context(|| log.clone())?;
     fs::write(database.with_file_name(missing), new)?;
@@ -130,7 +135,7 @@ async fn fs_01_entries_that_were_applied_but_not_logged_yet_are_kept() -> Result
     Ok(())
 }
 
-/// Requests with their paths below `/v3/`. Several resemble the one before them.
+/// Returns requests with their gateway paths under `/v3/`. Several resemble the preceding one.
 fn similar_requests() -> Vec<(&'static str, Value)> {
     let a = json!({ "key": "YQ==", "value": "MQ==" });
     let put_a = json!({ "requestPut": a });
@@ -152,7 +157,7 @@ fn similar_requests() -> Vec<(&'static str, Value)> {
     ]
 }
 
-/// The same database, with `index` recorded as its last entry.
+/// Returns `database` with its `consistent_index` set to `index`.
 fn with_applied_index(mut database: Vec<u8>, index: u64) -> Vec<u8> {
     const KEY: &[u8] = b"consistent_index";
     for at in 0..database.len() {
@@ -165,25 +170,25 @@ fn with_applied_index(mut database: Vec<u8>, index: u64) -> Vec<u8> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_the_last_applied_entry_counts_once_also_if_etcd_has_skipped_it() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &UNFLUSHED)?;
+async fn fs_01_the_last_entry_is_applied_exactly_once_even_if_etcd_skipped_it() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &NO_FLUSH_FLAGS)?;
     let data = cluster.data_dir(0);
     let path = data.join("member/snap/db");
     let mut client = member(&cluster, 0).await?;
     let mut gateway = HttpClient::new(&cluster.client_address(0));
     let mut databases = Vec::new();
-    // A hash makes etcd write its database.
+    // A `Hash` request makes etcd flush its backend.
     client.maintenance.hash(HashRequest {}).await?;
     for (route, body) in similar_requests() {
         let before = fs::read(&path)?;
-        let answer = gateway.post(&format!("/v3/{route}"), &body.to_string()).await?.json();
-        ensure!(answer["header"].is_object(), "{body}: {answer}");
+        let response = gateway.post(&format!("/v3/{route}"), &body.to_string()).await?.json();
+        ensure!(response["header"].is_object(), "{body}: {response}");
         client.maintenance.hash(HashRequest {}).await?;
         let index = client.maintenance.status(StatusRequest {}).await?.into_inner().raft_index;
         databases.push((format!("skipped {route} {body}"), with_applied_index(before, index)));
         databases.push((format!("applied {route} {body}"), fs::read(&path)?));
         if route == "kv/deleterange" {
-            // A defragmentation stores changes without their index.
+            // A defragmentation can persist changes without their `consistent_index`.
             databases.push(("ahead".to_owned(), with_applied_index(fs::read(&path)?, index - 1)));
         }
     }
@@ -192,7 +197,7 @@ async fn fs_01_the_last_applied_entry_counts_once_also_if_etcd_has_skipped_it() 
     let authentication = etcdctl(&cluster, "auth status")?;
     cluster.stop(0)?;
     let saved = cluster.folder().join("saved");
-    save(&data, &saved)?;
+    save_data_dir(&data, &saved)?;
     for (case, database) in databases {
         cluster.kill(0)?;
         fs::remove_dir_all(&data)?;
@@ -200,7 +205,7 @@ async fn fs_01_the_last_applied_entry_counts_once_also_if_etcd_has_skipped_it() 
         fs::write(&path, database)?;
         cluster.move_to(Kind::Coracle)?;
         assert_eq!(etcdctl(&cluster, "auth status")?, authentication, "{case}");
-        check(&cluster, &expected).await.context(case)?;
+        check_state(&cluster, &expected).await.context(case)?;
     }
     wait_for_log(&cluster, 0, "recovered a write that etcd had only in its log")
 }

@@ -1,4 +1,4 @@
-//! Compares the HTTP pages that are not RPCs with those of a real etcd (GW-09).
+//! Compares the non-RPC HTTP endpoints with those of a real etcd (GW-09).
 
 use anyhow::Result;
 use coracle_tests::cluster::{Cluster, Kind};
@@ -53,7 +53,7 @@ async fn gw_09_hosts_and_origins() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn h_01_h_04_pages_and_methods_are_etcds() -> Result<()> {
+async fn h_01_h_04_endpoints_and_methods_match_etcd() -> Result<()> {
     let clusters = start_both(&[])?;
     let [mut etcd, mut coracle] = clients(&clusters);
     let alarm = |action: &str, alarm: &str| {
@@ -137,7 +137,7 @@ async fn h_02_probes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn gw_10_a_document_tells_the_paths_of_the_gateway() -> Result<()> {
+async fn gw_10_the_openapi_document_lists_the_gateway_paths() -> Result<()> {
     let served = Cluster::start(Kind::Coracle, 1)?;
     let mut client = HttpClient::new(&served.client_address(0));
     let page = client.get("/openapi.json").await?;
@@ -156,7 +156,7 @@ async fn gw_10_a_document_tells_the_paths_of_the_gateway() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn h_04_profiles_are_served_where_they_were_asked_for() -> Result<()> {
+async fn h_04_profiles_are_served_only_with_enable_pprof() -> Result<()> {
     let clusters = start_both(&["--enable-pprof"])?;
     let [mut etcd, mut coracle] = clients(&clusters);
     for path in ["/debug/pprof/", "/debug/pprof/cmdline", "/debug/pprof/nothing"] {
@@ -179,7 +179,7 @@ async fn h_04_profiles_are_served_where_they_were_asked_for() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn h_03_peers_are_told_the_version_too() -> Result<()> {
+async fn h_03_the_peer_port_also_serves_the_version() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
         let mut peer = HttpClient::new(&cluster.peer_address(0));
@@ -196,7 +196,7 @@ async fn h_03_peers_are_told_the_version_too() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn h_06_the_peer_port_lists_members_and_answers_probes_without_a_quorum() -> Result<()> {
+async fn h_06_the_peer_port_serves_members_and_probes_without_a_quorum() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let mut cluster = Cluster::start(kind, 2)?;
         cluster.kill(1)?;

@@ -1,4 +1,5 @@
-//! Wipes and rolls back real members, and follows the operator's steps afterwards.
+//! Makes real members diverge by wiping or rolling back their data, and then follows the operator's
+//! recovery steps.
 
 use std::fs;
 use std::process::Command;
@@ -11,43 +12,46 @@ use coracle_tests::wait::eventually;
 
 use crate::snapshots::coracle_utl;
 
-/// The standard output and the standard error.
-fn said(command: &mut Command) -> Result<String> {
+/// Runs `command` and returns its stdout followed by its stderr.
+fn combined_output(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
 }
 
 fn ctl(cluster: &Cluster, member: usize, line: &str) -> Result<String> {
     let endpoint = format!("--endpoints={}", cluster.endpoint(member));
-    said(coracle_ctl()?.current_dir(cluster.folder()).arg(endpoint).args(line.split(' ')))
+    combined_output(
+        coracle_ctl()?.current_dir(cluster.folder()).arg(endpoint).args(line.split(' ')),
+    )
 }
 
 fn utl(cluster: &Cluster, line: &str) -> Result<String> {
-    said(coracle_utl()?.current_dir(cluster.folder()).args(line.split(' ')))
+    combined_output(coracle_utl()?.current_dir(cluster.folder()).args(line.split(' ')))
 }
 
-/// Repeats `line` until its output contains `text`; returns that output.
+/// Retries the `ctl` command `line` until its output contains `text`; returns that output.
 fn ctl_until(cluster: &Cluster, member: usize, line: &str, text: &str) -> Result<String> {
     let output = || Ok(Some(ctl(cluster, member, line)?).filter(|it| it.contains(text)));
     eventually(text, output).map_err(|error| error.context(cluster.log_tails()))
 }
 
-/// Repeats `line`, because a member stores a difference shortly after it has found it.
+/// Retries the `utl` command `line` until its output contains `text`, because a member persists a
+/// divergence only shortly after detecting it.
 fn utl_until(cluster: &Cluster, line: &str, text: &str) -> Result<()> {
     eventually(text, || Ok(utl(cluster, line)?.contains(text)))
 }
 
-fn expect_page(cluster: &Cluster, member: usize, path: &str, text: &str) -> Result<()> {
+fn wait_for_http_text(cluster: &Cluster, member: usize, path: &str, text: &str) -> Result<()> {
     let page = || http_get(&cluster.client_address(member), path);
     eventually(text, || Ok(page().is_ok_and(|page| page.contains(text))))
 }
 
-/// The third member is stopped, and has the only copy of the key `old`. The others have begun
-/// again with the same flags, and have the key `new`.
-fn with_only_copy() -> Result<Cluster> {
+/// Returns a cluster whose third member is stopped and has the only copy of the key `old`. The
+/// other two were wiped, bootstrapped a new cluster with the same flags, and have the key `new`.
+fn cluster_with_only_copy() -> Result<Cluster> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
     ctl_until(&cluster, 2, "put old 1", "OK")?;
-    // A killed member may not have stored that the write is committed.
+    // Stop cleanly: a killed member may not have persisted that the write is committed.
     cluster.stop(2)?;
     for member in [1, 0] {
         cluster.kill(member)?;
@@ -61,13 +65,13 @@ fn with_only_copy() -> Result<Cluster> {
 }
 
 #[test]
-fn the_only_copy_stays_until_the_operator_gives_it_up() -> Result<()> {
-    let mut cluster = with_only_copy()?;
+fn the_only_copy_is_kept_until_the_operator_replaces_it() -> Result<()> {
+    let mut cluster = cluster_with_only_copy()?;
     cluster.restart(2)?;
-    expect_page(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
-    expect_page(&cluster, 0, "/metrics", "\ncoracle_differing_peers 1\n")?;
-    expect_page(&cluster, 2, "/livez", "ok")?;
-    expect_page(&cluster, 2, "/health", "DATA DIFFERS")?;
+    wait_for_http_text(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
+    wait_for_http_text(&cluster, 0, "/metrics", "\ncoracle_differing_peers 1\n")?;
+    wait_for_http_text(&cluster, 2, "/livez", "ok")?;
+    wait_for_http_text(&cluster, 2, "/health", "DATA DIFFERS")?;
     ctl_until(&cluster, 2, "get old --consistency=s --command-timeout=1m", "data differs")?;
     ctl_until(&cluster, 2, "endpoint status -w json", "raftTerm")?;
     ctl_until(&cluster, 0, "diagnose", "n3 has diverged from n1 and n2")?;
@@ -86,12 +90,13 @@ fn the_only_copy_stays_until_the_operator_gives_it_up() -> Result<()> {
 
     utl_until(&cluster, "replace-data --data-dir=n1.data", "belongs to the majority")?;
 
-    // A restart does not end the refusal, and the step also works while the member runs.
+    // The member still rejects requests after a restart, and `replace-data` also works while it
+    // runs.
     cluster.restart(2)?;
-    expect_page(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
+    wait_for_http_text(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
     utl_until(&cluster, "replace-data --data-dir=n3.data", "Now the member fetches")?;
     ctl_until(&cluster, 2, "get later", "later")?;
-    expect_page(&cluster, 0, "/metrics", "\ncoracle_differing_peers 0\n")?;
+    wait_for_http_text(&cluster, 0, "/metrics", "\ncoracle_differing_peers 0\n")?;
     let former = "n3.data/member/snap/damaged-db-0000000000000001";
     let listed = utl(&cluster, &format!("diff {former} cluster.db"))?;
     ensure!(listed.contains("old"), "{listed}");
@@ -100,9 +105,9 @@ fn the_only_copy_stays_until_the_operator_gives_it_up() -> Result<()> {
 
 #[test]
 fn the_operator_can_continue_from_the_minority() -> Result<()> {
-    let mut cluster = with_only_copy()?;
+    let mut cluster = cluster_with_only_copy()?;
     cluster.restart(2)?;
-    expect_page(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
+    wait_for_http_text(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
     for member in 0..3 {
         cluster.stop(member)?;
     }
@@ -113,7 +118,7 @@ fn the_operator_can_continue_from_the_minority() -> Result<()> {
 }
 
 #[test]
-fn a_wiped_member_returns_by_a_repair_with_its_id() -> Result<()> {
+fn a_wiped_member_is_repaired_and_keeps_its_id() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
     ctl_until(&cluster, 0, "put old 1", "OK")?;
     let members = ctl(&cluster, 0, "member list")?;
@@ -125,9 +130,9 @@ fn a_wiped_member_returns_by_a_repair_with_its_id() -> Result<()> {
     Ok(())
 }
 
-/// A cluster that has grown from one member, as kubeadm makes it. The folder `alone` has a copy of
-/// the first member from before that.
-fn grown() -> Result<Cluster> {
+/// Returns a cluster that was grown from one member, as kubeadm does it. The directory `alone` has
+/// a copy of the first member's data from when it was the only member.
+fn grown_cluster() -> Result<Cluster> {
     let flags = [DEFAULT_ELECTIONS, "--strict-reconfig-check=false"];
     let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
     ctl_until(&cluster, 0, "put first 1", "OK")?;
@@ -139,8 +144,8 @@ fn grown() -> Result<Cluster> {
         cluster.wait_healthy()?;
         cluster.join(|url| {
             let words = [&endpoint, "member", "add", name, "--peer-urls", url];
-            let answer = said(coracle_ctl()?.args(words))?;
-            ensure!(answer.contains("added to cluster"), "{answer}");
+            let response = combined_output(coracle_ctl()?.args(words))?;
+            ensure!(response.contains("added to cluster"), "{response}");
             Ok(())
         })?;
     }
@@ -150,17 +155,17 @@ fn grown() -> Result<Cluster> {
 }
 
 #[test]
-fn the_wiped_first_member_of_a_grown_cluster_begins_no_cluster_of_its_own() -> Result<()> {
-    let mut cluster = grown()?;
+fn the_wiped_first_member_of_a_grown_cluster_does_not_bootstrap_again() -> Result<()> {
+    let mut cluster = grown_cluster()?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
-    // On a busy machine, the others may take longer than the default.
+    // On a busy machine, the peers may take longer to connect than the default wait.
     cluster.add_flags(&["--former-peers-wait=1m"]);
     cluster.restart(0)?;
     ensure!(!cluster.wait_for_exit(0)?.success());
     ensure!(cluster.log(0).contains("of its cluster is connecting to it"), "{}", cluster.log(0));
 
-    // This is the remedy in the error.
+    // Apply the fix that the error message suggests.
     cluster.kill(0)?;
     let peers =
         (0..3).map(|it| format!("{}=http://{}", cluster.name(it), cluster.peer_address(it)));
@@ -171,8 +176,8 @@ fn the_wiped_first_member_of_a_grown_cluster_begins_no_cluster_of_its_own() -> R
 }
 
 #[test]
-fn a_copy_from_the_time_as_the_only_member_stops_serving_at_the_first_contact() -> Result<()> {
-    let mut cluster = grown()?;
+fn a_stale_single_member_copy_stops_serving_when_a_peer_connects() -> Result<()> {
+    let mut cluster = grown_cluster()?;
     for member in 0..3 {
         cluster.kill(member)?;
     }
@@ -182,11 +187,12 @@ fn a_copy_from_the_time_as_the_only_member_stops_serving_at_the_first_contact() 
     ctl_until(&cluster, 0, "put stray 1", "OK")?;
     cluster.restart(1)?;
     cluster.restart(2)?;
-    expect_page(&cluster, 0, "/metrics", "\ncoracle_member_differs 1\n")?;
+    wait_for_http_text(&cluster, 0, "/metrics", "\ncoracle_member_differs 1\n")?;
     ctl_until(&cluster, 1, "put third 1", "OK")?;
-    // The refusing member lists only itself, so the tools go on to the next endpoint.
+    // The diverged member lists only itself and rejects requests, so the tools try the next
+    // endpoint.
     let all = format!("--endpoints={}", cluster.endpoints());
-    let ctl_at_all = |line: &str| said(coracle_ctl()?.arg(&all).args(line.split(' ')));
+    let ctl_at_all = |line: &str| combined_output(coracle_ctl()?.arg(&all).args(line.split(' ')));
     assert_eq!(ctl_at_all("member list")?.lines().count(), 3);
     assert_eq!(ctl_at_all("put third 1")?, "OK\n");
     utl_until(&cluster, "replace-data --data-dir=n1.data", "Now the member fetches")?;

@@ -1,12 +1,12 @@
-//! What the backup has after a clean stop of all members.
+//! Tests what the backup contains after a clean shutdown of all members.
 
 use anyhow::{Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::wait::eventually;
 
-use super::{Backup, backed_up, ctl, member_with, metric, revision};
+use super::{Backup, ctl, member_with_metric, metric, revision, wait_for_backup};
 
-/// Its writer uploads nothing after the first snapshot.
+/// Starts a cluster whose backup lags: its writer uploads nothing after the first snapshot.
 fn lagging_cluster(backup: &Backup, size: usize) -> Result<Cluster> {
     let to = format!("--backup-to={}", backup.address);
     let cluster = Cluster::start_with(Kind::Coracle, size, &[&to, "--backup-max-lag=1h"])?;
@@ -15,10 +15,10 @@ fn lagging_cluster(backup: &Backup, size: usize) -> Result<Cluster> {
 }
 
 #[test]
-fn the_others_upload_what_they_have_committed_after_the_writer_stopped() -> Result<()> {
+fn the_remaining_members_upload_writes_committed_after_the_writer_stopped() -> Result<()> {
     let backup = Backup::new()?;
     let mut cluster = lagging_cluster(&backup, 3)?;
-    let writer = member_with(&cluster, "coracle_backup_is_writer")?;
+    let writer = member_with_metric(&cluster, "coracle_backup_is_writer")?;
     ctl(&cluster, "put a 1")?;
     cluster.stop(writer)?;
     cluster.wait_healthy()?;
@@ -34,7 +34,7 @@ fn the_others_upload_what_they_have_committed_after_the_writer_stopped() -> Resu
     (0..3).try_for_each(|index| cluster.restart(index))?;
     cluster.wait_healthy()?;
     ctl(&cluster, "put d 1")?;
-    backed_up(&cluster, 0)?;
+    wait_for_backup(&cluster, 0)?;
     ensure!(backup.periods()? == [[1, last + 1]]);
     Ok(())
 }
