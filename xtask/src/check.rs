@@ -145,7 +145,7 @@ const PREFIXES: [(&str, Part); 18] = [
     ("processes::backup::long::", Part::Backups),
     ("processes::long::largest_requests::", Part::Limits),
     ("processes::long::applications::", Part::Applications),
-    ("processes::moving::load::long::", Part::Dist),
+    ("processes::migration::load::long::", Part::Dist),
     ("processes::", Part::Processes),
     ("edge::package::released_", Part::Upgrade),
     ("edge::", Part::Edge),

@@ -26,7 +26,7 @@ const SOURCES: [&str; 6] = [
     "web",
     "www/exercises",
 ];
-/// The script that `web/src/exercise/tools.rs` loads.
+/// The script that `web/src/exercise/bindings.rs` loads.
 const LOADER: &str = "exercises.js";
 /// The file in which [`loader`] leaves the hash for [`files`].
 const VERSION: &str = "exercises.version";

@@ -12,7 +12,7 @@ mod table;
 use std::fmt::Write;
 
 use self::gate_table::{GATES, Gate, GateEffect};
-use self::row::{Effect, Flag, SECTIONS};
+use self::row::{Flag, FlagEffect, SECTIONS};
 use self::table::FLAGS;
 use crate::text::{SOURCES, Source};
 
@@ -41,7 +41,10 @@ fn markdown() -> String {
     let is_old = |flag: &&Flag| {
         matches!(
             flag.effect,
-            Effect::Former(_) | Effect::Gate(_) | Effect::Deprecated(..) | Effect::Removed(_)
+            FlagEffect::AliasOf(_)
+                | FlagEffect::Gate(_)
+                | FlagEffect::Deprecated(..)
+                | FlagEffect::Removed(_)
         )
     };
     table("Accepted with a warning", &mut FLAGS.iter().filter(is_old));
@@ -56,8 +59,8 @@ fn gates() -> String {
     );
     for Gate { name, stage, default, effect } in GATES {
         let effect = match effect {
-            GateEffect::Acts(meaning) => meaning.to_string(),
-            GateEffect::Idle(reason) => format!("No effect: {reason}."),
+            GateEffect::Supported(meaning) => meaning.to_string(),
+            GateEffect::NoEffect(reason) => format!("No effect: {reason}."),
         };
         let stage = stage.label().to_lowercase();
         _ = writeln!(text, "| `{name}` | {stage} | `{default}` | {effect} |");

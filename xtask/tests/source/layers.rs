@@ -21,7 +21,7 @@ const SERVER: &Layers = &[
     &["activity", "audit"],
     &["callers", "platform", "backup"],
     &["scheduling", "secrets", "security", "discovery"],
-    &["config", "system", "proto", "trust"],
+    &["config", "system", "proto", "join_policy"],
 ];
 const WEB: &Layers = &[
     &["app", "class"],
@@ -35,7 +35,7 @@ const WEB: &Layers = &[
     &["cluster_view"],
     &["widgets"],
     &["dom"],
-    &["words"],
+    &["strings"],
     &["model", "icon", "shapes"],
 ];
 /// Described in `core/src/node/mod.rs`, which defines `Node`.
