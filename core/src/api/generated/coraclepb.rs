@@ -9,7 +9,7 @@ pub struct Command {
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
     /// Older releases ignore the following fields, so the outcome of a command must not depend on them.
-    /// When the leader appended the command, in milliseconds since 1970; 0 if it keeps no times.
+    /// When the leader appended the command, in milliseconds since 1970; 0 if it records no timestamps.
     #[prost(uint64, tag = "51")]
     pub unix_millis: u64,
     /// An encoded BackupMark, on a command that changes nothing else.
@@ -69,13 +69,13 @@ pub mod command {
         DowngradeInfoSet(super::super::etcdserverpb::DowngradeInfo),
     }
 }
-/// At this entry every member begins its digest again, and hashes its stored data.
+/// A hash checkpoint: at this entry, every member resets its digest and hashes its stored data.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ComparisonMark {
     /// The cluster's origin, for members that lack it; 0 if the leader does not know it.
     #[prost(fixed64, tag = "1")]
     pub origin: u64,
-    /// The leader's clock, also on a host that gives commands no time.
+    /// The leader's clock, even on a host that does not timestamp commands.
     #[prost(uint64, tag = "2")]
     pub unix_millis: u64,
 }
@@ -84,7 +84,7 @@ pub struct ComparisonMark {
 pub struct Position {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// The command's ID. It is random, so it tells apart the logs of clusters with a common past.
+    /// The command's ID. It is random, so it distinguishes logs that share a prefix.
     #[prost(uint64, tag = "2")]
     pub command: u64,
     #[prost(int64, tag = "3")]
@@ -93,33 +93,33 @@ pub struct Position {
     #[prost(uint64, tag = "4")]
     pub unix_millis: u64,
 }
-/// Which member writes the continuous backup, and how far it has come.
+/// Which member writes the continuous backup, and its progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupMark {
     /// A mark replaces only one with a lower number, so one of two simultaneous claims fails.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    /// The random ID under which this cluster's files are stored.
+    /// The random ID of the generation, under which this cluster's files are stored.
     #[prost(uint64, tag = "2")]
     pub history: u64,
     #[prost(uint64, tag = "3")]
     pub member: u64,
-    /// The end of what can be restored.
+    /// The latest recovery point.
     #[prost(message, optional, tag = "4")]
     pub saved: ::core::option::Option<Position>,
     /// The first entry that members keep in their logs for the backup.
     #[prost(uint64, tag = "5")]
     pub keep_from: u64,
-    /// An operator has ended the backup, and no member has begun another one.
+    /// An operator has ended the backup, and no member has started a new generation.
     #[prost(bool, tag = "6")]
     pub is_ended: bool,
-    /// How the history's files are encoded. 0.3.0 drops these, but cannot continue such a history.
+    /// The generation's encoding. 0.3.0 drops these fields, but cannot continue such a generation.
     #[prost(bool, tag = "7")]
     pub is_compressed: bool,
     /// A checksum of the public keys; 0 without encryption.
     #[prost(uint64, tag = "8")]
     pub keys: u64,
-    /// With `is_ended`: the history that was ended, to which `keys` belongs. 0 if there was none, or
+    /// With `is_ended`: the ended generation, to which `keys` belongs. 0 if there was none, or
     /// if an older release has ended it.
     #[prost(uint64, tag = "9")]
     pub ended_history: u64,
@@ -178,7 +178,7 @@ pub mod auth_command {
         ),
     }
 }
-/// A log-in with the right password. The token is these letters, a dot, and the entry's index.
+/// A login whose password was verified. The token is `letters`, a dot, and the entry's index.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Authenticate {
     #[prost(string, tag = "1")]
@@ -302,10 +302,10 @@ pub struct Hello {
     /// The newest protocol that the sender knows. 0 from commit 0040950, which knows 1.
     #[prost(uint32, tag = "6")]
     pub newest_protocol: u32,
-    /// Set by the side that connects if it also answers requests on this connection.
+    /// Set by the connecting side if it also serves requests on this connection.
     #[prost(bool, tag = "7")]
     pub answers_requests: bool,
-    /// Where a member that has lost its data can ask the caller. Left out if the frame has no room.
+    /// Lets a member that has lost its data contact the sender. Omitted if it does not fit the frame.
     #[prost(string, repeated, tag = "8")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -351,10 +351,10 @@ pub mod peer_request {
         MoveLeader(super::MoveLeader),
         #[prost(message, tag = "12")]
         HashKv(super::super::etcdserverpb::HashKvRequest),
-        /// Asks for the member's state, for a console. The host answers it.
+        /// Asks for the member's state, for a console. The host handles it.
         #[prost(message, tag = "13")]
         Report(super::ReportRequest),
-        /// Older releases answer these with an error. For a ping, any answer will do.
+        /// Older releases reject the following requests. For a ping, any response is sufficient.
         #[prost(bytes, tag = "14")]
         Ping(::prost::bytes::Bytes),
         #[prost(message, tag = "16")]
@@ -369,7 +369,7 @@ pub mod peer_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerResponse {
-    /// Only in the answer to a request that has it.
+    /// Present only if the request had this field.
     #[prost(message, optional, boxed, tag = "51")]
     pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
     #[prost(
@@ -424,7 +424,7 @@ pub mod peer_response {
         Error(super::Status),
     }
 }
-/// What the sender has applied, which the receiver compares with what it has applied itself.
+/// A summary of the sender's lineage, which the receiver compares with its own for divergence.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Past {
     #[prost(fixed64, tag = "1")]
@@ -434,7 +434,7 @@ pub struct Past {
     pub origin: u64,
     #[prost(uint64, tag = "3")]
     pub applied: u64,
-    /// The terms from the entry on that the receiver last reported as applied.
+    /// The terms since the entry that the receiver last reported as applied.
     #[prost(message, repeated, tag = "4")]
     pub terms: ::prost::alloc::vec::Vec<TermStart>,
     #[prost(bool, tag = "5")]
@@ -446,16 +446,16 @@ pub struct Past {
     pub earlier_digest: ::core::option::Option<Digest>,
     #[prost(message, optional, tag = "8")]
     pub stored: ::core::option::Option<StoredHash>,
-    /// A random number that changes when the sender gives up its data for the cluster's; 0 before.
+    /// A random number that changes when the sender's data is replaced; initially 0.
     #[prost(fixed64, tag = "9")]
     pub copy: u64,
     /// Whether the sender's member table shows that the receiver has run before.
     #[prost(bool, tag = "10")]
     pub receiver_has_run: bool,
-    /// Set if the sender has found that the receiver differs.
+    /// Set if the sender has detected that the receiver has diverged.
     #[prost(message, optional, tag = "11")]
     pub finding: ::core::option::Option<Finding>,
-    /// The sender's record, beside a finding: the receiver's table may lack it.
+    /// The sender's member record, sent with a finding because the receiver's table may lack it.
     #[prost(message, optional, boxed, tag = "12")]
     pub sender: ::core::option::Option<
         ::prost::alloc::boxed::Box<super::etcdserverpb::Member>,
@@ -474,7 +474,7 @@ pub struct TermStart {
     /// Whether the term may have earlier entries, which an older release or etcd has applied.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
-    /// The index and the random ID of the term's first command; 0 until it has one. After machines
+    /// The index and the random ID of the term's first command; 0 until it has one. If machines
     /// were rolled back, two leaders can use the same term, but not the same ID.
     #[prost(uint64, tag = "4")]
     pub command_index: u64,
@@ -505,14 +505,14 @@ pub struct StoredHash {
     #[prost(fixed64, tag = "4")]
     pub others: u64,
 }
-/// The evidence that two members differ.
+/// The evidence that two members have diverged.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Finding {
     #[prost(enumeration = "finding::Kind", tag = "1")]
     pub kind: i32,
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// The `copy` of the member about which it was made.
+    /// The `copy` of the diverged member when the divergence was detected.
     #[prost(fixed64, tag = "3")]
     pub copy: u64,
 }
@@ -533,7 +533,7 @@ pub mod finding {
     pub enum Kind {
         /// They have committed different entries at `index`.
         Entries = 0,
-        /// Their clusters began separately.
+        /// Their clusters were bootstrapped separately.
         Origin = 1,
         /// The entries up to `index` have changed their data differently.
         Changes = 2,
@@ -565,10 +565,10 @@ pub mod finding {
         }
     }
 }
-/// The record in the state that says which entries have led to it.
+/// The record in the state machine that identifies the entries that produced it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Lineage {
-    /// A random number that the cluster got when it began; 0 if it is not known.
+    /// A random number that was chosen when the cluster was bootstrapped; 0 if it is not known.
     #[prost(fixed64, tag = "1")]
     pub origin: u64,
     #[prost(message, repeated, tag = "2")]
@@ -608,7 +608,7 @@ pub struct AppendEntries {
     /// Asks the receiver to check whether it can call the leader, because another member cannot.
     #[prost(bool, tag = "6")]
     pub call_back: bool,
-    /// The previous entry is in a message that was still unanswered, and may arrive later.
+    /// The previous entry is in a message that was still unacknowledged, and may arrive later.
     #[prost(bool, tag = "7")]
     pub pipelined: bool,
     /// The leader has had entries for several election timeouts without committing any.
@@ -686,7 +686,7 @@ pub struct VoteRequest {
     pub last_log_id: ::core::option::Option<LogId>,
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
-    /// The sender has found that the leader's process has ended. The receiver may soon find it too.
+    /// The sender has detected that the leader's process has exited. The receiver may detect it soon.
     #[prost(bool, tag = "4")]
     pub leader_ended: bool,
 }
@@ -698,14 +698,14 @@ pub struct VoteResponse {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
-    /// In the answer to a pre-vote: the last entry that the voter knows to be committed.
+    /// In the response to a pre-vote: the last entry that the voter knows to be committed.
     #[prost(message, optional, tag = "4")]
     pub committed: ::core::option::Option<LogId>,
 }
 /// One part of a Raft snapshot. The first one contains the metadata, the last one has `done` set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotChunk {
-    /// Identifies the transfer. A chunk of another transfer than the current one begins a new one.
+    /// Identifies the transfer. A chunk with a different ID starts a new transfer.
     #[prost(uint64, tag = "1")]
     pub transfer: u64,
     #[prost(uint64, tag = "2")]
@@ -787,8 +787,8 @@ pub struct LeaseTimeToLiveReply {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Members {}
-/// The answer to `Members` of a process that has no data, and looks for its cluster (`--join`).
-/// Older releases take it for no answer.
+/// The response to `Members` from a process that has no data and is looking for its cluster
+/// (`--join`). Older releases treat it as no response.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Newcomer {
     /// Random. The process recognises itself by it.
@@ -804,7 +804,7 @@ pub struct Newcomer {
     /// It has lost only its database, and so does not count as empty.
     #[prost(bool, tag = "5")]
     pub has_log: bool,
-    /// With `starts_from_backup`: what it has found in its destination. Absent until it can read that.
+    /// With `starts_from_backup`: the backup in its destination. Absent until that can be read.
     #[prost(message, optional, tag = "6")]
     pub backup: ::core::option::Option<FoundBackup>,
     /// Nothing serves clients at these URLs, whatever accepts connections there.
@@ -816,7 +816,7 @@ pub struct Newcomer {
     #[prost(bool, tag = "9")]
     pub starts_from_snapshot: bool,
 }
-/// The newest history in a destination and its last entry. Both are 0 if there is no backup.
+/// The newest generation in a destination and its last entry. Both are 0 if there is no backup.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundBackup {
     #[prost(fixed64, tag = "1")]
@@ -847,14 +847,14 @@ pub struct MembersResponse {
     /// Whether the responding member accepts messages above 64 MiB.
     #[prost(bool, tag = "8")]
     pub takes_large_messages: bool,
-    /// The responding member's clock; 0 if it keeps no times.
+    /// The responding member's clock; 0 if it records no timestamps.
     #[prost(uint64, tag = "9")]
     pub unix_millis: u64,
     /// Set if no majority agrees with the responding member's data, so that its table may be wrong.
     #[prost(bool, tag = "10")]
     pub refuses_clients: bool,
 }
-/// Asks how fast the receiver reaches a majority without the sender.
+/// Asks for the receiver's round-trip time to a majority that excludes the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MeasureLinks {
     #[prost(uint64, tag = "1")]
@@ -866,7 +866,7 @@ pub struct ReportRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub question: ::prost::bytes::Bytes,
 }
-/// The time until a majority has answered a ping.
+/// The time until a majority has responded to a ping.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkTimes {
     #[prost(uint64, tag = "1")]
@@ -875,7 +875,7 @@ pub struct LinkTimes {
     #[prost(uint64, tag = "2")]
     pub padded_micros: u64,
 }
-/// Asks for stored key-values that are damaged at the sender.
+/// Asks for stored key-values that are corrupt at the sender.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchValues {
     /// Keys of the bucket "key".
@@ -888,7 +888,7 @@ pub struct FetchedValues {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Asks for a part of the receiver's state, which replaces the sender's. It may be repeated.
+/// Asks for a part of the receiver's state, which replaces the sender's. It may be retried.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchState {
     /// A random number for each transfer.
@@ -918,7 +918,7 @@ pub struct Space {
     /// Whether the member is well below its quota.
     #[prost(bool, tag = "1")]
     pub has_room: bool,
-    /// Whether it defragments, or asks the others whether it may.
+    /// Whether it is defragmenting, or is asking its peers for permission to.
     #[prost(bool, tag = "2")]
     pub defragments: bool,
 }
