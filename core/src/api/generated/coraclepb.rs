@@ -8,8 +8,8 @@ pub struct Command {
     /// The caller on whose behalf it was proposed; absent for a client without credentials.
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
-    /// Older releases ignore the following fields, so the outcome of a command must not depend on them.
-    /// When the leader appended the command, in milliseconds since 1970; 0 if it records no timestamps.
+    /// Older releases ignore the following fields, so the result of a command must not depend on them.
+    /// When the leader appended the command, in Unix milliseconds; 0 if it records no timestamps.
     #[prost(uint64, tag = "51")]
     pub unix_millis: u64,
     /// An encoded BackupMark, on a command that changes nothing else.

@@ -10,8 +10,8 @@ use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
+use super::evaluator::{self, Attempt, Evaluator};
 use super::facts::NodeFacts;
-use super::judge::{self, Attempt, Judge};
 use super::mismatch::{Mismatch, first_match};
 use super::nodes::{StepStart, leader};
 use super::transcript::Transcript;
@@ -125,7 +125,7 @@ impl Progress {
         let mut found = Vec::new();
         for condition in all.chain(&task.wait) {
             if condition.during.is_empty() || condition.during.iter().any(|it| open.contains(it)) {
-                judge::queries(condition, &mut found);
+                evaluator::queries(condition, &mut found);
             }
         }
         found
@@ -200,7 +200,7 @@ impl Progress {
         let is_pending =
             runs.iter().any(|it| it.exit_code().is_none() && it.transcript().is_pending());
         let is_fresh = facts.time >= ends.fold(self.stage.0, Nanos::max) && !is_pending;
-        let judge = Judge {
+        let evaluator = Evaluator {
             lab,
             step_start: self.step_start,
             attempts: &attempts,
@@ -211,10 +211,10 @@ impl Progress {
             written_keys: &written,
         };
         let was_stuck = matches!(self.stuck, Some(StuckReason::Condition(_)));
-        self.update_stuck(task, &judge);
+        self.update_stuck(task, &evaluator);
         let is_stuck = matches!(self.stuck, Some(StuckReason::Condition(_)));
         let checks =
-            open.iter().map(|number| (number - 1, judge.check(&task.goals[number - 1].when)));
+            open.iter().map(|number| (number - 1, evaluator.check(&task.goals[number - 1].when)));
         let mut misses = Vec::new();
         for (index, check) in checks {
             match check {
@@ -235,7 +235,7 @@ impl Progress {
         }
         self.update_feedback(
             task,
-            &judge,
+            &evaluator,
             runs,
             first_match(misses).err().unwrap_or(Mismatch::Goal),
         );
@@ -260,13 +260,13 @@ impl Progress {
         runs.iter().filter_map(attempt).collect()
     }
 
-    fn update_stuck(&mut self, task: &Task, judge: &Judge<'_>) {
-        let applies = |(index, stuck): (usize, &Goal)| match judge.check(&stuck.when) {
+    fn update_stuck(&mut self, task: &Task, evaluator: &Evaluator<'_>) {
+        let applies = |(index, stuck): (usize, &Goal)| match evaluator.check(&stuck.when) {
             Err(Mismatch::Unknown) => self.stuck == Some(StuckReason::Condition(index)),
             check => check.is_ok(),
         };
         let found = task.stuck.iter().enumerate().position(applies).map(StuckReason::Condition);
-        let is_lost = has_lost_disks(judge.lab) && !self.step_start.has_lost_disks;
+        let is_lost = has_lost_disks(evaluator.lab) && !self.step_start.has_lost_disks;
         self.stuck = found.or(is_lost.then_some(StuckReason::DisksLost));
     }
 
@@ -300,11 +300,11 @@ impl Progress {
     fn update_feedback(
         &mut self,
         task: &Task,
-        judge: &Judge<'_>,
+        evaluator: &Evaluator<'_>,
         runs: &[&dyn ExecutedCommand],
         miss: Mismatch,
     ) {
-        let waits = first_match(task.wait.iter().map(|condition| judge.check(condition)));
+        let waits = first_match(task.wait.iter().map(|condition| evaluator.check(condition)));
         if waits != Err(Mismatch::Unknown) {
             self.pauses_time = waits.is_ok() && self.stuck.is_none();
         }
@@ -317,9 +317,9 @@ impl Progress {
             None => (None, None),
         };
         // Advice about a command is shown until the next attempt.
-        let place = judge.attempts.iter().position(|it| Some(it.run.id()) == command);
-        let attempts = place.map_or(&[][..], |place| &judge.attempts[place..=place]);
-        let latest = Judge { attempts, ..*judge };
+        let position = evaluator.attempts.iter().position(|it| Some(it.run.id()) == command);
+        let attempts = position.map_or(&[][..], |index| &evaluator.attempts[index..=index]);
+        let latest = Evaluator { attempts, ..*evaluator };
         let applies = |(index, advice): (usize, &Goal)| match latest.check(&advice.when) {
             Err(Mismatch::Unknown) => self.advice == Some(index),
             check => check.is_ok(),

@@ -8,7 +8,7 @@
 //! | this file | scripts, on any host of the laboratory |
 //! | [`nodes`] | resolves node names such as `leader` |
 //! | [`goals`] | the learner's progress through the goals |
-//! | [`judge`], [`mismatch`] | whether one condition holds, and why not |
+//! | [`evaluator`], [`mismatch`] | whether one condition holds, and why not |
 //! | [`transcript`] | the requests and responses of a command |
 //! | [`reads`], [`writes`] | conditions about requests |
 //! | [`output`] | conditions about a command's words and output |
@@ -26,10 +26,10 @@
 pub mod challenge;
 pub mod check;
 mod cluster;
+mod evaluator;
 mod facts;
 mod feedback;
 pub mod goals;
-mod judge;
 pub mod local;
 mod mismatch;
 mod nodes;
@@ -46,9 +46,9 @@ mod writes;
 use coracle_lab::protocol::{Action, Lab, Nanos, NodeNumber, Settings};
 use coracle_lab::queries::{Query, QueryResult};
 
+use self::evaluator::Evaluator;
 pub use self::facts::NodeFacts;
 use self::goals::ExecutedCommand;
-use self::judge::Judge;
 pub use self::nodes::{StepStart, leader, node};
 pub use self::transcript::Transcript;
 pub use self::variant::{Placeholders, VARIANTS, with_seed};
@@ -276,13 +276,15 @@ impl ScriptPlayer {
     ) -> Result<bool, String> {
         let lab = laboratory.state().await?;
         let mut queries = Vec::new();
-        judge::queries(expected, &mut queries);
+        evaluator::queries(expected, &mut queries);
         let facts = NodeFacts::query(laboratory, lab.time, queries).await?;
         let attempts: Vec<_> =
-            runs.iter().map(|run| judge::Attempt { run: *run, states: [&lab; 2] }).collect();
-        let judge =
-            Judge { attempts: &attempts, ..Judge::for_state(&lab, self.step_start, &facts) };
-        Ok(judge.check(expected).is_ok())
+            runs.iter().map(|run| evaluator::Attempt { run: *run, states: [&lab; 2] }).collect();
+        let evaluator = Evaluator {
+            attempts: &attempts,
+            ..Evaluator::for_state(&lab, self.step_start, &facts)
+        };
+        Ok(evaluator.check(expected).is_ok())
     }
 
     async fn wait_until(

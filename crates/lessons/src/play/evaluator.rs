@@ -18,7 +18,7 @@ pub(super) struct Attempt<'a> {
 
 /// The context in which conditions are evaluated.
 #[derive(Clone, Copy)]
-pub(super) struct Judge<'a> {
+pub(super) struct Evaluator<'a> {
     pub(super) lab: &'a Lab,
     pub(super) step_start: StepStart,
     /// The commands that may count, oldest first.
@@ -40,15 +40,15 @@ pub(super) fn queries(expected: &Condition, found: &mut Vec<String>) {
     expected.subconditions().for_each(|part| queries(part, found));
 }
 
-impl<'a> Judge<'a> {
-    /// Creates a judge without commands, for conditions on the cluster's state only.
+impl<'a> Evaluator<'a> {
+    /// Creates an evaluator without commands, for conditions on the cluster's state only.
     pub(super) fn for_state(
         lab: &'a Lab,
         step_start: StepStart,
         facts: &'a NodeFacts,
-    ) -> Judge<'a> {
+    ) -> Evaluator<'a> {
         let facts = Some(facts);
-        Judge {
+        Evaluator {
             lab,
             step_start,
             attempts: &[],
