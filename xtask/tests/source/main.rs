@@ -6,6 +6,7 @@ mod ci_cache;
 mod compatibility;
 mod concurrency;
 mod doctests;
+mod finding_kinds;
 mod flags_page;
 mod layers;
 mod licenses;

@@ -4,6 +4,7 @@ use coracle_api::console::{FailingClient, Member, Report};
 use coracle_api::error::{Error, denial};
 
 use super::display::{format_seconds, member_name};
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
 
@@ -21,7 +22,7 @@ pub(super) fn dropped_lines(member: &Member, report: &Report) -> Option<Warning>
         format_seconds(log.dropped_ago_ms / 1_000),
         log.cause
     );
-    Some(warning("audit-log", title, advice).note_if(log.dropped_ago_ms > RECENT_DROP_MS))
+    Some(warning(FindingKind::AuditLog, title, advice).note_if(log.dropped_ago_ms > RECENT_DROP_MS))
 }
 
 /// One finding for each client, from the member that has denied it most often.
@@ -56,7 +57,8 @@ pub(super) fn failing_clients(observation: &Observation) -> Vec<Warning> {
             format_seconds(client.first_ago_ms / 1_000),
             format_seconds(client.last_ago_ms / 1_000)
         );
-        let finding = warning("denied-client", format!("{user} at {address} {fault}"), advice);
+        let finding =
+            warning(FindingKind::DeniedClient, format!("{user} at {address} {fault}"), advice);
         finding.note_if(client.last_ago_ms > RECENT_DENIAL_MS)
     };
     all.into_iter().map(describe).collect()

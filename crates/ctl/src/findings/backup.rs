@@ -8,6 +8,7 @@ use coracle_api::go::format_duration;
 use coracle_api::hidden::escape_hidden;
 
 use super::display::{format_seconds, join_list, member_name, member_names};
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
 
@@ -55,7 +56,11 @@ fn backup_failure(observation: &Observation) -> Option<Warning> {
             "{unsaved} Restart the members with --backup-to. If you stopped the backup on purpose, \
              run coracle ctl backup end."
         );
-        return Some(warning("backup", "No member is running the backup".to_owned(), advice));
+        return Some(warning(
+            FindingKind::Backup,
+            "No member is running the backup".to_owned(),
+            advice,
+        ));
     }
     let failed = all().filter(|(_, it)| it.error.is_some()).max_by_key(|(_, it)| it.is_writer);
     let title = if is_behind {
@@ -74,7 +79,7 @@ fn backup_failure(observation: &Observation) -> Option<Warning> {
     if let Some((member, backup)) = failed {
         advice += &format!(" The error on {}: {}", member_name(member), backup.error.as_deref()?);
     }
-    Some(warning("backup", title, advice))
+    Some(warning(FindingKind::Backup, title, advice))
 }
 
 fn earlier_backup(observation: &Observation) -> Option<Warning> {
@@ -86,7 +91,7 @@ fn earlier_backup(observation: &Observation) -> Option<Warning> {
          automatically. Otherwise move its directory out of the destination.",
         writer.orphans.join(" and ")
     );
-    Some(warning("earlier-backup", title, advice))
+    Some(warning(FindingKind::EarlierBackup, title, advice))
 }
 
 fn rival_backup(observation: &Observation) -> Option<Warning> {
@@ -98,7 +103,7 @@ fn rival_backup(observation: &Observation) -> Option<Warning> {
          give that cluster its own destination and move the directory there.",
         writer.rivals.join(" and ")
     );
-    Some(warning("rival-backup", title, advice))
+    Some(warning(FindingKind::RivalBackup, title, advice))
 }
 
 fn shared_destination(observation: &Observation) -> Option<Warning> {
@@ -109,18 +114,18 @@ fn shared_destination(observation: &Observation) -> Option<Warning> {
          waits. Give each cluster its own --backup-to and move that directory.",
         writer.sharers.join(" and ")
     );
-    Some(warning("shared-backup", title, advice).note_if(true))
+    Some(warning(FindingKind::SharedBackup, title, advice).note_if(true))
 }
 
 fn forked_backup(observation: &Observation) -> Option<Warning> {
     let generation = writers(observation).find_map(|backup| backup.forked.as_ref())?;
     let title = "A copy of this cluster has written to its backup".to_owned();
     let advice = format!(
-        "The last writes in the generation {generation} may come from either cluster, so this cluster \
-         has started a new generation. Stop the copy or give it its own --backup-to. Then run \
-         coracle ctl backup end to clear this warning."
+        "The last writes in the generation {generation} may come from either cluster, so this \
+         cluster has started a new generation. Stop the copy or give it its own --backup-to. Then \
+         run coracle ctl backup end to clear this warning."
     );
-    Some(warning("forked-backup", title, advice))
+    Some(warning(FindingKind::ForkedBackup, title, advice))
 }
 
 fn lost_files(observation: &Observation) -> Option<Warning> {
@@ -133,7 +138,7 @@ fn lost_files(observation: &Observation) -> Option<Warning> {
          backup end.",
         escape_hidden(loss)
     );
-    Some(warning("lost-backup-files", title, advice))
+    Some(warning(FindingKind::LostBackupFiles, title, advice))
 }
 
 fn encryption_mismatch(observation: &Observation) -> Option<Warning> {
@@ -141,7 +146,11 @@ fn encryption_mismatch(observation: &Observation) -> Option<Warning> {
         reports(observation).find_map(|(at, it)| Some((at, it.unused_keys.as_ref()?)))?;
     let title =
         format!("The backup's encryption does not match the settings of {}", member_name(member));
-    Some(warning("backup-keys", title, format!("Its log says: {}.", escape_hidden(cause))))
+    Some(warning(
+        FindingKind::BackupKeys,
+        title,
+        format!("Its log says: {}.", escape_hidden(cause)),
+    ))
 }
 
 fn retention_mismatch(observation: &Observation) -> Option<Warning> {
@@ -165,5 +174,5 @@ fn retention_mismatch(observation: &Observation) -> Option<Warning> {
          value on every member.",
         join_list(&Vec::from_iter(groups.iter().map(describe)))
     );
-    (groups.len() > 1).then(|| warning("backup-retention", title, advice))
+    (groups.len() > 1).then(|| warning(FindingKind::BackupRetention, title, advice))
 }

@@ -13,6 +13,7 @@ use super::causes::CLIENTS_MAX;
 use super::display::{
     caller_subject, format_caller, format_count, member_name, member_names, plural,
 };
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{DetailsView, Warning, usable_endpoint, warning};
 
@@ -106,7 +107,7 @@ fn crowded(observation: &Observation, member: &Member, list: &Callers) -> Option
         None => "Raise the member's open file limit, or spread the clients across the members.",
     };
     let advice = format!("When all are in use, only a few new clients can connect. {remedy}");
-    let finding = warning("client-connections", title, advice);
+    let finding = warning(FindingKind::ClientConnections, title, advice);
     let finding = with_commands(observation, finding, holder.map(|it| &it.who));
     Some(if percent >= 100 { finding.critical() } else { finding })
 }
@@ -117,7 +118,11 @@ fn many_connections(observation: &Observation) -> impl Iterator<Item = Warning> 
         let title = format!("{} holds {} connections", caller_subject(who), format_count(held));
         let advice = "Each uses memory and a file descriptor. Unless the client is a proxy, make \
                       it reuse one connection, or limit its connections with --limits-file.";
-        with_commands(observation, warning("client-connections", title, advice), Some(who))
+        with_commands(
+            observation,
+            warning(FindingKind::ClientConnections, title, advice),
+            Some(who),
+        )
     })
 }
 
@@ -192,7 +197,7 @@ fn watchers_warning(
         );
         return with_commands(
             observation,
-            warning("many-watchers", title, advice).note_if(true),
+            warning(FindingKind::ManyWatchers, title, advice).note_if(true),
             None,
         );
     }
@@ -207,7 +212,11 @@ fn watchers_warning(
         "{share}, and each uses memory. Check that it cancels watches it no longer needs, have it \
          watch a prefix, or limit its watchers with --limits-file."
     );
-    with_commands(observation, warning("many-watchers", title, advice), (!is_shared).then_some(who))
+    with_commands(
+        observation,
+        warning(FindingKind::ManyWatchers, title, advice),
+        (!is_shared).then_some(who),
+    )
 }
 
 fn many_leases(observation: &Observation) -> impl Iterator<Item = Warning> {
@@ -236,7 +245,8 @@ fn many_leases(observation: &Observation) -> impl Iterator<Item = Warning> {
         };
         let advice = "Every grant and expiry is a write. Have the client attach many keys to one \
                       lease and keep it alive, or limit its lease grants with --limits-file.";
-        let finding = warning("many-leases", title, advice).note_if(held[who] < STORM_LEASES);
+        let finding =
+            warning(FindingKind::ManyLeases, title, advice).note_if(held[who] < STORM_LEASES);
         Some(with_commands(observation, finding, None))
     })
 }
@@ -250,7 +260,7 @@ fn unattributed_leases(observation: &Observation) -> Option<Warning> {
     let advice = "They belong to many callers or predate the members' last restart. If you expect \
                   fewer, inspect their keys.";
     (all.saturating_sub(known) >= LEASES_THRESHOLD)
-        .then(|| warning("many-leases", title, advice).note_if(true))
+        .then(|| warning(FindingKind::ManyLeases, title, advice).note_if(true))
 }
 
 /// The finding for a throttled caller. It is only a note if the limit merely delays calls, as
@@ -278,7 +288,11 @@ fn throttled_caller(member: &Member, state: &CallerState) -> Option<Warning> {
         format_count(state.refused)
     );
     let is_harmless = state.refused == 0 || state.is_report_only;
-    Some(warning("limit", title, advice).note_if(is_harmless).with_details(DetailsView::Clients))
+    Some(
+        warning(FindingKind::Limit, title, advice)
+            .note_if(is_harmless)
+            .with_details(DetailsView::Clients),
+    )
 }
 
 fn rejected_limits_file(member: &Member, list: &Callers) -> Option<Warning> {
@@ -288,7 +302,7 @@ fn rejected_limits_file(member: &Member, list: &Callers) -> Option<Warning> {
          error: {error}"
     );
     Some(warning(
-        "limits-file",
+        FindingKind::LimitsFile,
         format!("{} has rejected its --limits-file", member_name(member)),
         advice,
     ))
@@ -306,7 +320,7 @@ fn unused_rules(observation: &Observation) -> impl Iterator<Item = Warning> {
     by_faults.into_iter().map(|(faults, members)| {
         let members = member_names(&members);
         let title = format!("A rule in the --limits-file of {members} matches no caller");
-        warning("limits-file", title, escape_hidden(&faults.join(" ")))
+        warning(FindingKind::LimitsFile, title, escape_hidden(&faults.join(" ")))
     })
 }
 

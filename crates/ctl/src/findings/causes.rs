@@ -10,6 +10,7 @@ use super::display::{
     caller_subject, escape_bytes, format_count, format_millis, format_seconds, format_size,
     join_list, member_name, plural,
 };
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{DetailsView, Warning, usable_endpoint, warning};
 
@@ -88,7 +89,7 @@ fn slow_links(observation: &Observation) -> Option<Warning> {
         describe_write_latency(observation)
     );
     Some(
-        warning("slow-link", title, advice)
+        warning(FindingKind::SlowLink, title, advice)
             .note_if(are_explained)
             .with_details(DetailsView::Charts),
     )
@@ -110,8 +111,9 @@ fn uneven_link(observation: &Observation) -> Option<Warning> {
     );
     let advice =
         "If this continues, check for packet loss on the link and for high CPU load at either end.";
-    let finding =
-        warning("uneven-link", title, advice).note_if(true).with_details(DetailsView::Charts);
+    let finding = warning(FindingKind::UnevenLink, title, advice)
+        .note_if(true)
+        .with_details(DetailsView::Charts);
     (trip.long.count >= LONG_TRIPS_MIN).then_some(finding)
 }
 
@@ -164,7 +166,7 @@ fn busy_cpu(
          the busiest clients' requests."
     );
     let title = format!("CPU load is high on {}", member_name(member));
-    Some(warning("busy-processor", title, advice).with_details(DetailsView::Charts))
+    Some(warning(FindingKind::CpuStarvation, title, advice).with_details(DetailsView::Charts))
 }
 
 /// Each caller's load, summed over all members because a client may use several, largest first.
@@ -211,7 +213,7 @@ fn large_lists(
         load_seconds(observation),
         port_clause(counts.port)
     );
-    Some(warning("large-lists", title, advice).with_details(DetailsView::Clients))
+    Some(warning(FindingKind::LargeLists, title, advice).with_details(DetailsView::Clients))
 }
 
 /// Reports a client that writes heavily. A high rate alone is only a note; it is a warning if it
@@ -269,7 +271,7 @@ fn heavy_writer(
         prefix_clause(prefix)
     );
     Some(
-        warning("heavy-writer", title, advice.trim_end())
+        warning(FindingKind::HeavyWriter, title, advice.trim_end())
             .note_if(is_harmless)
             .with_details(DetailsView::Clients),
     )
@@ -290,7 +292,7 @@ fn slow_watcher(observation: &Observation) -> Option<Warning> {
         port_clause(watch.port),
         format_seconds(watch.behind_seconds)
     );
-    Some(warning("slow-watcher", title, advice).with_details(DetailsView::Clients))
+    Some(warning(FindingKind::SlowWatcher, title, advice).with_details(DetailsView::Clients))
 }
 
 fn elections(observation: &Observation) -> Option<Warning> {
@@ -308,7 +310,11 @@ fn elections(observation: &Observation) -> Option<Warning> {
     let advice = "Writes stall during an election. Check for a restart, a slow disk, a slow link \
                   or high CPU load at that time.";
     let are_few = ages().filter(|age| *age < ELECTIONS_MS).count() < ELECTIONS_MIN;
-    Some(warning("elections", title, advice).note_if(are_few).with_details(DetailsView::Charts))
+    Some(
+        warning(FindingKind::Elections, title, advice)
+            .note_if(are_few)
+            .with_details(DetailsView::Charts),
+    )
 }
 
 /// Reports restarts after a crash. A report contains a start event only if the start followed a
@@ -324,8 +330,9 @@ fn crashes(observation: &Observation) -> Option<Warning> {
     let title = format!("Restarted after a crash or a kill: {}", join_list(&all));
     let advice = "Read the member's log leading up to that time, and check whether its machine \
                   rebooted or ran out of memory.";
-    (!all.is_empty())
-        .then(|| warning("crash", title, advice).note_if(true).with_details(DetailsView::Charts))
+    (!all.is_empty()).then(|| {
+        warning(FindingKind::Crash, title, advice).note_if(true).with_details(DetailsView::Charts)
+    })
 }
 
 fn deletions(observation: &Observation) -> Vec<Warning> {
@@ -363,7 +370,8 @@ fn deletions(observation: &Observation) -> Vec<Warning> {
         } else {
             DetailsView::Charts
         };
-        let mut note = warning("deletion", title, advice).note_if(true).with_details(view);
+        let mut note =
+            warning(FindingKind::Deletion, title, advice).note_if(true).with_details(view);
         // Allow only shell-safe prefixes, because the operator pastes the command into a shell.
         if can_undo && it.prefix.iter().all(|it| it.is_ascii_alphanumeric() || b"/._-".contains(it))
         {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::display::{format_seconds, member_name, member_names};
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
 
@@ -56,7 +57,7 @@ pub(super) fn all(observation: &Observation) -> Vec<Warning> {
     if wrong.is_empty() || right.len() <= wrong.len() {
         let pair = member_names(&[earliest, latest]);
         let title = format!("The clocks of {pair} differ by {}", format_skew(least, most));
-        return vec![warning("clock", title, ADVICE)];
+        return vec![warning(FindingKind::Clock, title, ADVICE)];
     }
     right.sort_by_key(|&(_, member)| &member.name);
     let others = member_names(&right.into_iter().map(|(_, member)| member).collect::<Vec<_>>());
@@ -65,7 +66,7 @@ pub(super) fn all(observation: &Observation) -> Vec<Warning> {
         let amount = format_skew(offset, median);
         let title =
             format!("The clock of {} is {amount} {side} those of {others}", member_name(member));
-        warning("clock", title, ADVICE)
+        warning(FindingKind::Clock, title, ADVICE)
     };
     wrong.into_iter().map(blame).collect()
 }

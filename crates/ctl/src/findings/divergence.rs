@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use coracle_api::console::{Divergence, Member};
 
 use super::display::{format_seconds, join_list, member_name};
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
 
@@ -53,7 +54,7 @@ fn outvoted(observation: &Observation, reporter: &Member, found: &Divergence) ->
          that data.{unlisted}",
         evidence(observation, found)
     );
-    let mut found = warning("differs", title, advice).critical();
+    let mut found = warning(FindingKind::Divergence, title, advice).critical();
     found = found.with_command(&[reporter], "snapshot save cluster.db");
     found.commands.push("etcdutl diff DATA_DIR cluster.db".to_owned());
     found.commands.push("etcdutl replace-data --data-dir=DATA_DIR".to_owned());
@@ -81,7 +82,7 @@ fn rejecting_clients(
         evidence(observation, first),
         agreeing_names(observation, member, first)
     );
-    let mut found = warning("differs", title, advice).critical();
+    let mut found = warning(FindingKind::Divergence, title, advice).critical();
     found.commands.push("etcdutl inspect DATA_DIR".to_owned());
     found.commands.push("etcdutl diff DATA_DIR OTHER_DATA_DIR".to_owned());
     found.commands.push("etcdutl replace-data --data-dir=DATA_DIR".to_owned());

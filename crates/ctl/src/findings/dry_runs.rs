@@ -3,6 +3,7 @@
 use coracle_api::console::{BootstrapFlags, Member, Report};
 
 use super::display::member_name;
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
 
@@ -13,7 +14,11 @@ pub(super) fn failed_rejoin(member: &Member, report: &Report) -> Option<Warning>
     let cause = report.dry_runs.join.as_ref()?;
     let title =
         format!("{} could not rejoin the cluster after losing its disk", member_name(member));
-    Some(warning("join-dry-run", title, format!("A dry run failed: {cause}. {RESTART_ADVICE}")))
+    Some(warning(
+        FindingKind::JoinDryRun,
+        title,
+        format!("A dry run failed: {cause}. {RESTART_ADVICE}"),
+    ))
 }
 
 pub(super) fn all(observation: &Observation) -> impl Iterator<Item = Warning> {
@@ -26,7 +31,7 @@ fn failed_restore(observation: &Observation) -> Option<Warning> {
         .find_map(|(member, it)| Some((member, it.dry_runs.backup.as_ref()?)))?;
     let title = "--start-from-backup could not restore this cluster".to_owned();
     let advice = format!("A dry run on {} failed: {cause}. {RESTART_ADVICE}", member_name(member));
-    Some(warning("backup-dry-run", title, advice))
+    Some(warning(FindingKind::BackupDryRun, title, advice))
 }
 
 /// Reports members whose bootstrap flags disagree. This matters only with a source to restore from;
@@ -49,5 +54,5 @@ fn mismatched_bootstrap_flags(observation: &Observation) -> Option<Warning> {
         "If all disks were lost, they would wait instead of restoring. Set the same value on all \
          members. {RESTART_ADVICE}"
     );
-    Some(warning("bootstrap-flags", title, advice))
+    Some(warning(FindingKind::BootstrapFlags, title, advice))
 }

@@ -3,6 +3,7 @@
 use coracle_api::console::{FailedCalls, Fraction, Member, RecentActivity, Report};
 
 use super::display::{format_count, format_millis, member_name};
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{DetailsView, Warning, warning};
 
@@ -56,8 +57,11 @@ fn failed_calls(member: &Member, recent: &RecentActivity) -> Option<Warning> {
         }
         _ => "See the member's and the client's logs for the error.",
     };
-    let finding =
-        warning("failed-requests", title, format!("Most failed with the code {code}. {cause}"));
+    let finding = warning(
+        FindingKind::FailedRequests,
+        title,
+        format!("Most failed with the code {code}. {cause}"),
+    );
     // A healthy cluster also rejects the first attempts of joining members, and scripts that create
     // something that may already exist.
     let is_harmless = recent.sample.failed == 0 || code == "FailedPrecondition" || is_join;
@@ -73,7 +77,7 @@ fn failed_proposals(member: &Member, recent: &RecentActivity) -> Option<Warning>
     );
     let advice = "These writes timed out but may still take effect. Check for a lost leader, a \
                   slow disk or a slow link at that time.";
-    let finding = warning("failed-proposals", title, advice);
+    let finding = warning(FindingKind::FailedProposals, title, advice);
     Some(finding.note_if(recent.sample.failed == 0).with_details(DetailsView::Charts))
 }
 
@@ -87,7 +91,7 @@ pub(super) fn long_syncs(member: &Member, report: &Report) -> Option<Warning> {
     let advice = "Writes wait for these syncs. Move other programs off this disk, or put the WAL \
                   on a faster one with --wal-dir.";
     Some(
-        warning("slow-disk", title, advice)
+        warning(FindingKind::SlowDisk, title, advice)
             .note_if(long.count < LONG_MIN)
             .with_details(DetailsView::Charts),
     )
@@ -105,7 +109,7 @@ fn long_commits(member: &Member, recent: &RecentActivity) -> Option<Warning> {
     let advice = "Writes slow down if commits cannot keep up. Check the --data-dir disk with \
                   iostat -x, and move other programs off it.";
     let are_few = long.count < LONG_MIN || !long.exceeds(50);
-    Some(warning("slow-commits", title, advice).note_if(are_few))
+    Some(warning(FindingKind::SlowCommits, title, advice).note_if(are_few))
 }
 
 /// Reports a high p99 latency of requests that stay below `--warning-unary-request-duration`.
@@ -121,7 +125,8 @@ pub(super) fn high_p99_latency(observation: &Observation) -> Option<Warning> {
     );
     let advice = "This covers reads and writes in the last ten seconds. If it persists, compare it \
                   with the disk, network and CPU charts.";
-    let finding =
-        warning("slow-requests", title, advice).note_if(true).with_details(DetailsView::Charts);
+    let finding = warning(FindingKind::SlowRequests, title, advice)
+        .note_if(true)
+        .with_details(DetailsView::Charts);
     (p99_ms > SLOW_P99_MS).then_some(finding)
 }

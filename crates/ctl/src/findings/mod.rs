@@ -9,6 +9,7 @@ pub mod display;
 mod divergence;
 mod dry_runs;
 mod failures;
+pub mod kind;
 pub mod leadership;
 pub mod observation;
 mod private_tmp;

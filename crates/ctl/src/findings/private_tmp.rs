@@ -5,6 +5,7 @@ use coracle_api::console::{Member, Report};
 use coracle_api::hidden::escape_hidden;
 
 use super::display::{join_list, member_name};
+use super::kind::FindingKind;
 use super::warnings::{Warning, warning};
 
 pub(super) fn check(member: &Member, report: &Report) -> Option<Warning> {
@@ -18,6 +19,7 @@ pub(super) fn check(member: &Member, report: &Report) -> Option<Warning> {
         escape_hidden(&join_list(&report.private_folders))
     );
     Some(
-        warning("private-folder", title, advice).with_command(&[member], "snapshot save backup.db"),
+        warning(FindingKind::PrivateTmp, title, advice)
+            .with_command(&[member], "snapshot save backup.db"),
     )
 }

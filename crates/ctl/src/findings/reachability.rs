@@ -5,6 +5,7 @@ use coracle_api::console::{Member, PeerContact, Report};
 
 use super::display::{format_seconds, member_name, member_names};
 use super::divergence;
+use super::kind::FindingKind;
 use super::leadership::{LeaderStatus, cannot_reach, leader_status, no_response_title, voters};
 use super::observation::Observation;
 use super::warnings::{AdviceLayout, Warning, missing_report, usable_endpoint, warning};
@@ -99,8 +100,12 @@ pub(super) fn unresponsive_members(observation: &Observation) -> Option<Warning>
         }
     };
     let advice = format!("{before}{label}{error}. {after}");
-    let mut finding = warning("silent", no_response_title(observation, &silent), advice.trim_end())
-        .with_command(&silent, "endpoint health");
+    let mut finding = warning(
+        FindingKind::Unresponsive,
+        no_response_title(observation, &silent),
+        advice.trim_end(),
+    )
+    .with_command(&silent, "endpoint health");
     finding.layout = AdviceLayout::Quote { before, label, error, after };
     if let Some(lost) = lost {
         finding = finding.with_removal_command(&usable_endpoint(observation), lost);
@@ -157,8 +162,10 @@ pub(super) fn broken_links(observation: &Observation, member: &Member) -> Option
     let title = format!("{} has no connection to {}", member_name(member), member_names(&others));
     others.retain(|other| other.is_voter() && member.is_voter());
     Some(match critical_reason(observation, member, &others) {
-        Some(danger) => warning("connection", title, format!("{danger} {remedy}")).critical(),
-        None => warning("connection", title, remedy),
+        Some(danger) => {
+            warning(FindingKind::Connection, title, format!("{danger} {remedy}")).critical()
+        }
+        None => warning(FindingKind::Connection, title, remedy),
     })
 }
 
@@ -211,7 +218,7 @@ pub(super) fn one_way_links(observation: &Observation, member: &Member) -> Optio
         member_name(member)
     );
     (!others.is_empty()).then(|| {
-        warning("connection", title, advice)
+        warning(FindingKind::Connection, title, advice)
             .with_command(&usable_endpoint(observation), "member list")
     })
 }

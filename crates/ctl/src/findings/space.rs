@@ -3,6 +3,7 @@
 use coracle_api::console::{Disk, Member, Report};
 
 use super::display::{format_seconds, format_size, member_name};
+use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{
     DetailsView, Warning, is_nearly_full, percent_of_quota, usable_endpoint, warning,
@@ -27,7 +28,7 @@ pub(super) fn free_space(member: &Member, report: &Report) -> Option<Warning> {
          defragmentation need about {}.",
         format_size(needed)
     );
-    Some(warning("free-space", title, advice))
+    Some(warning(FindingKind::FreeSpace, title, advice))
 }
 
 pub(super) fn quota(observation: &Observation) -> Option<Warning> {
@@ -38,11 +39,12 @@ pub(super) fn quota(observation: &Observation) -> Option<Warning> {
     let remedy = remedy(observation, &report.disk, usage);
     let mut finding = if is_raised {
         let title = "The quota is exhausted (NOSPACE): puts are rejected";
-        warning("nospace", title.into(), remedy + " The last command disarms the alarm.").critical()
+        warning(FindingKind::NoSpace, title.into(), remedy + " The last command disarms the alarm.")
+            .critical()
     } else {
         let percent = percent_of_quota(report).filter(|_| is_nearly_full(report))?;
         let title = format!("{} is using {percent} % of its quota", member_name(member));
-        warning("quota", title, format!("At 100 %, puts are rejected. {remedy}"))
+        warning(FindingKind::Quota, title, format!("At 100 %, puts are rejected. {remedy}"))
     };
     let contact = usable_endpoint(observation);
     let newest = observation.newest_report()?;
@@ -156,7 +158,11 @@ fn growth(observation: &Observation) -> Option<Warning> {
         long_term_remedy(observation)
     );
     let may_end = growth.seconds < LASTING_SECONDS || has_auto_compaction(observation);
-    Some(warning("growth", title, advice).note_if(may_end).with_details(DetailsView::Clients))
+    Some(
+        warning(FindingKind::Growth, title, advice)
+            .note_if(may_end)
+            .with_details(DetailsView::Clients),
+    )
 }
 
 fn fragmentation(observation: &Observation) -> Option<Warning> {
@@ -171,7 +177,7 @@ fn fragmentation(observation: &Observation) -> Option<Warning> {
     );
     let advice = "Later writes reuse the rest, and defragmentation frees it. With --self-healing, \
                   members defragment automatically, at most once an hour.";
-    let finding = warning("fragmentation", title, advice)
+    let finding = warning(FindingKind::Fragmentation, title, advice)
         .with_command(&usable_endpoint(observation), "defrag --cluster");
     (unused(disk) >= FRAGMENTED_BYTES)
         .then(|| finding.note_if(disk.size_in_use <= FRAGMENTED_BYTES))

@@ -4,11 +4,12 @@ use coracle_api::console::{Data, Member, ProcessState, Report};
 use coracle_api::hidden::escape_hidden;
 use serde::Serialize;
 
-pub use super::backup::newest_backup;
+use super::backup::newest_backup;
 use super::display::{
     format_count, format_millis, format_phases, format_seconds, join_list, member_name,
     member_names, plural,
 };
+pub use super::kind::FindingKind;
 use super::leadership::{LeaderStatus, leader_status, requester_name};
 use super::observation::{Observation, Trend};
 use super::{
@@ -41,7 +42,7 @@ pub enum Severity {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
     pub severity: Severity,
-    /// A stable identifier for scripts and tests.
+    /// The [name](FindingKind::name) of the finding's kind.
     pub kind: &'static str,
     pub title: String,
     pub advice: String,
@@ -79,10 +80,10 @@ pub enum DetailsView {
     Undo(Data, i64),
 }
 
-pub(super) fn warning(kind: &'static str, title: String, advice: impl Into<String>) -> Warning {
+pub(super) fn warning(kind: FindingKind, title: String, advice: impl Into<String>) -> Warning {
     Warning {
         severity: Severity::Warning,
-        kind,
+        kind: kind.name(),
         title,
         advice: advice.into(),
         commands: vec![],
@@ -207,7 +208,7 @@ pub(super) fn usable_endpoint(observation: &Observation) -> Vec<&Member> {
 fn ignored_force(member: &Member, report: &Report) -> Option<Warning> {
     let title =
         format!("{} has no quorum, and has ignored --force-new-cluster", member_name(member));
-    Some(warning("ignored-force", title, report.ignored_force.clone()?).critical())
+    Some(warning(FindingKind::IgnoredForce, title, report.ignored_force.clone()?).critical())
 }
 
 fn leader_problem(observation: &Observation) -> Option<Warning> {
@@ -232,7 +233,7 @@ fn leader_problem(observation: &Observation) -> Option<Warning> {
                 "The leader still responds to {}. Send clients there and repair the link.",
                 member_names(&others)
             );
-            return Some(warning("leader", title, advice).critical());
+            return Some(warning(FindingKind::NoLeader, title, advice).critical());
         }
         LeaderStatus::Unconfirmed(_) | LeaderStatus::Leaderless => "No leader is confirmed".into(),
     };
@@ -240,13 +241,17 @@ fn leader_problem(observation: &Observation) -> Option<Warning> {
         let advice = "An election takes a few seconds. It needs a majority of the voting members, \
                       and cannot succeed across cut or very slow links. “Repair everything” clears \
                       all faults.";
-        return Some(warning("leader", title, advice).critical());
+        return Some(warning(FindingKind::NoLeader, title, advice).critical());
     }
     let advice = "Query each member directly. Start those that are down, and check the network \
                   between their peer URLs. Restore a snapshot only if a majority is permanently \
                   lost.";
     let all: Vec<_> = observation.cluster.members.iter().collect();
-    Some(warning("leader", title, advice).critical().with_command(&all, "endpoint status -w table"))
+    Some(
+        warning(FindingKind::NoLeader, title, advice)
+            .critical()
+            .with_command(&all, "endpoint status -w table"),
+    )
 }
 
 /// Reports a member that has sent no report, if the reason is known.
@@ -255,20 +260,22 @@ pub(super) fn missing_report(observation: &Observation, member: &Member) -> Opti
     let again = "Click it in the diagram and choose “Restart”.";
     let mut finding = match (&member.process, &member.error) {
         (Some(ProcessState::Removed), _) => return None,
-        (Some(ProcessState::Killed), _) => warning("down", format!("{name} was killed"), again),
+        (Some(ProcessState::Killed), _) => {
+            warning(FindingKind::MemberDown, format!("{name} was killed"), again)
+        }
         (Some(ProcessState::Stopped(line)), _) => {
             let advice = format!("{again} The last line of its log: {line}");
-            warning("down", format!("{name} has exited unexpectedly"), advice)
+            warning(FindingKind::MemberDown, format!("{name} has exited unexpectedly"), advice)
         }
         (Some(ProcessState::Paused(_)), _) => {
             let advice = "Click it in the diagram and choose “Continue”.";
-            warning("down", format!("{name} is paused"), advice)
+            warning(FindingKind::MemberDown, format!("{name} is paused"), advice)
         }
         (_, None) => {
             let advice = "It responds, but either its release has no console or its member list \
                           differs. In the first case, upgrade it. In the second, replace it unless \
                           it catches up: it may be running on an old copy of its data.";
-            let finding = warning("release", format!("{name} sends no report"), advice);
+            let finding = warning(FindingKind::NoReport, format!("{name} sends no report"), advice);
             let finding = finding.with_command(&[member], "endpoint status -w table");
             return Some(finding.with_command(&[member], "member list"));
         }
@@ -276,12 +283,13 @@ pub(super) fn missing_report(observation: &Observation, member: &Member) -> Opti
             let advice = "Start it with --initial-cluster-state=existing, or remove it.";
             let title = format!("{name} was added but has never started");
             match usable_endpoint(observation)[..] {
-                [] => {
-                    warning("unstarted", title, "Start it with --initial-cluster-state=existing.")
-                }
-                ref contact => {
-                    warning("unstarted", title, advice).with_removal_command(contact, member)
-                }
+                [] => warning(
+                    FindingKind::Unstarted,
+                    title,
+                    "Start it with --initial-cluster-state=existing.",
+                ),
+                ref contact => warning(FindingKind::Unstarted, title, advice)
+                    .with_removal_command(contact, member),
             }
         }
         (_, Some(_)) => return None,
@@ -300,7 +308,7 @@ fn foreign_join(member: &Member, report: &Report) -> Option<Warning> {
          losing its disk.",
         join_list(&report.foreign_join_urls)
     );
-    (!report.foreign_join_urls.is_empty()).then(|| warning("foreign-join", title, advice))
+    (!report.foreign_join_urls.is_empty()).then(|| warning(FindingKind::ForeignJoin, title, advice))
 }
 
 fn lag(member: &Member, trend: Trend) -> Option<Warning> {
@@ -308,7 +316,10 @@ fn lag(member: &Member, trend: Trend) -> Option<Warning> {
     let title = format!("{} lags by {} {entries}", member_name(member), format_count(trend.lag?));
     let advice = "Its serializable reads and watches are stale. After a restart it catches up \
                   automatically; otherwise check its disk and its link to the leader.";
-    Some(warning("lag", title, advice).with_command(&[member], "endpoint status -w table"))
+    Some(
+        warning(FindingKind::Lag, title, advice)
+            .with_command(&[member], "endpoint status -w table"),
+    )
 }
 
 fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> {
@@ -320,14 +331,14 @@ fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> 
         );
         let advice = "Check the device with iostat -x and the kernel log. Replace the member if \
                       its disk has failed.";
-        return Some(warning("stalled", title, advice).critical());
+        return Some(warning(FindingKind::StalledDisk, title, advice).critical());
     }
     let title = format!("The disk of {name} takes {} per sync", format_millis(trend.sync_ms));
     let remedy = "should take less than 10 ms. Move other programs off this disk, or put the WAL \
                   on a faster one with --wal-dir.";
     let advice =
         format!("That is the mean of its last {} syncs; one {remedy}", format_count(trend.syncs));
-    let finding = warning("slow-disk", title, advice).with_details(DetailsView::Charts);
+    let finding = warning(FindingKind::SlowDisk, title, advice).with_details(DetailsView::Charts);
     has_slow_syncs(trend)
         .then(|| Warning { layout: AdviceLayout::Brief(format!("One {remedy}")), ..finding })
 }
@@ -351,10 +362,14 @@ fn corruption(observation: &Observation) -> Option<Warning> {
                       its keys with coracle utl diff, and move its data aside. Then disarm the \
                       alarm and start that member: it cannot fetch the data while the alarm is \
                       active.";
-        warning("corrupt", "The CORRUPT alarm is active: writes are rejected".into(), advice)
-            .critical()
-            .with_command(&usable_endpoint(observation), "endpoint hashkv --cluster -w table")
-            .with_command(&usable_endpoint(observation), "alarm disarm")
+        warning(
+            FindingKind::Corrupt,
+            "The CORRUPT alarm is active: writes are rejected".into(),
+            advice,
+        )
+        .critical()
+        .with_command(&usable_endpoint(observation), "endpoint hashkv --cluster -w table")
+        .with_command(&usable_endpoint(observation), "alarm disarm")
     })
 }
 
@@ -380,7 +395,8 @@ fn certificates(observation: &Observation) -> Option<Warning> {
          restart one member at a time.",
         join_list(&locations)
     );
-    let finding = warning("certificate", format!("The certificate in {first} {when}"), advice);
+    let finding =
+        warning(FindingKind::Certificate, format!("The certificate in {first} {when}"), advice);
     Some(if *left > 0 { finding } else { finding.critical() })
 }
 
@@ -414,5 +430,5 @@ fn slow_requests(observation: &Observation) -> Option<Warning> {
         let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);
         sample.is_some_and(|it| it.slow <= it.reads.plus(it.writes()).count / 100)
     });
-    Some(warning("slow-requests", title, advice).note_if(are_rare))
+    Some(warning(FindingKind::SlowRequests, title, advice).note_if(are_rare))
 }
