@@ -10,7 +10,9 @@ pub(crate) const GUIDE: &str = "The teacher’s guide";
 
 pub(crate) const TITLE: &str = "Teach Raft on a real cluster.";
 pub(crate) const ABOUT: &str = "Students need no account and install nothing. To share a step of \
-                                a lesson, copy the link from the address bar.";
+                                a lesson, copy the link from the address bar. You can also embed \
+                                a step in your own page, use the site offline, or upload it as a \
+                                SCORM package.";
 pub(crate) const MANUAL: &str = "Read the teacher’s guide";
 
 pub(crate) const LECTURE: LinkCard = LinkCard {
