@@ -1,7 +1,7 @@
-//! `cargo xtask bench`: builds Coracle and the load generator, installs etcd, and compares both.
+//! `cargo xtask bench`: builds Coracle and the load generator, installs etcd, and compares the two.
 //!
-//! The program `coracle-bench` (`tests/bench/`) makes the measurements. With `--www`, the
-//! laboratory is measured in a browser instead.
+//! `coracle-bench` (`tests/bench/`) runs the benchmarks. With `--www`, the laboratory is
+//! benchmarked in a browser instead.
 
 use std::path::{self, Path, PathBuf};
 use std::process::Command;
@@ -9,74 +9,74 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::browser::Visit;
+use crate::browser::BrowserFixture;
 use crate::run::{Steps, cargo, run};
 use crate::wasm::Build;
 use crate::{dist, paths, released, setup, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Compare only the loads with objects of Kubernetes' sizes.
+    /// Compare only the workloads with Kubernetes-sized objects.
     #[arg(long, group = "part")]
     kubernetes: bool,
-    /// Compare only the loads of etcd's own benchmark, memory, and the bytes that reach the disk.
+    /// Compare only the workloads of etcd's benchmark tool, memory use, and bytes written to disk.
     #[arg(long, group = "part")]
     patterns: bool,
-    /// Compare only how small requests fare beside large lists, and write nothing.
+    /// Compare only the performance of small requests during large lists; write no report.
     #[arg(long, group = "part")]
     fairness: bool,
-    /// Compare only waits and failovers with 2 and 40 ms between the members.
+    /// Compare only request latency and failover time with 2 and 40 ms of network latency.
     #[arg(long, group = "part")]
     distance: bool,
-    /// Compare only the compaction of node leases, and a snapshot over a long link. With
-    /// `-- --goal leases` (45 minutes) or `-- --goal catch-up` (10 minutes), check Coracle alone at
-    /// full size instead, which takes 55 GB of disk.
+    /// Compare only compaction under Kubernetes' node leases, and snapshot transfer over a
+    /// high-latency link. With `-- --goal leases` (45 minutes) or `-- --goal catch-up` (10
+    /// minutes), test only Coracle at full scale instead, which needs 55 GB of disk space.
     #[arg(long, group = "part")]
     capacity: bool,
-    /// Compare only how a quiet client fares beside one that floods, and measure the limits.
+    /// Compare only a light client's performance while another floods; measure the rate limits.
     #[arg(long, group = "part")]
     floods: bool,
-    /// Compare only how small requests fare beside huge deletions and many leases.
+    /// Compare only the performance of small requests during bulk deletions and lease expiry.
     #[arg(long, group = "part")]
     work: bool,
-    /// Compare only how many requests succeed under slow syncs, slow links, CPU starvation and
-    /// dropped large packets. It needs root, `ip` and `strace`, and takes 15 minutes.
+    /// Compare only how many requests succeed under slow fsyncs, slow links, CPU starvation and
+    /// dropped large packets. Needs root, `ip` and `strace`, and takes 15 minutes.
     #[arg(long, group = "part")]
     faults: bool,
-    /// Measure Coracle with stores of 1 GB and 10 GB instead. It takes 35 GB of disk.
+    /// Measure Coracle with stores of 1 GB and 10 GB instead. Needs 35 GB of disk space.
     #[arg(long, group = "part")]
     growth: bool,
-    /// Measure a backup's cost and size, and restores of up to 10 GB and from S3, instead. It takes
-    /// 30 GB of disk.
+    /// Measure backup overhead and size, restores of up to 10 GB, and restores from S3 instead.
+    /// Needs 30 GB of disk space.
     #[arg(long, group = "part")]
     backup: bool,
     /// Measure the overhead of the audit log instead.
     #[arg(long, group = "part")]
     audit: bool,
-    /// Compare only the server CPU per operation under h2load, and write nothing.
+    /// Compare only the server's CPU time per operation under h2load; write no report.
     #[arg(long, group = "part")]
     h2load: bool,
-    /// Measure one member of Coracle with more and more keys, leases and watchers instead, up to
-    /// ten million keys. It takes ten minutes and 8 GB of disk.
+    /// Measure how one Coracle member scales with keys, leases and watchers instead, up to ten
+    /// million keys. Takes ten minutes and needs 8 GB of disk space.
     #[arg(long, group = "part")]
     scale: bool,
     /// Measure the laboratory in a browser instead, and write
     /// docs/results/laboratory-benchmarks.md.
     #[arg(long, group = "part")]
     www: bool,
-    /// With --www: the commits whose pages are measured too, separated by commas. Each is built
+    /// With --www: comma-separated commits whose sites are measured for comparison. Each is built
     /// once.
     #[arg(long, value_name = "COMMITS", requires = "www", num_args = 0.., value_delimiter = ',')]
     beside: Vec<String>,
-    /// The etcd to compare with, 3.4 to 3.7, with its etcdutl or etcdctl in the same folder. By
-    /// default, 3.5.1 is installed.
+    /// The etcd binary to compare with, 3.4 to 3.7, with its etcdutl or etcdctl in the same
+    /// directory. By default, 3.5.1 is installed.
     #[arg(long, value_name = "PATH", conflicts_with = "www")]
     etcd: Option<PathBuf>,
-    /// The binary to measure. By default, that of the packages is built.
+    /// The Coracle binary to measure. By default, the release binary of `dist` is built.
     #[arg(long, value_name = "PATH", conflicts_with = "www")]
     coracle: Option<PathBuf>,
-    /// Arguments for the chosen part, or else for the comparison under our own loads, which is
-    /// then the only one; see `cargo xtask bench -- --help`.
+    /// Arguments for the selected benchmark. If none is selected, they go to the comparison under
+    /// Coracle's own workloads, and only that runs; see `cargo xtask bench -- --help`.
     #[arg(last = true)]
     rest: Vec<String>,
 }
@@ -89,10 +89,10 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     println!("Measures Coracle and etcd under the same loads on this machine.");
     let mut steps = Steps::default();
     let etcd = match &options.etcd {
-        Some(path) => given(path)?,
+        Some(path) => absolute_executable(path)?,
         None => steps.step("tools", "a real etcd to compare with", setup::etcd)?,
     };
-    let kind = match options.rest.is_empty() {
+    let subcommand = match options.rest.is_empty() {
         _ if options.kubernetes || options.fairness => "kubernetes",
         _ if options.patterns => "patterns",
         _ if options.distance => "distance",
@@ -108,14 +108,14 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         true => "summary",
         false => "compare",
     };
-    let h2load = match kind {
+    let h2load = match subcommand {
         "h2load" | "kubernetes" | "summary" => {
             Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?)
         }
         _ => None,
     };
     let coracle = match &options.coracle {
-        Some(path) => given(path)?,
+        Some(path) => absolute_executable(path)?,
         None => steps.step("server", "the binary of the packages", dist::binary)?,
     };
     let mut command;
@@ -123,12 +123,12 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         command = Command::new("python3");
         command.args(["-B", "tests/bench/faults/compare.py"]);
     } else {
-        command = Command::new(steps.step("build", "the load generator", generator)?);
-        command.arg(kind);
+        command = Command::new(steps.step("build", "the load generator", load_generator)?);
+        command.arg(subcommand);
     }
     command.current_dir(paths::root());
     command.arg("--etcd").arg(etcd).arg("--coracle").arg(coracle);
-    command.arg("--folder").arg(scratch());
+    command.arg("--folder").arg(scratch_dir());
     if let Some(program) = h2load {
         command.arg("--h2load").arg(program);
     }
@@ -148,18 +148,19 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
 }
 
 /// Builds `coracle-bench`, and returns its path.
-pub(crate) fn generator() -> Result<PathBuf> {
+pub(crate) fn load_generator() -> Result<PathBuf> {
     run(cargo().args(["build", "--release", "-p", "coracle-bench"]))?;
     Ok(paths::target().join("release/coracle-bench"))
 }
 
-/// The absolute path of a program that an option names; the benchmark runs in another folder.
-fn given(program: &Path) -> Result<PathBuf> {
+/// Checks that `program` is executable and returns its absolute path, because the benchmark runs in
+/// another directory.
+fn absolute_executable(program: &Path) -> Result<PathBuf> {
     ensure!(paths::is_program(program), "{} is not a program", program.display());
     Ok(path::absolute(program)?)
 }
 
-/// Measures the page and those of other commits in a browser (`tests/browser/bench.mjs`).
+/// Benchmarks the current site and those of `revisions` in a browser (`tests/browser/bench.mjs`).
 fn laboratory(revisions: &[String]) -> Result<()> {
     println!("Measures the published form of the laboratory in a browser on this machine.");
     let mut steps = Steps::default();
@@ -169,13 +170,14 @@ fn laboratory(revisions: &[String]) -> Result<()> {
     let mut sites =
         vec![json!({ "name": concat!("Coracle ", env!("CARGO_PKG_VERSION")), "folder": site })];
     for commit in commits {
-        let folder = steps.step(&commit, "the page of that commit", || released::site(&commit))?;
-        sites.push(json!({ "name": format!("`{commit}`"), "folder": folder }));
+        let directory =
+            steps.step(&commit, "the page of that commit", || released::site(&commit))?;
+        sites.push(json!({ "name": format!("`{commit}`"), "folder": directory }));
     }
     steps.step("measure", "the page, with a fresh profile for each figure", || {
-        let visit = Visit::prepare(&site, Build::Published)?;
+        let fixture = BrowserFixture::prepare(&site, Build::Published)?;
         let mut command = Command::new("node");
-        visit.set_environment(&mut command);
+        fixture.set_environment(&mut command);
         command
             .current_dir(paths::root())
             .env("CORACLE_SITES", json!(sites).to_string())
@@ -186,7 +188,7 @@ fn laboratory(revisions: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The folder for the members' data, on the same disk for both systems.
-pub(crate) fn scratch() -> PathBuf {
+/// The directory for the members' data, so that Coracle and etcd use the same disk.
+pub(crate) fn scratch_dir() -> PathBuf {
     paths::target().join("bench")
 }

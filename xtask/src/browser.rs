@@ -1,8 +1,8 @@
-//! The tests that use the laboratory's page in a browser.
+//! Sets up and runs the browser tests of the site.
 //!
-//! The Node scripts in `tests/browser` click and type, and check the page. `tests/tests/page.rs`
-//! runs etcdctl's transcripts in the page. Both find the page and the browser through environment
-//! variables.
+//! The Node scripts in `tests/browser` drive the UI and check what it shows. `tests/tests/page.rs`
+//! replays the etcdctl transcripts in the browser. Both find the site and the browser through
+//! environment variables.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,27 +15,27 @@ use crate::run::{cargo, run};
 use crate::runner::{Format, Load, Test};
 use crate::setup::Browser;
 use crate::wasm::Build;
-use crate::{build, paths, setup, site};
+use crate::{build, file_server, paths, setup};
 
-/// The native test that saves an experiment for the browser to repeat, and its file.
+/// The native test that saves an experiment for the browser to replay, and the file it writes.
 const EXPERIMENT_TEST: &str = "an_experiment_is_saved_for_the_browser_tests";
 const EXPERIMENT: &str = "native-experiment.json";
 
-/// The served page, and a browser.
-pub(crate) struct Visit {
+/// A locally served site and the browser that tests it.
+pub(crate) struct BrowserFixture {
     address: SocketAddr,
     dist: PathBuf,
     browser: Browser,
 }
 
-impl Visit {
-    /// Serves the page in `dist`, and installs a browser if there is none.
-    pub(crate) fn prepare(dist: &Path, build: Build) -> Result<Visit> {
-        let (browser, address) = (setup::browser(build)?, site::serve(dist, 0)?);
-        Ok(Visit { address, dist: dist.to_owned(), browser })
+impl BrowserFixture {
+    /// Serves the site in `dist`, and installs a browser if there is none.
+    pub(crate) fn prepare(dist: &Path, build: Build) -> Result<BrowserFixture> {
+        let (browser, address) = (setup::browser(build)?, file_server::serve(dist, 0)?);
+        Ok(BrowserFixture { address, dist: dist.to_owned(), browser })
     }
 
-    /// Sets the variables through which the tests find the page and the browser.
+    /// Sets the environment variables through which the tests find the site and the browser.
     pub(crate) fn set_environment(&self, command: &mut Command) {
         self.browser.set_environment(command);
         command.env("CORACLE_URL", format!("http://{}/", self.address));
@@ -50,8 +50,8 @@ impl Visit {
         run(command.arg("tests/browser/animation.mjs"))
     }
 
-    /// Installs and builds the other things that tests need, and tells `commands` where they are.
-    pub(crate) fn provide<'a>(
+    /// Installs and builds the tests' remaining dependencies, and passes their paths to `commands`.
+    pub(crate) fn provision<'a>(
         &self,
         commands: impl IntoIterator<Item = &'a mut Command>,
         is_long: bool,
@@ -61,8 +61,8 @@ impl Visit {
         run(save.args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
         let firefox = is_long.then(setup::other_browsers).transpose()?;
         let applications = is_long.then(setup::applications).transpose()?;
-        // The tests of the console start real members, and use them with etcdctl.
-        let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
+        // The console's tests start real members and run etcdctl against them.
+        let (tools, coracle) = (setup::test_tools()?, build::test_binary("coracle")?);
         for command in commands {
             self.set_environment(command);
             tools.set_environment(command);
@@ -76,21 +76,22 @@ impl Visit {
     /// Runs the tests of `tests/browser` whose names match the pattern, or all.
     pub(crate) fn test(&self, pattern: Option<&str>) -> Result<()> {
         let mut command = node_test(pattern);
-        self.provide([&mut command], false)?;
+        self.provision([&mut command], false)?;
         run(command.args(["--test-concurrency=2", "--test-reporter=spec"]).args(scripts()?))
     }
 }
 
-/// A command for each script in `tests/browser`. A test's name is `browser::SCRIPT::TITLE`. Each of
-/// `only` is such a name, a part of `browser::SCRIPT`, or a part of a title in the source text.
+/// Returns a command for each selected script in `tests/browser`. Tests are named
+/// `browser::SCRIPT::TITLE`. Each filter in `only` is such a name, a substring of
+/// `browser::SCRIPT`, or a substring of a title in the script's source.
 pub(crate) fn tests(only: &[String]) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
     for script in scripts()? {
         let name = format!("browser::{}", script.file_prefix().unwrap_or_default().display());
         let source = fs::read_to_string(&script)?;
         let pattern = |text: &String| match text.strip_prefix(&format!("{name}::")) {
-            Some(title) => Some(format!("^{}", escaped(title))),
-            None => source.contains(text).then(|| escaped(text)),
+            Some(title) => Some(format!("^{}", escape_regex(title))),
+            None => source.contains(text).then(|| escape_regex(text)),
         };
         let patterns = only.iter().filter_map(pattern).collect::<Vec<_>>().join("|");
         let is_whole = only.is_empty() || only.iter().any(|text| name.contains(text));
@@ -100,7 +101,7 @@ pub(crate) fn tests(only: &[String]) -> Result<Vec<Test>> {
             tests.push(Test {
                 name,
                 command,
-                load: Load::Computes,
+                load: Load::CpuBound,
                 format: Format::Tap,
                 needs_only_rust: false,
             });
@@ -109,8 +110,8 @@ pub(crate) fn tests(only: &[String]) -> Result<Vec<Test>> {
     Ok(tests)
 }
 
-/// The regular expression that matches `text`.
-fn escaped(text: &str) -> String {
+/// Escapes `text` so that a regular expression matches it literally.
+fn escape_regex(text: &str) -> String {
     let backslash = |letter: char| letter.is_ascii_punctuation().then_some('\\');
     text.chars().flat_map(|letter| backslash(letter).into_iter().chain([letter])).collect()
 }
@@ -122,8 +123,7 @@ fn node_test(pattern: Option<&str>) -> Command {
     command
 }
 
-/// The test scripts. They are listed here, because versions of Node search folders in different
-/// ways.
+/// Lists the test scripts explicitly, because test discovery differs between Node versions.
 fn scripts() -> Result<Vec<PathBuf>> {
     let mut scripts = Vec::new();
     for entry in fs::read_dir(paths::root().join("tests/browser"))? {

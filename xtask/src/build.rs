@@ -1,7 +1,7 @@
-//! Builds the workspace's native programs so that cargo compiles as little as possible twice.
+//! Builds the workspace's native binaries in a way that avoids compiling crates twice.
 //!
-//! The features of a dependency follow from the selected packages, and each set of features is
-//! compiled separately. So the commands here select the whole workspace, as the tests do.
+//! A dependency's features depend on the selected packages, and each feature set is compiled
+//! separately. The commands here therefore select the whole workspace, as the tests do.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
 
-use crate::run::{cargo, run, with_idle_time};
+use crate::run::{cargo, run, with_background_job};
 use crate::{lessons, paths};
 
 const BINDGEN: &str = "coracle-bindgen";
 
-static HAS_PAGE_TOOLS: AtomicBool = AtomicBool::new(false);
+static SITE_TOOLS_BUILT: AtomicBool = AtomicBool::new(false);
 
 /// The command that builds the program `name` without optimisation, and the program's path.
 pub(crate) fn command(name: &str) -> (Command, PathBuf) {
@@ -33,24 +33,26 @@ fn binary(name: &str, flags: &[&str]) -> Result<PathBuf> {
 /// The flags with which `cargo build` compiles the server as `cargo test` does. With examples,
 /// Cargo also applies the features that dev-dependencies enable. Otherwise it would compile the
 /// crates that these affect again, and with them the server.
-pub(crate) const AS_TESTED: [&str; 2] = ["--profile=test", "--examples"];
+pub(crate) const TEST_BUILD_FLAGS: [&str; 2] = ["--profile=test", "--examples"];
 
-/// Builds the program `name`, which needs the server's library, as the tests do; returns its path.
-pub(crate) fn tested(name: &str) -> Result<PathBuf> {
-    binary(name, &AS_TESTED)
+/// Builds the server-dependent binary `name` with the tests' profile and features; returns its
+/// path.
+pub(crate) fn test_binary(name: &str) -> Result<PathBuf> {
+    binary(name, &TEST_BUILD_FLAGS)
 }
 
-/// Builds the simulator with the profile of the tests; returns its path. It shares no dependency
-/// whose features differ, and [`AS_TESTED`] would also build the server.
+/// Builds the simulator with the test profile; returns its path. It omits [`TEST_BUILD_FLAGS`],
+/// which would also build the server and change the features of none of the simulator's
+/// dependencies.
 pub(crate) fn simulator() -> Result<PathBuf> {
     binary("coracle-sim", &["--profile=test"])
 }
 
-/// Builds the two native programs that process the site's files, as far as possible in the CPU time
-/// that `work` leaves idle. It does so once per process: the demo uses them while it builds the
-/// server, when another Cargo command would wait for that build's lock.
-pub(crate) fn page_tools_during(work: impl FnOnce() -> Result<()>) -> Result<()> {
-    if HAS_PAGE_TOOLS.load(Ordering::Relaxed) {
+/// Runs `work` and builds the two native tools that process the site's files, as far as possible on
+/// CPU time that `work` leaves idle. They are built once per process, because the demo uses them
+/// while the server builds, when another Cargo command would block on that build's lock.
+pub(crate) fn with_site_tools(work: impl FnOnce() -> Result<()>) -> Result<()> {
+    if SITE_TOOLS_BUILT.load(Ordering::Relaxed) {
         return work();
     }
     let (mut command, _) = command(BINDGEN);
@@ -59,24 +61,24 @@ pub(crate) fn page_tools_during(work: impl FnOnce() -> Result<()>) -> Result<()>
     for package in ["coracle-web", "coracle-laboratory", "coracle-class", "coracle-console"] {
         command.args(["--exclude", package]);
     }
-    with_idle_time(&command, &paths::target().join("page-tools.log"), work)?;
+    with_background_job(&command, &paths::target().join("page-tools.log"), work)?;
     run(&mut command)?;
-    HAS_PAGE_TOOLS.store(true, Ordering::Relaxed);
+    SITE_TOOLS_BUILT.store(true, Ordering::Relaxed);
     Ok(())
 }
 
-/// The command of the generator of the JavaScript that loads WebAssembly.
+/// The command that generates the JavaScript glue for a WebAssembly module.
 pub(crate) fn bindgen() -> Result<Command> {
-    page_tool(BINDGEN)
+    site_tool(BINDGEN)
 }
 
-/// The command of the program that reads and checks lessons.
+/// The command that parses and validates lessons.
 pub(crate) fn lesson_reader() -> Result<Command> {
-    page_tool(lessons::PACKAGE)
+    site_tool(lessons::PACKAGE)
 }
 
-fn page_tool(name: &str) -> Result<Command> {
-    ensure!(HAS_PAGE_TOOLS.load(Ordering::Relaxed), "{name} is built with the WebAssembly");
+fn site_tool(name: &str) -> Result<Command> {
+    ensure!(SITE_TOOLS_BUILT.load(Ordering::Relaxed), "{name} is built with the WebAssembly");
     Ok(Command::new(paths::target().join("debug").join(name)))
 }
 

@@ -1,10 +1,10 @@
-//! `cargo xtask test`: runs checks and tests, also in a new clone. A change must pass `--all`;
-//! without a flag, only the first [`Share`] of that runs.
+//! `cargo xtask test`: runs checks and tests, even in a fresh clone. A change must pass `--all`;
+//! without a flag, only [`Subset::Default`] runs.
 //!
-//! The run begins with the prerequisites of all its parts. Each [`Part`] then builds what it needs,
-//! so it can run alone, and the tests of all parts run together ([`crate::runner`]); a failure does
-//! not end the run. Tests that need other programs are marked as ignored for `cargo test`; they run
-//! here, and find the programs through environment variables:
+//! A run first installs the prerequisites of all its parts. Each [`Part`] then builds what it
+//! needs, so it can run alone, and the tests of all parts run together ([`crate::runner`]); a
+//! failure does not abort the run. Tests that need external programs are marked as ignored for
+//! `cargo test`. They run here, and find the programs through environment variables:
 //!
 //! | variable | content |
 //! |---|---|
@@ -16,8 +16,8 @@
 //! | `CORACLE_RECIPES_PYTHON` | a Python with the client of the recipes in docs/clients.md |
 //! | `CORACLE_NODE_MODULES` | a `node_modules` with the `etcd3` client and `playwright-core` |
 //! | `CORACLE_PROTOC` | Google's protobuf compiler |
-//! | `CORACLE_URL`, `CORACLE_CHROMIUM` | the address of the laboratory, and the browser |
-//! | `CORACLE_PAGE_DIR` | the built page, which `CORACLE_BIN` serves as its console |
+//! | `CORACLE_URL`, `CORACLE_CHROMIUM` | the URL of the laboratory, and the browser |
+//! | `CORACLE_PAGE_DIR` | the built site, which `CORACLE_BIN` serves as its console |
 //! | `CORACLE_EDGE_APP`, `CORACLE_WORKERD` | the store for Durable Objects, and its runtime |
 //! | `CORACLE_PACKAGE` | the archive of the npm package |
 //! | `CORACLE_WHEEL` | the Python wheel |
@@ -36,30 +36,31 @@ use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
 
-use crate::browser::Visit;
-use crate::prerequisites::{self, Optional};
+use crate::browser::BrowserFixture;
+use crate::prerequisites::{self, OptionalPrerequisites};
 use crate::run::{Steps, cargo, run};
 use crate::runner::{Format, Load, Runner, Test};
-use crate::setup::Need;
-use crate::share::{HOSTS, Share};
+use crate::setup::Prerequisite;
+use crate::subset::{SMOKE_TESTS, Subset};
 use crate::wasm::Build;
 use crate::{
     browser, build, dist, edge, fuzz, library, libtest, machines, package, paths, released,
-    scripts, setup, sim, stock, wheel, www,
+    scripts, setup, sim, stock_debian, wheel, www,
 };
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The parts to run whole [default: the tests that need only Rust, and one of each host].
+    /// The parts to run in full [default: the tests that need only Rust, and a smoke test per
+    /// host].
     #[arg(value_name = "PART")]
     parts: Vec<Part>,
-    /// Run what the default leaves out of the parts from source to sim.
+    /// Run the tests and checks that the default skips, in the parts from source to sim.
     #[arg(long, conflicts_with_all = ["parts", "all", "long", "only", "processes"])]
     rest: bool,
-    /// Run the default and then --rest, as continuous integration does.
+    /// Run the default and then --rest, as CI does.
     #[arg(long)]
     all: bool,
-    /// Run all parts, and what takes long: more seeds, longer chaos, Firefox, older releases.
+    /// Run all parts and the slow tests: more seeds, longer chaos runs, Firefox, older releases.
     #[arg(long)]
     long: bool,
     /// Run only the test with this name, or else those whose names contain this text.
@@ -72,25 +73,26 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, ValueEnum)]
 enum Part {
-    /// Formatting, rules for the source text, generated pages and code
+    /// Formatting, source rules, and whether generated pages and code are up to date
     Source,
-    /// Clippy, and the types and lints of JavaScript and Python
+    /// Clippy, and type checks and lints for JavaScript and Python
     Lint,
-    /// The tests of each crate, and of clusters within one process
+    /// Each crate's tests, and tests of in-process clusters
     Unit,
     /// The Debian package and the manual's commands, under real systemd; needs root
     Machines,
-    /// Real members, beside etcd and with its clients
+    /// Real member processes, compared with etcd and driven by its clients
     Processes,
-    /// Clusters with members of a released version and of this one; released JavaScript programs
+    /// Mixed-version clusters with a released version; the npm package's tests from earlier
+    /// releases
     Upgrade,
     /// A store in Durable Objects
     Edge,
-    /// Simulated clusters run the same way natively and as WebAssembly
+    /// Simulations produce the same traces natively and as WebAssembly
     Traces,
     /// The laboratory and the console in a browser
     Browser,
-    /// Simulated clusters with faults
+    /// Deterministic simulation with fault injection
     Sim,
     /// The first quarter of a million random requests, compared with etcd
     Conformance1,
@@ -106,23 +108,23 @@ enum Part {
     Bugs,
     /// Rustdoc's warnings, and the patch of `base2histogram` that embedding programs may have
     Library,
-    /// Real members of Coracle and etcd under lasting faults
+    /// Real members of Coracle and etcd under permanent faults
     Lasting,
-    /// Real members heal 200 damaged files of each kind
+    /// Self-healing: real members repair 200 corrupt files of each kind
     Healing,
-    /// Backups to a folder and to an S3 server, under faults
+    /// Backups to a directory and to an S3 server, under faults
     Backups,
     /// The largest requests, on members with limited memory
     Limits,
-    /// Patroni and Kubernetes through a move from etcd and back
+    /// Patroni and Kubernetes during a migration from etcd and a rollback
     Applications,
-    /// The image, the Helm chart and Compose's file, with real members; needs root
+    /// The image, the Helm chart and the Compose file, with real members; needs root
     Containers,
-    /// A member in a virtual machine whose power is cut; needs root
+    /// Power loss of a member in a virtual machine; needs root
     PowerCuts,
-    /// The README's commands for an ordinary user of a new Debian 12 and 13; needs root
+    /// The README's commands as an unprivileged user on fresh Debian 12 and 13; needs root
     Debian,
-    /// The packages, installed and used; needs root
+    /// Builds, installs and tests the release packages; needs root
     Dist,
     /// The parts unit and processes
     Native,
@@ -130,7 +132,7 @@ enum Part {
 
 /// The parts after this one run only by name or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
-/// The part of a test in Rust, by the first prefix that its name has. All others are in `unit`.
+/// Maps a Rust test to its part by the first matching name prefix. All other tests are in `unit`.
 const PREFIXES: [(&str, Part); 18] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
@@ -152,14 +154,14 @@ const PREFIXES: [(&str, Part); 18] = [
     ("page::", Part::Browser),
 ];
 /// The tests in `tests/clients/testing`: each name, and its file.
-const TESTING: [(&str, &str); 3] = [
+const WHEEL_TESTS: [(&str, &str); 3] = [
     ("pytest_plugin", "test_plugin.py"),
     ("testing_examples", "test_examples.py"),
     ("long::testing_example_in_go", "test_go_example.py"),
 ];
 /// Tests in a module with this name need `--long`.
 const LONG_MODULE: &str = "::long::";
-const LEFT_TO_REST: &str = "\
+const SKIPPED_BY_DEFAULT: &str = "\
 Left out, and run by `cargo xtask test --rest`: the lints, the upgrades, the traces in WebAssembly,
 the comparisons with etcd and its clients, the tests under systemd, and the other tests of the edge,
 browser and simulator.";
@@ -169,16 +171,16 @@ impl Part {
         self.to_possible_value().expect("no part is skipped")
     }
 
-    /// Whether some of its tests or checks are in `share`.
-    fn is_in(self, share: Share) -> bool {
+    /// Whether some of its tests or checks are in `subset`.
+    fn is_in(self, subset: Subset) -> bool {
         match self {
-            Part::Lint | Part::Machines | Part::Upgrade | Part::Traces => share != Share::First,
+            Part::Lint | Part::Machines | Part::Upgrade | Part::Traces => subset != Subset::Default,
             _ => true,
         }
     }
 
-    /// Why this machine cannot run it.
-    fn obstacle(self) -> Option<String> {
+    /// Why this machine cannot run the part, if it cannot.
+    fn skip_reason(self) -> Option<String> {
         match self {
             Part::PowerCuts if !cfg!(target_arch = "x86_64") => Some("it needs x86-64".to_owned()),
             Part::Machines | Part::Containers | Part::PowerCuts | Part::Debian | Part::Dist
@@ -186,9 +188,8 @@ impl Part {
             {
                 Some("it needs root".to_owned())
             }
-            Part::Machines | Part::PowerCuts | Part::Debian => {
-                machines::obstacle().map(|reason| format!("containers are not allowed: {reason}"))
-            }
+            Part::Machines | Part::PowerCuts | Part::Debian => machines::skip_reason()
+                .map(|reason| format!("containers are not allowed: {reason}")),
             _ => None,
         }
     }
@@ -198,59 +199,63 @@ impl Part {
         PREFIXES.iter().any(|(prefix, part)| *part == self && prefix.starts_with("processes::"))
     }
 
-    /// What it needs from the system. Parts that run as root install more later, without sudo.
-    fn needs(self, share: Share, is_long: bool) -> Vec<Need> {
+    /// The part's system prerequisites. Parts that run as root install more later, without sudo.
+    fn needs(self, subset: Subset, is_long: bool) -> Vec<Prerequisite> {
         let mut needs = Vec::from(setup::PROCESS_TOOLS);
         if self.has_process_tests() || matches!(self, Part::Edge | Part::Browser) {
-            needs.extend([Need::Npm, Need::Python]);
-            needs.extend(setup::TEST_PROGRAMS.iter().filter(|_| share != Share::First));
+            needs.extend([Prerequisite::Npm, Prerequisite::Python]);
+            needs.extend(setup::TEST_PROGRAMS.iter().filter(|_| subset != Subset::Default));
         }
         if self.has_process_tests() && is_long {
             needs.extend(setup::PROTOC);
         }
-        let in_browser = [Need::Wasm, Need::Chromium(tested_build(is_long))];
+        let in_browser = [Prerequisite::Wasm, Prerequisite::Chromium(tested_build(is_long))];
         match self {
-            Part::Source | Part::Unit | Part::Bugs => needs.push(Need::program("git", "git")),
+            Part::Source | Part::Unit | Part::Bugs => {
+                needs.push(Prerequisite::program("git", "git"))
+            }
             Part::Lint => {
-                needs.extend([Need::Npm, Need::Python, Need::Promtool]);
+                needs.extend([Prerequisite::Npm, Prerequisite::Python, Prerequisite::Promtool]);
                 needs.extend(setup::PROTOC);
             }
-            Part::Machines | Part::PowerCuts | Part::Debian => needs.extend(machines::NEEDS),
+            Part::Machines | Part::PowerCuts | Part::Debian => {
+                needs.extend(machines::PREREQUISITES)
+            }
             Part::Processes if is_long => needs.extend(setup::GO),
             Part::Browser if is_long => {
                 needs.extend(in_browser.iter().chain(&setup::OTHER_BROWSERS))
             }
             Part::Upgrade | Part::Edge | Part::Browser => needs.extend(in_browser),
-            Part::Traces => needs.extend([Need::Wasm, Need::Npm]),
+            Part::Traces => needs.extend([Prerequisite::Wasm, Prerequisite::Npm]),
             Part::Fuzz => needs.push(setup::CPP_COMPILER),
             _ => {}
         }
         needs
     }
 
-    fn of(test: &str) -> Part {
+    fn for_test(test: &str) -> Part {
         let found = PREFIXES.iter().find(|(prefix, _)| test.starts_with(prefix));
         found.map_or(Part::Unit, |(_, part)| *part)
     }
 }
 
 impl Options {
-    /// The shares that run, one after the other.
-    fn shares(&self) -> &'static [Share] {
+    /// The subsets to run, in order.
+    fn subsets(&self) -> &'static [Subset] {
         let is_named =
             !(self.parts.is_empty() && self.only.is_empty() && self.processes.is_empty());
         if is_named || self.long {
-            &[Share::Whole]
+            &[Subset::All]
         } else if self.all {
-            &[Share::First, Share::Rest]
+            &[Subset::Default, Subset::Rest]
         } else if self.rest {
-            &[Share::Rest]
+            &[Subset::Rest]
         } else {
-            &[Share::First]
+            &[Subset::Default]
         }
     }
 
-    fn wants(&self, part: Part) -> bool {
+    fn selects(&self, part: Part) -> bool {
         match part {
             _ if !self.processes.is_empty() => part == Part::Processes,
             _ if self.parts.is_empty() => self.long || part <= LAST_DEFAULT,
@@ -264,24 +269,24 @@ impl Options {
 pub(crate) fn test(options: &Options) -> Result<()> {
     let is_long = options.long
         || options.parts.iter().any(|it| (Part::Conformance1..Part::Native).contains(it));
-    let limit = Duration::from_mins(match is_long {
+    let timeout = Duration::from_mins(match is_long {
         // Each of its tests builds everything twice: for the demo, and for the tests.
-        true if options.wants(Part::Debian) => 120,
+        true if options.selects(Part::Debian) => 120,
         true => 60,
         false => 15,
     });
-    let mut runner = Runner::new(paths::target().join("test-logs"), limit);
+    let mut runner = Runner::new(paths::target().join("test-logs"), timeout);
     let is_default = options.parts.is_empty() && !options.long;
-    let skips_upgrade = is_default && !released::contains(paths::root(), released::COMMITS[0]);
+    let skips_upgrade = is_default && !released::has_commit(paths::root(), released::COMMITS[0]);
     let mut parts = Vec::new();
     let mut not_run = Vec::new();
     for &part in Part::value_variants().iter().filter(|part| **part != Part::Native) {
-        if !options.wants(part) {
+        if !options.selects(part) {
             not_run.push(part.value().get_name().to_owned());
         } else if part == Part::Upgrade && skips_upgrade {
             not_run.push("upgrade (it needs the history: `git fetch --unshallow`)".to_owned());
-        } else if let Some(obstacle) = part.obstacle() {
-            not_run.push(format!("{} ({obstacle})", part.value().get_name()));
+        } else if let Some(skip_reason) = part.skip_reason() {
+            not_run.push(format!("{} ({skip_reason})", part.value().get_name()));
         } else {
             parts.push(part);
         }
@@ -289,17 +294,17 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     let start = Instant::now();
     let optional = check_prerequisites(options, &parts)?;
     not_run.extend(optional.omitted_cases());
-    let mut ends = Vec::new();
-    for &share in options.shares() {
-        run_share(options, share, &parts, &optional, &mut runner)?;
-        ends.push(start.elapsed().as_secs());
+    let mut finish_times = Vec::new();
+    for &subset in options.subsets() {
+        run_subset(options, subset, &parts, &optional, &mut runner)?;
+        finish_times.push(start.elapsed().as_secs());
     }
     let result = runner.finish();
-    if let [first, all] = ends[..] {
+    if let [first, all] = finish_times[..] {
         println!("\n`cargo xtask test` took {first} s of the {all} s of `--all`.");
     }
-    if options.shares() == [Share::First] {
-        println!("\n{LEFT_TO_REST}");
+    if options.subsets() == [Subset::Default] {
+        println!("\n{SKIPPED_BY_DEFAULT}");
     }
     if !options.long {
         not_run.push("the tests that need --long".to_owned());
@@ -310,49 +315,49 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     result
 }
 
-/// Installs what all shares need from the system, so that sudo asks for a password only here.
-fn check_prerequisites(options: &Options, parts: &[Part]) -> Result<Optional> {
+/// Installs the system prerequisites of all subsets up front, so that sudo prompts only here.
+fn check_prerequisites(options: &Options, parts: &[Part]) -> Result<OptionalPrerequisites> {
     println!("==> Checking the prerequisites");
     let (mut needs, mut has_optional) = (Vec::new(), false);
-    for &share in options.shares() {
-        for part in parts.iter().filter(|part| part.is_in(share)) {
-            needs.extend(part.needs(share, options.long));
-            has_optional |= share != Share::First && part.has_process_tests();
+    for &subset in options.subsets() {
+        for part in parts.iter().filter(|part| part.is_in(subset)) {
+            needs.extend(part.needs(subset, options.long));
+            has_optional |= subset != Subset::Default && part.has_process_tests();
         }
     }
     prerequisites::install(&needs)?;
-    if has_optional { Optional::find() } else { Ok(Optional::default()) }
+    if has_optional { OptionalPrerequisites::find() } else { Ok(OptionalPrerequisites::default()) }
 }
 
-/// A long run tests the WebAssembly that is published.
+/// A long run tests the optimised WebAssembly build that is published.
 fn tested_build(is_long: bool) -> Build {
     if is_long { Build::Published } else { Build::Quick }
 }
 
-fn run_share(
+fn run_subset(
     options: &Options,
-    share: Share,
+    subset: Subset,
     parts: &[Part],
-    optional: &Optional,
+    optional: &OptionalPrerequisites,
     runner: &mut Runner,
 ) -> Result<()> {
     let mut steps = Steps::default();
     let only = [&options.only[..], &options.processes].concat();
-    for &part in parts.iter().filter(|part| part.is_in(share)) {
+    for &part in parts.iter().filter(|part| part.is_in(subset)) {
         let value = part.value();
         let name = value.get_name();
         let purpose = value.get_help().cloned().unwrap_or_default().to_string();
         let is_long = options.long;
         let command = format!("cargo xtask test {name}{}", if is_long { " --long" } else { "" });
-        let mut plan =
-            Plan { part, share, is_long, only: &only, command: &command, optional, runner };
-        if let Err(error) = steps.step(name, &purpose, || plan.prepare()) {
+        let mut context =
+            PartContext { part, subset, is_long, only: &only, command: &command, optional, runner };
+        if let Err(error) = steps.step(name, &purpose, || context.prepare()) {
             runner.record(Err(error), command);
         }
     }
-    for name in HOSTS {
-        if share == Share::First && !runner.has(name) {
-            let error = anyhow!("{name} was not built, or has another name in xtask/src/share.rs");
+    for name in SMOKE_TESTS {
+        if subset == Subset::Default && !runner.is_queued(name) {
+            let error = anyhow!("{name} was not built, or has another name in xtask/src/subset.rs");
             runner.record(Err(error), "cargo xtask test".to_owned());
         }
     }
@@ -361,19 +366,19 @@ fn run_share(
     Ok(())
 }
 
-/// What one part has to run.
-struct Plan<'a> {
+/// The context in which one part runs its checks and queues its tests.
+struct PartContext<'a> {
     part: Part,
-    share: Share,
+    subset: Subset,
     is_long: bool,
     only: &'a [String],
     /// The command that runs this part alone.
     command: &'a str,
-    optional: &'a Optional,
+    optional: &'a OptionalPrerequisites,
     runner: &'a mut Runner,
 }
 
-impl Plan<'_> {
+impl PartContext<'_> {
     /// Installs and builds what the part needs, runs its checks, and queues its tests.
     fn prepare(&mut self) -> Result<()> {
         match self.part {
@@ -381,7 +386,7 @@ impl Plan<'_> {
                 self.check("rustfmt", || run(cargo().args(["fmt", "--all", "--check"])));
                 self.check("codegen", || run(build::codegen()?.arg("--check")));
                 self.queue(self.rust_tests(Some("source"))?, &[]);
-                // They take seconds, so their result comes before the long builds.
+                // These tests take seconds, so run them before the long builds.
                 self.runner.run()?;
             }
             Part::Lint => self.lint()?,
@@ -402,7 +407,7 @@ impl Plan<'_> {
             Part::PowerCuts => self.power_cuts()?,
             Part::Debian => self.stock_debian()?,
             Part::Upgrade => self.upgrade()?,
-            Part::Edge => self.queue_with_package(self.process_tests("edge")?)?,
+            Part::Edge => self.queue_npm_tests(self.process_tests("edge")?)?,
             Part::Traces => self.check("traces", sim::compare_with_wasm),
             Part::Browser => self.browser()?,
             Part::Sim => self.queue(self.selected(sim::tests(self.is_long)?), &[]),
@@ -421,12 +426,13 @@ impl Plan<'_> {
                 self.queue(self.process_tests("processes")?, &variables);
             }
             Part::Containers => {
-                let folder = dist::containers_with(&build::tested("coracle")?)?;
-                self.containers(&folder, &["image", "values", "changes", "members", "manual"])?;
-                self.containers(&folder, &["snapshot", "takeover", "upgrade"])?;
+                let directory = dist::containers_with(&build::test_binary("coracle")?)?;
+                self.containers(&directory, &["image", "values", "changes", "members", "manual"])?;
+                self.containers(&directory, &["snapshot", "takeover", "upgrade"])?;
             }
             Part::Dist => {
-                // This part replaces the binary and the page that queued tests use.
+                // Run the queued tests first, because this part replaces the binary and the site
+                // that they use.
                 self.runner.run()?;
                 // The release workflow also compiles the archives, which takes minutes.
                 let package = ["package", "--locked", "--no-verify", "--allow-dirty", "--quiet"];
@@ -436,9 +442,9 @@ impl Plan<'_> {
                     dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })
                 });
                 self.check("install", install);
-                self.with_packaged_binary()?;
-                self.testing(|| Ok(wheel::path(&paths::target().join("dist"))))?;
-                // The packaged binary looks names up with another C library.
+                self.packaged_binary_tests()?;
+                self.wheel_tests(|| Ok(wheel::path(&paths::target().join("dist"))))?;
+                // The packaged binary resolves host names with a different C library.
                 self.containers(&paths::target().join("dist"), &["image", "manual"])?;
             }
             Part::Native => unreachable!("it only selects other parts"),
@@ -448,7 +454,7 @@ impl Plan<'_> {
 
     fn lint(&mut self) -> Result<()> {
         const CLIPPY: [&str; 4] = ["--all-targets", "--keep-going", "--", "-Dwarnings"];
-        // It also sees the code for WebAssembly, which is marked with `cfg(any(…, clippy))`.
+        // Clippy also checks the WebAssembly-only code, which is marked with `cfg(any(…, clippy))`.
         self.check("clippy", || {
             let mut clippy = cargo();
             clippy.args(["clippy", "--workspace", "--features=coracle-concurrency-lint/protoc"]);
@@ -469,7 +475,7 @@ impl Plan<'_> {
         let variables = Vec::from_iter(protoc.map(|path| ("CORACLE_PROTOC", path.into())));
         self.queue(self.process_tests("processes")?, &variables);
         if self.part == Part::Processes {
-            self.testing(|| wheel::for_tests(&build::tested("coracle")?))?;
+            self.wheel_tests(|| wheel::for_tests(&build::test_binary("coracle")?))?;
             if self.is_long {
                 self.go_clients()?;
             }
@@ -478,14 +484,20 @@ impl Plan<'_> {
     }
 
     /// Queues the tests of the Python wheel, and of the examples in docs/testing.md.
-    fn testing(&mut self, wheel: impl FnOnce() -> Result<PathBuf>) -> Result<()> {
+    fn wheel_tests(&mut self, wheel: impl FnOnce() -> Result<PathBuf>) -> Result<()> {
         let part = self.part.value();
         let directory = paths::root().join("tests/clients/testing");
-        let mut tests = Vec::from(TESTING.map(|(name, file)| {
+        let mut tests = Vec::from(WHEEL_TESTS.map(|(name, file)| {
             let mut command = Command::new(directory.join("run"));
             command.arg(file);
             let name = format!("{}::{name}", part.get_name());
-            Test { name, command, load: Load::Waits, format: Format::Plain, needs_only_rust: false }
+            Test {
+                name,
+                command,
+                load: Load::IoBound,
+                format: Format::Plain,
+                needs_only_rust: false,
+            }
         }));
         let has_go = self.is_long && self.part == Part::Processes;
         tests.retain(|test| has_go || !test.name.contains(LONG_MODULE));
@@ -495,11 +507,12 @@ impl Plan<'_> {
         }
         setup::pytest()?;
         let variables = [("CORACLE_WHEEL", wheel()?.into())];
-        self.queue(self.with_programs(tests)?, &variables);
+        self.queue(self.with_binaries(tests)?, &variables);
         Ok(())
     }
 
-    /// Queues the tests with etcd's Go client: of docs/clients.md, the faults and the findings.
+    /// Queues the tests that use etcd's Go client: the recipes of docs/clients.md,
+    /// `tests/clients/faults` and `tests/clients/findings`.
     fn go_clients(&mut self) -> Result<()> {
         let directory = paths::root().join("tests/clients");
         let node = |file: &str| {
@@ -516,9 +529,15 @@ impl Plan<'_> {
         ];
         let tests = commands.map(|(name, command)| {
             let name = format!("processes::long::{name}");
-            Test { name, command, load: Load::Waits, format: Format::Plain, needs_only_rust: false }
+            Test {
+                name,
+                command,
+                load: Load::IoBound,
+                format: Format::Plain,
+                needs_only_rust: false,
+            }
         });
-        let tests = self.with_programs(self.selected(tests.into()))?;
+        let tests = self.with_binaries(self.selected(tests.into()))?;
         if !tests.is_empty() {
             self.queue(tests, &[("CORACLE_RECIPES_PYTHON", setup::recipes_python()?.into())]);
         }
@@ -526,10 +545,10 @@ impl Plan<'_> {
     }
 
     /// Queues the tests whose results depend on the C library or on optimisation.
-    fn with_packaged_binary(&mut self) -> Result<()> {
+    fn packaged_binary_tests(&mut self) -> Result<()> {
         let mut tests = libtest::tests(Some("processes"))?;
         tests.retain(|Test { name, .. }| {
-            Part::of(name) == Part::Dist || name.starts_with("processes::names::")
+            Part::for_test(name) == Part::Dist || name.starts_with("processes::names::")
         });
         tests.iter_mut().for_each(|test| test.name += "::packaged");
         let binary = paths::target().join("dist/root/usr/local/bin/coracle");
@@ -538,21 +557,21 @@ impl Plan<'_> {
             ("CORACLE_SEAWEEDFS", setup::seaweedfs()?.into()),
             ("CORACLE_DECODERS", setup::decoders()?.into()),
         ];
-        self.queue(self.with_programs(self.selected(tests))?, &variables);
+        self.queue(self.with_binaries(self.selected(tests))?, &variables);
         Ok(())
     }
 
-    /// Queues these files of `tests/containers` for the image and the chart in `folder`.
-    fn containers(&mut self, folder: &Path, files: &[&str]) -> Result<()> {
+    /// Queues these files of `tests/containers` for the image and the chart in `directory`.
+    fn containers(&mut self, directory: &Path, files: &[&str]) -> Result<()> {
         let mut tests = Vec::new();
         for file in files {
             let mut command = Command::new(paths::root().join("tests/containers/run"));
-            command.arg(folder).arg(format!("test_{file}"));
+            command.arg(directory).arg(format!("test_{file}"));
             let name = format!("{}::{file}", self.part.value().get_name());
             tests.push(Test {
                 name,
                 command,
-                load: Load::Alone,
+                load: Load::Exclusive,
                 format: Format::Plain,
                 needs_only_rust: false,
             });
@@ -560,10 +579,10 @@ impl Plan<'_> {
         for test in self.selected(tests) {
             let mut variables = vec![("PATH", setup::container_tools()?)];
             if test.name.ends_with("takeover") {
-                let binary = released::binary(released::BEFORE_THE_CHART)?;
+                let binary = released::binary(released::LAST_WITHOUT_CHART)?;
                 variables.push(("CORACLE_RELEASED_BIN", binary.into()));
             } else if test.name.ends_with("upgrade") {
-                let binary = released::binary(released::FIRST_CHART)?;
+                let binary = released::binary(released::FIRST_WITH_CHART)?;
                 variables.push(("CORACLE_RELEASED_BIN", binary.into()));
             } else if test.name.ends_with("snapshot") {
                 variables.push(("ETCD_BIN", setup::etcd()?.into()));
@@ -580,12 +599,15 @@ impl Plan<'_> {
         if tests.is_empty() {
             return Ok(());
         }
-        for test in tests.iter_mut().filter(|test| test.name == machines::UPGRADE) {
-            test.command.env("CORACLE_RELEASED_BIN", released::binary(machines::RELEASED)?);
+        for test in tests.iter_mut().filter(|test| test.name == machines::UPGRADE_TEST) {
+            test.command.env("CORACLE_RELEASED_BIN", released::binary(machines::UPGRADE_FROM)?);
         }
-        let folder = paths::target().join("machines");
+        let directory = paths::target().join("machines");
         let variables = [
-            ("CORACLE_DEB", package::for_tests(&build::tested("coracle")?, &folder)?.into()),
+            (
+                "CORACLE_DEB",
+                package::for_tests(&build::test_binary("coracle")?, &directory)?.into(),
+            ),
             ("CORACLE_SYSTEM", machines::system()?.into()),
         ];
         self.queue(tests, &variables);
@@ -593,8 +615,8 @@ impl Plan<'_> {
     }
 
     fn stock_debian(&mut self) -> Result<()> {
-        let mut tests = self.selected(stock::tests());
-        tests.iter_mut().try_for_each(stock::provide)?;
+        let mut tests = self.selected(stock_debian::tests());
+        tests.iter_mut().try_for_each(stock_debian::provision)?;
         self.queue(tests, &[]);
         Ok(())
     }
@@ -603,7 +625,7 @@ impl Plan<'_> {
         let tests = self.selected(machines::power_cuts());
         if !tests.is_empty() {
             let variables = [
-                ("CORACLE_BIN", build::tested("coracle")?.into()),
+                ("CORACLE_BIN", build::test_binary("coracle")?.into()),
                 ("CORACLE_SYSTEM", machines::emulator()?.into()),
             ];
             self.queue(tests, &variables);
@@ -616,38 +638,38 @@ impl Plan<'_> {
         for commit in &released::COMMITS[..count] {
             let mut tests = self.all_rust_tests(Some("processes"))?;
             tests.iter_mut().for_each(|test| test.name += &format!("::{commit}"));
-            let tests = self.with_programs(self.selected(tests))?;
+            let tests = self.with_binaries(self.selected(tests))?;
             if !tests.is_empty() {
                 self.queue(tests, &[("CORACLE_RELEASED_BIN", released::binary(commit)?.into())]);
             }
         }
-        let mut of_packages = Vec::new();
-        for commit in released::with_package(self.is_long) {
+        let mut npm_tests = Vec::new();
+        for commit in released::with_npm_package(self.is_long) {
             for mut test in self.all_rust_tests(Some("edge"))? {
                 test.name += &format!("::{commit}");
                 test.command.env("CORACLE_RELEASED_COMMIT", commit);
-                of_packages.push(test);
+                npm_tests.push(test);
             }
         }
-        let mut of_packages = self.with_programs(self.selected(of_packages))?;
+        let mut npm_tests = self.with_binaries(self.selected(npm_tests))?;
         // The tests of 0.2.0, which only `--long` runs, renew short leases in real time.
         if self.is_long {
-            of_packages.iter_mut().for_each(|test| test.load = Load::Alone);
+            npm_tests.iter_mut().for_each(|test| test.load = Load::Exclusive);
         }
-        self.queue_with_package(of_packages)
+        self.queue_npm_tests(npm_tests)
     }
 
-    fn queue_with_package(&mut self, mut tests: Vec<Test>) -> Result<()> {
+    fn queue_npm_tests(&mut self, mut tests: Vec<Test>) -> Result<()> {
         if tests.is_empty() {
             return Ok(());
         }
-        let browser = setup::browser(self.build())?;
+        let browser = setup::browser(self.wasm_build())?;
         tests.iter_mut().for_each(|test| browser.set_environment(&mut test.command));
         setup::package_environments(self.is_long)?;
         for test in tests.iter_mut().filter(|test| test.name.contains("wrangler")) {
             test.command.env("CORACLE_WRANGLER", setup::wrangler()?);
         }
-        let app = edge::build(self.build())?;
+        let app = edge::build(self.wasm_build())?;
         let variables = [
             ("CORACLE_PACKAGE", edge::package(&app)?.into()),
             ("CORACLE_EDGE_APP", app.into()),
@@ -659,28 +681,30 @@ impl Plan<'_> {
 
     fn browser(&mut self) -> Result<()> {
         let mut tests = browser::tests(self.only)?;
-        tests.retain(|test| self.share.has(&test.name, test.needs_only_rust));
-        // Its long test expects no warning, but the console reports a busy processor.
+        tests.retain(|test| self.subset.contains(&test.name, test.needs_only_rust));
+        // Its long test expects no warning, but the console warns about a busy CPU.
         for test in tests.iter_mut().filter(|it| self.is_long && it.name == "browser::activity") {
-            test.load = Load::Alone;
+            test.load = Load::Exclusive;
         }
         tests.extend(self.rust_tests(Some("page"))?);
         if !tests.is_empty() {
-            let visit = Visit::prepare(&www::build(self.build())?, self.build())?;
-            visit.provide(tests.iter_mut().map(|test| &mut test.command), self.is_long)?;
+            let fixture =
+                BrowserFixture::prepare(&www::build(self.wasm_build())?, self.wasm_build())?;
+            fixture.provision(tests.iter_mut().map(|test| &mut test.command), self.is_long)?;
         }
         self.queue(tests, &[]);
         Ok(())
     }
 
-    fn build(&self) -> Build {
+    fn wasm_build(&self) -> Build {
         tested_build(self.is_long)
     }
 
-    /// Runs a check at once, unless the share or `--only` leaves it out.
+    /// Runs a check immediately, unless the subset or `--only` excludes it.
     fn check(&mut self, name: &str, work: impl FnOnce() -> Result<()>) {
         let is_selected = self.only.is_empty() || self.only.iter().any(|text| name.contains(text));
-        if is_selected && self.share.has(name, matches!(self.part, Part::Source | Part::Unit)) {
+        if is_selected && self.subset.contains(name, matches!(self.part, Part::Source | Part::Unit))
+        {
             self.runner.record(work(), format!("{} --only {name}", self.command));
         }
     }
@@ -690,16 +714,16 @@ impl Plan<'_> {
             test.command.envs(variables.iter().cloned());
             test.command.envs(self.is_long.then_some(("CORACLE_LONG", "1")));
             self.optional.set_environment(&mut test.command);
-            match self.optional.obstacle(&test.name) {
+            match self.optional.skip_reason(&test.name) {
                 Some(reason) => self.runner.skip(&test, reason),
                 None => self.runner.add(test, self.command),
             }
         }
     }
 
-    /// Those of `tests` that the share and `--only` select.
+    /// Keeps the tests that the subset and `--only` select.
     fn selected(&self, mut tests: Vec<Test>) -> Vec<Test> {
-        tests.retain(|test| self.share.has(&test.name, test.needs_only_rust));
+        tests.retain(|test| self.subset.contains(&test.name, test.needs_only_rust));
         let is_name = |text: &&String| tests.iter().any(|test| test.name == **text);
         let (names, texts): (Vec<_>, Vec<_>) = self.only.iter().partition(is_name);
         tests.retain(|Test { name, .. }| {
@@ -710,12 +734,12 @@ impl Plan<'_> {
         tests
     }
 
-    /// This part's tests in the test binary `binary`, or in all.
+    /// This part's tests in the test binary `binary`, or in all binaries if it is `None`.
     fn all_rust_tests(&self, binary: Option<&str>) -> Result<Vec<Test>> {
         let mut tests = libtest::tests(binary)?;
         let is_long = self.is_long || self.part > LAST_DEFAULT;
         tests.retain(|Test { name, .. }| {
-            Part::of(name) == self.part && (is_long || !name.contains(LONG_MODULE))
+            Part::for_test(name) == self.part && (is_long || !name.contains(LONG_MODULE))
         });
         ensure!(!tests.is_empty(), "no test has this part's prefix in xtask/src/check.rs");
         Ok(tests)
@@ -726,28 +750,30 @@ impl Plan<'_> {
     }
 
     fn process_tests(&self, binary: &str) -> Result<Vec<Test>> {
-        self.with_programs(self.rust_tests(Some(binary))?)
+        self.with_binaries(self.rust_tests(Some(binary))?)
     }
 
-    /// Installs etcd and its clients, builds Coracle, and tells `tests` where they are.
-    fn with_programs(&self, mut tests: Vec<Test>) -> Result<Vec<Test>> {
+    /// Installs etcd and its clients, builds Coracle, and passes their paths to `tests`.
+    fn with_binaries(&self, mut tests: Vec<Test>) -> Result<Vec<Test>> {
         if tests.is_empty() {
             return Ok(tests);
         }
-        let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
+        let (tools, coracle) = (setup::test_tools()?, build::test_binary("coracle")?);
         for test in &mut tests {
             tools.set_environment(test.command.env("CORACLE_BIN", &coracle));
-            let measures = matches!(
+            let is_timing_sensitive = matches!(
                 self.part,
                 Part::Lasting | Part::Backups | Part::Limits | Part::Applications | Part::Dist
-            ) || (self.is_long && test.name.starts_with("processes::chaos::"));
-            // Each of these fills 2 cores. Four at once would exceed the time limit.
+            ) || (self.is_long
+                && test.name.starts_with("processes::chaos::"));
+            // Each of these saturates 2 cores. Four at once would exceed the timeout.
             let is_heavy = (Part::Conformance1..=Part::Conformance4).contains(&self.part);
-            // Beside other tests, its 60 members get too little CPU time to keep their leaders.
+            // Alongside other tests, its 60 members get too little CPU time to keep their leaders.
             let is_heavy = is_heavy || test.name.contains("::twenty_parallel_runs_");
             // These run several clusters, and clients that lose their leases if they are starved.
             let is_heavy = is_heavy || test.name.contains("::recipes_with_");
-            test.load = if measures || is_heavy { Load::Alone } else { Load::Waits };
+            test.load =
+                if is_timing_sensitive || is_heavy { Load::Exclusive } else { Load::IoBound };
         }
         Ok(tests)
     }
@@ -755,9 +781,12 @@ impl Plan<'_> {
 
 /// Installs Coracle as docs/operations/install.md describes it, but without optimisation.
 fn install() -> Result<()> {
-    let folder = paths::target().join("installed");
-    crate::install::install(&crate::install::Options { root: Some(folder.clone()), debug: true })?;
-    let binary = folder.join("bin/coracle");
+    let directory = paths::target().join("installed");
+    crate::install::install(&crate::install::Options {
+        root: Some(directory.clone()),
+        debug: true,
+    })?;
+    let binary = directory.join("bin/coracle");
     run(Command::new("grep").args(["-qi", "<!doctype html>"]).arg(&binary))?;
     run(Command::new(binary).arg("--version"))
 }

@@ -1,8 +1,8 @@
-//! `cargo xtask demo`: builds the page and the server, and runs `coracle demo` with them.
+//! `cargo xtask demo`: builds the site and the server, and runs `coracle demo` with them.
 //!
-//! The laboratory comes first and is served at once, so that the visitor can use it while the
-//! other parts are built. All are built with little optimisation. This process then
-//! becomes the demo, which serves the page at the same address if it had the usual port.
+//! The laboratory is built first and served immediately, so that it can be used while the rest
+//! builds. Everything is built with little optimisation. This process then execs the demo, which
+//! serves the site at the same address if the default port was available.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,22 +13,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::run::Beside;
-use crate::setup::Need;
-use crate::{build, paths, setup, site, www};
+use crate::run::BackgroundProcess;
+use crate::setup::Prerequisite;
+use crate::{build, file_server, paths, setup, www};
 
-/// The port of the page, unless another program uses it.
-const PAGE_PORT: u16 = 8080;
+/// The site's port, unless it is already in use.
+const SITE_PORT: u16 = 8080;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The folder for the members' data and logs [default: target/demo].
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory for the members' data and logs [default: target/demo].
+    #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Delete the data of an earlier demo first.
     #[arg(long)]
     fresh: bool,
-    /// Further flags for each member.
+    /// Additional flags for each member.
     #[arg(last = true)]
     flags: Vec<String>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct Options {
 pub(crate) fn demo(options: &Options) -> Result<()> {
     println!("Coracle: a cluster in a browser tab, and then three members on this machine.");
     println!("\n==> Checking the prerequisites");
-    let needs = [&setup::PROCESS_TOOLS[..], &[Need::Wasm, Need::Npm]].concat();
+    let needs = [&setup::PROCESS_TOOLS[..], &[Prerequisite::Wasm, Prerequisite::Npm]].concat();
     if let Err(error) = setup::require(&needs).and_then(|()| setup::node()) {
         println!("\nThe members will run, but the page may be incomplete: {error:#}");
     }
@@ -46,14 +46,14 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     let compiled = www::compile_laboratory();
     // The server's build starts here, because writing the site leaves a core idle.
     let server = ServerBuild::start()?;
-    // Without the page, the members still run.
+    // The members run even if the site fails to build.
     let site = compiled.and_then(|compiled| serve_laboratory(&compiled));
     let site = site.inspect_err(|error| println!("\nThe page cannot be shown: {error:#}")).ok();
 
     println!("\n==> Building the server and the console meanwhile (some minutes the first time)");
-    println!("    the server's progress is in {}", paths::shown(&server.log));
+    println!("    the server's progress is in {}", paths::display(&server.log));
     if let Some(site) = &site {
-        complete(&site.directory);
+        add_console_and_exercises(&site.directory);
         site.print_address();
     }
     let binary = server.finish()?;
@@ -61,17 +61,17 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     let page = site.map(|site| site.directory);
 
     println!("\n==> Starting three members\n");
-    let folder = options.data_dir.clone().unwrap_or_else(|| paths::target().join("demo"));
+    let directory = options.data_dir.clone().unwrap_or_else(|| paths::target().join("demo"));
     let mut demo = Command::new(&binary);
-    demo.arg0(paths::shown(&binary)).envs(page.map(|page| ("CORACLE_PAGE_DIR", page)));
-    demo.args(["demo", "--data-dir"]).arg(folder).args(options.fresh.then_some("--fresh"));
+    demo.arg0(paths::display(&binary)).envs(page.map(|page| ("CORACLE_PAGE_DIR", page)));
+    demo.args(["demo", "--data-dir"]).arg(directory).args(options.fresh.then_some("--fresh"));
     let error = demo.arg("--").args(&options.flags).exec();
     Err(error).with_context(|| format!("{} does not start", binary.display()))
 }
 
 /// The server's build, which runs in the background and writes Cargo's output to `log`.
 struct ServerBuild {
-    cargo: Beside,
+    cargo: BackgroundProcess,
     binary: PathBuf,
     log: PathBuf,
 }
@@ -84,26 +84,27 @@ impl ServerBuild {
         // The library for S3 would take another minute.
         command.arg("--no-default-features");
         let log = paths::target().join("demo-build.log");
-        Ok(ServerBuild { cargo: Beside::start(command, &log)?, binary, log })
+        Ok(ServerBuild { cargo: BackgroundProcess::start(command, &log)?, binary, log })
     }
 
     /// Waits for the build; returns the path of the demo's copy of the binary.
     fn finish(self) -> Result<PathBuf> {
-        self.cargo.finish()?;
-        own_copy(&self.binary)
+        self.cargo.wait()?;
+        private_copy(&self.binary)
     }
 }
 
-/// Copies the binary to a path that no build writes; returns that path. The demo starts its binary
-/// again when it restarts a member, and a test run replaces the one in `target/debug`.
-fn own_copy(binary: &Path) -> Result<PathBuf> {
-    let folder = paths::target().join("demo-bin");
-    fs::create_dir_all(&folder)?;
-    // Another demo may be running the earlier copy, which can then be replaced but not written.
-    let unfinished = folder.join(format!("coracle.{}", std::process::id()));
-    fs::copy(binary, &unfinished).with_context(|| format!("cannot copy {}", binary.display()))?;
-    let copy = folder.join("coracle");
-    fs::rename(unfinished, &copy)?;
+/// Copies the binary to a path that no build overwrites; returns that path. The demo executes its
+/// binary again when it restarts a member, and a test run replaces the one in `target/debug`.
+fn private_copy(binary: &Path) -> Result<PathBuf> {
+    let directory = paths::target().join("demo-bin");
+    fs::create_dir_all(&directory)?;
+    // Another demo may be running the previous copy, which can then be replaced by a rename but not
+    // opened for writing.
+    let temporary = directory.join(format!("coracle.{}", std::process::id()));
+    fs::copy(binary, &temporary).with_context(|| format!("cannot copy {}", binary.display()))?;
+    let copy = directory.join("coracle");
+    fs::rename(temporary, &copy)?;
     Ok(copy)
 }
 
@@ -122,19 +123,20 @@ impl Site {
 
 fn serve_laboratory(compiled: &Path) -> Result<Site> {
     let directory = www::publish_laboratory(compiled)?;
-    let address = site::serve(&directory, PAGE_PORT).or_else(|_| site::serve(&directory, 0))?;
+    let address =
+        file_server::serve(&directory, SITE_PORT).or_else(|_| file_server::serve(&directory, 0))?;
     let site = Site { directory, address };
     site.print_address();
     Ok(site)
 }
 
 /// Adds the console and the exercises to the site. The demo also runs without them.
-fn complete(site: &Path) {
-    // Cargo's output goes to a file, so that the page's address stays in sight. After a failure,
-    // the steps below compile again and report the error.
+fn add_console_and_exercises(site: &Path) {
+    // Cargo's output goes to a file, so that the site's URL stays on screen. After a failure, the
+    // steps below compile again and report the error.
     let log = paths::target().join("demo-console.log");
-    _ = www::remaining_programs()
-        .and_then(|it| Beside::start(it, &log)?.finish_within(Duration::MAX));
+    _ = www::compile_remaining_command()
+        .and_then(|it| BackgroundProcess::start(it, &log)?.wait_or_kill(Duration::MAX));
     if let Err(error) = www::add_console(site) {
         println!("\nThe console cannot be shown: {error:#}");
     }

@@ -8,17 +8,17 @@
 //! | `coracle-….tar.gz`, `coracle_….deb` | packages for any Linux system and for Debian |
 //! | `coracle-….oci.tar`, `coracle-chart-….tgz` | the container image and the Helm chart |
 //! | `pytest_coracle-….whl` | the Python wheel: the binary and a pytest plugin |
-//! | `root/usr/local/bin/coracle` | the static binary with the page, and links by etcd's names |
+//! | `root/usr/local/bin/coracle` | the static binary with the site, and its etcd symlinks |
 //! | `root/etc/ssl`, `root/usr/share/zoneinfo` | root certificates and time zones |
-//! | `root/tmp` | an empty folder that every user can write to |
+//! | `root/tmp` | an empty directory that every user can write to |
 //! | `Dockerfile` | for an image with the content of `root/` |
 //! | `coracle.service`, `kubernetes/` | a systemd unit and example manifests |
 //! | `prometheus/` | alert rules |
-//! | `man/`, `completions/` | manual pages, completions for bash, zsh and fish |
-//! | `coracle.debug` | the binary's symbols, which debuggers find beside it |
+//! | `man/`, `completions/` | man pages; completions for bash, zsh and fish |
+//! | `coracle.debug` | the binary's symbols, which debuggers find next to it |
 //!
-//! The binary needs no library of the machine. It is linked with musl. Where that is not available,
-//! glibc is linked statically, which then cannot use the system's name services (`nsswitch.conf`).
+//! The binary is statically linked with musl. Where musl is not available, glibc is linked
+//! statically, and then cannot use the system's name services (`nsswitch.conf`).
 
 use std::env::consts::ARCH;
 use std::fs;
@@ -30,40 +30,40 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 
-use crate::package::{package, try_out};
-use crate::run::{Steps, capture, cargo, run, run_within};
+use crate::package::{package, smoke_test};
+use crate::run::{Steps, capture, cargo, run, run_with_timeout};
 use crate::wasm::Build;
-use crate::{containers, edge, manual, paths, pgo, setup, texts, wheel, www};
+use crate::{containers, edge, manual, package_docs, paths, pgo, setup, wheel, www};
 
-/// Rust's targets, without the architecture.
+/// Target triples without the architecture.
 const MUSL: &str = "unknown-linux-musl";
 const GLIBC: &str = "unknown-linux-gnu";
-/// The names by which the program behaves like one of etcd's programs.
+/// When invoked under one of these names, the binary behaves like that etcd program.
 const ETCD_NAMES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
-/// The crates of the page's programs, each with its target.
-const PAGE_PRODUCTS: [(&str, &str); 5] = [
-    ("coracle-laboratory", texts::WASM),
-    ("coracle-class", texts::WASM),
-    ("coracle-console", texts::WASM),
-    ("coracle-exercises", texts::WASM),
-    ("coracle-yaml", texts::WASM),
+/// The crates of the site's WebAssembly programs, each with its target.
+const SITE_CRATES: [(&str, &str); 5] = [
+    ("coracle-laboratory", package_docs::WASM),
+    ("coracle-class", package_docs::WASM),
+    ("coracle-console", package_docs::WASM),
+    ("coracle-exercises", package_docs::WASM),
+    ("coracle-yaml", package_docs::WASM),
 ];
 
 #[derive(clap::Args, Default)]
 pub(crate) struct Options {
-    /// The parts to build [default: all]. The results of the others stay.
+    /// The parts to build [default: all]. The outputs of other parts are kept.
     #[arg(value_name = "PART")]
     pub(crate) parts: Vec<Part>,
     /// Link glibc statically, even if musl is available.
     #[arg(long)]
     pub(crate) glibc: bool,
-    /// Optimise the binary with a profile of the benchmark's workloads; this compiles it twice.
+    /// Use profile-guided optimisation with the benchmark's workloads; compiles the binary twice.
     #[arg(long)]
     pub(crate) pgo: bool,
-    /// Install the Debian package in a minimal Debian system and use it there.
+    /// Smoke-test the Debian package in a minimal Debian system.
     #[arg(long)]
     pub(crate) try_out: bool,
-    /// Build only the binary, without the page, as `cargo xtask bench` does.
+    /// Build only the binary, without the embedded site, as `cargo xtask bench` does.
     #[arg(long, conflicts_with_all = ["try_out", "parts"])]
     pub(crate) binary: bool,
     /// Build nothing: pack an image with this binary, and the chart, into target/containers.
@@ -85,14 +85,14 @@ pub(crate) enum Part {
 }
 
 impl Options {
-    fn wants(&self, part: Part) -> bool {
+    fn selects(&self, part: Part) -> bool {
         self.parts.is_empty() || self.parts.contains(&part)
     }
 }
 
 impl Part {
-    /// The part that writes the file or folder `name` in `target/dist`, in any release.
-    fn of(name: &str) -> Part {
+    /// The part that writes the file or directory `name` in `target/dist`, in any release.
+    fn for_output(name: &str) -> Part {
         if name.ends_with(".zip") {
             Part::Site
         } else if name.ends_with(".tgz") && !name.starts_with(containers::CHART_PREFIX) {
@@ -102,12 +102,12 @@ impl Part {
         }
     }
 
-    /// Creates `dist`, or deletes this part's earlier results in it.
+    /// Creates `dist` if needed, and deletes this part's previous outputs from it.
     fn clear(self, dist: &Path) -> Result<()> {
         fs::create_dir_all(dist)?;
         for entry in fs::read_dir(dist)? {
             let entry = entry?;
-            if Part::of(&entry.file_name().to_string_lossy()) != self {
+            if Part::for_output(&entry.file_name().to_string_lossy()) != self {
                 continue;
             }
             if entry.file_type()?.is_dir() {
@@ -120,18 +120,18 @@ impl Part {
     }
 }
 
-/// Builds the wanted parts into `target/dist`.
+/// Builds the selected parts into `target/dist`.
 pub(crate) fn dist(options: &Options) -> Result<()> {
     if let Some(binary) = &options.containers_with {
-        println!("\n    {}", paths::shown(&containers_with(binary)?));
+        println!("\n    {}", paths::display(&containers_with(binary)?));
         return Ok(());
     }
     if let Some(binary) = &options.wheel_with {
-        println!("\n    {}", paths::shown(&wheel::for_tests(binary)?));
+        println!("\n    {}", paths::display(&wheel::for_tests(binary)?));
         return Ok(());
     }
     ensure!(
-        options.wants(Part::Server) || !(options.glibc || options.pgo || options.try_out),
+        options.selects(Part::Server) || !(options.glibc || options.pgo || options.try_out),
         "--glibc, --pgo and --try-out apply only to the part `server`: add it, or leave them out"
     );
     let mut steps = Steps::default();
@@ -144,7 +144,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     steps.print();
     println!();
     for result in results {
-        println!("    {}", paths::shown(&result));
+        println!("    {}", paths::display(&result));
     }
     Ok(())
 }
@@ -153,27 +153,27 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
 fn build_parts(options: &Options, steps: &mut Steps) -> Result<Vec<PathBuf>> {
     let dist = paths::target().join("dist");
     let mut packages = Vec::new();
-    if options.wants(Part::Site) {
+    if options.selects(Part::Site) {
         steps.step("zip", "the program that packs the site", || {
             setup::programs(&[("zip", "zip")])
         })?;
     }
-    if options.wants(Part::Server) {
+    if options.selects(Part::Server) {
         steps.step("python", "the program that packs the wheel", || setup::wheel().map(drop))?;
     }
-    if options.wants(Part::Server) || options.wants(Part::Site) {
+    if options.selects(Part::Server) || options.selects(Part::Site) {
         let page = steps.step("page", "the console, the lessons and the laboratory", || {
             www::build(Build::Published)
         })?;
-        if options.wants(Part::Site) {
+        if options.selects(Part::Site) {
             let about = "the page and the manual as a ZIP";
             packages.push(steps.step("site", about, || site(&page, &dist))?);
         }
-        if options.wants(Part::Server) {
+        if options.selects(Part::Server) {
             packages.extend(server(options, steps, &page, &dist)?);
         }
     }
-    if options.wants(Part::Npm) {
+    if options.selects(Part::Npm) {
         packages.push(steps.step("npm", "the package for JavaScript", || npm(&dist))?);
     }
     Ok(packages)
@@ -195,7 +195,7 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
         wheel::pack(&dist.join("root/usr/local/bin/coracle"), &[notices], dist)
     })?;
     if options.try_out {
-        steps.step("try out", "the package in a bare Debian", || try_out(&packages[1]))?;
+        steps.step("try out", "the package in a bare Debian", || smoke_test(&packages[1]))?;
     }
     Ok(packages.into_iter().chain(containers).chain([wheel]).collect())
 }
@@ -205,8 +205,8 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
 fn site(page: &Path, dist: &Path) -> Result<PathBuf> {
     let site = paths::target().join("site");
     manual::assemble_site(page, &manual::build()?, &site)?;
-    let notices = paths::target().join(texts::NOTICES);
-    fs::write(&notices, texts::notices(&PAGE_PRODUCTS)?)?;
+    let notices = paths::target().join(package_docs::NOTICES);
+    fs::write(&notices, package_docs::notices(&SITE_CRATES)?)?;
     // `zip` would keep the files of an existing archive.
     Part::Site.clear(dist)?;
     let archive = dist.join(format!("coracle-site-{}.zip", env!("CARGO_PKG_VERSION")));
@@ -223,8 +223,8 @@ fn site(page: &Path, dist: &Path) -> Result<PathBuf> {
 fn npm(dist: &Path) -> Result<PathBuf> {
     let app = edge::build(Build::Published)?;
     fs::write(
-        app.with_file_name("work").join(texts::NOTICES),
-        texts::notices(&[("coracle-edge", texts::WASM)])?,
+        app.with_file_name("work").join(package_docs::NOTICES),
+        package_docs::notices(&[("coracle-edge", package_docs::WASM)])?,
     )?;
     let built = edge::package(&app)?;
     let archive = dist.join(built.file_name().context("the package has a name")?);
@@ -233,35 +233,35 @@ fn npm(dist: &Path) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// Packs an image for tests, with `binary` and without licences. Returns a folder that has it, the
-/// chart and the manifests under the names that they have in `target/dist`.
+/// Packs an image for tests, with `binary` and without licences. Returns a directory with the
+/// image, the chart and the manifests, named as in `target/dist`.
 pub(crate) fn containers_with(binary: &Path) -> Result<PathBuf> {
-    let folder = paths::target().join("containers");
-    lay_out(binary, &folder)?;
-    containers::pack(&folder)?;
-    Ok(folder)
+    let directory = paths::target().join("containers");
+    lay_out(binary, &directory)?;
+    containers::pack(&directory)?;
+    Ok(directory)
 }
 
-/// Builds the binary of the packages without the page, which changes none of its code.
+/// Builds the release binary without the embedded site, which does not affect its code.
 pub(crate) fn binary() -> Result<PathBuf> {
-    build(target()?, None, &[])
+    build(static_target()?, None, &[])
 }
 
 fn target_step(options: &Options, steps: &mut Steps) -> Result<&'static str> {
     steps.step("target", "a C library for static linking", || {
-        if options.glibc { Ok(GLIBC) } else { target() }
+        if options.glibc { Ok(GLIBC) } else { static_target() }
     })
 }
 
-/// The target for musl, which is installed if possible, or otherwise that for glibc.
-fn target() -> Result<&'static str> {
+/// Returns the musl target, installing it if possible, or else the glibc target.
+fn static_target() -> Result<&'static str> {
     let mut add = Command::new("rustup");
     add.current_dir(paths::root()).args(["target", "add", &format!("{ARCH}-{MUSL}")]);
-    if let Err(error) = run_within(&mut add, Duration::from_secs(180)) {
+    if let Err(error) = run_with_timeout(&mut add, Duration::from_secs(180)) {
         println!("    {error:#}; linking glibc statically instead");
         return Ok(GLIBC);
     }
-    // The allocator and the cryptography contain C code, which musl's compiler must compile.
+    // The allocator and the cryptography library contain C code, which needs `musl-gcc`.
     if paths::program("musl-gcc").is_none()
         && let Err(error) = setup::apt(&["musl-tools"])
     {
@@ -309,8 +309,8 @@ fn build(target: &str, page: Option<&Path>, flags: &[String]) -> Result<PathBuf>
     }
     run(&mut command)?;
     let binary = builds.join(triple).join("dist/coracle");
-    let kind = capture(Command::new("readelf").arg("--program-headers").arg(&binary))?;
-    ensure!(!kind.contains("INTERP"), "{} wants a dynamic linker", paths::shown(&binary));
+    let headers = capture(Command::new("readelf").arg("--program-headers").arg(&binary))?;
+    ensure!(!headers.contains("INTERP"), "{} needs a dynamic linker", paths::display(&binary));
     Ok(binary)
 }
 
@@ -356,22 +356,22 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes the licences into the image, from which the packages take them. Returns the path of the
-/// dependencies' licences.
+/// Writes the licences into the image's root, from which the packages copy them. Returns the path
+/// of the third-party notices.
 fn notices(target: &str, dist: &Path) -> Result<PathBuf> {
-    let folder = dist.join("root/usr/share/doc/coracle");
-    fs::create_dir_all(&folder)?;
+    let directory = dist.join("root/usr/share/doc/coracle");
+    fs::create_dir_all(&directory)?;
     // Debian expects the licence under this name.
-    fs::copy(paths::root().join("LICENSE"), folder.join("copyright"))?;
+    fs::copy(paths::root().join("LICENSE"), directory.join("copyright"))?;
     let triple = format!("{ARCH}-{target}");
     let mut products = vec![("coracle-server", triple.as_str())];
-    products.extend_from_slice(&PAGE_PRODUCTS);
-    let path = folder.join(texts::NOTICES);
-    fs::write(&path, texts::notices(&products)?)?;
+    products.extend_from_slice(&SITE_CRATES);
+    let path = directory.join(package_docs::NOTICES);
+    fs::write(&path, package_docs::notices(&products)?)?;
     Ok(path)
 }
 
-/// Writes manual pages and completions from the binary's description of itself.
+/// Writes man pages and shell completions from the output of `coracle outline`.
 fn man_pages(dist: &Path) -> Result<()> {
     let outline = paths::target().join("outline.json");
     let program = dist.join("root/usr/local/bin/coracle");
@@ -388,7 +388,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_deletes_only_its_own_results() {
+    fn a_part_deletes_only_its_own_outputs() {
         let owners = [
             ("coracle-0.1.0-linux-arm64.tar.gz", Part::Server),
             ("coracle-chart-0.1.0.tgz", Part::Server),
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn image_and_packages_have_the_program_and_its_names() {
+    fn image_and_packages_contain_the_binary_and_its_etcd_symlinks() {
         let dist = std::env::temp_dir().join(format!("coracle-dist-{}", std::process::id()));
         // Any program with `--version` is sufficient.
         lay_out(Path::new("/bin/true"), &dist).unwrap();
@@ -423,9 +423,9 @@ mod tests {
             assert_eq!(link, Path::new("coracle"));
         }
         assert!(dist.join("Dockerfile").exists());
-        // The folders that the step for the manual creates.
-        for folder in ["man", "completions"] {
-            fs::create_dir(dist.join(folder)).unwrap();
+        // `man_pages` normally creates these directories.
+        for directory in ["man", "completions"] {
+            fs::create_dir(dist.join(directory)).unwrap();
         }
         fs::write(dist.join("man/etcd.1"), "").unwrap();
         for name in ["coracle", "etcd", "etcdctl", "etcdutl"] {

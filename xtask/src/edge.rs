@@ -1,9 +1,9 @@
-//! `cargo xtask edge`: runs a store in a Durable Object on this machine, with the platform's
-//! runtime `workerd`.
+//! `cargo xtask edge`: runs a store in a Durable Object on this machine, with the Workers runtime
+//! `workerd`.
 //!
-//! `target/edge/app` contains the files that are also deployed to a hosted account: the module, one
-//! script (those of `edge/js` and the code that wasm-bindgen generates), and their configuration,
-//! which users edit. Variables contain the settings of a deployment, such as the secret. Here they
+//! `target/edge/app` contains the files that are also deployed to a hosted account: the WebAssembly
+//! module, one script (`edge/js` bundled with wasm-bindgen's glue), and the configuration, which
+//! users edit. A deployment's settings, such as the secret, are environment variables. Locally they
 //! are in a file that only its owner can read.
 
 use std::fs::{self, OpenOptions};
@@ -27,33 +27,34 @@ const PACKAGE: &str = "coracle-edge";
 /// The files of `edge/js` that are deployed.
 const SCRIPT: &str = "worker.js";
 const CONFIGURATION: &str = "wrangler.json";
-/// The script for measuring the time until there is a new leader.
-const MORTAL: &str = "mortal.js";
+/// A variant of the Worker that can abort a member, for measuring failover time.
+const FAILOVER_SCRIPT: &str = "mortal.js";
 /// The name with which the script imports the module.
 const MODULE: &str = "coracle.wasm";
-/// The time limit for the start, which usually takes seconds.
-const START_LIMIT: Duration = Duration::from_secs(60);
+/// The startup timeout. Startup usually takes seconds.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The port of 127.0.0.1.
+    /// The port to listen on at 127.0.0.1.
     #[arg(long, default_value_t = 8787)]
     port: u16,
     /// The secret that clients must send; empty for none [default: a new one, which is printed].
     #[arg(long)]
     secret: Option<String>,
-    /// The number of members, 1 or 3, each in its own object.
+    /// The number of members, 1 or 3, each in its own Durable Object.
     #[arg(long, default_value_t = 1, value_parser = RangedU64ValueParser::<u8>::new().range(1..=3))]
     members: u8,
-    /// The folder for the objects' data [default: target/edge/data, or data-3 with three members].
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory for the objects' data [default: target/edge/data, or data-3 with three
+    /// members].
+    #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Measure a store with its own data, print the results, and end.
+    /// Benchmark a store with a temporary data directory, print the results, and exit.
     #[arg(long, conflicts_with = "data_dir")]
     measure: bool,
 }
 
-/// Builds and starts the store, prints how to use it, and ends it on Ctrl-C.
+/// Builds and starts the store, prints how to use it, and stops it on Ctrl-C.
 pub(crate) fn edge(options: &Options) -> Result<()> {
     ensure!(
         options.members != 2,
@@ -86,21 +87,22 @@ pub(crate) fn edge(options: &Options) -> Result<()> {
             return Ok(());
         }
         if let Some(status) = server.0.try_wait()? {
-            bail!("workerd has ended: {status}");
+            bail!("workerd has exited: {status}");
         }
     }
 }
 
-/// Builds the folder that is deployed, and returns its path.
+/// Builds the directory that is deployed, and returns its path.
 pub(crate) fn build(build: Build) -> Result<PathBuf> {
-    // A quick build must not replace the folder that is deployed.
-    let (compiled, folder) = match build {
-        Build::Quick => (wasm::compile_quickly(&["--lib"])?, "edge/quick"),
+    // A quick build must not replace the directory that is deployed.
+    let (compiled, directory) = match build {
+        Build::Quick => (wasm::compile_quick(&["--lib"])?, "edge/quick"),
         Build::Published => (wasm::compile("edge", &[PACKAGE], &["--lib"])?, "edge"),
     };
-    let (compiled, folder) = (compiled.join("coracle_edge.wasm"), paths::target().join(folder));
-    let (work, app) = (folder.join("work"), folder.join("app"));
-    // All scripts in this folder become part of the package.
+    let (compiled, directory) =
+        (compiled.join("coracle_edge.wasm"), paths::target().join(directory));
+    let (work, app) = (directory.join("work"), directory.join("app"));
+    // All scripts in this directory become part of the package.
     if work.exists() {
         fs::remove_dir_all(&work)?;
     }
@@ -115,15 +117,15 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     bundle.args(["--external:cloudflare:workers", "--external:*.wasm"]);
     run(bundle.arg(format!("--outfile={}", app.join(SCRIPT).display())))?;
     fs::copy(work.join(MODULE), app.join(MODULE))?;
-    // Users edit the deployed configuration. The one for tests follows its source.
+    // Keep the deployed configuration, which users edit. The one for tests is always overwritten.
     if build == Build::Quick || !app.join(CONFIGURATION).exists() {
         fs::copy(sources.join(CONFIGURATION), app.join(CONFIGURATION))?;
     }
-    println!("    the store is in {}", paths::shown(&app));
+    println!("    the store is in {}", paths::display(&app));
     Ok(app)
 }
 
-/// Copies the scripts and types in `from` and its folders.
+/// Copies the scripts and type declarations in `from` recursively.
 fn copy_scripts(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -148,30 +150,30 @@ pub(crate) fn package(app: &Path) -> Result<PathBuf> {
     }
     fs::copy(paths::root().join("LICENSE"), work.join("LICENSE"))?;
     fs::copy(paths::root().join("docs/javascript.md"), work.join("README.md"))?;
-    crate::texts::remove_dead_links(&work.join("README.md"))?;
+    crate::package_docs::remove_dead_links(&work.join("README.md"))?;
     let mut pack = Command::new("npm");
     let name = capture(pack.current_dir(&work).args(["pack", "--silent"]))?;
     Ok(work.join(name.trim()))
 }
 
-/// Measures the store's size and speed, and those of the runtime's own writes, and prints them.
+/// Prints the module's size, the store's performance, and that of the runtime's raw writes.
 fn measure(program: &Path, app: &Path, address: SocketAddr, members: u8) -> Result<()> {
     let sources = paths::root().join("edge/js");
-    let folder = paths::target().join("edge/measure");
-    if folder.exists() {
-        fs::remove_dir_all(&folder)?;
+    let directory = paths::target().join("edge/measure");
+    if directory.exists() {
+        fs::remove_dir_all(&directory)?;
     }
-    let [raw, raw_data, mortal, data] =
-        ["raw", "raw-data", "mortal", "data"].map(|name| folder.join(name));
-    for folder in [&raw, &raw_data, &mortal, &data] {
-        fs::create_dir_all(folder)?;
+    let [raw, raw_data, failover, data] =
+        ["raw", "raw-data", "mortal", "data"].map(|name| directory.join(name));
+    for path in [&raw, &raw_data, &failover, &data] {
+        fs::create_dir_all(path)?;
     }
     for name in [SCRIPT, MODULE] {
-        fs::copy(app.join(name), mortal.join(name))?;
+        fs::copy(app.join(name), failover.join(name))?;
     }
-    fs::copy(sources.join(MORTAL), mortal.join(MORTAL))?;
+    fs::copy(sources.join(FAILOVER_SCRIPT), failover.join(FAILOVER_SCRIPT))?;
     let configuration = fs::read_to_string(sources.join(CONFIGURATION))?;
-    fs::write(mortal.join(CONFIGURATION), configuration.replace(SCRIPT, MORTAL))?;
+    fs::write(failover.join(CONFIGURATION), configuration.replace(SCRIPT, FAILOVER_SCRIPT))?;
     println!("module: {} bytes", fs::metadata(app.join(MODULE))?.len());
     let load = |secret: &[&str]| {
         let mut command = Command::new("node");
@@ -185,11 +187,11 @@ fn measure(program: &Path, app: &Path, address: SocketAddr, members: u8) -> Resu
     drop(server);
     let start = Instant::now();
     let variables = format!("CORACLE_SECRET=measured\nCORACLE_MEMBERS={members}\n");
-    let server = Server::start(program, &mortal, &data, address, &variables)?;
+    let server = Server::start(program, &failover, &data, address, &variables)?;
     println!("start to first answer: {} ms", start.elapsed().as_millis());
     load(&["measured"])?;
     drop(server);
-    Ok(fs::remove_dir_all(&folder)?)
+    Ok(fs::remove_dir_all(&directory)?)
 }
 
 /// A random secret of 128 bits.
@@ -199,20 +201,20 @@ fn new_secret() -> Result<String> {
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// The process of `workerd`. Dropping it kills the process, because a regular stop would wait for
+/// A `workerd` process. Dropping it kills the process, because a graceful shutdown would wait for
 /// all clients.
 struct Server(Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Fails if the process has already ended.
+        // Fails if the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
 impl Server {
-    /// Starts the process, and waits until the store answers.
+    /// Starts the process, and waits until the store is healthy.
     fn start(
         program: &Path,
         app: &Path,
@@ -234,15 +236,15 @@ impl Server {
             .arg(data)
             .arg(app.join(CONFIGURATION))
             .stdin(Stdio::null())
-            // Only this program receives Ctrl-C.
+            // With its own process group, workerd does not receive Ctrl-C; only xtask does.
             .process_group(0);
         let mut server = Server(command.spawn().context("workerd does not start")?);
         let start = Instant::now();
-        while !health::answers(address) {
+        while !health::is_healthy(address) {
             if let Some(status) = server.0.try_wait()? {
-                bail!("workerd has ended: {status}");
+                bail!("workerd has exited: {status}");
             }
-            ensure!(start.elapsed() < START_LIMIT, "the store does not answer");
+            ensure!(start.elapsed() < STARTUP_TIMEOUT, "the store does not answer");
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(server)
@@ -262,6 +264,6 @@ etcd's JSON gateway, with keys and values in base64. In another terminal:
   curl {header}{url}/v3/kv/range -d '{{\"key\": \"Z3JlZXRpbmc=\"}}'
   curl -N {header}{url}/v3/watch -d '{{\"create_request\": {{\"key\": \"Z3JlZXRpbmc=\"}}}}'
 
-The data stays for the next time. docs/edge.md tells how to deploy it. Ctrl-C ends it."
+The data is kept for the next run. docs/edge.md explains how to deploy it. Ctrl-C stops it."
     );
 }

@@ -1,8 +1,9 @@
 //! Bundles the scripts of the programming exercises with their editor and their interpreter.
 //!
-//! The demo builds these files after it has named the release, and browsers load them only for an
-//! exercise. They are therefore in a folder that is named by a hash of their sources, and the
-//! release contains a small script with that name. A tab never gets the checker of another release.
+//! The demo builds these files after it has computed the release ID, and browsers load them only
+//! for an exercise. They are therefore in a directory named after a hash of their sources, and the
+//! release contains a small loader script with that hash. A tab never loads the checker of another
+//! release.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,11 +14,11 @@ use anyhow::{Context, Result};
 use crate::offline::hash;
 use crate::run::run;
 use crate::www::files_below;
-use crate::{paths, setup, texts};
+use crate::{package_docs, paths, setup};
 
-/// The folder of the sources in `www`, and of the built files in the site.
-pub(crate) const FOLDER: &str = "exercises";
-/// What the files are built from, besides the code that the laboratory contains too.
+/// The directory of the sources in `www`, and of the built files in the site.
+pub(crate) const DIRECTORY: &str = "exercises";
+/// The exercises' sources, apart from the code that they share with the laboratory.
 const SOURCES: [&str; 6] = [
     "crates/exercises/src",
     "crates/gateway/src",
@@ -28,7 +29,7 @@ const SOURCES: [&str; 6] = [
 ];
 /// The script that `web/src/exercise/bindings.rs` loads.
 const LOADER: &str = "exercises.js";
-/// The file in which [`loader`] leaves the hash for [`files`].
+/// The file in which [`write_loader`] stores the hash for [`files`].
 const VERSION: &str = "exercises.version";
 const INTERPRETER: &str = "@jitl/quickjs-wasmfile-release-sync/dist/emscripten-module.wasm";
 /// The names of the bundles, and their sources.
@@ -41,11 +42,16 @@ const ENTRIES: [&str; 5] = [
 ];
 
 /// Writes the script that loads the exercises. Returns it with its path in the site.
-pub(crate) fn loader(laboratory: &[(PathBuf, PathBuf)], work: &Path) -> Result<(PathBuf, PathBuf)> {
+pub(crate) fn write_loader(
+    laboratory: &[(PathBuf, PathBuf)],
+    work: &Path,
+) -> Result<(PathBuf, PathBuf)> {
     let mut inputs: Vec<_> = laboratory.iter().map(|(from, _)| from.clone()).collect();
     inputs.push(paths::root().join("Cargo.lock"));
-    for folder in SOURCES.map(|folder| paths::root().join(folder)) {
-        inputs.extend(files_below(&folder, Path::new(""))?.iter().map(|file| folder.join(file)));
+    for directory in SOURCES.map(|directory| paths::root().join(directory)) {
+        inputs.extend(
+            files_below(&directory, Path::new(""))?.iter().map(|file| directory.join(file)),
+        );
     }
     let mut parts = Vec::from(setup::EXERCISE_LIBRARIES.map(str::to_owned));
     for input in inputs {
@@ -53,38 +59,38 @@ pub(crate) fn loader(laboratory: &[(PathBuf, PathBuf)], work: &Path) -> Result<(
     }
     parts.sort();
     let version = hash(parts.concat().as_bytes());
-    let script = format!("export default () => import(\"./{FOLDER}/{version}/page.js\");\n");
-    let folder = format!("export const folder = \"./{FOLDER}/{version}/\";\n");
-    fs::write(work.join(LOADER), script + &folder)?;
+    let script = format!("export default () => import(\"./{DIRECTORY}/{version}/page.js\");\n");
+    let export = format!("export const folder = \"./{DIRECTORY}/{version}/\";\n");
+    fs::write(work.join(LOADER), script + &export)?;
     fs::write(work.join(VERSION), version)?;
     Ok((work.join(LOADER), LOADER.into()))
 }
 
-/// The files that the latest [`loader`] loads, each with its path in the site. `programs` has those
-/// of `crates/exercises` and `web/class`.
+/// Builds the files that the latest loader refers to, and returns each with its path in the site.
+/// `programs` contains the files of `crates/exercises` and `web/class`.
 pub(crate) fn files(
     programs: Vec<(PathBuf, PathBuf)>,
     work: &Path,
 ) -> Result<Vec<(PathBuf, PathBuf)>> {
     let modules = setup::exercise_libraries()?;
-    let built = work.join(FOLDER);
+    let built = work.join(DIRECTORY);
     let mut bundle = Command::new(setup::esbuild()?);
-    bundle.current_dir(paths::root().join("www").join(FOLDER)).env("NODE_PATH", &modules);
+    bundle.current_dir(paths::root().join("www").join(DIRECTORY)).env("NODE_PATH", &modules);
     bundle.args(ENTRIES).args(["--bundle", "--format=esm", "--minify", "--log-level=warning"]);
     bundle.args(["--external:*/checker.js", "--external:*/search.js"]);
     run(bundle.arg(format!("--outdir={}", built.display())))?;
     fs::copy(modules.join(INTERPRETER), built.join("interpreter.wasm"))?;
-    fs::write(built.join(texts::NOTICES), notices(&modules)?)?;
-    let folder = Path::new(FOLDER).join(fs::read_to_string(work.join(VERSION))?);
+    fs::write(built.join(package_docs::NOTICES), notices(&modules)?)?;
+    let directory = Path::new(DIRECTORY).join(fs::read_to_string(work.join(VERSION))?);
     let bundled = files_below(&built, Path::new(""))?.into_iter().map(|it| (built.join(&it), it));
-    Ok(bundled.chain(programs).map(|(from, name)| (from, folder.join(name))).collect())
+    Ok(bundled.chain(programs).map(|(from, name)| (from, directory.join(name))).collect())
 }
 
 fn notices(modules: &Path) -> Result<String> {
-    let mut all = "The files in this folder contain parts of these packages.\n".to_owned();
+    let mut all = "The files in this directory contain parts of these packages.\n".to_owned();
     for package in setup::EXERCISE_LIBRARIES {
         let (name, _) = package.rsplit_once('@').context("a package has a version")?;
-        let licences = texts::licences(&modules.join(name))?.join("\n\n");
+        let licences = package_docs::licences(&modules.join(name))?.join("\n\n");
         all += &format!("\n{}\n{package}\n\n{licences}\n", "=".repeat(80));
     }
     Ok(all)

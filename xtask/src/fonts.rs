@@ -1,4 +1,4 @@
-//! The page's typefaces: their Latin subsets and their licences, from Fontsource's npm packages.
+//! The site's fonts: their Latin subsets and their licences, from Fontsource's npm packages.
 
 use std::path::PathBuf;
 
@@ -34,15 +34,15 @@ const FONTS: [Font; 2] = [
 pub(crate) fn files() -> Result<Vec<(PathBuf, PathBuf)>> {
     let mut files = Vec::new();
     for Font { package, version, file, name } in FONTS {
-        let folder = setup::node_package(&format!("{package}@{version}"))?.join(package);
-        files.push((folder.join(file), format!("fonts/{name}.woff2").into()));
-        files.push((folder.join("LICENSE"), format!("fonts/{name}-license.txt").into()));
+        let directory = setup::node_package(&format!("{package}@{version}"))?.join(package);
+        files.push((directory.join(file), format!("fonts/{name}.woff2").into()));
+        files.push((directory.join("LICENSE"), format!("fonts/{name}-license.txt").into()));
     }
     Ok(files)
 }
 
-/// The same for the demo's first page, which must also start without npm. Browsers then use the
-/// system's fonts.
+/// Like [`files`], but returns nothing on failure, because the demo must also start without npm.
+/// Browsers then use the system's fonts.
 pub(crate) fn files_if_available() -> Vec<(PathBuf, PathBuf)> {
     files().unwrap_or_else(|_| {
         println!("    npm cannot install the page's fonts, so the page uses those of the system");

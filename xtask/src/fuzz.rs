@@ -11,7 +11,7 @@ use anyhow::Result;
 use crate::run::{cargo, run};
 use crate::{paths, setup};
 
-/// The flags with which cargo-fuzz measures coverage, and the checks of a debug build.
+/// cargo-fuzz's flags for coverage instrumentation, plus debug assertions.
 const FLAGS: [&str; 7] = [
     "-Cpasses=sancov-module",
     "-Cllvm-args=-sanitizer-coverage-level=4",
@@ -25,10 +25,10 @@ const SECONDS: u32 = 60;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// How long to search for a failure.
+    /// How long to fuzz.
     #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
-    /// Run only the input in this file, which an earlier failure has written.
+    /// Replay only the input in this file, saved by an earlier failure.
     #[arg(long, value_name = "FILE", conflicts_with = "seconds")]
     input: Option<PathBuf>,
 }
@@ -39,20 +39,20 @@ impl Default for Options {
     }
 }
 
-/// Builds the target and runs it. It continues with the inputs that earlier runs have found.
+/// Builds and runs the fuzz target, starting from the corpus of earlier runs.
 pub(crate) fn fuzz(options: &Options) -> Result<()> {
     setup::require(&[setup::CPP_COMPILER])?;
-    let folder = paths::target().join("fuzz");
-    let corpus = folder.join("corpus");
+    let directory = paths::target().join("fuzz");
+    let corpus = directory.join("corpus");
     fs::create_dir_all(&corpus)?;
     let mut command = cargo();
     command.env("RUSTFLAGS", FLAGS.join(" "));
     command.args(["run", "--release", "--locked", "--manifest-path=crates/http2/fuzz/Cargo.toml"]);
     // With an explicit target, the flags do not apply to build scripts, which have no libFuzzer.
-    command.args(["--target=host-tuple", "--target-dir"]).arg(&folder);
+    command.args(["--target=host-tuple", "--target-dir"]).arg(&directory);
     command.env_remove("CARGO_BUILD_BUILD_DIR");
     command.args(["--", "-timeout=10", "-verbosity=0", "-print_final_stats=1"]);
-    command.arg(format!("-artifact_prefix={}/", folder.display()));
+    command.arg(format!("-artifact_prefix={}/", directory.display()));
     match &options.input {
         Some(input) => command.arg(std::path::absolute(input)?),
         None => command.arg(format!("-max_total_time={}", options.seconds)).arg(corpus),

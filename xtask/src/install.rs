@@ -1,4 +1,4 @@
-//! `cargo xtask install`: `cargo install` with the page, which cargo cannot build by itself.
+//! `cargo xtask install`: `cargo install` with the site embedded, which Cargo alone cannot build.
 
 use std::path::PathBuf;
 
@@ -10,16 +10,16 @@ use crate::www;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Install into FOLDER/bin instead of cargo's folder.
-    #[arg(long, value_name = "FOLDER")]
+    /// Install into DIR/bin instead of Cargo's default directory.
+    #[arg(long, value_name = "DIR")]
     pub(crate) root: Option<PathBuf>,
-    /// Build sooner, without optimisation.
+    /// Build faster, without optimisation.
     #[arg(long)]
     pub(crate) debug: bool,
 }
 
 pub(crate) fn install(options: &Options) -> Result<()> {
-    // The demo's build of the page needs no other tools than the demo does.
+    // The quick build of the site needs only the tools that the demo needs.
     let page = www::build(Build::Quick)?;
     let mut install = cargo();
     install

@@ -1,4 +1,4 @@
-//! Reads and checks the page's lessons, with the program that also reads lessons from other sites.
+//! Parses and validates the site's lessons, with the same program that loads third-party lessons.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,9 +9,9 @@ use crate::build::{bindgen, lesson_reader};
 use crate::run::run;
 use crate::{offline, paths, www};
 
-/// The package of this program.
+/// The package of the lesson reader.
 pub(crate) const PACKAGE: &str = "coracle-lessons";
-/// The name of the program's files in the site. `www/boot.js` loads them.
+/// The base name of the lesson reader's files in the site. `www/boot.js` loads them.
 const NAME: &str = "lessons";
 /// The list of lessons for learning platforms.
 const MANIFEST: &str = "imsmanifest.xml";
@@ -22,7 +22,7 @@ const COLLECTIONS: [&str; 2] = [COURSE, "scenarios"];
 /// The directory of `www` with the sources of the questions' pages.
 pub(crate) const QUESTIONS: &str = "questions";
 
-/// The files to publish, each with its path in the site. `compiled` is the folder with the
+/// The files to publish, each with its path in the site. `compiled` is the directory with the
 /// program's module.
 pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let mut files = Vec::new();
@@ -39,23 +39,23 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
 /// Converts the files of one collection to JSON, and lists them in its `index.json`.
 fn convert(collection: &str, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let sources = paths::root().join("www").join(collection);
-    let read = work.join(collection);
-    if read.exists() {
-        fs::remove_dir_all(&read)?;
+    let converted = work.join(collection);
+    if converted.exists() {
+        fs::remove_dir_all(&converted)?;
     }
-    run(lesson_reader()?.arg(&sources).arg(&read)).context("a lesson has to be corrected")?;
+    run(lesson_reader()?.arg(&sources).arg(&converted)).context("a lesson has to be corrected")?;
     let mut files = Vec::new();
-    for language in fs::read_dir(&read)? {
+    for language in fs::read_dir(&converted)? {
         let language = language?;
         for file in fs::read_dir(language.path())? {
             let file = file?;
-            let place = match file.file_name() {
+            let site_path = match file.file_name() {
                 // Learning platforms look for it here.
                 name if name == MANIFEST && collection == COURSE => PathBuf::from(MANIFEST),
                 name if name == MANIFEST => continue,
                 name => Path::new(collection).join(language.file_name()).join(name),
             };
-            files.push((file.path(), place));
+            files.push((file.path(), site_path));
         }
     }
     Ok(files)
@@ -71,6 +71,6 @@ fn questions(work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let mut reader = lesson_reader()?;
     reader.arg("questions").arg(sources).arg(course).arg(&pages).args(offline::site_url()?);
     run(&mut reader).context("a question has to be corrected")?;
-    let places = www::files_below(&pages, Path::new(""))?;
-    Ok(places.into_iter().map(|place| (pages.join(&place), place)).collect())
+    let site_paths = www::files_below(&pages, Path::new(""))?;
+    Ok(site_paths.into_iter().map(|site_path| (pages.join(&site_path), site_path)).collect())
 }

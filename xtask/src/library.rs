@@ -1,4 +1,4 @@
-//! Checks what readers of the crates' documentation and programs that embed a member rely on.
+//! Checks Coracle as a library: its rustdoc, and the `[patch]` that embedding programs may use.
 
 use std::fs;
 
@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 use crate::paths;
 use crate::run::{capture, cargo, run};
 
-/// Fails at a warning of rustdoc, such as a link to an item that was renamed. Most comments are on
-/// private items, so these are included.
+/// Fails on any rustdoc warning, such as a link to a renamed item. Private items are included,
+/// because most comments are on them.
 pub(crate) fn check_documentation() -> Result<()> {
     let mut rustdoc = cargo();
     rustdoc.args(["doc", "--workspace", "--no-deps", "--document-private-items", "--keep-going"]);
@@ -30,7 +30,7 @@ pub(crate) fn check_histogram_patch() -> Result<()> {
         paths::root().join("crates/base2histogram")
     );
     fs::write(project.join("Cargo.toml"), manifest)?;
-    // Cargo only warns of a patch that it does not use.
+    // Cargo only warns about an unused patch.
     let tree = capture(cargo().current_dir(&project).args(["tree", "--invert=base2histogram"]))?;
     ensure!(tree.contains("crates/base2histogram"), "openraft does not use the patch: {tree}");
     run(cargo().current_dir(&project).arg("check"))

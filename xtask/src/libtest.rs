@@ -9,8 +9,9 @@ use serde_json::Value;
 use crate::run::{capture, cargo};
 use crate::runner::{Format, Load, Test};
 
-/// Builds the test binary `only`, or all. Returns their tests, also those that `cargo test` ignores
-/// because they need other programs. A test's name begins with that of its binary.
+/// Builds the test binary `only`, or all of them. Returns their tests, including those that
+/// `cargo test` ignores because they need external programs. Each name is prefixed with its
+/// binary's.
 pub(crate) fn tests(only: Option<&str>) -> Result<Vec<Test>> {
     let mut build = cargo();
     build.args(["test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
@@ -30,7 +31,7 @@ pub(crate) fn tests(only: Option<&str>) -> Result<Vec<Test>> {
 
 /// Runs the doctests. A long run also searches the libraries that have `doctest = false`.
 pub(crate) fn run_doctests(is_long: bool) -> Result<()> {
-    // The name of each doctest contains this, and that of no other test.
+    // Every doctest's name contains this, and no other test's name does.
     const FILTER: &str = "(line";
     let mut command = cargo();
     // `--doc` ignores `doctest = false`, and selecting packages would change their features.
@@ -54,16 +55,16 @@ fn list(artifact: &Value) -> Result<Vec<Test>> {
     let test = |name: &str| {
         let mut command = Command::new(program);
         command.current_dir(&package).env("CARGO_MANIFEST_DIR", &package);
-        // The backtrace of an error would push its text out of the lines that a failure shows.
+        // An error's backtrace would push its message out of the output tail shown for a failure.
         command.env("RUST_LIB_BACKTRACE", "0");
         command.args([name, "--exact", "--include-ignored", "--nocapture"]);
-        let needs_only_rust = !names_in(&ignored).any(|other| other == name);
+        let needs_only_rust = !test_names(&ignored).any(|other| other == name);
         let name = format!("{binary}::{name}");
-        Test { name, command, load: Load::Computes, format: Format::Libtest, needs_only_rust }
+        Test { name, command, load: Load::CpuBound, format: Format::Libtest, needs_only_rust }
     };
-    Ok(names_in(&listed).map(test).collect())
+    Ok(test_names(&listed).map(test).collect())
 }
 
-fn names_in(listed: &str) -> impl Iterator<Item = &str> {
+fn test_names(listed: &str) -> impl Iterator<Item = &str> {
     listed.lines().filter_map(|line| line.strip_suffix(": test"))
 }

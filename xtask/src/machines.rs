@@ -11,11 +11,11 @@ use anyhow::Result;
 
 use crate::run::{capture, run};
 use crate::runner::{Format, Load, Test};
-use crate::setup::Need;
+use crate::setup::Prerequisite;
 use crate::{paths, setup};
 
 /// The tests under systemd, and their names for `unittest`.
-const UNDER_SYSTEMD: [(&str, &str); 12] = [
+const SYSTEMD_TESTS: [(&str, &str); 12] = [
     ("machines::manual", "test_manual"),
     ("machines::service", "test_service"),
     ("machines::move_from_debians_etcd", "test_move.DebianTest"),
@@ -27,41 +27,41 @@ const UNDER_SYSTEMD: [(&str, &str); 12] = [
     ("machines::long::recovery", "test_recovery"),
     ("machines::long::units", "test_units"),
     ("machines::long::certificates_and_addresses", "test_maintenance"),
-    (UPGRADE, "test_upgrade"),
+    (UPGRADE_TEST, "test_upgrade"),
 ];
-/// The test that needs the binary of [`RELEASED`].
-pub(crate) const UPGRADE: &str = "machines::long::upgrade";
-/// The release whose package had etcd's names, and removed etcd.
-pub(crate) const RELEASED: &str = "57013dc0";
+/// The test that needs the binary of [`UPGRADE_FROM`].
+pub(crate) const UPGRADE_TEST: &str = "machines::long::upgrade";
+/// The release whose Debian package installed binaries under etcd's names and removed etcd.
+pub(crate) const UPGRADE_FROM: &str = "57013dc0";
 
 const DEBIAN: &str = "trixie";
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
-pub(crate) const NEEDS: [Need; 4] = [
-    Need::program("ip", "iproute2"),
-    Need::program("python3", "python3"),
-    Need::program("mmdebstrap", "mmdebstrap"),
-    Need::File { path: KEYRING, package: "debian-archive-keyring" },
+pub(crate) const PREREQUISITES: [Prerequisite; 4] = [
+    Prerequisite::program("ip", "iproute2"),
+    Prerequisite::program("python3", "python3"),
+    Prerequisite::program("mmdebstrap", "mmdebstrap"),
+    Prerequisite::File { path: KEYRING, package: "debian-archive-keyring" },
 ];
 
 /// Why this machine cannot run containers, if it cannot.
-pub(crate) fn obstacle() -> Option<String> {
+pub(crate) fn skip_reason() -> Option<String> {
     match script().arg("--probe").output() {
         Ok(output) if output.status.success() => None,
         Ok(output) => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            Some(said.lines().next().unwrap_or("no reason is given").to_owned())
+            let output_text = String::from_utf8_lossy(&output.stderr);
+            Some(output_text.lines().next().unwrap_or("no reason is given").to_owned())
         }
         Err(error) => Some(error.to_string()),
     }
 }
 
 pub(crate) fn tests() -> Vec<Test> {
-    Vec::from(UNDER_SYSTEMD.map(|(name, selection)| test(name, &[selection], Load::Waits)))
+    Vec::from(SYSTEMD_TESTS.map(|(name, selection)| test(name, &[selection], Load::IoBound)))
 }
 
 pub(crate) fn power_cuts() -> Vec<Test> {
-    vec![test("power-cuts::ext4", &["test_power_cuts"], Load::Alone)]
+    vec![test("power-cuts::ext4", &["test_power_cuts"], Load::Exclusive)]
 }
 
 /// A test that passes `arguments` to `tests/machines/run`.
@@ -75,7 +75,7 @@ fn script() -> Command {
     Command::new(paths::root().join("tests/machines/run"))
 }
 
-/// The files of a machine, with systemd-nspawn itself. etcd's packages are in its `/debs`.
+/// The root file system of a test machine, including systemd-nspawn. `/debs` has etcd's packages.
 pub(crate) fn system() -> Result<PathBuf> {
     let download = "--customize-hook=mkdir \"$1/debs\" && \
                     chroot \"$1\" sh -c 'cd /debs && apt-get download etcd-server etcd-client'";
@@ -91,26 +91,26 @@ pub(crate) fn emulator() -> Result<PathBuf> {
     bootstrap("emulator", DEBIAN, &["--variant=extract", packages], &[])
 }
 
-/// Makes a Debian system in `.cache/NAME`, unless a complete one with these options is there.
+/// Bootstraps a Debian system in `.cache/NAME`, unless a complete one with these options exists.
 pub(crate) fn bootstrap(
     name: &str,
     release: &str,
     options: &[&str],
     sources: &[String],
 ) -> Result<PathBuf> {
-    setup::require(&NEEDS)?;
-    let folder = paths::cache().join(name);
-    let root = folder.join("root");
+    setup::require(&PREREQUISITES)?;
+    let directory = paths::cache().join(name);
+    let root = directory.join("root");
     let recipe = format!("{release} {options:?}{}", sources.concat());
-    if fs::read_to_string(folder.join("recipe")).is_ok_and(|made| made == recipe) {
+    if fs::read_to_string(directory.join("recipe")).is_ok_and(|recorded| recorded == recipe) {
         return Ok(root);
     }
     // An interrupted run may have left /proc or /dev mounted there.
-    capture(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&folder))?;
-    fs::create_dir_all(&folder)?;
+    capture(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&directory))?;
+    fs::create_dir_all(&directory)?;
     let mut make = Command::new("mmdebstrap");
     make.arg(format!("--keyring={KEYRING}")).args(options);
     run(make.arg(release).arg(&root).args(sources))?;
-    fs::write(folder.join("recipe"), recipe)?;
+    fs::write(directory.join("recipe"), recipe)?;
     Ok(root)
 }

@@ -1,16 +1,16 @@
 //! `cargo xtask`: all commands for developers of Coracle.
 //!
-//! | command | does |
+//! | command | description |
 //! |---|---|
 //! | `cargo xtask demo` | serves the laboratory and runs three members, until Ctrl-C |
 //! | `cargo xtask test` | runs the tests, and installs what they need |
-//! | `cargo xtask sim` | tests whole clusters with faults from a seed, in virtual time |
-//! | `cargo xtask fuzz` | searches for input that breaks the HTTP/2 server |
-//! | `cargo xtask bench` | compares the speed of Coracle and etcd |
-//! | `cargo xtask www` | builds the laboratory's page in `www/dist`, for any web server |
+//! | `cargo xtask sim` | simulates whole clusters deterministically, with seeded faults |
+//! | `cargo xtask fuzz` | fuzzes the HTTP/2 server |
+//! | `cargo xtask bench` | benchmarks Coracle against etcd |
+//! | `cargo xtask www` | builds the static site in `www/dist` |
 //! | `cargo xtask manual` | builds the manual as a website in `target/manual` |
 //! | `cargo xtask edge` | runs a store in a Durable Object with `workerd`, until Ctrl-C |
-//! | `cargo xtask dist` | builds the packages for operators in `target/dist` |
+//! | `cargo xtask dist` | builds the release packages in `target/dist` |
 //! | `cargo xtask install` | installs `coracle` with its console and lessons |
 //! | `cargo xtask codegen` | generates code from the `.proto` files |
 //!
@@ -28,6 +28,7 @@ mod demo;
 mod dist;
 mod edge;
 mod exercises;
+mod file_server;
 mod fonts;
 mod fuzz;
 mod health;
@@ -39,6 +40,7 @@ mod machines;
 mod manual;
 mod offline;
 mod package;
+mod package_docs;
 mod paths;
 mod pgo;
 mod prerequisites;
@@ -47,12 +49,10 @@ mod run;
 mod runner;
 mod scripts;
 mod setup;
-mod share;
 mod sim;
-mod site;
-mod stock;
+mod stock_debian;
 mod styles;
-mod texts;
+mod subset;
 mod wasm;
 mod wheel;
 mod www;
@@ -74,21 +74,21 @@ struct Arguments {
 enum Command {
     /// Serve the laboratory and run three members on this machine until Ctrl-C.
     Demo(demo::Options),
-    /// Run the Rust tests and try each host, or with --all every check; installs what is missing.
+    /// Run the Rust tests and a smoke test per host (--all: every check); installs missing tools.
     Test(check::Options),
-    /// Test whole clusters with faults from a seed, in virtual time.
+    /// Run deterministic simulations of whole clusters with seeded fault injection.
     Sim(sim::Options),
-    /// Search for input that breaks the HTTP/2 server.
+    /// Fuzz the HTTP/2 server.
     Fuzz(fuzz::Options),
-    /// Compare the speed of Coracle and etcd, and write docs/results/benchmarks.md.
+    /// Benchmark Coracle against etcd, and write docs/results/benchmarks.md.
     Bench(bench::Options),
-    /// Build the laboratory's page in www/dist, for any web server.
+    /// Build the static site (laboratory, lessons and console) in www/dist.
     Www(www::Options),
     /// Build the manual as a website in target/manual, and check its links.
     Manual(manual::Options),
     /// Run a store in a Durable Object on this machine until Ctrl-C.
     Edge(edge::Options),
-    /// Build the packages for operators in target/dist.
+    /// Build the release packages in target/dist.
     Dist(dist::Options),
     /// Install `coracle` with its console and lessons.
     Install(install::Options),

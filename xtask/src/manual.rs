@@ -12,12 +12,12 @@ use anyhow::{Result, ensure};
 
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{paths, setup, site};
+use crate::{file_server, paths, setup};
 
 /// The manual's directory in the site, and in `target`.
 const DIRECTORY: &str = "manual";
 /// The front page links to the manual only if this element names a directory.
-const NO_MANUAL: &str = r#"name="coracle-manual" content="""#;
+const EMPTY_MANUAL_META: &str = r#"name="coracle-manual" content="""#;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -31,12 +31,12 @@ pub(crate) struct Options {
 
 pub(crate) fn manual(options: &Options) -> Result<()> {
     let manual = build()?;
-    println!("    the manual is in {}", paths::shown(&manual));
+    println!("    the manual is in {}", paths::display(&manual));
     if options.test {
         test_search(&manual)?;
     }
     if let Some(port) = options.serve {
-        println!("\nhttp://{}/ until Ctrl-C", site::serve(&manual, port)?);
+        println!("\nhttp://{}/ until Ctrl-C", file_server::serve(&manual, port)?);
         loop {
             thread::park();
         }
@@ -57,7 +57,7 @@ fn test_search(manual: &Path) -> Result<()> {
     let mut node = Command::new("node");
     setup::browser(Build::Quick)?.set_environment(&mut node);
     // Serving the parent directory also tests that the manual works under a sub-path.
-    let address = site::serve(manual.parent().unwrap_or(manual), 0)?;
+    let address = file_server::serve(manual.parent().unwrap_or(manual), 0)?;
     node.env("CORACLE_URL", format!("http://{address}/{DIRECTORY}/"));
     run(node.arg(paths::root().join("xtask/manual/search.mjs")))
 }
@@ -69,12 +69,12 @@ pub(crate) fn assemble_site(page: &Path, manual: &Path, site: &Path) -> Result<(
     }
     run(Command::new("cp").arg("-R").arg(page).arg(site))?;
     run(Command::new("cp").arg("-R").arg(manual).arg(site.join(DIRECTORY)))?;
-    // The service worker accepts an edited page, because it compares only the release's name.
+    // The service worker accepts an edited page, because it compares only the release ID.
     let front = site.join("index.html");
     let text = fs::read_to_string(&front)?;
-    ensure!(text.contains(NO_MANUAL), "index.html needs <meta {NO_MANUAL}>");
-    let named = format!(r#"name="coracle-manual" content="{DIRECTORY}""#);
-    Ok(fs::write(front, text.replace(NO_MANUAL, &named))?)
+    ensure!(text.contains(EMPTY_MANUAL_META), "index.html needs <meta {EMPTY_MANUAL_META}>");
+    let filled_meta = format!(r#"name="coracle-manual" content="{DIRECTORY}""#);
+    Ok(fs::write(front, text.replace(EMPTY_MANUAL_META, &filled_meta))?)
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
         assert!(site.join("manual/teaching.html").exists() && !site.join("stale.html").exists());
         let front = |directory: &Path| fs::read_to_string(directory.join("index.html"));
         assert!(front(&site)?.contains(r#"<meta name="coracle-manual" content="manual">"#));
-        assert!(front(&page)?.contains(NO_MANUAL) && !page.join(DIRECTORY).exists());
+        assert!(front(&page)?.contains(EMPTY_MANUAL_META) && !page.join(DIRECTORY).exists());
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Builds the archive and the Debian package for `cargo xtask dist`.
 //!
-//! Both contain the same files, below a folder with the archive's name or below `/usr`. A Debian
+//! Both contain the same files, below a directory with the archive's name or below `/usr`. A Debian
 //! package is an archive with three members, which `ar` and `tar` can create without `dpkg`.
 
 use std::fs;
@@ -11,22 +11,22 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::run::{capture, run};
-use crate::{build, paths, setup, texts};
+use crate::{build, package_docs, paths, setup};
 
 const NAME: &str = "coracle";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The name of this machine's architecture in Debian and in container images.
 pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
-/// For each shell: the name of the file with the completions, the shell's name for it, and the
-/// folder in which the shell searches.
+/// For each shell: the generated completion file's name, the name that the shell expects, and the
+/// directory that the shell searches.
 const COMPLETIONS: [(&str, &str, &str); 3] = [
     ("NAME.bash", "NAME", "share/bash-completion/completions"),
     ("_NAME", "_NAME", "share/zsh/vendor-completions"),
     ("NAME.fish", "NAME.fish", "share/fish/vendor_completions.d"),
 ];
 
-/// Builds both from the files in `dist`; returns their paths.
+/// Builds the archive and the Debian package from the files in `dist`; returns their paths.
 pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
     let work = dist.join("work");
     let name = format!("{NAME}-{VERSION}-linux-{ARCHITECTURE}");
@@ -41,31 +41,32 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
     Ok([archive, debian(dist, "tar.gz")?])
 }
 
-/// Builds the Debian package in `folder` with `binary`, without licences and without compression.
-pub(crate) fn for_tests(binary: &Path, folder: &Path) -> Result<PathBuf> {
-    if folder.exists() {
-        fs::remove_dir_all(folder)?;
+/// Builds the Debian package in `directory` with `binary`, without licences and without
+/// compression.
+pub(crate) fn for_tests(binary: &Path, directory: &Path) -> Result<PathBuf> {
+    if directory.exists() {
+        fs::remove_dir_all(directory)?;
     }
-    let programs = folder.join("root/usr/local/bin");
+    let programs = directory.join("root/usr/local/bin");
     fs::create_dir_all(&programs)?;
-    fs::create_dir_all(folder.join("root/usr/share/doc").join(NAME))?;
+    fs::create_dir_all(directory.join("root/usr/share/doc").join(NAME))?;
     let program = programs.join(NAME);
     run(Command::new("strip").arg("-o").arg(&program).arg(binary))?;
     capture(Command::new(&program).arg("links"))?;
-    let outline = folder.join("outline.json");
+    let outline = directory.join("outline.json");
     fs::write(&outline, capture(Command::new(&program).arg("outline"))?)?;
-    run(Command::new(build::tested("coracle-manual")?).arg(outline).arg(folder))?;
-    debian(folder, "tar")
+    run(Command::new(build::test_binary("coracle-manual")?).arg(outline).arg(directory))?;
+    debian(directory, "tar")
 }
 
-/// Builds the Debian package from the files in `dist`. `ending` determines its compression.
-fn debian(dist: &Path, ending: &str) -> Result<PathBuf> {
+/// Builds the Debian package from the files in `dist`. `extension` determines its compression.
+fn debian(dist: &Path, extension: &str) -> Result<PathBuf> {
     let work = dist.join("work");
     let root = work.join("data");
     lay_out(dist, &root.join("usr"))?;
-    set_names_aside(&root.join("usr"))?;
+    move_conflicting_files(&root.join("usr"))?;
     let unit = fs::read_to_string(paths::root().join("xtask/packaging/coracle.service"))?;
-    write(&root.join("usr/lib/systemd/system/coracle.service"), &installed(&unit))?;
+    write(&root.join("usr/lib/systemd/system/coracle.service"), &packaged_unit(&unit))?;
     copy("coracle.env", &root.join("etc/coracle"))?;
     copy("compaction.env", &root.join("usr/share/coracle"))?;
     copy_script("coracle-from-etcd", &root.join("usr/sbin"))?;
@@ -74,8 +75,8 @@ fn debian(dist: &Path, ending: &str) -> Result<PathBuf> {
     write(&control.join("conffiles"), "/etc/coracle/coracle.env\n")?;
     copy_script("postinst", &control)?;
     copy_script("prerm", &control)?;
-    // The order of the members matters.
-    let members = ["debian-binary", &format!("control.{ending}"), &format!("data.{ending}")];
+    // The order of the archive's members matters.
+    let members = ["debian-binary", &format!("control.{extension}"), &format!("data.{extension}")];
     write(&work.join(members[0]), "2.0\n")?;
     tar(&control, ".", &work.join(members[1]))?;
     tar(&root, ".", &work.join(members[2]))?;
@@ -85,21 +86,22 @@ fn debian(dist: &Path, ending: &str) -> Result<PathBuf> {
     Ok(package)
 }
 
-/// Leaves nothing below `usr` in a place where etcd may have a file, which dpkg would overwrite.
-/// `postinst` links the programs, manual pages and completions whose names are free.
-fn set_names_aside(usr: &Path) -> Result<()> {
+/// Moves or removes every file below `usr` whose path etcd may also use, so that dpkg overwrites
+/// none of etcd's. `postinst` links the binaries, man pages and completions whose names are free.
+fn move_conflicting_files(usr: &Path) -> Result<()> {
     let share = usr.join("share");
-    let folders = COMPLETIONS.map(|(_, _, folder)| usr.join(folder));
+    let directories = COMPLETIONS.map(|(_, _, directory)| usr.join(directory));
     for name in ["etcd", "etcdctl", "etcdutl"] {
         fs::remove_file(usr.join("bin").join(name))?;
-        for folder in folders.iter().chain([&share.join("man/man1")]) {
-            let aside = share.join("coracle/names").join(name).join(folder.strip_prefix(&share)?);
-            fs::create_dir_all(&aside)?;
-            for entry in fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()? {
+        for directory in directories.iter().chain([&share.join("man/man1")]) {
+            let staging =
+                share.join("coracle/names").join(name).join(directory.strip_prefix(&share)?);
+            fs::create_dir_all(&staging)?;
+            for entry in fs::read_dir(directory)?.collect::<Result<Vec<_>, _>>()? {
                 // Such as `etcdctl-put.1` and `_etcdctl`.
                 let file = entry.file_name().to_string_lossy().into_owned();
                 if file.trim_start_matches('_').split(['-', '.']).next() == Some(name) {
-                    fs::rename(entry.path(), aside.join(file))?;
+                    fs::rename(entry.path(), staging.join(file))?;
                 }
             }
         }
@@ -107,8 +109,7 @@ fn set_names_aside(usr: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies programs, manual pages, completions and texts, in the structure that they have below
-/// `/usr`.
+/// Copies the binaries, man pages, completions and documentation to `top`, laid out as in `/usr`.
 fn lay_out(dist: &Path, top: &Path) -> Result<()> {
     fs::create_dir_all(top.join("share/man"))?;
     // `-a` keeps the links.
@@ -117,37 +118,37 @@ fn lay_out(dist: &Path, top: &Path) -> Result<()> {
     run(Command::new("cp").arg("-r").arg(dist.join("man")).arg(top.join("share/man/man1")))?;
     for program in fs::read_dir(programs)? {
         let name = program?.file_name().to_string_lossy().into_owned();
-        for (made, wanted, folder) in COMPLETIONS {
-            let made = dist.join("completions").join(made.replace("NAME", &name));
-            let folder = top.join(folder);
-            fs::create_dir_all(&folder)?;
-            fs::copy(&made, folder.join(wanted.replace("NAME", &name)))
-                .with_context(|| paths::shown(&made))?;
+        for (generated, expected, directory) in COMPLETIONS {
+            let generated = dist.join("completions").join(generated.replace("NAME", &name));
+            let directory = top.join(directory);
+            fs::create_dir_all(&directory)?;
+            fs::copy(&generated, directory.join(expected.replace("NAME", &name)))
+                .with_context(|| paths::display(&generated))?;
         }
     }
     run(Command::new("cp").arg("-r").arg(dist.join("root/usr/share/doc")).arg(top.join("share")))?;
     copy("prometheus/rules.yaml", &top.join("share/coracle/prometheus"))?;
-    texts::manual(&top.join("share/doc").join(NAME))
+    package_docs::copy_manual(&top.join("share/doc").join(NAME))
 }
 
-/// Copies a file from `xtask/packaging/` into `folder`.
-fn copy(file: &str, folder: &Path) -> Result<()> {
+/// Copies a file from `xtask/packaging/` into `directory`.
+fn copy(file: &str, directory: &Path) -> Result<()> {
     let from = paths::root().join("xtask/packaging").join(file);
-    write(&folder.join(file.rsplit('/').next().unwrap_or(file)), &fs::read_to_string(from)?)
+    write(&directory.join(file.rsplit('/').next().unwrap_or(file)), &fs::read_to_string(from)?)
 }
 
-fn copy_script(name: &str, folder: &Path) -> Result<()> {
-    copy(&format!("debian/{name}"), folder)?;
-    Ok(fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o755))?)
+fn copy_script(name: &str, directory: &Path) -> Result<()> {
+    copy(&format!("debian/{name}"), directory)?;
+    Ok(fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o755))?)
 }
 
 fn write(path: &Path, content: &str) -> Result<()> {
     fs::create_dir_all(path.parent().unwrap_or(path))?;
-    fs::write(path, content).with_context(|| paths::shown(path))
+    fs::write(path, content).with_context(|| paths::display(path))
 }
 
-/// The systemd unit for the program that a package installs.
-fn installed(unit: &str) -> String {
+/// Rewrites the systemd unit for the path at which the Debian package installs the binary.
+fn packaged_unit(unit: &str) -> String {
     unit.replace("/usr/local/bin/", "/usr/bin/")
 }
 
@@ -170,17 +171,17 @@ fn control_file(root: &Path) -> Result<String> {
     ))
 }
 
-/// Packs `what` in `folder`, with root as the owner of the files.
-fn tar(folder: &Path, what: &str, archive: &Path) -> Result<()> {
+/// Packs `entry` in `directory`, with root as the owner of the files.
+fn tar(directory: &Path, entry: &str, archive: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--auto-compress", "--sort=name"]);
     tar.args(["--owner=0", "--group=0", "--numeric-owner"]);
-    run(tar.arg("--file").arg(archive).arg("--directory").arg(folder).arg(what))
+    run(tar.arg("--file").arg(archive).arg("--directory").arg(directory).arg(entry))
 }
 
-/// The test of the published package, in a Debian system with etcd's data and without systemd.
-/// `tests/machines` tests the service.
-const TRIAL: &str = "\
+/// The smoke test of the published package, in a Debian system with etcd's data and without
+/// systemd. `tests/machines` tests the service.
+const SMOKE_TEST: &str = "\
 set -e
 cat >>/etc/default/etcd <<END
 ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:32791
@@ -223,8 +224,8 @@ test -e /usr/lib/systemd/system/coracle.service
 getent passwd coracle
 ";
 
-/// Installs the package in a minimal Debian system and uses it there. This needs root.
-pub(crate) fn try_out(package: &Path) -> Result<()> {
+/// Installs the package in a minimal Debian system and runs [`SMOKE_TEST`] there. Needs root.
+pub(crate) fn smoke_test(package: &Path) -> Result<()> {
     setup::programs(&[("mmdebstrap", "mmdebstrap")])?;
     let root = paths::target().join("debian");
     if root.exists() {
@@ -234,7 +235,7 @@ pub(crate) fn try_out(package: &Path) -> Result<()> {
     debian.args(["--variant=minbase", "--include=etcd-client,etcd-server", "bookworm"]);
     run(debian.arg(&root))?;
     fs::copy(package, root.join("coracle.deb"))?;
-    let tried = run(Command::new("chroot").arg(&root).args(["sh", "-c", TRIAL]));
+    let result = run(Command::new("chroot").arg(&root).args(["sh", "-c", SMOKE_TEST]));
     fs::remove_dir_all(root)?;
-    tried
+    result
 }

@@ -4,33 +4,33 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::{env, fs};
 
-/// The repository's root, from any folder in it.
+/// The repository's root, from any directory in it.
 pub(crate) fn root() -> &'static Path {
     static ROOT: OnceLock<PathBuf> = OnceLock::new();
     ROOT.get_or_init(|| {
-        let folder = env::current_dir().unwrap_or_default();
-        find_root(env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from), &folder)
+        let directory = env::current_dir().unwrap_or_default();
+        find_root(env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from), &directory)
     })
 }
 
-/// Finds the root through the variable in which cargo passes the package's folder at run time. A
-/// path from compile time would be wrong after the checkout was moved or copied with its builds.
-fn find_root(package: Option<PathBuf>, folder: &Path) -> PathBuf {
-    let above = package.as_deref().and_then(Path::parent);
-    let above = above.into_iter().chain(folder.ancestors());
-    let mut roots = above.filter(|folder| folder.join("xtask/src/paths.rs").exists());
-    roots.next().unwrap_or(folder).to_owned()
+/// Finds the root from `CARGO_MANIFEST_DIR` at run time, or else from the current directory. A
+/// compile-time path would be wrong after the checkout was moved or copied with its builds.
+fn find_root(package: Option<PathBuf>, directory: &Path) -> PathBuf {
+    let ancestors = package.as_deref().and_then(Path::parent);
+    let ancestors = ancestors.into_iter().chain(directory.ancestors());
+    let mut roots = ancestors.filter(|directory| directory.join("xtask/src/paths.rs").exists());
+    roots.next().unwrap_or(directory).to_owned()
 }
 
-/// The folder for downloads: packages of Python and Node, and etcd.
+/// The directory for downloads: Python and Node packages, and etcd.
 pub(crate) fn cache() -> PathBuf {
     root().join(".cache")
 }
 
-/// The folder for builds. As for cargo, `CARGO_TARGET_DIR` changes it.
+/// Cargo's target directory, which `CARGO_TARGET_DIR` overrides.
 pub(crate) fn target() -> PathBuf {
     env::var_os("CARGO_TARGET_DIR")
-        .map_or_else(|| root().join("target"), |folder| root().join(folder))
+        .map_or_else(|| root().join("target"), |directory| root().join(directory))
 }
 
 /// The directory for Cargo's intermediate files: [`target`], unless `CARGO_BUILD_BUILD_DIR` is set.
@@ -43,15 +43,15 @@ pub(crate) fn build() -> PathBuf {
     }
 }
 
-/// The path relative to the repository's root.
-pub(crate) fn shown(path: &Path) -> String {
+/// Formats `path` for output, relative to the repository's root if it is inside it.
+pub(crate) fn display(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string()
 }
 
 /// The first executable file called `name` on `PATH`.
 pub(crate) fn program(name: &str) -> Option<PathBuf> {
     env::split_paths(&env::var_os("PATH")?)
-        .map(|folder| folder.join(name))
+        .map(|directory| directory.join(name))
         .find(|path| is_program(path))
 }
 

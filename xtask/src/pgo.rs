@@ -24,7 +24,7 @@ const NO_VALUE_PROFILE: &str = "-Cllvm-args=-disable-vp";
 /// Returns the compiler flags that apply the profile. `build` compiles the binary with more flags.
 pub(crate) fn train(build: impl FnOnce(&[String]) -> Result<PathBuf>) -> Result<Vec<String>> {
     let profdata = llvm_profdata()?;
-    let (etcd, h2load, generator) = (setup::etcd()?, setup::h2load()?, bench::generator()?);
+    let (etcd, h2load, generator) = (setup::etcd()?, setup::h2load()?, bench::load_generator()?);
     let directory = paths::target().join("pgo");
     if directory.exists() {
         fs::remove_dir_all(&directory)?;
@@ -34,15 +34,15 @@ pub(crate) fn train(build: impl FnOnce(&[String]) -> Result<PathBuf>) -> Result<
     // The benchmark writes its tables into an existing page.
     let report = directory.join("report.md");
     fs::copy(paths::root().join("docs/results/benchmarks.md"), &report)?;
-    // A member ends by a signal, so it would never write its counters at exit. With this option and
-    // `%c` below, they are mapped from the file instead.
+    // A member is terminated by a signal, so it would never write its counters at exit. With this
+    // option and `%c` below, they are memory-mapped to the file instead.
     let flags = ["-Cprofile-generate", "-Cllvm-args=-runtime-counter-relocation", NO_VALUE_PROFILE];
     let instrumented = build(&flags.map(str::to_owned))?;
     for arguments in WORKLOADS {
         let mut command = Command::new(&generator);
         command.args(arguments).env("LLVM_PROFILE_FILE", counters.join("%m%c.profraw"));
         command.arg("--etcd").arg(&etcd).arg("--coracle").arg(&instrumented);
-        command.arg("--folder").arg(bench::scratch());
+        command.arg("--folder").arg(bench::scratch_dir());
         command.arg("--output").arg(&report);
         if arguments[0] == "kubernetes" {
             command.arg("--h2load").arg(&h2load);
@@ -61,7 +61,7 @@ fn check_server_ran(profdata: &Path, profile: &Path) -> Result<()> {
     ensure!(
         covered.contains(SERVER_MODULE),
         "{} has no counts for Raft's replication; build without --pgo",
-        paths::shown(profile)
+        paths::display(profile)
     );
     Ok(())
 }

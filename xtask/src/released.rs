@@ -1,5 +1,5 @@
-//! Builds released versions of Coracle from the repository's history. A test runs their members in
-//! one cluster with members of the current version, and a benchmark compares their pages.
+//! Builds released versions of Coracle from the Git history, for mixed-version cluster tests and
+//! for benchmarks of earlier sites.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -16,46 +16,47 @@ pub(crate) const COMMITS: [&str; 7] =
     ["69dfca8d", "eca9a973", "57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
 
 /// The release whose StatefulSet `tests/containers/test_takeover.py` starts.
-pub(crate) const BEFORE_THE_CHART: &str = "4d8cd792";
+pub(crate) const LAST_WITHOUT_CHART: &str = "4d8cd792";
 /// The release whose chart `tests/containers/test_upgrade.py` installs.
-pub(crate) const FIRST_CHART: &str = "57013dc0";
+pub(crate) const FIRST_WITH_CHART: &str = "57013dc0";
 
-/// Those whose tests of the npm package run: the two newest, or in a long run all but the two
-/// oldest, which have no package.
-pub(crate) fn with_package(is_long: bool) -> &'static [&'static str] {
+/// The releases whose npm package tests are run: the two newest, or in a long run all but the two
+/// oldest, which have no npm package.
+pub(crate) fn with_npm_package(is_long: bool) -> &'static [&'static str] {
     &COMMITS[..if is_long { COMMITS.len() - 2 } else { 2 }]
 }
 
 /// The path of the commit's binary, which is built if it does not exist. The build uses the
 /// dependencies that were compiled for the current version, which saves most of its time.
 pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
-    let folder = paths::target().join("released").join(commit);
-    let binary = folder.join("target/debug/coracle");
+    let directory = paths::target().join("released").join(commit);
+    let binary = directory.join("target/debug/coracle");
     if binary.exists() {
         return Ok(binary);
     }
-    let source = folder.join("source");
+    let source = directory.join("source");
     unpack(paths::root(), commit, &source)?;
     adapt_manifest(&source.join("Cargo.toml"), commit)?;
     let (mut build, _) = build::command("coracle");
     // Older releases have other versions of the optimised dependencies, and cannot share them.
     if commit == COMMITS[0] {
-        build.args(build::AS_TESTED);
+        build.args(build::TEST_BUILD_FLAGS);
     }
-    build.current_dir(&source).env("CARGO_TARGET_DIR", folder.join("target"));
+    build.current_dir(&source).env("CARGO_TARGET_DIR", directory.join("target"));
     run(build.env("CARGO_BUILD_BUILD_DIR", paths::build()).env("CARGO_INCREMENTAL", "0"))?;
     Ok(binary)
 }
 
-/// The folder with the commit's published site, which is built if it does not exist. The commit's
-/// own `cargo xtask www` builds it, because its profiles determine the page's size and speed.
+/// The directory with the commit's published site, which is built if it does not exist. The
+/// commit's own `cargo xtask www` builds it, because its profiles determine the page's size and
+/// speed.
 pub(crate) fn site(commit: &str) -> Result<PathBuf> {
-    let folder = paths::target().join("released").join(commit);
-    let site = folder.join("site");
+    let directory = paths::target().join("released").join(commit);
+    let site = directory.join("site");
     if site.exists() {
         return Ok(site);
     }
-    let source = folder.join("site-source");
+    let source = directory.join("site-source");
     unpack(paths::root(), commit, &source)?;
     let downloads = source.join(".cache");
     if !downloads.is_symlink() {
@@ -78,8 +79,9 @@ pub(crate) fn short_hash(revision: &str) -> Result<String> {
     })
 }
 
-/// Gives a released manifest today's profiles for its dependencies. Adds the commit to its version,
-/// because cargo would otherwise take its crates for today's.
+/// Replaces a released manifest's profiles with the current ones, so that dependency builds are
+/// shared. Adds the commit to its version, because Cargo would otherwise mistake its crates for the
+/// current ones.
 fn adapt_manifest(path: &Path, commit: &str) -> Result<()> {
     const PROFILES: &str = "[profile.";
     let released = fs::read_to_string(path)?;
@@ -96,15 +98,15 @@ fn adapt_manifest(path: &Path, commit: &str) -> Result<()> {
 }
 
 /// Whether `repository` has the commit. A shallow clone or an archive does not.
-pub(crate) fn contains(repository: &Path, commit: &str) -> bool {
+pub(crate) fn has_commit(repository: &Path, commit: &str) -> bool {
     let mut git = Command::new("git");
     git.current_dir(repository).args(["rev-parse", "--verify", "--quiet"]);
     capture(git.arg(format!("{commit}^{{commit}}"))).is_ok()
 }
 
-/// Writes the files of the commit, which `repository` must contain, to the folder `source`.
+/// Writes the files of the commit, which `repository` must contain, to the directory `source`.
 fn unpack(repository: &Path, commit: &str, source: &Path) -> Result<()> {
-    if !contains(repository, commit) {
+    if !has_commit(repository, commit) {
         bail!(
             "this clone does not contain commit {commit}, a released version, which the upgrade \
              tests need: get the whole history with `git fetch --unshallow`"
@@ -126,11 +128,13 @@ mod tests {
 
     #[test]
     fn a_clone_without_the_commit_says_how_to_get_it() {
-        let folder = std::env::temp_dir().join(format!("coracle-released-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        capture(Command::new("git").arg("init").arg(&folder)).unwrap();
-        let refused = unpack(&folder, COMMITS[0], &folder.join("source")).unwrap_err().to_string();
-        fs::remove_dir_all(&folder).unwrap();
-        assert!(refused.ends_with("`git fetch --unshallow`"), "{refused}");
+        let directory =
+            std::env::temp_dir().join(format!("coracle-released-{}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        capture(Command::new("git").arg("init").arg(&directory)).unwrap();
+        let error =
+            unpack(&directory, COMMITS[0], &directory.join("source")).unwrap_err().to_string();
+        fs::remove_dir_all(&directory).unwrap();
+        assert!(error.ends_with("`git fetch --unshallow`"), "{error}");
     }
 }

@@ -33,38 +33,38 @@ pub(crate) fn cargo_in_copy(source: &Path, target: &Path) -> Command {
 
 /// Prints the command and runs it with this program's output; fails unless it succeeds.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
-    println!("    $ {}", line(command));
-    let status = command.status().map_err(|error| cannot_start(command, error))?;
-    finished(command, status)
+    println!("    $ {}", command_line(command));
+    let status = command.status().map_err(|error| spawn_error(command, error))?;
+    check_status(command, status)
 }
 
-/// Runs the command and returns its output; an error contains the command's error output.
+/// Runs the command and returns its stdout. On failure, the error includes stderr and stdout.
 pub(crate) fn capture(command: &mut Command) -> Result<String> {
-    let output = command.output().map_err(|error| cannot_start(command, error))?;
+    let output = command.output().map_err(|error| spawn_error(command, error))?;
     let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        bail!("`{}` ended with {}: {stderr} {stdout}", line(command), output.status);
+        bail!("`{}` ended with {}: {stderr} {stdout}", command_line(command), output.status);
     }
     Ok(stdout)
 }
 
-/// Like [`run`], but ends the command after `limit`.
-pub(crate) fn run_within(command: &mut Command, limit: Duration) -> Result<()> {
-    println!("    $ {}", line(command));
+/// Like [`run`], but kills the command after `timeout`.
+pub(crate) fn run_with_timeout(command: &mut Command, timeout: Duration) -> Result<()> {
+    println!("    $ {}", command_line(command));
     let mut child =
-        command.stdin(Stdio::null()).spawn().map_err(|error| cannot_start(command, error))?;
-    finish_within(command, &mut child, limit)
+        command.stdin(Stdio::null()).spawn().map_err(|error| spawn_error(command, error))?;
+    wait_or_kill(command, &mut child, timeout)
 }
 
-fn finish_within(command: &Command, child: &mut Child, limit: Duration) -> Result<()> {
-    match wait_within(child, limit)? {
-        Some(status) => finished(command, status),
+fn wait_or_kill(command: &Command, child: &mut Child, timeout: Duration) -> Result<()> {
+    match wait_timeout(child, timeout)? {
+        Some(status) => check_status(command, status),
         None => {
             kill_descendants(&child.id().to_string());
             child.kill().context("a program that hangs cannot be ended")?;
             child.wait()?;
-            bail!("`{}` had not finished after {} s", line(command), limit.as_secs())
+            bail!("`{}` had not finished after {} s", command_line(command), timeout.as_secs())
         }
     }
 }
@@ -72,31 +72,31 @@ fn finish_within(command: &Command, child: &mut Child, limit: Duration) -> Resul
 /// Kills the members and browsers that a process has started. They are not in a process group of
 /// their own, because Ctrl-C would not reach them there.
 fn kill_descendants(process: &str) {
-    // `pgrep` fails if there are none, and `kill` if one has ended meanwhile.
+    // `pgrep` fails if there are no children, and `kill` if one has exited in the meantime.
     for child in capture(Command::new("pgrep").args(["-P", process])).unwrap_or_default().lines() {
         kill_descendants(child);
         _ = capture(Command::new("kill").args(["-KILL", child]));
     }
 }
 
-/// Waits for the child, at most `limit`; returns `None` if it still runs.
-pub(crate) fn wait_within(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
+/// Waits up to `timeout` for the child to exit; returns `None` if it is still running.
+pub(crate) fn wait_timeout(child: &mut Child, timeout: Duration) -> Result<Option<ExitStatus>> {
     let start = Instant::now();
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(Some(status));
         }
-        if start.elapsed() >= limit {
+        if start.elapsed() >= timeout {
             return Ok(None);
         }
-        // Most tests end within milliseconds.
+        // Poll often at first, because most tests finish within milliseconds.
         thread::sleep(
             (start.elapsed() / 4).clamp(Duration::from_millis(1), Duration::from_millis(50)),
         );
     }
 }
 
-/// Returns a channel that receives a message for each signal that asks the program to end.
+/// Returns a channel that receives each SIGINT, SIGTERM and SIGHUP.
 pub(crate) fn watch_signals() -> Result<Receiver<i32>> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).context("cannot catch signals")?;
     let (sender, receiver) = mpsc::channel();
@@ -110,40 +110,40 @@ pub(crate) fn watch_signals() -> Result<Receiver<i32>> {
     Ok(receiver)
 }
 
-/// A command that runs beside others, and writes its output into a file.
-pub(crate) struct Beside {
+/// A child process whose output goes to a log file. Dropping it kills it and its descendants.
+pub(crate) struct BackgroundProcess {
     command: Command,
     child: Child,
     log: PathBuf,
 }
 
-impl Beside {
-    pub(crate) fn start(mut command: Command, log: &Path) -> Result<Beside> {
+impl BackgroundProcess {
+    pub(crate) fn start(mut command: Command, log: &Path) -> Result<BackgroundProcess> {
         let output = File::create(log)?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-        let child = command.spawn().map_err(|error| cannot_start(&command, error))?;
-        Ok(Beside { command, child, log: log.to_owned() })
+        let child = command.spawn().map_err(|error| spawn_error(&command, error))?;
+        Ok(BackgroundProcess { command, child, log: log.to_owned() })
     }
 
-    /// Waits until it ends, and ends it after `limit`.
-    pub(crate) fn finish_within(mut self, limit: Duration) -> Result<()> {
-        finish_within(&self.command, &mut self.child, limit)
+    /// Waits for the process to exit, and kills it after `timeout`.
+    pub(crate) fn wait_or_kill(mut self, timeout: Duration) -> Result<()> {
+        wait_or_kill(&self.command, &mut self.child, timeout)
     }
 
-    /// Waits until it ends. Prints its output if it fails.
-    pub(crate) fn finish(mut self) -> Result<()> {
+    /// Waits for the process to exit, and prints its output if it failed.
+    pub(crate) fn wait(mut self) -> Result<()> {
         let status = self.child.wait()?;
         if !status.success() {
             println!("{}", fs::read_to_string(&self.log)?);
         }
-        finished(&self.command, status)
+        check_status(&self.command, status)
     }
 }
 
-impl Drop for Beside {
+impl Drop for BackgroundProcess {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            // While it is stopped, it cannot start a process that the search would miss.
+            // Stop it first, so that it cannot spawn a child that `kill_descendants` would miss.
             let process = self.child.id().to_string();
             _ = capture(Command::new("kill").args(["-STOP", &process]));
             kill_descendants(&process);
@@ -153,39 +153,39 @@ impl Drop for Beside {
     }
 }
 
-/// Runs `work`, and meanwhile `command` with the CPU time that `work` leaves idle. The command is
-/// killed when `work` returns, because on a busy machine it would starve. It must therefore be
-/// resumable, like a Cargo build, and the caller runs it again for its result and its errors.
-pub(crate) fn with_idle_time<T>(command: &Command, log: &Path, work: impl FnOnce() -> T) -> T {
+/// Runs `work` while `command` runs in the background at the lowest CPU priority. The command is
+/// killed when `work` returns, because it would starve on a busy machine. It must therefore be
+/// resumable, like a Cargo build, and the caller runs it again to get its result and its errors.
+pub(crate) fn with_background_job<T>(command: &Command, log: &Path, work: impl FnOnce() -> T) -> T {
     let mut nice = Command::new("nice");
     nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
     nice.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     nice.current_dir(command.get_current_dir().unwrap_or(Path::new(".")));
-    let _background = Beside::start(nice, log);
+    let _background = BackgroundProcess::start(nice, log);
     work()
 }
 
-fn finished(command: &Command, status: ExitStatus) -> Result<()> {
+fn check_status(command: &Command, status: ExitStatus) -> Result<()> {
     if !status.success() {
-        bail!("`{}` ended with {status}", line(command));
+        bail!("`{}` ended with {status}", command_line(command));
     }
     Ok(())
 }
 
-fn cannot_start(command: &Command, error: std::io::Error) -> anyhow::Error {
+fn spawn_error(command: &Command, error: std::io::Error) -> anyhow::Error {
     if error.kind() == ErrorKind::NotFound {
         anyhow!("the program `{}` is not installed", command.get_program().to_string_lossy())
     } else {
-        anyhow!("`{}` does not start: {error}", line(command))
+        anyhow!("`{}` does not start: {error}", command_line(command))
     }
 }
 
 /// The command line as typed at the repository's root.
-fn line(command: &Command) -> String {
+fn command_line(command: &Command) -> String {
     let program = command.get_program();
-    let ours = env::var_os("CARGO").is_some_and(|cargo| cargo == program);
-    let name = if ours { "cargo".to_owned() } else { paths::shown(program.as_ref()) };
-    let arguments = command.get_args().map(|argument| paths::shown(argument.as_ref()));
+    let is_cargo = env::var_os("CARGO").is_some_and(|cargo| cargo == program);
+    let name = if is_cargo { "cargo".to_owned() } else { paths::display(program.as_ref()) };
+    let arguments = command.get_args().map(|argument| paths::display(argument.as_ref()));
     [name].into_iter().chain(arguments).collect::<Vec<_>>().join(" ")
 }
 
@@ -196,7 +196,7 @@ pub(crate) struct Steps {
 }
 
 impl Steps {
-    /// Prints the step's name, carries it out and records its duration. An error names the step.
+    /// Prints the step's name, runs it and records its duration. An error names the step.
     pub(crate) fn step<T>(
         &mut self,
         name: &str,
@@ -228,35 +228,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_that_hangs_is_ended() {
-        let error = run_within(Command::new("sleep").arg("100000"), Duration::from_millis(50));
+    fn a_hung_program_is_killed() {
+        let error =
+            run_with_timeout(Command::new("sleep").arg("100000"), Duration::from_millis(50));
         assert!(error.unwrap_err().to_string().contains("had not finished"));
     }
 
     #[test]
-    fn a_command_beside_others_fails_when_it_is_waited_for() {
-        let folder = env::temp_dir().join(format!("coracle-xtask-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let log = folder.join("log");
-        let start = |program| Beside::start(Command::new(program), &log).unwrap();
-        start("true").finish().unwrap();
-        assert!(start("false").finish().unwrap_err().to_string().starts_with("`false` ended"));
-        // Dropping it ends the program: otherwise the folder's removal would come 1000 s later.
+    fn wait_reports_the_failure_of_a_background_process() {
+        let directory = env::temp_dir().join(format!("coracle-xtask-{}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        let log = directory.join("log");
+        let start = |program| BackgroundProcess::start(Command::new(program), &log).unwrap();
+        start("true").wait().unwrap();
+        assert!(start("false").wait().unwrap_err().to_string().starts_with("`false` ended"));
+        // Dropping it must kill the process; otherwise this test would block for 1000 s.
         let mut sleep = Command::new("sleep");
         sleep.arg("1000");
-        drop(Beside::start(sleep, &log).unwrap());
-        fs::remove_dir_all(&folder).unwrap();
+        drop(BackgroundProcess::start(sleep, &log).unwrap());
+        fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
-    fn a_command_in_idle_time_has_a_low_priority_and_ends_with_its_children() {
+    fn a_background_job_has_low_priority_and_is_killed_with_its_children() {
         let directory = tempfile::tempdir().unwrap();
         let pipe = directory.path().join("pipe");
         capture(Command::new("mkfifo").arg(&pipe)).unwrap();
         let mut command = Command::new("sh");
         command.current_dir(directory.path()).env("PIPE", "pipe");
         command.args(["-c", "(nice; exec sleep 100000) > $PIPE; exit"]);
-        let mut lines = with_idle_time(&command, &directory.path().join("log"), || {
+        let mut lines = with_background_job(&command, &directory.path().join("log"), || {
             let mut lines = BufReader::new(File::open(&pipe).unwrap()).lines();
             assert_eq!(lines.next().unwrap().unwrap(), "19");
             lines
@@ -265,13 +266,13 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_program_is_named() {
+    fn the_error_names_a_missing_program() {
         let error = run(&mut Command::new("no-such-program")).unwrap_err();
         assert_eq!(error.to_string(), "the program `no-such-program` is not installed");
     }
 
     #[test]
-    fn the_error_of_a_step_names_it() {
+    fn the_error_names_the_failed_step() {
         let mut steps = Steps::default();
         let error = steps.step("lint", "because", || run(&mut Command::new("false"))).unwrap_err();
         assert_eq!(error.to_string(), "step `lint` failed");

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use crate::run::Beside;
+use crate::run::BackgroundProcess;
 
 /// How many of the slowest tests the report lists.
-const SLOWEST: usize = 20;
+const SLOWEST_SHOWN: usize = 20;
 /// The report shows this many of the last lines of a failed test's output.
 const SHOWN_LINES: usize = 200;
 
@@ -32,20 +32,20 @@ pub(crate) struct Test {
 /// How a test uses the machine, which determines how many run at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Load {
-    /// It keeps a core busy. One runs for each core.
-    Computes,
-    /// It mostly waits for other processes. Two run for each core, beside those that compute.
-    Waits,
-    /// It measures how soon a cluster recovers, or needs all cores for a long time. It runs after
-    /// all others, and its output is shown.
-    Alone,
+    /// The test keeps a core busy. One runs per core.
+    CpuBound,
+    /// The test mostly waits for other processes. Two run per core, alongside the CPU-bound ones.
+    IoBound,
+    /// The test measures recovery time, or needs all cores for a long time. It runs alone after all
+    /// others, and its output is shown.
+    Exclusive,
 }
 
-/// What a test's output says besides its exit status.
+/// The format of a test's output, which is checked in addition to its exit status.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
     Plain,
-    /// The number of tests that Rust's harness has run.
+    /// The output of Rust's test harness, which must report one passed test.
     Libtest,
     /// The result of each test in the file, in the Test Anything Protocol.
     Tap,
@@ -54,33 +54,33 @@ pub(crate) enum Format {
 struct Outcome {
     name: String,
     duration: Duration,
-    /// The end of the output, if the test has failed.
+    /// The tail of the output, if the test failed.
     failure: Option<String>,
 }
 
-/// The tests that wait to run, and the results so far.
+/// The queued tests, and the results so far.
 pub(crate) struct Runner {
     /// Each test, with the command that runs its part.
     queued: Vec<(Test, String)>,
-    /// The folder for the output of each test.
+    /// The directory for the output of each test.
     logs: PathBuf,
-    /// A test that takes longer counts as hung, and is ended.
-    limit: Duration,
+    /// A test that takes longer counts as hung, and is killed.
+    timeout: Duration,
     durations: Vec<(Duration, String)>,
     passed: usize,
     /// The tests that this machine cannot run, each with the reason.
     skipped: Vec<String>,
-    /// Each failure's output, and the command that repeats it.
+    /// Each failure's output, and the command that reproduces it.
     failures: Vec<(String, String)>,
 }
 
 impl Runner {
-    pub(crate) fn new(logs: PathBuf, limit: Duration) -> Runner {
+    pub(crate) fn new(logs: PathBuf, timeout: Duration) -> Runner {
         let (queued, durations, skipped, failures) = Default::default();
-        Runner { queued, logs, limit, durations, passed: 0, skipped, failures }
+        Runner { queued, logs, timeout, durations, passed: 0, skipped, failures }
     }
 
-    /// Queues `test`. The command `part`, with `--only` and the test's name, must repeat it.
+    /// Queues `test`. The command `part`, followed by `--only` and the test's name, must rerun it.
     pub(crate) fn add(&mut self, test: Test, part: &str) {
         self.queued.push((test, part.to_owned()));
     }
@@ -90,16 +90,16 @@ impl Runner {
         self.skipped.push(format!("{} ({reason})", test.name));
     }
 
-    /// Whether a test with this name waits to run.
-    pub(crate) fn has(&self, name: &str) -> bool {
+    /// Whether a test with this name is queued.
+    pub(crate) fn is_queued(&self, name: &str) -> bool {
         self.queued.iter().any(|(test, _)| test.name == name)
     }
 
     /// Records the result of a check or a build that the caller has run itself.
-    pub(crate) fn record(&mut self, result: Result<()>, repeat: String) {
+    pub(crate) fn record(&mut self, result: Result<()>, rerun_command: String) {
         match result {
             Ok(()) => self.passed += 1,
-            Err(error) => self.failures.push((format!("{error:#}"), repeat)),
+            Err(error) => self.failures.push((format!("{error:#}"), rerun_command)),
         }
     }
 
@@ -107,45 +107,46 @@ impl Runner {
     pub(crate) fn run(&mut self) -> Result<()> {
         fs::create_dir_all(&self.logs)?;
         let cores = thread::available_parallelism()?.get();
-        self.run_together(&[(Load::Computes, cores), (Load::Waits, 2 * cores)]);
-        self.run_together(&[(Load::Alone, 1)]);
+        self.run_concurrently(&[(Load::CpuBound, cores), (Load::IoBound, 2 * cores)]);
+        self.run_concurrently(&[(Load::Exclusive, 1)]);
         Ok(())
     }
 
-    /// Runs the queued tests with these loads, the given number of each at a time.
-    fn run_together(&mut self, loads: &[(Load, usize)]) {
+    /// Runs the queued tests of each listed [`Load`] concurrently, with the given number of
+    /// workers.
+    fn run_concurrently(&mut self, loads: &[(Load, usize)]) {
         let queued = Mutex::new(std::mem::take(&mut self.queued));
         let next = |load| {
             let mut queued = queued.lock().unwrap_or_else(PoisonError::into_inner);
             let index = queued.iter().position(|(test, _)| test.load == load)?;
             Some(queued.remove(index))
         };
-        let (logs, limit) = (&self.logs.clone(), self.limit);
+        let (logs, timeout) = (&self.logs.clone(), self.timeout);
         thread::scope(|scope| {
             let (sender, results) = mpsc::channel();
             for load in loads.iter().flat_map(|(load, count)| vec![*load; *count]) {
                 let sender = sender.clone();
                 scope.spawn(move || {
                     while let Some((test, part)) = next(load) {
-                        sender.send((test.run(logs, limit), part)).expect("the loop below waits");
+                        sender.send((test.run(logs, timeout), part)).expect("the loop below waits");
                     }
                 });
             }
             drop(sender);
             for (outcomes, part) in results {
-                outcomes.into_iter().for_each(|outcome| self.note(outcome, &part));
+                outcomes.into_iter().for_each(|outcome| self.record_outcome(outcome, &part));
             }
         });
         self.queued = queued.into_inner().unwrap_or_else(PoisonError::into_inner);
     }
 
-    fn note(&mut self, Outcome { name, duration, failure }: Outcome, part: &str) {
+    fn record_outcome(&mut self, Outcome { name, duration, failure }: Outcome, part: &str) {
         println!("test {name} ... {}", if failure.is_none() { "ok" } else { "FAILED" });
         match failure {
             None => self.passed += 1,
             Some(output) => {
                 let quoted = name.replace('\'', r"'\''");
-                let seed = seed_in(&output).map(|seed| format!("{seed} ")).unwrap_or_default();
+                let seed = find_seed(&output).map(|seed| format!("{seed} ")).unwrap_or_default();
                 self.failures.push((output, format!("{seed}{part} --only '{quoted}'")));
             }
         }
@@ -157,12 +158,12 @@ impl Runner {
         self.durations.sort_by(|one, other| other.cmp(one));
         if self.durations.len() > 1 {
             println!("\nThe slowest tests:");
-            for (duration, name) in self.durations.iter().take(SLOWEST) {
+            for (duration, name) in self.durations.iter().take(SLOWEST_SHOWN) {
                 println!("  {:>7.1} s  {name}", duration.as_secs_f64());
             }
         }
-        for (output, repeat) in &self.failures {
-            println!("\n---- {repeat} ----\n{output}");
+        for (output, rerun_command) in &self.failures {
+            println!("\n---- {rerun_command} ----\n{output}");
         }
         let (passed, failed, ignored) = (self.passed, self.failures.len(), self.skipped.len());
         if ignored > 0 {
@@ -171,34 +172,40 @@ impl Runner {
         ensure!(passed + failed > 0, "no test of these parts has such a name and can run here");
         let verdict = if failed == 0 { "ok" } else { "FAILED" };
         println!("\ntest result: {verdict}. {passed} passed; {failed} failed; {ignored} ignored");
-        let repeats: Vec<&str> = self.failures.iter().map(|(_, repeat)| repeat.as_str()).collect();
-        ensure!(failed == 0, "each of these repeats a failure:\n  {}", repeats.join("\n  "));
+        let rerun_commands: Vec<&str> =
+            self.failures.iter().map(|(_, rerun_command)| rerun_command.as_str()).collect();
+        ensure!(
+            failed == 0,
+            "each of these reproduces a failure:\n  {}",
+            rerun_commands.join("\n  ")
+        );
         Ok(())
     }
 }
 
 impl Test {
-    fn run(self, logs: &Path, limit: Duration) -> Vec<Outcome> {
+    fn run(self, logs: &Path, timeout: Duration) -> Vec<Outcome> {
         let log = logs.join(format!("{}.log", self.name.replace("::", "-")));
         let start = Instant::now();
-        let ended = Beside::start(self.command, &log).and_then(|test| test.finish_within(limit));
+        let result = BackgroundProcess::start(self.command, &log)
+            .and_then(|test| test.wait_or_kill(timeout));
         let duration = start.elapsed();
         let output = String::from_utf8_lossy(&fs::read(&log).unwrap_or_default()).into_owned();
-        let ended = ended.and_then(|()| {
+        let result = result.and_then(|()| {
             let has_run = self.format != Format::Libtest || output.contains("ok. 1 passed");
             ensure!(has_run, "the harness has not run the test");
             Ok(())
         });
         let lines: Vec<&str> = output.lines().collect();
-        let end = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
-        if self.load == Load::Alone && ended.is_ok() {
-            println!("{end}");
+        let tail = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
+        if self.load == Load::Exclusive && result.is_ok() {
+            println!("{tail}");
         }
-        let seed = seed_in(&output).unwrap_or_default();
+        let seed = find_seed(&output).unwrap_or_default();
         let failure =
-            ended.err().map(|error| format!("{seed}\n{end}\n{error:#}\nSee {}", log.display()));
+            result.err().map(|error| format!("{seed}\n{tail}\n{error:#}\nSee {}", log.display()));
         let mut outcomes = match self.format {
-            Format::Tap => read_tap(&self.name, &output),
+            Format::Tap => parse_tap(&self.name, &output),
             _ => Vec::new(),
         };
         // A file can also fail outside its tests.
@@ -210,13 +217,13 @@ impl Test {
     }
 }
 
-/// The variable that a test prints when it has chosen its seed, with its value.
-fn seed_in(output: &str) -> Option<&str> {
+/// Finds the `CORACLE_SEED=…` assignment that a test prints after choosing its seed.
+fn find_seed(output: &str) -> Option<&str> {
     output.split_whitespace().find(|word| word.starts_with("CORACLE_SEED="))
 }
 
-/// The results of the outermost tests in the output of Node's test runner, without skipped ones.
-fn read_tap(file: &str, output: &str) -> Vec<Outcome> {
+/// Parses the results of the top-level tests from Node's TAP output, omitting skipped ones.
+fn parse_tap(file: &str, output: &str) -> Vec<Outcome> {
     let read = |block: &str| {
         let result = block.lines().find(|it| it.starts_with("ok ") || it.starts_with("not ok "))?;
         let name = block.lines().next()?.replace(r"\#", "#");
@@ -235,11 +242,11 @@ fn read_tap(file: &str, output: &str) -> Vec<Outcome> {
 mod tests {
     use super::*;
 
-    /// Runs shell scripts as tests. Returns how many passed, and the commands that repeat the
+    /// Runs shell scripts as tests. Returns how many passed, and the commands that rerun the
     /// others.
-    fn run(limit: Duration, scripts: &[(&str, Load, Format, &str)]) -> (usize, Vec<String>) {
+    fn run(timeout: Duration, scripts: &[(&str, Load, Format, &str)]) -> (usize, Vec<String>) {
         let logs = tempfile::tempdir().unwrap();
-        let mut runner = Runner::new(logs.path().to_owned(), limit);
+        let mut runner = Runner::new(logs.path().to_owned(), timeout);
         for &(name, load, format, script) in scripts {
             let mut command = Command::new("sh");
             command.args(["-c", script]);
@@ -249,23 +256,24 @@ mod tests {
             );
         }
         runner.run().unwrap();
-        let mut repeats: Vec<String> = runner.failures.iter().map(|it| it.1.clone()).collect();
-        repeats.sort();
+        let mut rerun_commands: Vec<String> =
+            runner.failures.iter().map(|it| it.1.clone()).collect();
+        rerun_commands.sort();
         let passed = runner.passed;
-        assert_eq!(runner.finish().is_ok(), passed > 0 && repeats.is_empty());
-        (passed, repeats)
+        assert_eq!(runner.finish().is_ok(), passed > 0 && rerun_commands.is_empty());
+        (passed, rerun_commands)
     }
 
     #[test]
-    fn a_failure_does_not_end_the_run() {
+    fn a_failure_does_not_abort_the_run() {
         let scripts = [
-            ("a", Load::Computes, Format::Plain, "echo CORACLE_SEED=7; seq 1000; exit 1"),
-            ("b", Load::Waits, Format::Libtest, "echo ok. 0 passed"),
-            ("c", Load::Alone, Format::Libtest, "echo ok. 1 passed"),
+            ("a", Load::CpuBound, Format::Plain, "echo CORACLE_SEED=7; seq 1000; exit 1"),
+            ("b", Load::IoBound, Format::Libtest, "echo ok. 0 passed"),
+            ("c", Load::Exclusive, Format::Libtest, "echo ok. 1 passed"),
         ];
-        let (passed, repeats) = run(Duration::MAX, &scripts);
+        let (passed, rerun_commands) = run(Duration::MAX, &scripts);
         assert_eq!(passed, 1);
-        assert_eq!(repeats, ["CORACLE_SEED=7 part --only 'a'", "part --only 'b'"]);
+        assert_eq!(rerun_commands, ["CORACLE_SEED=7 part --only 'a'", "part --only 'b'"]);
     }
 
     #[test]
@@ -275,20 +283,20 @@ mod tests {
 
     #[test]
     fn a_test_that_hangs_fails() {
-        let scripts = [("a", Load::Waits, Format::Plain, "exec sleep 100000")];
+        let scripts = [("a", Load::IoBound, Format::Plain, "exec sleep 100000")];
         assert_eq!(run(Duration::ZERO, &scripts).1, ["part --only 'a'"]);
     }
 
     #[test]
-    fn a_file_reports_each_of_its_tests() {
+    fn tap_output_is_reported_per_test() {
         let three = "echo \"TAP version 13\n\
             # Subtest: one\nok 1 - one\n  duration_ms: 1.5\n\
             # Subtest: it's\n    ok 1 - inner\nnot ok 2 - it's\n  duration_ms: 2\n\
             # Subtest: long\nok 3 - long # SKIP\n  duration_ms: 0\"; exit 1";
         let scripts =
-            [("a", Load::Waits, Format::Tap, three), ("b", Load::Waits, Format::Tap, "exit 1")];
-        let (passed, repeats) = run(Duration::MAX, &scripts);
+            [("a", Load::IoBound, Format::Tap, three), ("b", Load::IoBound, Format::Tap, "exit 1")];
+        let (passed, rerun_commands) = run(Duration::MAX, &scripts);
         assert_eq!(passed, 1);
-        assert_eq!(repeats, [r"part --only 'a::it'\''s'", "part --only 'b'"]);
+        assert_eq!(rerun_commands, [r"part --only 'a::it'\''s'", "part --only 'b'"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Checks of JavaScript and Python code: types and lints.
+//! Type checks and lints for JavaScript and Python.
 
 use std::process::Command;
 
@@ -6,8 +6,8 @@ use anyhow::Result;
 
 use crate::{paths, setup};
 
-/// Configurations of `tsc`, or their folders. Each lists scripts with types in comments.
-const TYPED: [(&str, &str); 4] = [
+/// Each check's name and its `tsc` project (a file or directory) of scripts with JSDoc types.
+const TSC_PROJECTS: [(&str, &str); 4] = [
     ("tsc-edge", "edge/js"),
     ("tsc-client", "edge/js/client"),
     ("tsc-testing", "edge/js/testing.tsconfig.json"),
@@ -23,8 +23,9 @@ pub(crate) fn checks() -> Result<Vec<(&'static str, Command)>> {
         command.current_dir(paths::root()).args(arguments);
         (name, command)
     };
-    let mut checks =
-        Vec::from(TYPED.map(|(name, project)| check(name, &checkers.tsc, ["--project", project])));
+    let mut checks = Vec::from(
+        TSC_PROJECTS.map(|(name, project)| check(name, &checkers.tsc, ["--project", project])),
+    );
     checks.push(check("biome", &checkers.biome, ["lint", "--error-on-warnings"]));
     checks.push(check("ruff", &checkers.ruff, ["check", "--quiet"]));
     Ok(checks)

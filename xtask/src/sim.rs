@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: tests whole clusters with faults from a seed.
+//! `cargo xtask sim`: deterministic simulation of whole clusters with seeded fault injection.
 //!
 //! This builds the simulator `coracle-sim` (`tests/sim/`) and runs it with the given options.
 
@@ -25,8 +25,8 @@ pub(crate) struct Options {
     /// The first seed [default: a new one].
     #[arg(long)]
     seed: Option<u64>,
-    /// The number of seeds to run, without those that --with skips.
-    /// [default: 1 with --seed, else 100]
+    /// The number of seeds to run, not counting those that --with skips. [default: 1 with --seed,
+    /// else 100]
     #[arg(long)]
     seeds: Option<u64>,
     /// The length of each run in virtual minutes. [default: 1]
@@ -35,37 +35,37 @@ pub(crate) struct Options {
     /// The number of nodes in each cluster [default: determined by the seed].
     #[arg(long)]
     nodes: Option<u8>,
-    /// The number of concurrent runs. [default: one for each processor]
+    /// The number of concurrent runs. [default: one per CPU]
     #[arg(long)]
     jobs: Option<usize>,
-    /// Report failures without searching for the fewest faults that cause them.
+    /// Report failures without shrinking them to a minimal set of faults.
     #[arg(long)]
     no_shrink: bool,
     /// Skip the seeds whose plans lack one of these kinds of faults or situations, such as
     /// `power-loss` or `torn-logs`.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     with: Vec<String>,
-    /// The same as `--with losses`: members are wiped or rolled back beside other faults.
+    /// The same as `--with losses`: members are wiped or rolled back in addition to other faults.
     #[arg(long)]
     only_losses: bool,
     /// Write the trace and the experiment of every run, not only of failures.
     #[arg(long)]
     write: bool,
-    /// Run with a deliberate bug, and only seeds that have what it needs; tests/sim/bugs/README.md
-    /// lists the bugs.
+    /// Inject a deliberate bug, and run only seeds with the faults that it needs;
+    /// tests/sim/bugs/README.md lists the bugs.
     #[arg(long)]
     bug: Option<String>,
-    /// Search for each deliberate bug, or for that of --bug, in --seeds runs [default: 500], and
-    /// write the score into tests/sim/bugs/README.md.
+    /// Search for each deliberate bug, or only that of --bug, in --seeds runs [default: 500], and
+    /// write the results to tests/sim/bugs/README.md.
     #[arg(long, conflicts_with_all = ["seed", "with", "only_losses", "nodes", "minutes"])]
     bugs: bool,
 }
 
-/// Builds the simulator and runs it. The simulator has already printed why it failed, so the error
-/// contains nothing more.
+/// Builds the simulator and runs it. If it fails, exits with status 1 and no further message,
+/// because the simulator has already printed the cause.
 pub(crate) fn sim(options: &Options) -> Result<()> {
     if options.bugs {
-        return bugs::score(options, bugs::Page::Written);
+        return bugs::score(options, bugs::ScoreTable::Update);
     }
     let mut command = match &options.bug {
         Some(name) => bugs::simulator_with(name)?,
@@ -93,13 +93,13 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
     }
 }
 
-/// Fails unless the simulator finds each deliberate bug. Changes no file of the source.
+/// Fails unless the simulator finds each deliberate bug. Modifies no source file.
 pub(crate) fn find_bugs() -> Result<()> {
-    bugs::score(&Options::default(), bugs::Page::Unchanged)
+    bugs::score(&Options::default(), bugs::ScoreTable::Keep)
 }
 
-/// The seeds 1 to 30. A long run has 200 others, which follow from the content of the last commit:
-/// each change is tested with new seeds, and a failure repeats.
+/// Tests for the seeds 1 to 30. A long run instead uses 200 seeds derived from the last commit's
+/// tree hash, so each change is tested with new seeds and failures are reproducible.
 pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
     let simulator = simulator()?;
     let (first, count) = if is_long { (first_seed(), 200) } else { (1, 30) };
@@ -108,7 +108,7 @@ pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
         command.current_dir(paths::root()).arg("--jobs=1");
         command.args([format!("--seed={seed}"), format!("--seeds={BATCH}")]);
         let name = format!("sim::seeds_{seed}_to_{}", seed + BATCH - 1);
-        Test { name, command, load: Load::Computes, format: Format::Plain, needs_only_rust: false }
+        Test { name, command, load: Load::CpuBound, format: Format::Plain, needs_only_rust: false }
     };
     Ok((0..count / BATCH).map(|batch| test(first + batch * BATCH)).collect())
 }
@@ -119,7 +119,7 @@ fn first_seed() -> u64 {
         "--short=8",
         "HEAD^{tree}",
     ]));
-    // Without a repository, for example from an archive.
+    // The fallback when there is no Git repository, for example in a source archive.
     const DEFAULT: u64 = 1;
     tree.ok().and_then(|hash| u64::from_str_radix(hash.get(..8)?, 16).ok()).unwrap_or(DEFAULT)
 }
@@ -129,11 +129,11 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     const FIRST: &str = "1";
     const SEEDS: &str = "8";
     const MINUTES: &str = "0.5";
-    let compiled = wasm::compile_quickly(&["--lib"])?.join("coracle_sim.wasm");
+    let compiled = wasm::compile_quick(&["--lib"])?.join("coracle_sim.wasm");
     let work = paths::target().join("sim-wasm");
     fs::create_dir_all(&work)?;
     run(bindgen()?.arg(&compiled).arg(&work).arg("simulator"))?;
-    // Node accepts modules only with this file name.
+    // Node loads the file as an ES module only with the extension `.mjs`.
     fs::rename(work.join("simulator.js"), work.join("simulator.mjs"))?;
     crate::setup::node()?;
     let mut as_wasm = Command::new("node");
@@ -148,7 +148,7 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     };
     let (as_wasm, natively) = (traces(&as_wasm), traces(&natively));
     ensure!(!natively.is_empty() && as_wasm == natively, "{natively:#?}, and as wasm {as_wasm:#?}");
-    println!("    {} runs took the same course natively and as wasm", natively.len());
+    println!("    {} runs had the same traces natively and as wasm", natively.len());
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Joins the style sheets that `www/styles/page.css` imports into one file.
+//! Concatenates the style sheets that `www/styles/page.css` imports into one file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,9 +7,10 @@ use anyhow::{Context, Result};
 
 const PAGE: &str = "styles/page.css";
 
-/// Takes files with their paths in the site, and puts the joined file in the place of the list.
-pub(crate) fn join(files: &mut [(PathBuf, PathBuf)], work: &Path) -> Result<()> {
-    let list = files.iter_mut().find(|(_, place)| place == Path::new(PAGE));
+/// Replaces `page.css` in `files`, a list of sources and their paths in the site, with the
+/// concatenation of its imports.
+pub(crate) fn bundle(files: &mut [(PathBuf, PathBuf)], work: &Path) -> Result<()> {
+    let list = files.iter_mut().find(|(_, site_path)| site_path == Path::new(PAGE));
     let (source, _) = list.with_context(|| format!("the site has no {PAGE}"))?;
     let mut joined = String::new();
     for line in fs::read_to_string(&source)?.lines() {

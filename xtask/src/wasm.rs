@@ -1,11 +1,11 @@
 //! Compiles for `wasm32-unknown-unknown`, the browser's target.
 //!
-//! There are two compilers. rustup adds the target to the toolchain that `rust-toolchain.toml`
-//! pins. Where rustup is missing or cannot download, Debian's own compiler is used: it contains the
-//! standard library as source code, which cargo builds (`-Z build-std`, which `RUSTC_BOOTSTRAP`
-//! permits on a stable compiler), and lld links. Debian's cargo must not receive the variables of
-//! the outer cargo, or it would run the outer compiler. `CORACLE_WASM=debian` selects the second
-//! way.
+//! Two toolchains are supported. rustup adds the target to the toolchain that `rust-toolchain.toml`
+//! pins. Where rustup is missing or cannot download, Debian's compiler is used: it ships the
+//! standard library as source code, which Cargo builds (`-Z build-std`, which `RUSTC_BOOTSTRAP`
+//! permits on a stable compiler) and lld links. Debian's Cargo must not inherit the outer Cargo's
+//! environment variables, or it would run the outer compiler. `CORACLE_WASM=debian` selects
+//! Debian's toolchain.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::setup::{Finding, Missing, Need, Version};
+use crate::setup::{CheckResult, Missing, Prerequisite, Version};
 use crate::{build, paths, run, setup};
 
 /// The target of all commands in this module.
@@ -54,23 +54,24 @@ pub(crate) enum Build {
     Published,
 }
 
-/// Compiles `targets` (cargo's flags) for [`Build::Quick`]; returns the folder with the modules.
-pub(crate) fn compile_quickly(targets: &[&str]) -> Result<PathBuf> {
+/// Compiles `targets` (cargo's flags) for [`Build::Quick`]; returns the directory with the modules.
+pub(crate) fn compile_quick(targets: &[&str]) -> Result<PathBuf> {
     compile(QUICK_PROFILE, &PACKAGES, targets)
 }
 
-/// The command that [`compile_quickly`] runs.
+/// The command that [`compile_quick`] runs.
 pub(crate) fn quick_command(targets: &[&str]) -> Result<Command> {
-    Ok(ensure()?.build(QUICK_PROFILE, &PACKAGES, targets))
+    Ok(ensure_toolchain()?.build(QUICK_PROFILE, &PACKAGES, targets))
 }
 
-/// Compiles `targets` (cargo's flags) of the packages; returns the folder with the modules.
+/// Compiles `targets` (cargo's flags) of the packages; returns the directory with the modules.
 pub(crate) fn compile(profile: &str, packages: &[&str], targets: &[&str]) -> Result<PathBuf> {
-    let toolchain = ensure()?;
+    let toolchain = ensure_toolchain()?;
     let mut command = toolchain.build(profile, packages, targets);
-    // Each module needs the tools next. While the chain of our own crates compiles, a core is idle.
-    build::page_tools_during(|| run::run(&mut command))?;
-    Ok(toolchain.target().join(TARGET).join(profile))
+    // Every module is then processed by the site's tools. Build them now, because the workspace's
+    // crates compile sequentially and leave a core idle.
+    build::with_site_tools(|| run::run(&mut command))?;
+    Ok(toolchain.target_dir().join(TARGET).join(profile))
 }
 
 /// A toolchain that can compile for the browser.
@@ -81,16 +82,16 @@ enum Toolchain {
 }
 
 /// Finds a toolchain, or installs one.
-fn ensure() -> Result<Toolchain> {
-    setup::require(&[Need::Wasm])?;
+fn ensure_toolchain() -> Result<Toolchain> {
+    setup::require(&[Prerequisite::Wasm])?;
     Ok(if !wants_debian() && rustup_has_target() { Toolchain::Rustup } else { Toolchain::Debian })
 }
 
-/// Checks [`Need::Wasm`]. It tries to add rustup's target first, which needs no root.
-pub(crate) fn check() -> Finding {
-    let of_rustup = || Ok(format!("rustup's target {TARGET}"));
+/// Checks [`Prerequisite::Wasm`]. It tries to add rustup's target first, which needs no root.
+pub(crate) fn check() -> CheckResult {
+    let found_rustup = || Ok(format!("rustup's target {TARGET}"));
     if !wants_debian() && rustup_has_target() {
-        return of_rustup();
+        return found_rustup();
     }
     if let Some(version) = debian_version() {
         return Ok(format!("Debian's rustc {version}, for {TARGET}"));
@@ -98,13 +99,13 @@ pub(crate) fn check() -> Finding {
     if !wants_debian() {
         let mut add = Command::new("rustup");
         add.current_dir(paths::root()).args(["target", "add", TARGET]);
-        match run::run_within(&mut add, Duration::from_secs(180)) {
-            Ok(()) => return of_rustup(),
+        match run::run_with_timeout(&mut add, Duration::from_secs(180)) {
+            Ok(()) => return found_rustup(),
             Err(error) => println!("    {error:#}; Debian's compiler can replace it"),
         }
     }
     Err(Missing {
-        what: format!("Rust {RUST} for WebAssembly (`rustup target add {TARGET}`)"),
+        description: format!("Rust {RUST} for WebAssembly (`rustup target add {TARGET}`)"),
         packages: DEBIAN_PACKAGES.to_vec(),
         is_in_ubuntu: false,
     })
@@ -127,14 +128,15 @@ fn debian_version() -> Option<Version> {
     let is_complete = paths::is_program(Path::new(DEBIAN_CARGO))
         && paths::program(DEBIAN_LINKER).is_some()
         && (source.exists() || alternative.exists());
-    let version = is_complete.then(|| Version::of(Command::new(DEBIAN_RUSTC).arg("--version")));
+    let version =
+        is_complete.then(|| Version::from_command(Command::new(DEBIAN_RUSTC).arg("--version")));
     version.flatten().filter(|version| version.is_at_least(RUST))
 }
 
 impl Toolchain {
-    /// The folder for its builds. In a shared folder, the compilers would replace each other's
-    /// output.
-    fn target(self) -> PathBuf {
+    /// The toolchain's target directory. In a shared one, the two compilers would overwrite each
+    /// other's output.
+    fn target_dir(self) -> PathBuf {
         match self {
             Toolchain::Rustup => paths::target(),
             Toolchain::Debian => paths::target().join(DEBIAN_DIRECTORY),
@@ -162,9 +164,8 @@ impl Toolchain {
                 command.current_dir(paths::root());
                 for (name, _) in env::vars_os() {
                     let text = name.to_string_lossy();
-                    // The outer cargo and rustup set variables with their compiler, its libraries
-                    // and this package, which must be removed. The settings of registries must
-                    // stay.
+                    // Remove the variables in which the outer Cargo and rustup pass their compiler,
+                    // its libraries and this package. Registry settings must be kept.
                     let leftover = text.starts_with("CARGO_PKG_")
                         || text.starts_with("CARGO_MANIFEST_")
                         || text.starts_with("RUST");
@@ -176,7 +177,7 @@ impl Toolchain {
                     .env("RUSTC", DEBIAN_RUSTC)
                     .env("RUSTC_BOOTSTRAP", "1")
                     .env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER", DEBIAN_LINKER)
-                    .env("CARGO_TARGET_DIR", self.target())
+                    .env("CARGO_TARGET_DIR", self.target_dir())
                     .env("CARGO_BUILD_BUILD_DIR", paths::build().join(DEBIAN_DIRECTORY))
                     .args([subcommand, "--target", TARGET])
                     .args(BUILD_STD);

@@ -62,10 +62,11 @@ pub(crate) fn pack(binary: &Path, notices: &[PathBuf], directory: &Path) -> Resu
     let tags = PLATFORMS.map(|platform| format!("Tag: py3-none-{platform}_{ARCH}\n")).concat();
     let header = "Wheel-Version: 1.0\nGenerator: coracle-xtask\nRoot-Is-Purelib: false\n";
     fs::write(info.join("WHEEL"), format!("{header}{tags}"))?;
-    let said = capture(setup::wheel()?.arg("pack").arg("--dest-dir").arg(directory).arg(&work))?;
+    let output_text =
+        capture(setup::wheel()?.arg("pack").arg("--dest-dir").arg(directory).arg(&work))?;
     fs::remove_dir_all(work)?;
     let wheel = path(directory);
-    ensure!(wheel.exists(), "{} was not written: {said}", paths::shown(&wheel));
+    ensure!(wheel.exists(), "{} was not written: {output_text}", paths::display(&wheel));
     Ok(wheel)
 }
 
@@ -74,6 +75,6 @@ fn copy_into(file: &Path, directory: &Path) -> Result<String> {
     let name = file.file_name().context("a file has a name")?;
     fs::create_dir_all(directory)?;
     fs::copy(file, directory.join(name))
-        .with_context(|| format!("cannot copy {}", paths::shown(file)))?;
+        .with_context(|| format!("cannot copy {}", paths::display(file)))?;
     Ok(name.to_string_lossy().into_owned())
 }

@@ -1,5 +1,5 @@
 //! `cargo xtask www`: builds the laboratory and the console into `www/dist`. Any web server can
-//! serve this folder: all addresses are relative, and no special headers are needed.
+//! serve this directory: all URLs are relative, and no special headers are needed.
 //!
 //! cargo compiles each program to WebAssembly, wasm-bindgen generates the script that loads it, and
 //! `wasm-opt` makes it smaller and faster. The static files of `www` are copied. Files that are
@@ -11,27 +11,28 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::browser::Visit;
+use crate::browser::BrowserFixture;
 use crate::build::bindgen;
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{exercises, fonts, lessons, offline, paths, setup, site, styles, wasm};
+use crate::{exercises, file_server, fonts, lessons, offline, paths, setup, styles, wasm};
 
 /// A WebAssembly program of the site.
 struct Program {
     package: &'static str,
     /// The path of its module and its script in the site, without `.wasm` and `.js`.
-    place: &'static str,
+    site_path: &'static str,
 }
 
-const LABORATORY: Program = Program { package: "coracle-laboratory", place: "coracle" };
-const CONSOLE: Program = Program { package: "coracle-console", place: "console" };
+const LABORATORY: Program = Program { package: "coracle-laboratory", site_path: "coracle" };
+const CONSOLE: Program = Program { package: "coracle-console", site_path: "console" };
 /// Parses YAML for the console.
-const YAML: Program = Program { package: "coracle-yaml", place: "values/coracle-yaml" };
-/// Judges programming exercises. Its place is in their folder.
-const CHECKER: Program = Program { package: "coracle-exercises", place: "checker" };
-/// Homework and "You are the node". It is in the same folder, so that it too fits its release.
-const CLASS: Program = Program { package: "coracle-class", place: "class" };
+const YAML: Program = Program { package: "coracle-yaml", site_path: "values/coracle-yaml" };
+/// Grades programming exercises. Its path is relative to the exercises' directory.
+const CHECKER: Program = Program { package: "coracle-exercises", site_path: "checker" };
+/// Homework and "You are the node". It is also in the exercises' versioned directory, so that it
+/// always matches its release.
+const CLASS: Program = Program { package: "coracle-class", site_path: "class" };
 const PACKAGES: [&str; 6] = [
     LABORATORY.package,
     lessons::PACKAGE,
@@ -41,15 +42,15 @@ const PACKAGES: [&str; 6] = [
     CLASS.package,
 ];
 
-/// The files and folders of `www` that only the console loads.
+/// The files and directories of `www` that only the console loads.
 const CONSOLE_PATHS: [&str; 4] =
     ["styles/activity.css", "styles/console.css", "styles/values.css", "values"];
 
-/// The maximum size of a program, about twice the laboratory's. A larger program has probably got
-/// a new dependency with large tables.
+/// The maximum size of a module, about twice the laboratory's. A larger one has probably gained a
+/// dependency with large tables.
 const MODULE_BYTES_MAX: u64 = 8_000_000;
 
-/// The folder in `www` for the built site.
+/// The directory in `www` for the built site.
 const DIST: &str = "dist";
 
 /// Features of WebAssembly that rustc's output uses. Every browser with module workers and OPFS has
@@ -64,19 +65,20 @@ const WASM_FEATURES: [&str; 7] = [
     "--enable-call-indirect-overlong",
 ];
 
-/// The options of `wasm-opt`. They make the compressed program small.
+/// The options of `wasm-opt`, chosen to minimise the compressed size.
 const WASM_PASSES: [&str; 3] = [
     "-Os",
-    // A browser compiles a function at its first call, with all that was inlined into it. Separate
-    // functions also resemble each other more.
+    // Limit inlining: a browser compiles a function on its first call, including everything inlined
+    // into it. Separate functions are also more alike, so they compress better.
     "--one-caller-inline-max-function-size=20",
-    // Puts the copies of a generic function side by side, where gzip finds their common parts.
+    // Makes the instantiations of a generic function adjacent, so that gzip finds their common
+    // parts.
     "--reorder-functions-by-name",
 ];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Build faster, for work on the page. The program is three times as large.
+    /// Build faster, for development. The WebAssembly module is three times as large.
     #[arg(long)]
     dev: bool,
     /// Serve the site on this port of 127.0.0.1 until Ctrl-C.
@@ -91,18 +93,18 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn www(options: &Options) -> Result<()> {
-    let kind = if options.dev { Build::Quick } else { Build::Published };
-    let dist = build(kind)?;
-    println!("    the site is in {}", paths::shown(&dist));
+    let mode = if options.dev { Build::Quick } else { Build::Published };
+    let dist = build(mode)?;
+    println!("    the site is in {}", paths::display(&dist));
     if let Some(pattern) = &options.test {
         let pattern = Some(pattern.as_str()).filter(|pattern| !pattern.is_empty());
-        Visit::prepare(&dist, kind)?.test(pattern)?;
+        BrowserFixture::prepare(&dist, mode)?.test(pattern)?;
     }
     if options.animation {
-        Visit::prepare(&dist, kind)?.record_animation()?;
+        BrowserFixture::prepare(&dist, mode)?.record_animation()?;
     }
     if let Some(port) = options.serve {
-        let address = site::serve(&dist, port)?;
+        let address = file_server::serve(&dist, port)?;
         println!("\nhttp://{address}/ until Ctrl-C");
         loop {
             thread::park();
@@ -111,14 +113,18 @@ pub(crate) fn www(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Builds the parts of the site that are older than their sources. Returns the site's folder.
+/// Builds the parts of the site that are older than their sources. Returns the site's directory.
 pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let compiled = compile(build, &PACKAGES)?;
-    // wasm-bindgen uses one core most of the time. The steps below find these results.
+    // wasm-bindgen is mostly single-threaded, so run it in parallel. The steps below reuse the
+    // results.
     thread::scope(|scope| {
         let (compiled, programs) = (&compiled, [LABORATORY, CONSOLE, CLASS]);
-        let threads = programs.map(|it| scope.spawn(move || bind(compiled, build, it.package)));
-        threads.into_iter().try_for_each(|it| it.join().expect("`bind` does not panic").map(drop))
+        let threads =
+            programs.map(|it| scope.spawn(move || run_bindgen(compiled, build, it.package)));
+        threads
+            .into_iter()
+            .try_for_each(|it| it.join().expect("`run_bindgen` does not panic").map(drop))
     })?;
     publish(
         &[
@@ -137,14 +143,14 @@ pub(crate) fn compile_laboratory() -> Result<PathBuf> {
 
 /// Writes the site without the console and the exercises. Returns the site's directory.
 pub(crate) fn publish_laboratory(compiled: &Path) -> Result<PathBuf> {
-    // Another demo may be serving its console from this folder, so no file is removed.
+    // Another demo may be serving its console from this directory, so no file is removed.
     let dist = paths::root().join("www").join(DIST);
     copy(&laboratory_files(Build::Quick, compiled, fonts::files_if_available())?, &dist)?;
     Ok(dist)
 }
 
 /// The command that compiles the programs for [`add_console`] and [`add_exercises`].
-pub(crate) fn remaining_programs() -> Result<Command> {
+pub(crate) fn compile_remaining_command() -> Result<Command> {
     wasm::quick_command(&targets(&[CONSOLE.package, YAML.package, CHECKER.package, CLASS.package]))
 }
 
@@ -158,7 +164,7 @@ pub(crate) fn add_console(dist: &Path) -> Result<()> {
 pub(crate) fn add_exercises(dist: &Path) -> Result<()> {
     let compiled = compile(Build::Quick, &[CHECKER.package, CLASS.package])?;
     let files = exercise_files(Build::Quick, &compiled)?;
-    let earlier = dist.join(exercises::FOLDER);
+    let earlier = dist.join(exercises::DIRECTORY);
     if earlier.exists() {
         fs::remove_dir_all(earlier)?;
     }
@@ -170,37 +176,39 @@ fn targets<'a>(programs: &[&'a str]) -> Vec<&'a str> {
     programs.iter().flat_map(|name| ["--bin", name]).collect()
 }
 
-/// Returns the folder with the programs' modules.
+/// Returns the directory with the programs' modules.
 fn compile(build: Build, programs: &[&str]) -> Result<PathBuf> {
     let targets = targets(programs);
     match build {
-        Build::Quick => wasm::compile_quickly(&targets),
+        Build::Quick => wasm::compile_quick(&targets),
         Build::Published => wasm::compile("web", &PACKAGES, &targets),
     }
 }
 
-/// The files that browsers store for visits without a network, each with its path in the site.
+/// The files that browsers cache for offline use, each with its path in the site.
 fn laboratory_files(
     build: Build,
     compiled: &Path,
     fonts: Vec<(PathBuf, PathBuf)>,
 ) -> Result<Vec<(PathBuf, PathBuf)>> {
-    let work = work_folder(build)?;
+    let work = work_dir(build)?;
     let mut files = static_files()?;
-    files.retain(|(_, place)| !is_for_console(place) && !place.starts_with(exercises::FOLDER));
-    files.retain(|(_, place)| !place.starts_with(lessons::QUESTIONS));
-    styles::join(&mut files, &work)?;
+    files.retain(|(_, site_path)| {
+        !is_for_console(site_path) && !site_path.starts_with(exercises::DIRECTORY)
+    });
+    files.retain(|(_, site_path)| !site_path.starts_with(lessons::QUESTIONS));
+    styles::bundle(&mut files, &work)?;
     files.extend(fonts);
     files.extend(LABORATORY.files(build, compiled)?);
     files.extend(lessons::files(compiled, &work)?);
-    files.push(exercises::loader(&files, &work)?);
-    offline::release(files, &work)
+    files.push(exercises::write_loader(&files, &work)?);
+    offline::stamp_release(files, &work)
 }
 
-/// The console needs its server, so browsers do not store these files.
+/// The console's files. Browsers do not cache them for offline use, because it needs a server.
 fn console_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let mut files = static_files()?;
-    files.retain(|(_, place)| is_for_console(place));
+    files.retain(|(_, site_path)| is_for_console(site_path));
     files.extend(CONSOLE.files(build, compiled)?);
     files.extend(YAML.files(build, compiled)?);
     Ok(files)
@@ -208,15 +216,15 @@ fn console_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)
 
 fn exercise_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let programs = [CHECKER.files(build, compiled)?, CLASS.files(build, compiled)?];
-    exercises::files(programs.concat(), &work_folder(build)?)
+    exercises::files(programs.concat(), &work_dir(build)?)
 }
 
-fn is_for_console(place: &Path) -> bool {
-    CONSOLE_PATHS.iter().any(|path| place.starts_with(path))
+fn is_for_console(site_path: &Path) -> bool {
+    CONSOLE_PATHS.iter().any(|path| site_path.starts_with(path))
 }
 
-/// Creates the folder for generated files.
-fn work_folder(build: Build) -> Result<PathBuf> {
+/// Creates the directory for generated files.
+fn work_dir(build: Build) -> Result<PathBuf> {
     let name = if build == Build::Quick { "quick" } else { "published" };
     let work = paths::target().join("www").join(name);
     fs::create_dir_all(&work)?;
@@ -226,8 +234,8 @@ fn work_folder(build: Build) -> Result<PathBuf> {
 impl Program {
     /// Its script and its module, each with its path in the site.
     fn files(&self, build: Build, compiled: &Path) -> Result<[(PathBuf, PathBuf); 2]> {
-        let Program { package, place } = self;
-        let (glue, mut module) = bind(compiled, build, package)?;
+        let Program { package, site_path } = self;
+        let (glue, mut module) = run_bindgen(compiled, build, package)?;
         if build == Build::Published {
             module = optimize(&module)?;
             let bytes = fs::metadata(&module)?.len();
@@ -236,13 +244,13 @@ impl Program {
                 "{package} has {bytes} bytes, but its maximum is {MODULE_BYTES_MAX}"
             );
         }
-        Ok([(glue, format!("{place}.js").into()), (module, format!("{place}.wasm").into())])
+        Ok([(glue, format!("{site_path}.js").into()), (module, format!("{site_path}.wasm").into())])
     }
 }
 
-/// Generates the script that loads the program. Returns its path and that of the program.
-fn bind(compiled: &Path, build: Build, name: &str) -> Result<(PathBuf, PathBuf)> {
-    let (input, work) = (compiled.join(format!("{name}.wasm")), work_folder(build)?);
+/// Runs wasm-bindgen on a program. Returns the paths of its JavaScript glue and of its module.
+fn run_bindgen(compiled: &Path, build: Build, name: &str) -> Result<(PathBuf, PathBuf)> {
+    let (input, work) = (compiled.join(format!("{name}.wasm")), work_dir(build)?);
     let glue = work.join(format!("{name}.js"));
     let module = work.join(format!("{name}_bg.wasm"));
     if !is_newer(&module, &input)? {
@@ -276,46 +284,46 @@ fn is_newer(output: &Path, input: &Path) -> Result<bool> {
 /// The static files of `www`, each with its path in the site.
 fn static_files() -> Result<Vec<(PathBuf, PathBuf)>> {
     let www = paths::root().join("www");
-    let places = files_below(&www, Path::new(DIST))?;
-    Ok(places.into_iter().map(|place| (www.join(&place), place)).collect())
+    let site_paths = files_below(&www, Path::new(DIST))?;
+    Ok(site_paths.into_iter().map(|site_path| (www.join(&site_path), site_path)).collect())
 }
 
-/// The paths of all files below `root`, except those in its folder `except`. It follows links.
+/// The paths of all files below `root`, except those in its directory `except`. It follows links.
 pub(crate) fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(root.join(&folder))? {
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(root.join(&directory))? {
             let entry = entry?;
-            let place = folder.join(entry.file_name());
+            let site_path = directory.join(entry.file_name());
             if !entry.path().is_dir() {
-                files.push(place);
-            } else if place != except {
-                folders.push(place);
+                files.push(site_path);
+            } else if site_path != except {
+                directories.push(site_path);
             }
         }
     }
     Ok(files)
 }
 
-/// Makes the site's folder contain exactly these files, and returns it. A web server can serve the
-/// folder meanwhile.
+/// Makes the site's directory contain exactly these files, and returns it. A web server can keep
+/// serving the directory during the update.
 fn publish(files: &[(PathBuf, PathBuf)]) -> Result<PathBuf> {
     let dist = paths::root().join("www").join(DIST);
     copy(files, &dist)?;
-    for place in files_below(&dist, Path::new(""))? {
-        if !files.iter().any(|(_, wanted)| *wanted == place) {
-            fs::remove_file(dist.join(place))?;
+    for site_path in files_below(&dist, Path::new(""))? {
+        if !files.iter().any(|(_, wanted)| *wanted == site_path) {
+            fs::remove_file(dist.join(site_path))?;
         }
     }
     Ok(dist)
 }
 
 fn copy(files: &[(PathBuf, PathBuf)], dist: &Path) -> Result<()> {
-    for (from, place) in files {
-        let to = dist.join(place);
-        if let Some(folder) = to.parent() {
-            fs::create_dir_all(folder)?;
+    for (from, site_path) in files {
+        let to = dist.join(site_path);
+        if let Some(directory) = to.parent() {
+            fs::create_dir_all(directory)?;
         }
         fs::copy(from, &to)
             .with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))?;

@@ -20,12 +20,12 @@ pub(super) enum Distribution {
 impl Distribution {
     pub(super) fn current() -> Distribution {
         match (paths::program("apt-get"), fs::read_to_string("/etc/os-release")) {
-            (Some(_), Ok(release)) => Distribution::of(&release),
+            (Some(_), Ok(release)) => Distribution::from_os_release(&release),
             _ => Distribution::Other,
         }
     }
 
-    fn of(os_release: &str) -> Distribution {
+    fn from_os_release(os_release: &str) -> Distribution {
         let ids = os_release.lines().filter_map(|line| match line.split_once('=')? {
             ("ID" | "ID_LIKE", value) => Some(value.trim_matches(['"', '\''])),
             _ => None,
@@ -75,7 +75,7 @@ pub(super) fn unpack(package: &str, program: &str) -> Result<PathBuf> {
     let path = unpacked.join("usr/bin").join(program);
     let _lock = super::lock(&directory)?;
     if !unpacked.exists() {
-        println!("    unpacking {package} into {}", paths::shown(&unpacked));
+        println!("    unpacking {package} into {}", paths::display(&unpacked));
         let work = directory.join("unfinished");
         super::remove(&work)?;
         fs::create_dir(&work)?;
@@ -99,7 +99,8 @@ fn download(package: &str, work: &Path) -> Result<PathBuf> {
         fs::create_dir_all(work.join("lists/partial"))?;
         let lists = format!("-oDir::State::Lists={}/lists", work.display());
         let cache = format!("-oDir::Cache={}/lists", work.display());
-        // It also fails if an unrelated source is unreachable. The download then decides.
+        // The update also fails if an unrelated source is unreachable, so only the download's
+        // result counts.
         _ = apt_get(&[&lists, &cache], &["update"]);
         apt_get(&[&lists, &cache], &["download", package])
             .with_context(|| format!("cannot download the package {package}"))?;
@@ -115,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_derivative_belongs_to_its_nearest_ancestor() {
+    fn a_derivative_distribution_maps_to_its_nearest_ancestor() {
         for (release, expected) in [
             ("NAME=\"Debian GNU/Linux\"\nID=debian", Distribution::Debian),
             ("ID=raspbian\nID_LIKE=debian", Distribution::Debian),
@@ -123,7 +124,7 @@ mod tests {
             ("ID=linuxmint\nID_LIKE=\"ubuntu debian\"", Distribution::Ubuntu),
             ("ID=\"fedora\"\nVARIANT_ID=debian", Distribution::Other),
         ] {
-            assert_eq!(Distribution::of(release), expected, "{release}");
+            assert_eq!(Distribution::from_os_release(release), expected, "{release}");
         }
     }
 }

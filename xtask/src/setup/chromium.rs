@@ -8,17 +8,17 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::needs::{Finding, Missing};
+use super::system::{CheckResult, Missing};
 use super::version::Version;
 use crate::paths;
 use crate::wasm::Build;
 
-/// The user's choice of a browser. The tests receive the browser in the same variable.
+/// The variable with which the user selects a browser. It also passes the browser to the tests.
 pub(super) const VARIABLE: &str = "CORACLE_CHROMIUM";
 /// The first release with `Array.fromAsync`, which the tests use.
 const MINIMUM: &str = "121";
-/// Chromium without its user interface, which needs a third less CPU time.
-const SHELL: &str = "chromium-headless-shell";
+/// Headless Chromium, which needs a third less CPU time.
+const HEADLESS_SHELL: &str = "chromium-headless-shell";
 const BROWSERS: [&str; 5] = [
     "chromium",
     "chromium-browser",
@@ -33,31 +33,31 @@ pub(super) struct Chromium {
 }
 
 impl Chromium {
-    fn at(name: &Path) -> Result<Chromium> {
+    fn probe(name: &Path) -> Result<Chromium> {
         let path = match name.to_str() {
             Some(name) if !name.contains('/') => paths::program(name),
             _ => Some(std::path::absolute(name)?).filter(|path| paths::is_program(path)),
         };
         let path = path.context("there is no such program")?;
         ensure!(!is_snap(&path), "a snap cannot read the tests' files");
-        let version = Version::of(Command::new(&path).arg("--version"));
+        let version = Version::from_command(Command::new(&path).arg("--version"));
         let version = version.context("it does not print its version")?;
         ensure!(version.is_at_least(MINIMUM), "its version is {version}");
         Ok(Chromium { path, version })
     }
 
     pub(super) fn find(build: Build) -> Result<Chromium> {
-        if let Some(name) = chosen() {
-            return Chromium::at(&name)
+        if let Some(name) = from_environment() {
+            return Chromium::probe(&name)
                 .with_context(|| format!("{VARIABLE} is {}", name.display()));
         }
-        let names = (build == Build::Quick).then_some(SHELL).into_iter().chain(BROWSERS);
-        let mut usable = names.filter_map(|name| Chromium::at(Path::new(name)).ok());
+        let names = (build == Build::Quick).then_some(HEADLESS_SHELL).into_iter().chain(BROWSERS);
+        let mut usable = names.filter_map(|name| Chromium::probe(Path::new(name)).ok());
         usable.next().with_context(|| format!("set {VARIABLE} if it is not on PATH"))
     }
 }
 
-fn chosen() -> Option<PathBuf> {
+fn from_environment() -> Option<PathBuf> {
     env::var_os(VARIABLE).filter(|name| !name.is_empty()).map(PathBuf::from)
 }
 
@@ -70,15 +70,16 @@ fn is_snap(program: &Path) -> bool {
         || (start.starts_with(b"#!") && String::from_utf8_lossy(&start).contains("/snap/bin/"))
 }
 
-pub(super) fn check(build: Build) -> Finding {
+pub(super) fn check(build: Build) -> CheckResult {
     match Chromium::find(build) {
         Ok(Chromium { path, version }) => Ok(format!("{} {version}", path.display())),
         Err(error) => {
-            let what = format!("Chromium or Chrome {MINIMUM} or later, not as a snap ({error:#})");
-            let package = if build == Build::Quick { SHELL } else { "chromium" };
-            Err(match chosen() {
-                Some(_) => Missing::new(what, &[]),
-                None => Missing { is_in_ubuntu: false, ..Missing::new(what, &[package]) },
+            let description =
+                format!("Chromium or Chrome {MINIMUM} or later, not as a snap ({error:#})");
+            let package = if build == Build::Quick { HEADLESS_SHELL } else { "chromium" };
+            Err(match from_environment() {
+                Some(_) => Missing::new(description, &[]),
+                None => Missing { is_in_ubuntu: false, ..Missing::new(description, &[package]) },
             })
         }
     }
@@ -92,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_commands_of_ubuntus_snap_are_recognised() -> Result<()> {
+    fn a_snap_is_detected_behind_a_symlink_or_a_wrapper_script() -> Result<()> {
         let directory = tempfile::tempdir()?;
         let [snap, link, wrapper, other] =
             ["snap", "chromium", "chromium-browser", "chrome"].map(|it| directory.path().join(it));

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_pin_is_noticed() -> Result<()> {
+    fn a_changed_version_pin_is_detected() -> Result<()> {
         let prefix = tempfile::tempdir()?;
         fs::create_dir(prefix.path().join("conda-meta"))?;
         fs::write(prefix.path().join("conda-meta/skopeo-1.22.0-hfc2019e_0.json"), "")?;

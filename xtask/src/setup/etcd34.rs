@@ -18,8 +18,8 @@ pub(crate) enum Etcd34 {
 }
 
 impl Etcd34 {
-    /// Takes the programs from the user's variables, or else from the distribution's packages. A
-    /// failed download is an error, so that it cannot reduce what is tested.
+    /// Takes the binaries from the environment variables, or else from the distribution's packages.
+    /// A failed download is an error, so that it cannot silently reduce test coverage.
     pub(crate) fn find() -> Result<Etcd34> {
         let is_chosen = env::var_os(SERVER).is_some() || env::var_os(CLIENT).is_some();
         let [server, client] = if is_chosen {
@@ -34,10 +34,11 @@ impl Etcd34 {
             [apt::unpack("etcd-server", "etcd")?, apt::unpack("etcd-client", "etcdctl")?]
         };
         for (program, argument) in [(&server, "--version"), (&client, "version")] {
-            let shown = crate::paths::shown(program);
-            let version = Version::of(Command::new(program).env("ETCDCTL_API", "3").arg(argument))
-                .with_context(|| format!("{shown} does not print its version"))?;
-            if !version.is_in("3.4") {
+            let shown = crate::paths::display(program);
+            let version =
+                Version::from_command(Command::new(program).env("ETCDCTL_API", "3").arg(argument))
+                    .with_context(|| format!("{shown} does not print its version"))?;
+            if !version.is_in_series("3.4") {
                 ensure!(
                     !is_chosen,
                     "{SERVER} and {CLIENT} must be etcd 3.4, but {shown} is {version}"

@@ -1,7 +1,7 @@
 //! Installs the pinned Node, and packages from npm.
 //!
-//! Distributions have releases of Node that are too old for the tests. Their npm only installs the
-//! pinned Node and the pinned npm, which come first on `PATH` and do everything else.
+//! Distributions ship versions of Node that are too old for the tests. The system's npm only
+//! installs the pinned Node and npm, which come first on `PATH` and do everything else.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::needs::{Finding, Missing, Need, require};
+use super::system::{CheckResult, Missing, Prerequisite, require};
 use super::version::Version;
 use super::{NODE, NPM};
 use crate::{paths, run};
@@ -39,12 +39,13 @@ pub(super) fn node_package(version: &str) -> String {
     format!("node-{platform}@{version}")
 }
 
-/// Debian's npm cannot run with another Node than Debian's, so npm is pinned too.
+/// Debian's npm runs only with Debian's Node, so npm is pinned too.
 fn runtime_packages() -> [String; 2] {
     [node_package(NODE), NPM.to_owned()]
 }
 
-/// The `PATH` of xtask and its children. An ordinary user's lacks the directories of system tools.
+/// The `PATH` for xtask and its children: the pinned Node, the user's `PATH`, and the `sbin`
+/// directories, which an unprivileged user's `PATH` lacks.
 pub(crate) fn search_path() -> Result<OsString> {
     let given = env::var_os("PATH").unwrap_or_default();
     let directories = [runtime_programs()].into_iter().chain(env::split_paths(&given));
@@ -61,11 +62,11 @@ fn system_npm() -> Command {
     npm
 }
 
-pub(super) fn check() -> Finding {
+pub(super) fn check() -> CheckResult {
     if runtime_packages().iter().all(|package| is_installed(&runtime(), package)) {
-        return Ok(format!("Node {NODE} in {}", paths::shown(&runtime())));
+        return Ok(format!("Node {NODE} in {}", paths::display(&runtime())));
     }
-    match Version::of(system_npm().arg("--version")) {
+    match Version::from_command(system_npm().arg("--version")) {
         Some(version) if version.is_at_least(NPM_MINIMUM) => Ok(format!("npm {version}")),
         _ => Err(Missing::new(format!("npm {NPM_MINIMUM} or later"), &["npm"])),
     }
@@ -73,14 +74,14 @@ pub(super) fn check() -> Finding {
 
 /// Installs the pinned Node.
 pub(crate) fn node() -> Result<()> {
-    require(&[Need::Npm])?;
+    require(&[Prerequisite::Npm])?;
     install_with(system_npm(), &runtime(), &runtime_packages().each_ref().map(String::as_str))?;
     let version = run::capture(Command::new("node").arg("--version"))
         .with_context(|| format!("Node {NODE} does not run here; it needs glibc 2.28 or macOS"))?;
     ensure!(
         version == format!("v{NODE}"),
         "`node` is {version} instead of v{NODE}; delete {}",
-        paths::shown(&runtime())
+        paths::display(&runtime())
     );
     Ok(())
 }
@@ -123,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_pin_or_an_interrupted_installation_is_noticed() -> Result<()> {
+    fn a_changed_version_pin_or_an_interrupted_installation_is_detected() -> Result<()> {
         let directory = tempfile::tempdir()?;
         let (directory, package) = (directory.path(), directory.path().join("node_modules/@a/b"));
         fs::create_dir_all(&package)?;

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::needs::{Finding, Missing, Need, require};
+use super::system::{CheckResult, Missing, Prerequisite, require};
 use super::version::Version;
 use crate::{paths, run};
 
@@ -18,10 +18,10 @@ from importlib.metadata import version
 pins = (argument.split('==') for argument in sys.argv[1:])
 sys.exit(any(version(name.split('[')[0]) != wanted for name, wanted in pins))";
 
-pub(super) fn check() -> Finding {
+pub(super) fn check() -> CheckResult {
     // Debian has `ensurepip`, which `venv` needs, in a separate package.
     let script = "import ensurepip, platform, venv; print(platform.python_version())";
-    match Version::of(Command::new("python3").args(["-c", script])) {
+    match Version::from_command(Command::new("python3").args(["-c", script])) {
         Some(version) if version.is_at_least(MINIMUM) => Ok(format!("Python {version}")),
         _ => Err(Missing::new(
             format!("Python {MINIMUM} or later, with its module venv"),
@@ -39,7 +39,7 @@ pub(super) fn install(name: &str, packages: &[&str]) -> Result<PathBuf> {
     if succeeds(&[&["-c", HAS_VERSIONS], packages].concat()) {
         return Ok(python);
     }
-    require(&[Need::Python])?;
+    require(&[Prerequisite::Python])?;
     // This also replaces an environment whose Python has been upgraded or removed.
     if !succeeds(&["-m", "pip", "--version"]) {
         run::run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&environment))?;

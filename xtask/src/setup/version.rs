@@ -5,13 +5,13 @@ use std::process::Command;
 
 use crate::run;
 
-/// The numbers of a version, the most significant first.
+/// A version's numeric components, the most significant first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Version(Vec<u32>);
 
 impl Version {
     /// The first version in the command's output, or `None` if the command fails.
-    pub(crate) fn of(command: &mut Command) -> Option<Version> {
+    pub(crate) fn from_command(command: &mut Command) -> Option<Version> {
         Version::find(&run::capture(command).ok()?)
     }
 
@@ -25,7 +25,7 @@ impl Version {
     }
 
     /// Whether it belongs to a release line such as `3.4`.
-    pub(super) fn is_in(&self, line: &str) -> bool {
+    pub(super) fn is_in_series(&self, line: &str) -> bool {
         self.0.starts_with(&numbers(line))
     }
 }
@@ -50,8 +50,11 @@ mod tests {
         assert_eq!(version("python3: Python 3.13.5").to_string(), "3.13.5");
         assert!(version("v18.20.4").is_at_least("18") && !version("3.9.2").is_at_least("3.10"));
         assert!(version("rustc 1.95.0 (59807616e 2026-04-14)").is_at_least("1.95"));
-        assert!(version("etcd Version: 3.4.23\nGo Version: go1.19").is_in("3.4"));
-        assert!(!version("etcdctl version: 3.5.16").is_in("3.4") && !version("3.40").is_in("3.4"));
+        assert!(version("etcd Version: 3.4.23\nGo Version: go1.19").is_in_series("3.4"));
+        assert!(
+            !version("etcdctl version: 3.5.16").is_in_series("3.4")
+                && !version("3.40").is_in_series("3.4")
+        );
         assert_eq!(Version::find("exit 1."), None);
     }
 }

@@ -1,8 +1,8 @@
 //! Builds the simulator with the deliberate bugs of `tests/sim/bugs`, and measures which ones it
 //! finds.
 //!
-//! All patches are applied to one copy of the source, so one build has all bugs. Each bug acts only
-//! if the variable [`SWITCH`] has its name.
+//! All patches are applied to one copy of the source, so one build contains all bugs. A bug is
+//! active only if the environment variable [`BUG_VARIABLE`] is set to its name.
 //!
 //! A patch begins with a sentence that describes its bug. These lines may follow:
 //!
@@ -25,23 +25,23 @@ use super::Options;
 use crate::paths;
 use crate::run::{capture, cargo_in_copy};
 
-/// The patch that adds the switch. It is not a bug.
+/// The patch that adds the run-time switch for the bugs. It is not a bug itself.
 const BASE: &str = "base";
 /// The environment variable that the switch reads.
-const SWITCH: &str = "CORACLE_BUG";
+const BUG_VARIABLE: &str = "CORACLE_BUG";
 /// How many runs search for each bug by default.
 const RUNS: u64 = 500;
-/// The score is in this page, between the lines [`BEGIN`] and [`END`].
+/// The page with the table of results, between the lines [`BEGIN`] and [`END`].
 const PAGE: &str = "tests/sim/bugs/README.md";
 const BEGIN: &str = "<!-- bugs: written by `cargo xtask sim --bugs` -->";
 const END: &str = "<!-- end of bugs -->";
 
-/// The lines of a patch before its changes.
+/// A bug's metadata, from the header of its patch.
 #[derive(Debug, Default, PartialEq)]
 struct Bug {
     description: String,
     needs: Vec<String>,
-    /// Why it breaks no property.
+    /// If the bug is harmless, why it violates no property.
     harmless: Option<String>,
 }
 
@@ -55,21 +55,21 @@ enum Score {
     Harmless,
 }
 
-/// The result of one call of the simulator.
-struct Searched {
+/// The result of one invocation of the simulator.
+struct SearchResult {
     score: Score,
     runs: u64,
 }
 
 /// Whether a search writes its scores into [`PAGE`].
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Page {
-    Written,
-    Unchanged,
+pub(super) enum ScoreTable {
+    Update,
+    Keep,
 }
 
 impl Bug {
-    fn read(patch: &str) -> Bug {
+    fn parse(patch: &str) -> Bug {
         let head = || patch.lines().take_while(|line| !line.starts_with("diff "));
         let field = |name: &str| head().find_map(|line| line.strip_prefix(name));
         let needs = field("Needs: ").into_iter().flat_map(|names| names.split(','));
@@ -82,7 +82,9 @@ impl Bug {
 
     fn command(&self, simulator: &Path, name: &str) -> Command {
         let mut command = Command::new(simulator);
-        command.env(SWITCH, name).args(self.needs.iter().map(|need| format!("--with={need}")));
+        command
+            .env(BUG_VARIABLE, name)
+            .args(self.needs.iter().map(|need| format!("--with={need}")));
         command
     }
 }
@@ -93,14 +95,14 @@ pub(super) fn simulator_with(name: &str) -> Result<Command> {
     Ok(bugs[name].command(&build(&bugs)?, name))
 }
 
-/// Searches for each bug, one on each processor. Fails if a bug is missed.
-pub(super) fn score(options: &Options, page: Page) -> Result<()> {
+/// Searches for each bug, by default with one job per CPU. Fails if a bug is missed.
+pub(super) fn score(options: &Options, page: ScoreTable) -> Result<()> {
     let bugs = read_bugs(options.bug.as_deref())?;
     let path = paths::root().join(PAGE);
     let search = Search {
         simulator: build(&bugs)?,
         runs: options.seeds.unwrap_or(RUNS),
-        known: read_scores(&fs::read_to_string(&path)?),
+        previous_scores: parse_scores(&fs::read_to_string(&path)?),
         passing: Mutex::default(),
     };
     let is_wanted = |name: &String| options.bug.as_ref().is_none_or(|only| only == name);
@@ -112,8 +114,8 @@ pub(super) fn score(options: &Options, page: Page) -> Result<()> {
             let score = search.score(name, bug)?;
             let mut scores = scores.lock().expect("no panic");
             scores.insert(name.clone(), score);
-            // Each row is written at once, so that an interrupted search keeps its results.
-            if page == Page::Written {
+            // Each row is written immediately, so that an interrupted search keeps its results.
+            if page == ScoreTable::Update {
                 fs::write(&path, with_scores(&fs::read_to_string(&path)?, &bugs, &scores)?)?;
             }
         }
@@ -136,7 +138,7 @@ struct Search {
     simulator: PathBuf,
     runs: u64,
     /// The scores of the last search.
-    known: BTreeMap<String, Score>,
+    previous_scores: BTreeMap<String, Score>,
     /// The seeds that have passed without a bug.
     passing: Mutex<BTreeSet<u64>>,
 }
@@ -148,26 +150,26 @@ impl Search {
             println!("{name}: harmless: {why}");
             return Ok(Score::Harmless);
         }
-        let mut searched = Searched { score: Score::Missed, runs: 0 };
+        let mut result = SearchResult { score: Score::Missed, runs: 0 };
         let mut how = "the seed of the table".to_owned();
-        if let Some(Score::Found { seed, .. }) = self.known.get(name) {
-            searched = run(bug.command(&self.simulator, name), *seed, 1)?;
+        if let Some(Score::Found { seed, .. }) = self.previous_scores.get(name) {
+            result = run(bug.command(&self.simulator, name), *seed, 1)?;
         }
-        if searched.score == Score::Missed {
-            searched = run(bug.command(&self.simulator, name), 1, self.runs)?;
-            how = format!("run {} from seed 1 on", searched.runs);
+        if result.score == Score::Missed {
+            result = run(bug.command(&self.simulator, name), 1, self.runs)?;
+            how = format!("run {} from seed 1 on", result.runs);
         }
-        match &searched.score {
+        match &result.score {
             Score::Found { seed, property } => {
-                self.expect_to_pass(*seed)?;
+                self.ensure_passes_without_bug(*seed)?;
                 println!("{name}: seed {seed} breaks {property} ({how})");
             }
-            _ => println!("{name}: missed by {} runs", searched.runs),
+            _ => println!("{name}: missed by {} runs", result.runs),
         }
-        Ok(searched.score)
+        Ok(result.score)
     }
 
-    fn expect_to_pass(&self, seed: u64) -> Result<()> {
+    fn ensure_passes_without_bug(&self, seed: u64) -> Result<()> {
         if self.passing.lock().expect("no panic").insert(seed) {
             let without_bug = run(Bug::default().command(&self.simulator, ""), seed, 1)?;
             ensure!(without_bug.score == Score::Missed, "seed {seed} also fails without a bug");
@@ -177,32 +179,32 @@ impl Search {
 }
 
 /// Runs up to `runs` seeds from `first` on, until one fails.
-fn run(mut simulator: Command, first: u64, runs: u64) -> Result<Searched> {
+fn run(mut simulator: Command, first: u64, runs: u64) -> Result<SearchResult> {
     simulator.args(["--until-failure", "--jobs=1"]);
     let output = simulator.args([format!("--seed={first}"), format!("--seeds={runs}")]).output()?;
-    let searched = read_output(&String::from_utf8_lossy(&output.stdout));
-    let fits_status = |it: &Searched| output.status.success() == (it.score == Score::Missed);
-    searched.filter(fits_status).with_context(|| {
+    let result = parse_output(&String::from_utf8_lossy(&output.stdout));
+    let fits_status = |it: &SearchResult| output.status.success() == (it.score == Score::Missed);
+    result.filter(fits_status).with_context(|| {
         let errors = String::from_utf8_lossy(&output.stderr);
         format!("{simulator:?} ended with {}: {errors}", output.status)
     })
 }
 
-/// `None` if the simulator has not come to its end.
-fn read_output(output: &str) -> Option<Searched> {
+/// Parses the simulator's output. Returns `None` if the simulator did not finish.
+fn parse_output(output: &str) -> Option<SearchResult> {
     let failure = |line: &str| {
         let (seed, violation) = line.strip_prefix("Seed ")?.split_once(" breaks ")?;
         let property = violation.split_once(": ")?.0.to_owned();
         Some(Score::Found { seed: seed.parse().ok()?, property })
     };
     let runs = output.lines().last()?.split_once(" seeds ran")?.0.parse().ok()?;
-    Some(Searched { score: output.lines().find_map(failure).unwrap_or(Score::Missed), runs })
+    Some(SearchResult { score: output.lines().find_map(failure).unwrap_or(Score::Missed), runs })
 }
 
 const MISSED: &str = "**missed**";
 const HARMLESS: &str = "harmless";
 
-fn read_scores(page: &str) -> BTreeMap<String, Score> {
+fn parse_scores(page: &str) -> BTreeMap<String, Score> {
     let row = |line: &str| {
         let (name, cells) = line.strip_prefix("| `")?.split_once("` |")?;
         let mut cells = cells.rsplit('|').skip(1).map(str::trim);
@@ -225,11 +227,11 @@ fn summary(scores: &BTreeMap<String, Score>) -> String {
     format!("Bugs: {}. Found: {found}. Harmless: {harmless}. Missed: {missed}.", scores.len())
 }
 
-/// `page` with these scores in place of the earlier ones of the same bugs.
+/// Returns `page` with the rows of the bugs in `new` updated.
 fn with_scores(page: &str, bugs: &Bugs, new: &BTreeMap<String, Score>) -> Result<String> {
     let (before, rest) = page.split_once(BEGIN).context("the page has no place for the table")?;
     let (_, after) = rest.split_once(END).context("the table has no end")?;
-    let mut scores = read_scores(page);
+    let mut scores = parse_scores(page);
     scores.extend(new.clone());
     scores.retain(|name, _| bugs.contains_key(name));
     let mut table = "| Bug | What it does | Needs | Seed | Found by |\n".to_owned();
@@ -246,18 +248,18 @@ fn with_scores(page: &str, bugs: &Bugs, new: &BTreeMap<String, Score>) -> Result
     Ok(format!("{before}{BEGIN}\n{}\n\n{table}{END}{after}", summary(&scores)))
 }
 
-fn folder() -> PathBuf {
+fn patch_dir() -> PathBuf {
     paths::root().join("tests/sim/bugs")
 }
 
-/// All bugs. Fails if none has the name `required`.
+/// Reads all bugs. Fails if `required` is given and names none of them.
 fn read_bugs(required: Option<&str>) -> Result<Bugs> {
     let mut bugs = Bugs::new();
-    for entry in fs::read_dir(folder())? {
+    for entry in fs::read_dir(patch_dir())? {
         let file = entry?.file_name();
         let name = file.to_str().and_then(|file| file.strip_suffix(".patch"));
         if let Some(name) = name.filter(|name| *name != BASE) {
-            bugs.insert(name.to_owned(), Bug::read(&fs::read_to_string(folder().join(&file))?));
+            bugs.insert(name.to_owned(), Bug::parse(&fs::read_to_string(patch_dir().join(&file))?));
         }
     }
     if let Some(name) = required {
@@ -279,16 +281,17 @@ fn build(bugs: &Bugs) -> Result<PathBuf> {
         let mut git = Command::new("git");
         // Within a repository, git would skip the paths of a patch without an error.
         git.current_dir(&fresh).env("GIT_CEILING_DIRECTORIES", &target);
-        capture(git.arg("apply").arg(folder().join(format!("{name}.patch"))))?;
+        capture(git.arg("apply").arg(patch_dir().join(format!("{name}.patch"))))?;
     }
-    // Cargo compares the times of files, so it builds a second copy in which only changes are new.
+    // Cargo compares modification times, so build a second copy in which only changed files are
+    // rewritten.
     mirror(&fresh, &source)?;
     fs::remove_dir_all(&fresh)?;
     super::build(&mut cargo_in_copy(&source, &target), &target)
 }
 
-/// Gives the folder `to` the files of `from`, except builds and downloads. Files that are already
-/// equal are not written.
+/// Makes `to` a mirror of `from`, except for builds and downloads. Unchanged files are not
+/// rewritten.
 fn mirror(from: &Path, to: &Path) -> Result<()> {
     const SKIPPED: [&str; 4] = [".git", ".cache", "target", "node_modules"];
     fs::create_dir_all(to)?;
@@ -304,7 +307,7 @@ fn mirror(from: &Path, to: &Path) -> Result<()> {
             mirror(&path, &copy)?;
         } else if path.is_file() {
             let content = fs::read(&path)?;
-            if !fs::read(&copy).is_ok_and(|former| former == content) {
+            if !fs::read(&copy).is_ok_and(|existing| existing == content) {
                 fs::write(&copy, content)?;
             }
         }
@@ -325,32 +328,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_patch_names_what_its_bug_needs() {
-        let bug = Bug::read("Fails.\nNeeds: crash, torn-logs\n\ndiff --git\nHarmless: no\n");
+    fn a_patch_header_is_parsed() {
+        let bug = Bug::parse("Fails.\nNeeds: crash, torn-logs\n\ndiff --git\nHarmless: no\n");
         assert_eq!((&*bug.description, bug.harmless), ("Fails.", None));
         assert_eq!(bug.needs, ["crash", "torn-logs"]);
-        assert_eq!(Bug::read("Waits.\nHarmless: It ends.\n").harmless.unwrap(), "It ends.");
+        assert_eq!(Bug::parse("Waits.\nHarmless: It ends.\n").harmless.unwrap(), "It ends.");
     }
 
     #[test]
-    fn a_search_counts_only_if_the_simulator_has_come_to_its_end() {
+    fn a_search_counts_only_if_the_simulator_finished() {
         let failure = "\nSeed 8 breaks leases, never early: c: d\n";
-        assert!(read_output(failure).is_none());
-        let searched = read_output(&format!("{failure}\n3 seeds ran, of those")).unwrap();
+        assert!(parse_output(failure).is_none());
+        let result = parse_output(&format!("{failure}\n3 seeds ran, of those")).unwrap();
         let property = "leases, never early".to_owned();
-        assert_eq!((searched.score, searched.runs), (Score::Found { seed: 8, property }, 3));
-        assert_eq!(read_output("30 seeds ran, of those").unwrap().score, Score::Missed);
+        assert_eq!((result.score, result.runs), (Score::Found { seed: 8, property }, 3));
+        assert_eq!(parse_output("30 seeds ran, of those").unwrap().score, Score::Missed);
     }
 
     #[test]
     fn new_scores_keep_the_other_rows_and_update_the_summary() {
-        let bugs = Bugs::from(["a", "b", "c"].map(|name| (name.to_owned(), Bug::read("Fails."))));
+        let bugs = Bugs::from(["a", "b", "c"].map(|name| (name.to_owned(), Bug::parse("Fails."))));
         let page = format!("before\n{BEGIN}\n| `a` | Fails. | | 7 | watches |\n{END}\nafter\n");
         let new = [("b".to_owned(), Score::Missed), ("c".to_owned(), Score::Harmless)];
         let page = with_scores(&page, &bugs, &new.into()).unwrap();
         assert!(page.contains("Bugs: 3. Found: 1. Harmless: 1. Missed: 1."), "{page}");
         let found = Score::Found { seed: 7, property: "watches".to_owned() };
-        let scores: Vec<_> = read_scores(&page).into_values().collect();
+        let scores: Vec<_> = parse_scores(&page).into_values().collect();
         assert_eq!(scores, [found, Score::Missed, Score::Harmless]);
     }
 }

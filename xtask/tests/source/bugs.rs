@@ -12,8 +12,8 @@ use crate::root;
 /// The name and the text of each patch, in the order in which `cargo xtask sim` applies them.
 fn patches() -> Vec<(String, String)> {
     let mut patches = Vec::new();
-    for entry in fs::read_dir(root().join("tests/sim/bugs")).expect("the folder of patches") {
-        let path = entry.expect("a readable folder").path();
+    for entry in fs::read_dir(root().join("tests/sim/bugs")).expect("the directory of patches") {
+        let path = entry.expect("a readable directory").path();
         if path.extension().is_some_and(|extension| extension == "patch") {
             let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
             patches.push((name, fs::read_to_string(&path).expect("UTF-8")));
@@ -23,7 +23,7 @@ fn patches() -> Vec<(String, String)> {
     patches
 }
 
-/// Git's errors, if `patch` does not apply. No file is changed.
+/// Returns Git's errors if `patch` does not apply. No file is modified.
 fn apply_errors(patch: &str) -> Option<String> {
     let mut git = Command::new("git");
     git.current_dir(root()).args(["apply", "--check"]);

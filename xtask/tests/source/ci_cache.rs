@@ -11,7 +11,8 @@ use tempfile::TempDir;
 
 use crate::root;
 
-/// xtask depends on `itoa`, so it is downloaded. The path package `old` has the same name.
+/// xtask depends on `itoa`, so it is already downloaded. The path dependency `old` has the same
+/// package name.
 const MANIFEST: &str = r#"
 [package]
 name = "my-app"
@@ -56,7 +57,7 @@ impl Project {
         self.directory.path().join("a cache/coracle-ci")
     }
 
-    /// The script, to which a command must be added.
+    /// A command that runs `.ci/with-cache`. The caller appends the command to wrap.
     fn script(&self) -> Command {
         let mut command = Command::new("bash");
         command.arg(root().join(".ci/with-cache").canonicalize().expect("the script"));
@@ -67,12 +68,12 @@ impl Project {
     }
 
     fn check(&self) -> Run {
-        Run::of(self.script().args([env!("CARGO"), "check", "--offline"]))
+        Run::execute(self.script().args([env!("CARGO"), "check", "--offline"]))
     }
 }
 
 impl Run {
-    fn of(command: &mut Command) -> Run {
+    fn execute(command: &mut Command) -> Run {
         let output = command.output().expect("bash starts");
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
         Run { has_passed: output.status.success(), output: text }
@@ -98,7 +99,7 @@ fn libraries(cache: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn dependencies_are_reused_and_a_broken_file_with_an_old_time_fails() {
+fn dependencies_are_reused_but_a_broken_file_with_an_old_mtime_fails() {
     let project = Project::new();
     project.check().expect(true, &["cold (there is none yet)", "Checking itoa v1", "saved"]);
     assert_eq!(libraries(&project.cache()).len(), 1, "only the dependency is kept");
@@ -122,16 +123,17 @@ fn a_corrupt_or_unfinished_cache_is_discarded() {
     project.check().expect(true, &["cold (it was corrupt", "saved"]);
 
     let killed = format!("'{}' check --offline && kill -KILL $PPID", env!("CARGO"));
-    Run::of(project.script().args(["sh", "-c", &killed])).expect(false, &["warm"]);
+    Run::execute(project.script().args(["sh", "-c", &killed])).expect(false, &["warm"]);
     project.write("src/lib.rs", "compile_error!(\"broken\");");
     project.check().expect(false, &["cold (the previous run did not finish)", "error: broken"]);
 }
 
 #[test]
-fn a_cache_behind_a_link_or_from_the_future_is_discarded() {
+fn a_symlinked_cache_or_one_with_future_mtimes_is_discarded() {
     let project = Project::new();
     let build = project.cache().join("build");
-    let run = || Run::of(project.script().args(["sh", "-c", ": > \"$CARGO_BUILD_BUILD_DIR/a\""]));
+    let run =
+        || Run::execute(project.script().args(["sh", "-c", ": > \"$CARGO_BUILD_BUILD_DIR/a\""]));
     project.check().expect(true, &["saved"]);
     let elsewhere = project.directory.path().join("elsewhere");
     fs::rename(&build, &elsewhere).unwrap();
@@ -148,7 +150,7 @@ fn a_cache_above_its_limit_is_discarded() {
     let project = Project::new();
     let mut script = project.script();
     script.env("CORACLE_CI_CACHE_MIB", "0").args([env!("CARGO"), "check", "--offline"]);
-    Run::of(&mut script).expect(true, &["exceed the limit of 0 MiB"]);
+    Run::execute(&mut script).expect(true, &["exceed the limit of 0 MiB"]);
     assert!(!project.cache().join("build").exists());
 }
 
@@ -158,7 +160,7 @@ fn a_cache_that_is_locked_or_not_a_directory_is_not_used() {
     let run = || {
         let mut script = project.script();
         script.env("CARGO_BUILD_BUILD_DIR", "of another clone");
-        Run::of(script.args(["sh", "-c", "test -z \"$CARGO_BUILD_BUILD_DIR\""]))
+        Run::execute(script.args(["sh", "-c", "test -z \"$CARGO_BUILD_BUILD_DIR\""]))
     };
     project.write("a cache/coracle-ci", "a file");
     run().expect(true, &["is not a writable directory"]);

@@ -16,8 +16,8 @@ use regex::Regex;
 
 use crate::root;
 
-/// The folders with tests in Rust, and with the scripts for browsers and clients.
-const FOLDERS: [&str; 5] = ["core", "server", "web", "crates", "tests"];
+/// The directories with Rust tests and with the browser and client test scripts.
+const DIRECTORIES: [&str; 5] = ["core", "server", "web", "crates", "tests"];
 
 struct Requirement {
     label: String,
@@ -25,16 +25,16 @@ struct Requirement {
     /// The section of the page.
     section: String,
     /// The tests or files that cover the requirement.
-    proofs: Vec<String>,
-    /// Reasons why it is not fulfilled, or not completely.
+    tests: Vec<String>,
+    /// Reasons why the requirement is met differently, or not completely.
     differs: Vec<String>,
     not_done: Vec<String>,
 }
 
 impl Requirement {
     fn status(&self) -> &'static str {
-        match (self.proofs.is_empty(), self.differs.is_empty(), self.not_done.is_empty()) {
-            (_, _, false) if self.proofs.is_empty() => "not done",
+        match (self.tests.is_empty(), self.differs.is_empty(), self.not_done.is_empty()) {
+            (_, _, false) if self.tests.is_empty() => "not done",
             (_, _, false) => "in part",
             (_, false, true) => "differs",
             _ => "tested",
@@ -43,17 +43,21 @@ impl Requirement {
 }
 
 fn check_coverage(requirements: &[Requirement]) -> Result<()> {
-    let bare: Vec<&str> = requirements
+    let uncovered: Vec<&str> = requirements
         .iter()
-        .filter(|one| one.proofs.is_empty() && one.differs.is_empty() && one.not_done.is_empty())
+        .filter(|one| one.tests.is_empty() && one.differs.is_empty() && one.not_done.is_empty())
         .map(|one| one.label.as_str())
         .collect();
-    ensure!(bare.is_empty(), "neither a test with its label nor a reason: {}", bare.join(", "));
+    ensure!(
+        uncovered.is_empty(),
+        "neither a test with its label nor a reason: {}",
+        uncovered.join(", ")
+    );
     Ok(())
 }
 
 #[test]
-fn every_requirement_has_a_proof_or_a_reason() -> Result<()> {
+fn every_requirement_has_a_test_or_a_reason() -> Result<()> {
     check_coverage(&requirements()?)
 }
 
@@ -73,7 +77,7 @@ fn a_bad_list_of_requirements_is_rejected() {
 }
 
 #[test]
-fn the_page_says_what_the_tests_prove() -> Result<()> {
+fn the_compatibility_page_is_up_to_date() -> Result<()> {
     let page = root().join("docs/results/compatibility.md");
     let text = render(&requirements()?);
     if std::env::var_os("CORACLE_BLESS").is_some() {
@@ -82,7 +86,7 @@ fn the_page_says_what_the_tests_prove() -> Result<()> {
     let written = fs::read_to_string(&page).context("docs/results/compatibility.md")?;
     ensure!(
         written == text,
-        "docs/results/compatibility.md is not what requirements and tests say: write it by \
+        "docs/results/compatibility.md is out of date: regenerate it with \
          `CORACLE_BLESS=1 cargo test -p coracle-xtask`"
     );
     Ok(())
@@ -93,7 +97,7 @@ fn requirements() -> Result<Vec<Requirement>> {
     let mut all = parse(&fs::read_to_string(root().join("tests/data/requirements.txt"))?)?;
     let mut named = tests_by_label()?;
     for requirement in &mut all {
-        requirement.proofs.extend(named.remove(&requirement.label).unwrap_or_default());
+        requirement.tests.extend(named.remove(&requirement.label).unwrap_or_default());
     }
     Ok(all)
 }
@@ -107,9 +111,9 @@ fn parse(text: &str) -> Result<Vec<Requirement>> {
             section = name.to_owned();
         } else if let Some(note) = line.strip_prefix("    ") {
             let last = all.last_mut().with_context(|| format!("a note on nothing: {note}"))?;
-            if let Some(proof) = note.strip_prefix("+ ") {
-                check_proof(proof)?;
-                last.proofs.push(proof.to_owned());
+            if let Some(reference) = note.strip_prefix("+ ") {
+                check_test_reference(reference)?;
+                last.tests.push(reference.to_owned());
             } else if let Some(reason) = note.strip_prefix("differs: ") {
                 last.differs.push(reason.to_owned());
             } else if let Some(reason) = note.strip_prefix("not done: ") {
@@ -119,12 +123,12 @@ fn parse(text: &str) -> Result<Vec<Requirement>> {
             }
         } else {
             let (label, title) = line.split_once(' ').with_context(|| line.to_owned())?;
-            ensure!(all.iter().all(|one| one.label != label), "{label} stands twice");
+            ensure!(all.iter().all(|one| one.label != label), "{label} appears twice");
             all.push(Requirement {
                 label: label.to_owned(),
                 title: title.to_owned(),
                 section: section.clone(),
-                proofs: Vec::new(),
+                tests: Vec::new(),
                 differs: Vec::new(),
                 not_done: Vec::new(),
             });
@@ -133,9 +137,9 @@ fn parse(text: &str) -> Result<Vec<Requirement>> {
     Ok(all)
 }
 
-/// Checks that a named file exists, and the test in it if one is named.
-fn check_proof(proof: &str) -> Result<()> {
-    let (file, test) = proof.split_once(": ").unwrap_or((proof, ""));
+/// Checks that a reference of the form `file` or `file: test` names an existing file and test.
+fn check_test_reference(reference: &str) -> Result<()> {
+    let (file, test) = reference.split_once(": ").unwrap_or((reference, ""));
     let text = fs::read_to_string(root().join(file)).with_context(|| format!("proof {file}"))?;
     ensure!(text.contains(test), "{file} has no test `{test}`");
     Ok(())
@@ -187,16 +191,17 @@ fn a_name_may_carry_several_labels() {
 /// The path and text of each file that may contain tests.
 fn sources() -> Result<Vec<(String, String)>> {
     let mut sources = Vec::new();
-    let mut folders: Vec<PathBuf> = FOLDERS.iter().map(|folder| root().join(folder)).collect();
-    while let Some(folder) = folders.pop() {
-        // Not every package has this folder.
-        let Ok(entries) = fs::read_dir(&folder) else { continue };
+    let mut directories: Vec<PathBuf> =
+        DIRECTORIES.iter().map(|directory| root().join(directory)).collect();
+    while let Some(directory) = directories.pop() {
+        // Skip a directory that does not exist.
+        let Ok(entries) = fs::read_dir(&directory) else { continue };
         for entry in entries {
             let path = entry?.path();
             let skipped = ["target", "generated", "node_modules"];
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() && !skipped.contains(&name.as_str()) {
-                folders.push(path);
+                directories.push(path);
             } else if name.ends_with(".rs") || name.ends_with(".mjs") {
                 let shown = path.strip_prefix(root())?.display().to_string();
                 sources.push((shown, fs::read_to_string(&path)?));

@@ -1,4 +1,4 @@
-//! Checks that `crates/concurrency-lint` stands in for all of `crates/concurrency`.
+//! Checks that `crates/concurrency-lint` mirrors `crates/concurrency`, which is linted through it.
 
 use std::collections::BTreeSet;
 

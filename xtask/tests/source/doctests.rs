@@ -1,8 +1,8 @@
 //! Checks that exactly the libraries with examples in their documentation have doctests enabled.
 //! Rustdoc takes a second or more to search a library that has none.
 //!
-//! The check knows only fenced blocks. `cargo xtask test unit --long` lets rustdoc search every
-//! library.
+//! The check recognises only fenced blocks. `cargo xtask test unit --long` lets rustdoc search
+//! every library.
 
 use std::fs;
 use std::path::Path;

@@ -68,19 +68,19 @@ fn gates() -> String {
     text
 }
 
-/// Run with `CORACLE_BLESS=1` to write the page again.
+/// Run with `CORACLE_BLESS=1` to regenerate the page.
 #[test]
-fn the_page_of_flags_is_the_table() {
+fn the_flags_page_is_up_to_date() {
     let path = &crate::root().join("docs/flags.md");
     if std::env::var_os("CORACLE_BLESS").is_some() {
         std::fs::write(path, markdown()).unwrap();
     }
     let page = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(page == markdown(), "docs/flags.md is old: run this test with CORACLE_BLESS=1");
+    assert!(page == markdown(), "docs/flags.md is out of date: run this test with CORACLE_BLESS=1");
 }
 
-/// A misspelt name would read as an empty value. `Values::get` asserts the name too, but only on
-/// the paths that a test takes.
+/// Finds flag names in the configuration code that do not exist, and would read as empty values.
+/// `Values::get` asserts the name too, but only on code paths that a test reaches.
 fn unknown_flags(sources: &[Source]) -> Vec<String> {
     // Options of `--auth-token`, and keys that only the configuration file has.
     let others = "priv-key pub-key sign-method config-file allowed-cn allowed-hostname crl-file \

@@ -56,12 +56,12 @@ const NODE: &Layers = &[
     &["config", "version"],
 ];
 /// The crate's root, and the files of the server's binary.
-const NO_LAYER: [&str; 4] = ["lib", "main", "allocator", "memory_functions"];
-/// Of one type, in all its `impl` blocks, with those of traits.
+const EXEMPT_MODULES: [&str; 4] = ["lib", "main", "allocator", "memory_functions"];
+/// The maximum number of methods of one type, across all its `impl` blocks, including trait impls.
 const METHODS_MAX: usize = 40;
 
 struct Source {
-    /// Below the crate's `src`, without the extension.
+    /// Relative to the crate's `src`, without the extension.
     path: String,
     text: String,
 }
@@ -94,8 +94,8 @@ fn layer_of(layers: &Layers, module: &str) -> Option<usize> {
     layers.iter().position(|layer| layer.contains(&module))
 }
 
-/// The names that `text` takes from the crate's root, in a module `depth` levels below it. A glob,
-/// or a group of several lines, yields an empty name, which is in no layer.
+/// The names that `text` imports from the crate's root, in a module `depth` levels below it. A glob
+/// or a multi-line group yields an empty name, which is in no layer.
 fn imports(text: &str, mut depth: usize) -> Vec<&str> {
     let mut names = Vec::new();
     for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
@@ -107,35 +107,36 @@ fn imports(text: &str, mut depth: usize) -> Vec<&str> {
                     Some(group) => group.split(", ").collect(),
                     None => vec![rest],
                 };
-                names
-                    .extend(paths.into_iter().flat_map(|it| it.split(|it| !is_in_name(it)).next()));
+                names.extend(
+                    paths.into_iter().flat_map(|it| it.split(|it| !is_identifier_char(it)).next()),
+                );
             }
         }
     }
     names
 }
 
-fn is_in_name(letter: char) -> bool {
+fn is_identifier_char(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-fn wrong_imports(layers: &Layers, sources: &[Source]) -> Vec<String> {
-    let mut faults = Vec::new();
+fn import_violations(layers: &Layers, sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
     for source @ Source { path, text } in sources {
         let module = source.module();
         let Some(layer) = layer_of(layers, module) else {
-            if !NO_LAYER.contains(&module) {
-                faults.push(format!("{path}: `{module}` is in no layer"));
+            if !EXEMPT_MODULES.contains(&module) {
+                violations.push(format!("{path}: `{module}` is in no layer"));
             }
             continue;
         };
         for name in imports(text, path.split('/').filter(|it| *it != "mod").count()) {
             if name != module && layer_of(layers, name).is_none_or(|other| other <= layer) {
-                faults.push(format!("{path}: `crate::{name}` is no module of a lower layer"));
+                violations.push(format!("{path}: `crate::{name}` is no module of a lower layer"));
             }
         }
     }
-    faults
+    violations
 }
 
 /// The type and the number of functions of each `impl` block, as rustfmt lays it out.
@@ -157,58 +158,62 @@ fn impl_blocks(text: &str) -> Vec<(&str, usize)> {
 }
 
 fn defines(text: &str, name: &str) -> bool {
-    let words: Vec<_> = text.split(|it| !is_in_name(it)).collect();
+    let words: Vec<_> = text.split(|it| !is_identifier_char(it)).collect();
     words.windows(2).any(|pair| matches!(pair[0], "struct" | "enum") && pair[1] == name)
 }
 
-/// A method in a higher layer could be called from below without an import.
-fn wrong_methods(sources: &[Source]) -> Vec<String> {
-    let (mut faults, mut counts) = (Vec::new(), BTreeMap::<_, usize>::new());
+/// Finds types with too many methods, and `impl` blocks outside their type's module. A method
+/// defined in a higher layer could be called from a lower one without an import.
+fn method_violations(sources: &[Source]) -> Vec<String> {
+    let (mut violations, mut counts) = (Vec::new(), BTreeMap::<_, usize>::new());
     for source in sources {
         for (name, methods) in impl_blocks(&source.text) {
             *counts.entry((source.module(), name)).or_default() += methods;
-            let homes = sources.iter().filter(|it| it.text.contains(name));
-            let homes: Vec<_> = homes.filter(|it| defines(&it.text, name)).collect();
-            if !homes.is_empty() && homes.iter().all(|home| home.module() != source.module()) {
-                faults.push(format!("{}: `{name}` has methods outside of its module", source.path));
+            let definitions = sources.iter().filter(|it| it.text.contains(name));
+            let definitions: Vec<_> = definitions.filter(|it| defines(&it.text, name)).collect();
+            if !definitions.is_empty()
+                && definitions.iter().all(|definition| definition.module() != source.module())
+            {
+                violations
+                    .push(format!("{}: `{name}` has methods outside of its module", source.path));
             }
         }
     }
     for ((module, name), count) in counts.into_iter().filter(|(_, count)| *count > METHODS_MAX) {
-        faults.push(format!("{module}: `{name}` has {count} methods; split it"));
+        violations.push(format!("{module}: `{name}` has {count} methods; split it"));
     }
-    faults
+    violations
 }
 
-fn wrong_console_imports(sources: &[Source]) -> Vec<String> {
-    let mut faults = Vec::new();
+fn console_import_violations(sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
     for Source { path, text } in sources {
         for rest in text.split("coracle_web::").skip(1) {
-            let name = rest.split(|it| !is_in_name(it)).next().unwrap_or_default();
+            let name = rest.split(|it| !is_identifier_char(it)).next().unwrap_or_default();
             if layer_of(WEB, name) < layer_of(WEB, "cluster_view") {
-                faults.push(format!("{path}: `coracle_web::{name}` is above the cluster view"));
+                violations.push(format!("{path}: `coracle_web::{name}` is above the cluster view"));
             }
         }
     }
-    faults
+    violations
 }
 
 #[test]
 fn modules_import_only_from_lower_layers() {
-    let faults = [
-        wrong_imports(SERVER, &sources("server/src")),
-        wrong_imports(WEB, &sources("web/src")),
-        wrong_imports(NODE, &node_as_crate(sources("core/src/node"))),
-        wrong_console_imports(&sources("web/console/src")),
+    let violations = [
+        import_violations(SERVER, &sources("server/src")),
+        import_violations(WEB, &sources("web/src")),
+        import_violations(NODE, &node_as_crate(sources("core/src/node"))),
+        console_import_violations(&sources("web/console/src")),
     ];
-    assert!(faults.concat().is_empty(), "\n{}", faults.concat().join("\n"));
+    assert!(violations.concat().is_empty(), "\n{}", violations.concat().join("\n"));
 }
 
 #[test]
-fn the_types_of_web_have_few_methods_and_all_in_their_layer() {
+fn web_types_respect_the_method_limit_and_define_methods_in_their_layer() {
     let crates = ["web/src", "web/console/src", "web/class/src"];
-    let faults = crates.map(|it| wrong_methods(&sources(it))).concat();
-    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+    let violations = crates.map(|it| method_violations(&sources(it))).concat();
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
 #[test]
@@ -219,8 +224,8 @@ fn each_rule_fails_on_a_bad_example() {
         file("laboratory/menus", "use super::super::classroom;"),
         file("new", ""),
     ];
-    assert_eq!(wrong_imports(WEB, &upward).len(), 3);
-    let sideways = wrong_imports(SERVER, &[file("rpc/kv", "use crate::console::Page;")]);
+    assert_eq!(import_violations(WEB, &upward).len(), 3);
+    let sideways = import_violations(SERVER, &[file("rpc/kv", "use crate::console::Page;")]);
     assert_eq!(sideways, ["rpc/kv: `crate::console` is no module of a lower layer"]);
     let node = node_as_crate([
         file("task/role", "use crate::node::leader::state::Leadership;\nuse crate::raft::Role;"),
@@ -228,9 +233,9 @@ fn each_rule_fails_on_a_bad_example() {
         file("space/mod", "use super::repair::Source;"),
         file("host/report", "use crate::node::NodeConfig;"),
     ]);
-    assert_eq!(wrong_imports(NODE, &node).len(), 3);
+    assert_eq!(import_violations(NODE, &node).len(), 3);
     let console = file("app", "use coracle_web::control::A;\nuse coracle_web::cluster_view::B;");
-    assert_eq!(wrong_console_imports(&[console]).len(), 1);
+    assert_eq!(console_import_violations(&[console]).len(), 1);
 
     let block = |head: &str, count| {
         let method = "    pub(in crate::a) async unsafe fn a() {\n        fn inner() {}\n    }\n";
@@ -242,13 +247,13 @@ fn each_rule_fails_on_a_bad_example() {
             file(path, &block("impl From<A> for super::State<A>", count)),
         ]
     };
-    assert_eq!(wrong_methods(&state("state/more", 10)), [""; 0]);
+    assert_eq!(method_violations(&state("state/more", 10)), [""; 0]);
     assert_eq!(
-        wrong_methods(&state("state/more", 11)),
+        method_violations(&state("state/more", 11)),
         ["state: `State` has 41 methods; split it"]
     );
     let outside = "classroom: `State` has methods outside of its module";
-    assert_eq!(wrong_methods(&state("classroom", 1)), [outside]);
+    assert_eq!(method_violations(&state("classroom", 1)), [outside]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use spdx::{Expression, ParseMode};
 
 use crate::{packages, root};
 
-/// Permissive licences. A crate with several may be used if one choice has only these.
+/// Permissive licences. A multi-licensed crate is allowed if these satisfy its SPDX expression.
 const ALLOWED: [&str; 12] = [
     "0BSD",
     "Apache-2.0",
@@ -43,7 +43,7 @@ fn is_allowed(license: &str) -> bool {
 
 #[test]
 fn all_dependencies_have_permissive_licenses() -> Result<()> {
-    let mut refused = BTreeSet::new();
+    let mut rejected = BTreeSet::new();
     for (packages, target) in PRODUCTS {
         let mut tree = Command::new(env!("CARGO"));
         tree.current_dir(root()).args(["tree", "--locked", "--edges=normal", "--prefix=none"]);
@@ -53,14 +53,14 @@ fn all_dependencies_have_permissive_licenses() -> Result<()> {
         // An empty line separates the trees of two packages.
         let listed = String::from_utf8(output.stdout)?.replace("\n\n", "\n");
         ensure!(listed.lines().count() > 50, "cargo lists too few crates:\n{listed}");
-        let is_refused = |line: &&str| !is_allowed(line.split('|').next().unwrap_or_default());
-        refused.extend(listed.lines().filter(is_refused).map(str::to_owned));
+        let is_rejected = |line: &&str| !is_allowed(line.split('|').next().unwrap_or_default());
+        rejected.extend(listed.lines().filter(is_rejected).map(str::to_owned));
     }
-    ensure!(refused.is_empty(), "these licences are not in ALLOWED: {refused:#?}");
+    ensure!(rejected.is_empty(), "these licences are not in ALLOWED: {rejected:#?}");
     Ok(())
 }
 
-/// Cargo packs only the files below a crate's folder, and follows a link there.
+/// Cargo packages only the files in a crate's directory, but follows symbolic links there.
 #[test]
 fn each_published_crate_contains_the_license() -> Result<()> {
     let license = fs::read(root().join("LICENSE"))?;
@@ -74,7 +74,7 @@ fn each_published_crate_contains_the_license() -> Result<()> {
 }
 
 #[test]
-fn a_license_that_must_be_accepted_too_counts() {
+fn every_license_in_a_conjunction_must_be_allowed() {
     assert!(is_allowed("MIT/Apache-2.0") && is_allowed("ISC AND (GPL-3.0-only OR MIT)"));
     assert!(!is_allowed("MIT AND GPL-3.0-only") && !is_allowed(""));
 }

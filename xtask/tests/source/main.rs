@@ -6,11 +6,11 @@ mod ci_cache;
 mod compatibility;
 mod concurrency;
 mod doctests;
+mod errors_page;
 mod finding_kinds;
 mod flags_page;
 mod layers;
 mod licenses;
-mod provoked;
 mod text;
 mod tidy;
 
@@ -20,7 +20,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-/// The repository's root. Tests run in the folder of their package.
+/// The repository's root. Tests run in the directory of their package.
 fn root() -> PathBuf {
     PathBuf::from("..")
 }

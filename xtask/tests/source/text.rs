@@ -1,5 +1,5 @@
-//! Reads Rust source text for the rules, line by line and without a parser, so strings count as
-//! code.
+//! Reads Rust source text for the source rules. It works line by line without a parser, so string
+//! literals count as code.
 
 use std::fs;
 use std::path::PathBuf;
@@ -75,7 +75,7 @@ fn read_sources() -> Vec<Source> {
     let mut sources = Vec::new();
     let mut directories: Vec<PathBuf> = PACKAGES.iter().map(|it| root().join(it)).collect();
     while let Some(directory) = directories.pop() {
-        // Not every package must exist.
+        // Skip a directory that does not exist.
         let Ok(entries) = fs::read_dir(&directory) else { continue };
         for entry in entries {
             let path = entry.expect("a readable directory").path();

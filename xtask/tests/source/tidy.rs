@@ -10,7 +10,7 @@
 use crate::text::{SOURCES, Source, is_function, without_comment};
 
 const LINE_COLUMNS_MAX: usize = 100;
-/// The length of the longest function (`Node::start`). This limit may only be reduced; the aim is
+/// The length of the longest function (`Node::start`). This limit may only be lowered; the goal is
 /// 70.
 const FUNCTION_LINES_MAX: usize = 78;
 
@@ -137,7 +137,8 @@ fn a_function_is_measured_from_its_signature_to_its_closing_brace() {
     assert_eq!(lengths("fn a() {\n    let b = \"\n\";\n}"), [(1, 4)]);
 }
 
-/// `cargo xtask test` runs the ignored tests of `tests/tests`, and provides what they need.
+/// Only tests in `tests/tests` may be ignored, and only with a reason that names what they need.
+/// `cargo xtask test` provides that and runs them.
 fn disabled_tests(sources: &[Source]) -> Vec<String> {
     let mut violations = Vec::new();
     for source in sources {
@@ -163,7 +164,7 @@ fn no_code_is_unfinished_and_no_test_disabled() {
         concat!("unimplemented", "!("),
     ];
     enforce(
-        "nothing is left for later",
+        "no unfinished or debugging code is committed",
         forbid_everywhere(&forbidden),
         &[("core/src", concat!("// TO", "DO")), ("tests/tests", concat!("dbg", "!(a);"))],
     );
@@ -177,7 +178,7 @@ fn no_code_is_unfinished_and_no_test_disabled() {
     );
 }
 
-/// Comments must say what acts: "the caller", "a client", "the member".
+/// Comments must name the actor: "the caller", "a client", "the member".
 fn vague_comments(sources: &[Source]) -> Vec<String> {
     let vague = [
         concat!("who", "ever"),
@@ -194,11 +195,11 @@ fn vague_comments(sources: &[Source]) -> Vec<String> {
 #[test]
 fn comments_avoid_vague_words() {
     let comment = concat!("a(); // No", "body waits.");
-    enforce("comments name who acts", vague_comments, &[("core/src", comment)]);
+    enforce("comments name the actor", vague_comments, &[("core/src", comment)]);
 }
 
-/// With such a path in the code, Cargo would compile everything again after the checkout was moved
-/// or copied.
+/// With a compile-time path in the code, Cargo would rebuild everything after the checkout was
+/// moved or copied.
 #[test]
 fn no_code_contains_the_path_where_it_was_compiled() {
     let forbidden =
@@ -245,10 +246,8 @@ fn core_does_not_depend_on_a_platform() {
         "rand::",
         "println!",
     ];
-    // The step executor implements openraft's trait for random numbers; the numbers come from the
-    // host's seed.
-    // A workaround draws from that trait.
-    // The checksum has the same result on every target, but different code.
+    // The step executor implements openraft's RNG trait, seeded by the host, and a workaround draws
+    // from that RNG. The checksum has target-specific code, but the same result on every target.
     let exceptions = [
         "core/src/platform/step/runtime.rs",
         "core/src/raft/workarounds.rs",
@@ -266,7 +265,7 @@ fn core_does_not_depend_on_a_platform() {
     );
 }
 
-/// The step executor counts because it implements openraft's trait for a runtime.
+/// The step executor counts as an adapter because it implements openraft's runtime trait.
 fn is_openraft_adapter(source: &Source) -> bool {
     source.is_in("core/src/raft") || source.is_in("core/src/platform/step")
 }
@@ -277,14 +276,14 @@ fn only_the_raft_module_uses_openraft() {
         source.is_in("core/src") && !is_openraft_adapter(source) && !source.is_test()
     };
     enforce(
-        "openraft's API changes often: one adapter knows it",
+        "openraft's API changes often: only its adapter may use it",
         forbid_in_code(outside, &["openraft"]),
         &[("core/src/node", "use openraft::Raft;")],
     );
 }
 
 #[test]
-fn only_raft_and_the_start_of_a_node_name_the_runtime_type() {
+fn only_raft_and_node_startup_name_the_runtime_type() {
     let allowed = ["core/src/node/start/mod.rs", "core/src/node/repair/offline.rs"];
     let outside = |source: &Source| {
         let is_allowed = is_openraft_adapter(source) || allowed.contains(&source.path.as_str());
@@ -298,7 +297,7 @@ fn only_raft_and_the_start_of_a_node_name_the_runtime_type() {
 }
 
 #[test]
-fn the_node_only_starts_stops_and_hands_out_its_parts() {
+fn node_components_neither_extend_nor_hold_the_node() {
     let allowed = ["mod.rs", "api.rs", "start/mod.rs"].map(|file| format!("core/src/node/{file}"));
     let part = |source: &Source| {
         source.is_in("core/src/node") && !source.is_test() && !allowed.contains(&source.path)
@@ -312,14 +311,14 @@ fn the_node_only_starts_stops_and_hands_out_its_parts() {
 
 #[test]
 fn only_servers_and_tests_use_grpc() {
-    let may_not = |source: &Source| {
+    let is_restricted = |source: &Source| {
         !["server", "crates/tools/src/client", "tests", "xtask/tests"]
             .iter()
             .any(|package| source.is_in(package))
     };
     enforce(
-        "gRPC ends at the server's door",
-        forbid_in_code(may_not, &["tonic::", "tonic_prost::"]),
+        "gRPC is confined to the server, the tools' client and tests",
+        forbid_in_code(is_restricted, &["tonic::", "tonic_prost::"]),
         &[("core/src", "use tonic::Status;"), ("crates/tools/src", "use tonic_prost::Codec;")],
     );
 }

@@ -1,7 +1,7 @@
 //! Generates Rust code from the `.proto` files without `protoc`: protox parses them, and prost and
 //! tonic write the code.
 //!
-//! | folder | gets, in its folder `generated` |
+//! | directory | contents of its `generated` subdirectory |
 //! |---|---|
 //! | `crates/api/src` | etcd's messages |
 //! | `core/src/api` | the messages for members and the log |
@@ -9,7 +9,7 @@
 //! | `server/src` | messages and descriptors of gRPC's own services |
 //! | `tests/src` | gRPC clients |
 //!
-//! The output is part of the repository; `--check` fails if it differs from the `.proto` files.
+//! The output is checked in; `--check` fails if it is out of date with the `.proto` files.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -58,8 +58,8 @@ fn main() -> Result<()> {
     config.compile_fds(descriptors.clone())?;
 
     let mut builder = tonic_prost_build::configure()
-        // The server's side is written by hand (`server/src/rpc`), which needs half the processor
-        // time per call.
+        // The server side is written by hand (`server/src/rpc`), which halves the CPU time per
+        // call.
         .build_server(false)
         .codec_path("crate::codec::Codec")
         .out_dir(&services);
@@ -71,8 +71,8 @@ fn main() -> Result<()> {
     sync(&messages, &root.join("crates/api/src/generated"), check, |name| name != PEER_MESSAGES)?;
     sync(&messages, &root.join("core/src/api/generated"), check, |name| name == PEER_MESSAGES)?;
     sync(&services, &root.join("tests/src/generated"), check, |name| CLIENTS.contains(&name))?;
-    let own = |name: &&str| *name != "peer.proto";
-    let etcd = file_descriptors(&proto, PROTOS.iter().copied().filter(own))?;
+    let is_etcd_proto = |name: &&str| *name != "peer.proto";
+    let etcd = file_descriptors(&proto, PROTOS.iter().copied().filter(is_etcd_proto))?;
     fs::write(descriptions.join(DESCRIPTORS), etcd)?;
     sync(&descriptions, &root.join("crates/gateway/src/generated"), check, |_| true)?;
 
@@ -83,7 +83,7 @@ fn main() -> Result<()> {
         // The older version of reflection differs only in its package.
         let source = root.join("server/proto").join(name.replace("v1alpha", "v1"));
         let (text, copy) = (fs::read_to_string(source)?, proto.join(name));
-        fs::create_dir_all(copy.parent().context("the file is in a folder")?)?;
+        fs::create_dir_all(copy.parent().context("the file is in a directory")?)?;
         let is_older = name.contains("v1alpha");
         fs::write(copy, if is_older { text.replace(".v1;", ".v1alpha;") } else { text })?;
     }
@@ -111,7 +111,8 @@ fn file_descriptors(
     Ok(compiler.encode_file_descriptor_set())
 }
 
-/// Copies the files of `from` for which `wanted` is true to `to`, or checks that they are equal.
+/// Copies the files in `from` for which `wanted` is true to `to`. With `check`, fails instead if a
+/// copy is out of date.
 fn sync(from: &Path, to: &Path, check: bool, wanted: impl Fn(&str) -> bool) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -127,7 +128,7 @@ fn sync(from: &Path, to: &Path, check: bool, wanted: impl Fn(&str) -> bool) -> R
         }
         if check {
             bail!(
-                "{} is not what the .proto files say: run `cargo xtask codegen`",
+                "{} is out of date with the .proto files: run `cargo xtask codegen`",
                 target.display()
             );
         }

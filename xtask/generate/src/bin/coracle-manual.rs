@@ -1,9 +1,9 @@
-//! Writes manual pages and completions: `coracle-manual OUTLINE FOLDER`, where `OUTLINE` is a file
+//! Writes man pages and shell completions: `coracle-manual OUTLINE DIR`, where `OUTLINE` is a file
 //! with the output of `coracle outline`.
 //!
-//! Coracle's programs do not use clap, because they read flags as Go's libraries do. This program
-//! converts their description to clap's commands, whose generator writes the pages (`man/`). The
-//! description contains the completions, which are written to `completions/`.
+//! Coracle's programs do not use clap, because they parse flags as Go's libraries do. This program
+//! converts the outline to clap commands, from which `clap_mangen` writes the pages (`man/`). The
+//! outline already contains the completion scripts, which are written to `completions/`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +19,7 @@ use serde::Deserialize;
 struct Program {
     #[serde(flatten)]
     outline: Outline,
-    /// The scripts for completions, by shell.
+    /// The completion scripts, by shell.
     completions: BTreeMap<String, String>,
 }
 
@@ -46,25 +46,25 @@ struct Flag {
 
 fn main() -> Result<()> {
     let arguments: Vec<_> = env::args_os().skip(1).collect();
-    let [outline, folder] = &arguments[..] else {
-        anyhow::bail!("usage: coracle-manual OUTLINE FOLDER");
+    let [outline, directory] = &arguments[..] else {
+        anyhow::bail!("usage: coracle-manual OUTLINE DIR");
     };
     let outline = fs::read_to_string(outline).context("cannot read the outline")?;
-    write_all(&outline, Path::new(folder))
+    write_all(&outline, Path::new(directory))
 }
 
-fn write_all(outline: &str, folder: &Path) -> Result<()> {
+fn write_all(outline: &str, directory: &Path) -> Result<()> {
     let programs: Vec<Program> = serde_json::from_str(outline)?;
     for Program { outline, completions } in programs {
         let name = outline.name.clone();
-        write_pages(&command(outline), &name, &folder.join("man"))?;
-        write_completions(&completions, &name, &folder.join("completions"))?;
+        write_pages(&command(outline), &name, &directory.join("man"))?;
+        write_completions(&completions, &name, &directory.join("completions"))?;
     }
     Ok(())
 }
 
-/// Converts the outline to clap's form, without the flag and the command for help that clap would
-/// add.
+/// Converts the outline to a clap command, without the `--version` flag and the `help` subcommand
+/// that clap would add.
 fn command(outline: Outline) -> Command {
     let mut command = Command::new(outline.name)
         .version(env!("CARGO_PKG_VERSION"))
@@ -96,24 +96,28 @@ fn argument(flag: Flag) -> Arg {
     argument.global(flag.is_global)
 }
 
-/// Writes a page for the command and for each of its subcommands, such as `coracle-ctl-get.1`.
-fn write_pages(command: &Command, name: &str, folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder)?;
+/// Writes a man page for the command and for each subcommand, such as `coracle-ctl-get.1`.
+fn write_pages(command: &Command, name: &str, directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory)?;
     let mut page = Vec::new();
     Man::new(command.clone().name(name.to_owned())).render(&mut page)?;
-    fs::write(folder.join(format!("{name}.1")), page)?;
-    for below in command.get_subcommands() {
-        write_pages(below, &format!("{name}-{}", below.get_name()), folder)?;
+    fs::write(directory.join(format!("{name}.1")), page)?;
+    for subcommand in command.get_subcommands() {
+        write_pages(subcommand, &format!("{name}-{}", subcommand.get_name()), directory)?;
     }
     Ok(())
 }
 
-fn write_completions(scripts: &BTreeMap<String, String>, name: &str, folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder)?;
+fn write_completions(
+    scripts: &BTreeMap<String, String>,
+    name: &str,
+    directory: &Path,
+) -> Result<()> {
+    fs::create_dir_all(directory)?;
     for (shell, script) in scripts {
         // zsh finds the file by this name.
         let file = if shell == "zsh" { format!("_{name}") } else { format!("{name}.{shell}") };
-        fs::write(folder.join(file), script)?;
+        fs::write(directory.join(file), script)?;
     }
     Ok(())
 }
@@ -133,9 +137,9 @@ mod tests {
 
     #[test]
     fn pages_refer_only_to_existing_pages_and_options() {
-        let folder = tempfile::tempdir().unwrap();
-        write_all(&coracle_server::outline::programs(), folder.path()).unwrap();
-        let pages = folder.path().join("man");
+        let directory = tempfile::tempdir().unwrap();
+        write_all(&coracle_server::outline::programs(), directory.path()).unwrap();
+        let pages = directory.path().join("man");
         for page in fs::read_dir(&pages).unwrap() {
             let page = page.unwrap().path();
             let text = fs::read_to_string(&page).unwrap().replace('\\', "");
@@ -148,7 +152,7 @@ mod tests {
         }
         assert!(pages.join("etcdutl-snapshot-restore.1").exists());
         for file in ["coracle.bash", "_etcdctl", "etcdutl.fish"] {
-            assert!(folder.path().join("completions").join(file).exists(), "{file}");
+            assert!(directory.path().join("completions").join(file).exists(), "{file}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Prepares the tests of the README's commands on new Debian systems (`test_readme.py`).
+//! Prepares the tests of the README's commands on fresh Debian systems (`test_readme.py`).
 
 use std::process::Command;
 
@@ -12,19 +12,20 @@ use crate::{machines, paths, setup};
 /// Debian 12 and 13.
 const RELEASES: [&str; 2] = ["bookworm", "trixie"];
 const PREFIX: &str = "debian::";
-/// What the README asks for, besides rustup. `gcc` recommends `libc6-dev`, and cannot link without.
+/// The README's prerequisites besides rustup. `gcc` only recommends `libc6-dev`, but cannot link
+/// without it.
 const PACKAGES: &str = "--include=git,gcc,libc6-dev,sudo,ca-certificates";
 
 pub(crate) fn tests() -> Vec<Test> {
     let test = |release| {
         let arguments = ["--online", "test_readme"];
-        machines::test(&format!("{PREFIX}{release}"), &arguments, Load::Alone)
+        machines::test(&format!("{PREFIX}{release}"), &arguments, Load::Exclusive)
     };
     Vec::from(RELEASES.map(test))
 }
 
 /// Bootstraps the test's system. The browser and etcdctl that use its demo stay on this machine.
-pub(crate) fn provide(Test { name, command, .. }: &mut Test) -> Result<()> {
+pub(crate) fn provision(Test { name, command, .. }: &mut Test) -> Result<()> {
     let release = name.trim_start_matches(PREFIX);
     let options = ["--variant=minbase", "--dpkgopt=force-unsafe-io", PACKAGES];
     let system = machines::bootstrap(release, release, &options, &mirrors(release))?;

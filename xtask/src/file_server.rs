@@ -1,7 +1,6 @@
-//! A small web server for the laboratory's page, which serves the files of one folder on this
-//! machine.
+//! A minimal static file server that serves one directory, such as the site, on localhost.
 //!
-//! It supports HTTP/1.1 with one request per connection. Any other web server can serve the page
+//! It supports HTTP/1.1 with one request per connection. Any other web server can serve the site
 //! too.
 
 use std::fs;
@@ -16,28 +15,28 @@ use anyhow::{Context, Result};
 
 /// The longest accepted request line with its headers.
 const REQUEST_BYTES_MAX: u64 = 64 * 1024;
-const PATIENCE: Duration = Duration::from_secs(10);
+const IO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Serves `folder` on this port of 127.0.0.1 (0: any free one) in new threads, until the process
-/// ends.
-pub(crate) fn serve(folder: &Path, port: u16) -> Result<SocketAddr> {
+/// Serves `directory` on this port of 127.0.0.1 (0: any free one) from background threads, until
+/// the process exits.
+pub(crate) fn serve(directory: &Path, port: u16) -> Result<SocketAddr> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
         .with_context(|| format!("cannot listen on port {port} of 127.0.0.1"))?;
     let address = listener.local_addr()?;
-    let folder: Arc<Path> = folder.into();
+    let directory: Arc<Path> = directory.into();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let folder = folder.clone();
+            let directory = directory.clone();
             // Errors of a browser that disconnects are ignored.
-            thread::spawn(move || answer(stream, &folder));
+            thread::spawn(move || handle_connection(stream, &directory));
         }
     });
     Ok(address)
 }
 
-fn answer(stream: TcpStream, folder: &Path) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn handle_connection(stream: TcpStream, directory: &Path) -> std::io::Result<()> {
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
     let mut reader = BufReader::new(&stream).take(REQUEST_BYTES_MAX);
     let mut request = String::new();
     reader.read_line(&mut request)?;
@@ -47,7 +46,7 @@ fn answer(stream: TcpStream, folder: &Path) -> std::io::Result<()> {
     }
     let mut words = request.split_whitespace();
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    let (status, kind, body) = match (method, file(folder, target)) {
+    let (status, content_type, body) = match (method, resolve_path(directory, target)) {
         ("GET" | "HEAD", Some(path)) => ("200 OK", media_type(&path), fs::read(&path)?),
         ("GET" | "HEAD", None) => ("404 Not Found", "text/plain", b"no such file\n".to_vec()),
         _ => ("405 Method Not Allowed", "text/plain", b"only GET\n".to_vec()),
@@ -55,7 +54,7 @@ fn answer(stream: TcpStream, folder: &Path) -> std::io::Result<()> {
     let length = body.len();
     write!(
         &stream,
-        "HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\
+        "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\
          Cache-Control: no-cache\r\nConnection: close\r\n\r\n"
     )?;
     if method != "HEAD" {
@@ -64,12 +63,12 @@ fn answer(stream: TcpStream, folder: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The file for a request's target, if the folder contains it.
-fn file(folder: &Path, target: &str) -> Option<PathBuf> {
+/// The file for a request's target, if the directory contains it.
+fn resolve_path(directory: &Path, target: &str) -> Option<PathBuf> {
     let path = target.split(['?', '#']).next()?.strip_prefix('/')?;
     let path = if path.is_empty() { "index.html" } else { path };
     let inside = Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-    Some(folder.join(path)).filter(|path| inside && path.is_file())
+    Some(directory.join(path)).filter(|path| inside && path.is_file())
 }
 
 fn media_type(path: &Path) -> &'static str {
@@ -93,7 +92,7 @@ fn media_type(path: &Path) -> &'static str {
 mod tests {
     use super::*;
 
-    fn ask(address: SocketAddr, request: &str) -> String {
+    fn send_request(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).unwrap();
         write!(stream, "{request}\r\nHost: x\r\n\r\n").unwrap();
         let mut text = String::new();
@@ -102,22 +101,25 @@ mod tests {
     }
 
     #[test]
-    fn only_files_in_the_folder_are_served() {
-        let folder = std::env::temp_dir().join(format!("coracle-site-{}", std::process::id()));
-        fs::create_dir_all(folder.join("site")).unwrap();
-        fs::write(folder.join("site/index.html"), "hello").unwrap();
-        fs::write(folder.join("site/coracle.wasm"), "\0asm").unwrap();
-        fs::write(folder.join("secret"), "no").unwrap();
-        let address = serve(&folder.join("site"), 0).unwrap();
+    fn only_files_in_the_directory_are_served() {
+        let directory = std::env::temp_dir().join(format!("coracle-site-{}", std::process::id()));
+        fs::create_dir_all(directory.join("site")).unwrap();
+        fs::write(directory.join("site/index.html"), "hello").unwrap();
+        fs::write(directory.join("site/coracle.wasm"), "\0asm").unwrap();
+        fs::write(directory.join("secret"), "no").unwrap();
+        let address = serve(&directory.join("site"), 0).unwrap();
 
-        assert!(ask(address, "GET / HTTP/1.1").ends_with("\r\n\r\nhello"));
-        assert!(ask(address, "HEAD /index.html?a=1 HTTP/1.1").ends_with("close\r\n\r\n"));
-        assert!(ask(address, "GET /coracle.wasm HTTP/1.1").contains("Type: application/wasm\r\n"));
+        assert!(send_request(address, "GET / HTTP/1.1").ends_with("\r\n\r\nhello"));
+        assert!(send_request(address, "HEAD /index.html?a=1 HTTP/1.1").ends_with("close\r\n\r\n"));
+        assert!(
+            send_request(address, "GET /coracle.wasm HTTP/1.1")
+                .contains("Type: application/wasm\r\n")
+        );
         for target in ["/../secret", "/missing", "//etc/passwd", "secret", "/site/.."] {
-            let answer = ask(address, &format!("GET {target} HTTP/1.1"));
-            assert!(answer.starts_with("HTTP/1.1 404 "), "{target}: {answer}");
+            let response = send_request(address, &format!("GET {target} HTTP/1.1"));
+            assert!(response.starts_with("HTTP/1.1 404 "), "{target}: {response}");
         }
-        assert!(ask(address, "PUT / HTTP/1.1").starts_with("HTTP/1.1 405 "));
-        fs::remove_dir_all(&folder).unwrap();
+        assert!(send_request(address, "PUT / HTTP/1.1").starts_with("HTTP/1.1 405 "));
+        fs::remove_dir_all(&directory).unwrap();
     }
 }

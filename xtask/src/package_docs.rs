@@ -1,4 +1,4 @@
-//! The texts that packages contain: the manual, and the notices of the dependencies.
+//! The documentation that packages contain: the manual and the third-party licence notices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,16 +15,16 @@ pub(crate) const NOTICES: &str = "THIRD-PARTY-NOTICES";
 pub(crate) const WASM: &str = "wasm32-unknown-unknown";
 const MANUAL: [&str; 5] = ["README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "docs"];
 
-/// Copies the manual into `folder`.
-pub(crate) fn manual(folder: &Path) -> Result<()> {
-    run(Command::new("cp").current_dir(paths::root()).arg("-r").args(MANUAL).arg(folder))?;
-    files(folder)?
+/// Copies the manual into `directory`.
+pub(crate) fn copy_manual(directory: &Path) -> Result<()> {
+    run(Command::new("cp").current_dir(paths::root()).arg("-r").args(MANUAL).arg(directory))?;
+    files(directory)?
         .iter()
         .filter(|path| path.extension().is_some_and(|it| it == "md"))
         .try_for_each(|page| remove_dead_links(page))
 }
 
-/// Replaces each link to a file that is not there by its text.
+/// Replaces each link to a missing file with the link's text.
 pub(crate) fn remove_dead_links(page: &Path) -> Result<()> {
     let text =
         without_links(&fs::read_to_string(page)?, |target| !page.with_file_name(target).exists());
@@ -52,9 +52,9 @@ fn without_links(page: &str, is_dead: impl Fn(&str) -> bool) -> String {
     text
 }
 
-/// The licences of all that `products` contain, each of which is a crate with its target.
+/// The licence notices of all dependencies of `products`, each of which is a crate with its target.
 pub(crate) fn notices(products: &[(&str, &str)]) -> Result<String> {
-    // The users of each text.
+    // Maps each licence text to the dependencies that use it.
     let mut texts = BTreeMap::<String, BTreeSet<String>>::new();
     for (product, target) in products {
         let tree = capture(cargo().args([
@@ -113,8 +113,8 @@ pub(crate) fn notices(products: &[(&str, &str)]) -> Result<String> {
     Ok(all)
 }
 
-/// Also those of the C code in a crate's subfolders.
-pub(crate) fn licences(folder: &Path) -> Result<Vec<String>> {
+/// The licence texts anywhere below `directory`, including those of a crate's vendored C code.
+pub(crate) fn licences(directory: &Path) -> Result<Vec<String>> {
     let is_notice = |path: &&PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_uppercase();
         ["LICENSE", "LICENCE", "NOTICE", "COPYING", "COPYRIGHT"]
@@ -122,16 +122,16 @@ pub(crate) fn licences(folder: &Path) -> Result<Vec<String>> {
             .any(|it| name.starts_with(it))
             && !name.ends_with(".RS")
     };
-    files(folder)?
+    files(directory)?
         .iter()
         .filter(is_notice)
         .map(|path| Ok(String::from_utf8_lossy(&fs::read(path)?).trim_end().to_owned()))
         .collect()
 }
 
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+fn files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         all.extend(if path.is_dir() { files(&path)? } else { vec![path] });
     }

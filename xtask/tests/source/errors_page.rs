@@ -1,9 +1,9 @@
 //! Generates and checks `docs/results/errors.md` from `crates/api/src/error.rs` and from
 //! `tests/data/errors.txt`, which names a test for each error.
 //!
-//! The author of a line chooses its test, because a search cannot tell a test that causes an error
-//! from one that only uses it as an example. This check keeps the lines complete and their tests in
-//! existence. `CORACLE_BLESS=1` writes the page.
+//! The tests are listed by hand, because a search cannot tell a test that triggers an error from
+//! one that only uses it as an example. This check ensures that the list is complete and that its
+//! tests exist. `CORACLE_BLESS=1` writes the page.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -81,7 +81,7 @@ fn every_error_has_a_test_or_a_reason() -> Result<()> {
         fs::write(root().join(PAGE), &page)?;
     }
     let is_current = fs::read_to_string(root().join(PAGE))? == page;
-    ensure!(is_current, "{PAGE} is old: run this test with CORACLE_BLESS=1");
+    ensure!(is_current, "{PAGE} is out of date: run this test with CORACLE_BLESS=1");
     Ok(())
 }
 

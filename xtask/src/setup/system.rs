@@ -1,7 +1,8 @@
-//! Checks what a command needs from the system, and installs all that is missing at once.
+//! Checks a command's system prerequisites, and installs all missing ones at once.
 //!
-//! `demo` and `test` pass all their needs to [`require`] before they build. The code that uses a
-//! program requires it again, which serves the other commands and costs nothing the second time.
+//! `demo` and `test` pass all their prerequisites to [`require`] before they build. The code that
+//! uses a program requires it again, which covers the other commands and costs nothing the second
+//! time.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -13,9 +14,9 @@ use super::{chromium, npm, pypi};
 use crate::paths;
 use crate::wasm::{self, Build};
 
-/// Something that xtask cannot download into `.cache`.
+/// A system prerequisite: something that xtask cannot download into `.cache`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
+pub(crate) enum Prerequisite {
     /// A program on `PATH`, in any version.
     Program {
         name: &'static str,
@@ -36,22 +37,22 @@ pub(crate) enum Need {
     Promtool,
 }
 
-/// A need that the system does not meet.
+/// A prerequisite that the system lacks.
 pub(crate) struct Missing {
     /// What to install, for a user of any distribution.
-    pub(crate) what: String,
+    pub(crate) description: String,
     /// The packages that provide it in Debian, if a package can.
     pub(crate) packages: Vec<&'static str>,
     /// Whether Ubuntu has the same packages.
     pub(crate) is_in_ubuntu: bool,
 }
 
-/// The program that meets a need, with its version if that matters.
-pub(crate) type Finding = Result<String, Missing>;
+/// On success, describes the program that was found, with its version if that matters.
+pub(crate) type CheckResult = Result<String, Missing>;
 
 impl Missing {
-    pub(super) fn new(what: impl Into<String>, packages: &[&'static str]) -> Missing {
-        Missing { what: what.into(), packages: packages.to_vec(), is_in_ubuntu: true }
+    pub(super) fn new(description: impl Into<String>, packages: &[&'static str]) -> Missing {
+        Missing { description: description.into(), packages: packages.to_vec(), is_in_ubuntu: true }
     }
 
     /// Whether the distribution has `packages`. For other distributions, Debian's names are a hint.
@@ -60,42 +61,44 @@ impl Missing {
     }
 }
 
-impl Need {
-    pub(crate) const fn program(name: &'static str, package: &'static str) -> Need {
-        Need::Program { name, package }
+impl Prerequisite {
+    pub(crate) const fn program(name: &'static str, package: &'static str) -> Prerequisite {
+        Prerequisite::Program { name, package }
     }
 
-    fn check(self) -> Finding {
+    fn check(self) -> CheckResult {
         let has_apt = || Distribution::current() != Distribution::Other;
         match self {
-            Need::Program { name, package } => match paths::program(name) {
+            Prerequisite::Program { name, package } => match paths::program(name) {
                 Some(path) => Ok(path.display().to_string()),
                 None => Err(Missing::new(name, &[package])),
             },
-            Need::File { path, .. } if Path::new(path).exists() => Ok(path.to_owned()),
-            Need::File { package, .. } if !has_apt() => Ok(format!("{package} is not checked")),
-            Need::File { path, package } => Err(Missing::new(path, &[package])),
-            Need::Npm => npm::check(),
-            Need::Python => pypi::check(),
-            Need::Wasm => wasm::check(),
-            Need::Chromium(build) => chromium::check(build),
-            Need::Promtool if has_apt() => Ok("promtool can be unpacked".to_owned()),
-            Need::Promtool => Need::program("promtool", "prometheus").check(),
+            Prerequisite::File { path, .. } if Path::new(path).exists() => Ok(path.to_owned()),
+            Prerequisite::File { package, .. } if !has_apt() => {
+                Ok(format!("{package} is not checked"))
+            }
+            Prerequisite::File { path, package } => Err(Missing::new(path, &[package])),
+            Prerequisite::Npm => npm::check(),
+            Prerequisite::Python => pypi::check(),
+            Prerequisite::Wasm => wasm::check(),
+            Prerequisite::Chromium(build) => chromium::check(build),
+            Prerequisite::Promtool if has_apt() => Ok("promtool can be unpacked".to_owned()),
+            Prerequisite::Promtool => Prerequisite::program("promtool", "prometheus").check(),
         }
     }
 }
 
-/// The needs that this process has checked.
-struct Checked {
-    met: Vec<Need>,
+/// The prerequisites that this process has already checked.
+struct CheckCache {
+    met: Vec<Prerequisite>,
     /// These have been reported, and are not installed again: the demo continues without them.
-    unmet: Vec<Need>,
+    unmet: Vec<Prerequisite>,
 }
 
-static CHECKED: Mutex<Checked> = Mutex::new(Checked { met: Vec::new(), unmet: Vec::new() });
+static CHECKED: Mutex<CheckCache> = Mutex::new(CheckCache { met: Vec::new(), unmet: Vec::new() });
 
-/// Installs the needs that are missing. If it cannot, the error lists all of them.
-pub(crate) fn require(needs: &[Need]) -> Result<()> {
+/// Installs the missing prerequisites. If it cannot, the error lists all of them.
+pub(crate) fn require(needs: &[Prerequisite]) -> Result<()> {
     let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
     ensure!(
         !needs.iter().any(|need| checked.unmet.contains(need)),
@@ -129,9 +132,9 @@ pub(crate) fn require(needs: &[Need]) -> Result<()> {
     Ok(())
 }
 
-impl Checked {
-    /// Checks the needs that are new, prints what meets them, and returns the others.
-    fn check(&mut self, needs: &[Need]) -> Vec<Missing> {
+impl CheckCache {
+    /// Checks the prerequisites not yet checked, prints those found, and returns the missing ones.
+    fn check(&mut self, needs: &[Prerequisite]) -> Vec<Missing> {
         let mut all_missing = Vec::new();
         for &need in needs {
             if self.met.contains(&need) || self.unmet.contains(&need) {
@@ -162,8 +165,8 @@ fn packages(missing: &[Missing], distribution: Distribution) -> Vec<&'static str
 
 fn report(cause: &str, missing: &[Missing], distribution: Distribution) -> String {
     let mut text = format!("{cause}. Install the following, and run this command again:");
-    for Missing { what, .. } in missing {
-        text += &format!("\n  - {what}");
+    for Missing { description, .. } in missing {
+        text += &format!("\n  - {description}");
     }
     let packages = packages(missing, distribution).join(" ");
     match distribution {
@@ -178,10 +181,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_report_lists_all_missing_needs_with_the_packages_that_exist() {
-        let mut checked = Checked { met: Vec::new(), unmet: Vec::new() };
-        let [one, two] = ["absent-1", "absent-2"].map(|name| Need::program(name, "absent"));
-        let mut missing = checked.check(&[one, Need::program("sh", "dash"), two, one]);
+    fn one_report_lists_all_missing_prerequisites_and_their_packages() {
+        let mut checked = CheckCache { met: Vec::new(), unmet: Vec::new() };
+        let [one, two] = ["absent-1", "absent-2"].map(|name| Prerequisite::program(name, "absent"));
+        let mut missing = checked.check(&[one, Prerequisite::program("sh", "dash"), two, one]);
         missing.push(Missing { is_in_ubuntu: false, ..Missing::new("a browser", &["chromium"]) });
         let list = "why. Install the following, and run this command again:\n  \
                     - absent-1\n  - absent-2\n  - a browser\n";
