@@ -1,7 +1,7 @@
 //! The cluster of a run: it injects faults, and an operator repairs the members.
 //!
-//! The operator follows the documentation: it restarts a member that is down. If a member refuses
-//! to start because its disk was damaged, the operator removes it and adds a new one.
+//! The simulated operator follows the documentation: it restarts a member that is down. If a member
+//! fails to start because its disk is corrupt, the operator removes it and adds a new one.
 
 mod actions;
 mod changes;
@@ -23,20 +23,20 @@ use coracle_lab::protocol::{
 use self::changes::Trigger;
 use self::start_failures::StartFailures;
 use crate::durability::Durability;
-use crate::fault::{Fault, Kind, Victim};
-use crate::histories::Histories;
-use crate::laboratory::{Laboratory, Seen, leader_of};
+use crate::fault::{Fault, FaultKind, Victim};
+use crate::histories::AppliedHistories;
+use crate::laboratory::{Laboratory, Observation, leader_of};
 use crate::log_tail;
 use crate::membership::Membership;
 use crate::raft::RaftChecks;
 use crate::violation::{Property, Violation};
 
 /// How long the operator waits between two attempts to start or promote a member.
-const ATTEMPT_PAUSE: Nanos = 500 * MILLISECOND;
-/// After a disk fault has ended, the member may still stop because of it for this long.
-const NOTICE: Nanos = 1_000 * MILLISECOND;
-/// After this many failed starts, the operator replaces a member with a damaged disk.
-const FUTILE_STARTS: u32 = 2;
+const RETRY_INTERVAL: Nanos = 500 * MILLISECOND;
+/// How long after a disk fault has ended the member may still exit because of it.
+const DISK_FAULT_GRACE: Nanos = 1_000 * MILLISECOND;
+/// After this many failed starts, the operator replaces a member with a corrupt disk.
+const MAX_FAILED_STARTS: u32 = 2;
 
 pub struct Cluster {
     pub lab: Laboratory,
@@ -51,41 +51,42 @@ pub struct Cluster {
     trigger: Option<Trigger>,
     /// A fault that waits for the revocation of a lease.
     revocation_fault: Option<Fault>,
-    /// While the faults of all other nodes last: the nodes that were healed.
+    /// The nodes healed for the liveness check. While this is set, all other faults persist.
     healed: Option<BTreeSet<NodeNumber>>,
     self_healing: bool,
     start_failures: Rc<RefCell<StartFailures>>,
-    pub(crate) histories: Rc<RefCell<Histories>>,
-    /// Whether members may have lost data without being able to know it.
-    pub is_deceived: bool,
+    pub(crate) histories: Rc<RefCell<AppliedHistories>>,
+    /// Whether members may have lost data in a way that they cannot detect.
+    pub has_silent_loss: bool,
 }
 
 /// What the simulator knows about a member.
 #[derive(Clone, Debug, Default)]
 struct Member {
     /// How many active faults keep the member from running.
-    held: u32,
-    /// The member may have lost entries that it had acknowledged, until it has applied this index.
-    lacks: Option<u64>,
-    /// The id of the member that may have lost them. Its replacement has another one.
-    damaged: u64,
-    /// Whether it learns of that loss only from the answers of all other members.
-    must_ask: bool,
+    blocking_faults: u32,
+    /// If set, the member may be missing entries that it had acknowledged, until it has applied
+    /// this index.
+    lost_through: Option<u64>,
+    /// The ID of the member that may have lost entries. Its replacement has a different ID.
+    corrupt_id: u64,
+    /// Whether it can detect its data loss only if all other members respond to it.
+    needs_all_peers: bool,
     /// The voters when its disk was last copied.
-    copied_with: Vec<u64>,
-    /// Whether the member may stop by itself because of a disk fault.
+    voters_at_copy: Vec<u64>,
+    /// Whether the member is allowed to exit because of a disk fault.
     may_stop: bool,
     /// When the last fault that kept it from running ended.
-    released: Nanos,
+    released_at: Nanos,
     has_run: bool,
-    /// Whether it was asked to leave.
+    /// Whether its removal was requested.
     is_leaving: bool,
-    futile_starts: u32,
+    failed_starts: u32,
     /// The operator does not try again before this time.
     next_attempt: Nanos,
 }
 
-/// The index of the newest entry in any log. A node reports `last_index` only from time to time.
+/// The index of the newest entry in any log. A node reports `last_index` only periodically.
 fn newest_entry(state: &Lab) -> Option<u64> {
     state
         .nodes
@@ -97,41 +98,43 @@ fn newest_entry(state: &Lab) -> Option<u64> {
 impl Cluster {
     pub fn new(settings: Settings) -> Cluster {
         let checks = Rc::new(RefCell::new(RaftChecks::default()));
-        let told = checks.clone();
+        let shared_checks = checks.clone();
         let membership = Rc::new(RefCell::new(Membership::default()));
         let lists = membership.clone();
         let mut durability = Durability::default();
-        let histories = Rc::new(RefCell::new(Histories::default()));
-        let followed = histories.clone();
+        let histories = Rc::new(RefCell::new(AppliedHistories::default()));
+        let shared_histories = histories.clone();
         let start_failures = Rc::new(RefCell::new(StartFailures::default()));
         let failures = start_failures.clone();
-        let observe = move |node, seen: Seen<'_>| {
-            failures.borrow_mut().look(node, &seen);
-            let lost = followed.borrow_mut().look(node, &seen);
-            let mut checks = told.borrow_mut();
+        let observe = move |node, observation: Observation<'_>| {
+            failures.borrow_mut().observe(node, &observation);
+            let lost = shared_histories.borrow_mut().observe(node, &observation);
+            let mut checks = shared_checks.borrow_mut();
             checks.violations.extend(lost);
-            match seen {
-                Seen::Started { is_new: true } => {
-                    checks.tampered(node);
+            match observation {
+                Observation::Started { is_new: true } => {
+                    checks.forget_node(node);
                     durability.replace_disk(node);
                 }
-                Seen::Started { is_new: false } => checks.restarted(node),
-                Seen::Stepped(output, process) => {
-                    output.events.iter().for_each(|(at, event)| checks.look(node, *at, event));
-                    output.packets.iter().for_each(|packet| checks.look_at_packet(node, packet));
+                Observation::Started { is_new: false } => checks.restarted(node),
+                Observation::Stepped(output, process) => {
+                    output.events.iter().for_each(|(at, event)| checks.observe(node, *at, event));
+                    output.packets.iter().for_each(|packet| checks.observe_packet(node, packet));
                     let mut lists = lists.borrow_mut();
-                    let former = lists.look(node, output, process);
+                    let former = lists.observe(node, output, process);
                     checks
                         .violations
                         .extend(former.as_ref().and_then(|_| lists.check_majorities()));
                     let voters = [lists.newest(), former.as_deref().unwrap_or(lists.newest())];
                     for (at, event) in &output.events {
-                        checks.violations.extend(durability.look(node, *at, event, &voters));
+                        checks.violations.extend(durability.observe(node, *at, event, &voters));
                     }
                 }
-                Seen::OpenedLog(disk) => checks.violations.extend(log_tail::check(node, disk)),
-                Seen::Panicked(said) => {
-                    let detail = format!("node {node}: {said}");
+                Observation::OpenedLog(disk) => {
+                    checks.violations.extend(log_tail::check(node, disk))
+                }
+                Observation::Panicked(message) => {
+                    let detail = format!("node {node}: {message}");
                     checks.violations.push(Violation::new(Property::NoPanic, detail));
                 }
             }
@@ -153,11 +156,12 @@ impl Cluster {
             self_healing: false,
             start_failures,
             histories,
-            is_deceived: false,
+            has_silent_loss: false,
         }
     }
 
-    /// Starts all nodes again with `--self-healing`. The operator then replaces no damaged member.
+    /// Restarts all nodes with `--self-healing`. The operator then does not replace corrupt
+    /// members.
     pub fn enable_self_healing(&mut self) {
         self.self_healing = true;
         self.act([Action::SelfHealing(true)]);
@@ -171,18 +175,18 @@ impl Cluster {
 
     /// Whether there is a leader, and all members run, vote, and have applied the same index. A
     /// member that was removed may still run, and even lead, until it learns of that.
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         let state = self.state();
         let applied = state.nodes.first().map(|node| node.applied);
-        let is_well = |node: &NodeView| {
+        let is_healthy = |node: &NodeView| {
             node.condition == Condition::Up
                 && node.role != Role::Learner
                 && node.voters.contains(&node.member)
                 && Some(node.applied) == applied
-                && !self.checks.borrow().damage.may_remain(node.id)
+                && !self.checks.borrow().corruption.may_remain(node.id)
                 && !self.lab.conductor.has_membership_change(node.id)
         };
-        leader_of(&state).is_some() && state.nodes.iter().all(is_well)
+        leader_of(&state).is_some() && state.nodes.iter().all(is_healthy)
     }
 
     /// Whether the node was removed from the cluster on request.
@@ -208,41 +212,41 @@ impl Cluster {
             Victim::Leader | Victim::RevokingLeader | Victim::ChangingLeader => {
                 leader.or(state.nodes.first())
             }
-            Victim::Node(place) => state.nodes.get(usize::from(place) % state.nodes.len().max(1)),
-            Victim::Follower(place) => {
+            Victim::Node(index) => state.nodes.get(usize::from(index) % state.nodes.len().max(1)),
+            Victim::Follower(index) => {
                 let follows = |node: &&NodeView| leader.is_none_or(|leader| leader.id != node.id);
-                state.nodes.iter().filter(follows).cycle().nth(place.into())
+                state.nodes.iter().filter(follows).cycle().nth(index.into())
             }
         };
         chosen.map(|node| node.id)
     }
 
-    /// Whether the cluster can lose the data of one member: all members run, vote, and have all
-    /// entries.
-    fn can_spare_one(&self, state: &Lab) -> bool {
-        state.nodes.len() >= 3 && self.is_complete(state)
+    /// Whether the cluster can tolerate the loss of one member's data: all members run, vote, and
+    /// have all entries.
+    fn tolerates_data_loss(&self, state: &Lab) -> bool {
+        state.nodes.len() >= 3 && self.all_members_intact(state)
     }
 
     /// Whether there is a leader, and all members have started, run, vote, and lack no entries.
-    fn is_complete(&self, state: &Lab) -> bool {
-        let is_whole = |view: &NodeView| {
+    fn all_members_intact(&self, state: &Lab) -> bool {
+        let is_intact = |view: &NodeView| {
             view.condition == Condition::Up
                 && view.role != Role::Learner
                 && !self.lab.conductor.has_membership_change(view.id)
-                && self.members.get(&view.id).is_some_and(|member| member.lacks.is_none())
+                && self.members.get(&view.id).is_some_and(|member| member.lost_through.is_none())
         };
         let have_started = self.membership.borrow().newest().iter().all(|voter| voter.has_started);
-        have_started && leader_of(state).is_some() && state.nodes.iter().all(is_whole)
+        have_started && leader_of(state).is_some() && state.nodes.iter().all(is_intact)
     }
 
-    fn may_begin(&self, kind: Kind, state: &Lab) -> bool {
+    fn may_begin(&self, kind: FaultKind, state: &Lab) -> bool {
         let has_room = state.nodes.len() < usize::from(self.settings.nodes) + 2;
         match kind {
-            Kind::AddNode => has_room,
+            FaultKind::AddNode => has_room,
             // A new voter raises the quorum, which members that lost their data could not restore.
-            Kind::AddVoter => has_room && self.is_complete(state),
-            Kind::RemoveNode => state.nodes.len() > 3 && self.can_spare_one(state),
-            kind => !kind.destroys() || self.can_spare_one(state),
+            FaultKind::AddVoter => has_room && self.all_members_intact(state),
+            FaultKind::RemoveNode => state.nodes.len() > 3 && self.tolerates_data_loss(state),
+            kind => !kind.destroys_data() || self.tolerates_data_loss(state),
         }
     }
 
@@ -264,26 +268,31 @@ impl Cluster {
         if !self.may_begin(fault.kind, &state) {
             return;
         }
-        if matches!(fault.kind, Kind::FailedChange | Kind::CancelledChange) {
+        if matches!(fault.kind, FaultKind::FailedChange | FaultKind::CancelledChange) {
             return self.begin_change(fault, &state);
         }
         let others: Vec<NodeNumber> =
             state.nodes.iter().map(|view| view.id).filter(|id| *id != node).collect();
-        if fault.kind == Kind::Blackout {
+        if fault.kind == FaultKind::Blackout {
             for member in [node].into_iter().chain(others.iter().copied()) {
                 let mut random = SplitMix64(u64::from(fault.amount) << 8 | u64::from(member));
-                let amount = Kind::PowerLoss.draw_amount(&mut random);
-                self.strike(Fault { kind: Kind::PowerLoss, amount, ..fault }, member, &[], &state);
+                let amount = FaultKind::PowerLoss.draw_amount(&mut random);
+                self.inject(
+                    Fault { kind: FaultKind::PowerLoss, amount, ..fault },
+                    member,
+                    &[],
+                    &state,
+                );
             }
         } else {
-            self.strike(fault, node, &others, &state);
+            self.inject(fault, node, &others, &state);
         }
-        // Another member is paused at the same time, so that it may lack the newest entries when
-        // the older copy is restored. A third member has them.
-        if fault.kind == Kind::PutBack && fault.amount & 1 == 1 {
+        // Another member is paused at the same time, so that it may be missing the newest entries
+        // when the older copy is restored. A third member has them.
+        if fault.kind == FaultKind::PutBack && fault.amount & 1 == 1 {
             let other = others[fault.amount as usize / 2 % others.len()];
-            let pause = Fault { kind: Kind::Pause, end: fault.middle(), ..fault };
-            self.strike(pause, other, &[], &state);
+            let pause = Fault { kind: FaultKind::Pause, end: fault.middle(), ..fault };
+            self.inject(pause, other, &[], &state);
         }
     }
 
@@ -297,46 +306,48 @@ impl Cluster {
         Some(revocation)
     }
 
-    fn strike(&mut self, fault: Fault, node: NodeNumber, others: &[NodeNumber], state: &Lab) {
-        self.note(fault.kind, node, state);
+    fn inject(&mut self, fault: Fault, node: NodeNumber, others: &[NodeNumber], state: &Lab) {
+        self.record_fault(fault.kind, node, state);
         let actions = self.actions(fault, node, others);
         self.act(actions);
         self.active.push((fault, node));
-        self.note_silence();
+        self.update_silent_loss();
     }
 
     /// Records how a fault of this kind affects the member.
-    fn note(&mut self, kind: Kind, node: NodeNumber, state: &Lab) {
+    fn record_fault(&mut self, kind: FaultKind, node: NodeNumber, state: &Lab) {
         let newest = newest_entry(state);
         let member = self.member(node);
-        if kind.destroys()
+        if kind.destroys_data()
             && let Some(view) = state.nodes.iter().find(|view| view.id == node)
         {
-            member.damaged = view.member;
+            member.corrupt_id = view.member;
         }
         match kind {
-            Kind::Crash | Kind::Exit | Kind::OtherTimeout => member.held += 1,
-            Kind::PowerLoss | Kind::DiskError | Kind::FullDisk => {
-                member.held += 1;
+            FaultKind::Crash | FaultKind::Exit | FaultKind::OtherTimeout => {
+                member.blocking_faults += 1
+            }
+            FaultKind::PowerLoss | FaultKind::DiskError | FaultKind::FullDisk => {
+                member.blocking_faults += 1;
                 member.may_stop = true;
             }
-            Kind::LoseDisk => member.lacks = newest,
-            Kind::FlipBit | Kind::TearLog => {
-                member.lacks = newest;
-                self.checks.borrow_mut().tampered(node);
+            FaultKind::LoseDisk => member.lost_through = newest,
+            FaultKind::FlipBit | FaultKind::TearLog => {
+                member.lost_through = newest;
+                self.checks.borrow_mut().forget_node(node);
             }
-            Kind::Damage | Kind::DamageLog => {
-                member.lacks = newest;
-                self.checks.borrow_mut().damage.note(node);
+            FaultKind::Damage | FaultKind::DamageLog => {
+                member.lost_through = newest;
+                self.checks.borrow_mut().corruption.record(node);
             }
-            Kind::RemoveNode => member.is_leaving = true,
+            FaultKind::RemoveNode => member.is_leaving = true,
             _ => {}
         }
     }
 
-    /// Ends the faults whose time is over. Halfway through a [`Kind::PutBack`], replaces the disk
-    /// with the older copy; that is also when the member that was paused with it resumes.
-    pub fn continue_faults(&mut self) {
+    /// Ends the faults that are due to end. Halfway through a [`FaultKind::PutBack`], replaces the
+    /// disk with the older copy; the member that was paused with it resumes at the same time.
+    pub fn advance_faults(&mut self) {
         if self.healed.is_some() {
             return;
         }
@@ -347,14 +358,14 @@ impl Cluster {
             self.end(fault, node);
         }
         self.starve(now);
-        let is_due = |fault: &Fault| fault.kind == Kind::PutBack && now >= fault.middle();
+        let is_due = |fault: &Fault| fault.kind == FaultKind::PutBack && now >= fault.middle();
         let due: Vec<(Fault, NodeNumber)> =
             self.active.extract_if(.., |(fault, _)| is_due(fault)).collect();
         for (_, node) in due {
             let state = self.state();
-            if self.can_spare_one(&state) && state.nodes.iter().any(|view| view.id == node) {
-                self.member(node).lacks = newest_entry(&state);
-                self.checks.borrow_mut().tampered(node);
+            if self.tolerates_data_loss(&state) && state.nodes.iter().any(|view| view.id == node) {
+                self.member(node).lost_through = newest_entry(&state);
+                self.checks.borrow_mut().forget_node(node);
                 self.act([Action::Fault(node, DiskFault::PutBack)]);
             }
         }
@@ -362,57 +373,59 @@ impl Cluster {
 
     fn end(&mut self, fault: Fault, node: NodeNumber) {
         match fault.kind {
-            Kind::Crash | Kind::Exit | Kind::OtherTimeout => self.release(node),
-            Kind::RollBack | Kind::Wipe => self.release(node),
+            FaultKind::Crash | FaultKind::Exit | FaultKind::OtherTimeout => self.release(node),
+            FaultKind::RollBack | FaultKind::Wipe => self.release(node),
             // The power may not have failed yet, if the disk has not done enough operations since.
-            Kind::PowerLoss | Kind::DiskError => {
+            FaultKind::PowerLoss | FaultKind::DiskError => {
                 self.act([Action::Crash(node)]);
                 self.release(node);
             }
-            Kind::FullDisk => {
+            FaultKind::FullDisk => {
                 self.act([Action::FillDisk(node, false)]);
                 self.release(node);
             }
-            Kind::SlowDisk => {
+            FaultKind::SlowDisk => {
                 let usual = f64::from(self.settings.disk_latency_us) / 1000.0;
                 self.act([Action::SlowDisk(node, usual)]);
             }
-            Kind::SlowBackend => self.act([Action::SlowBackend(node, 0)]),
-            Kind::Pause | Kind::Starved => {
+            FaultKind::SlowBackend => self.act([Action::SlowBackend(node, 0)]),
+            FaultKind::Pause | FaultKind::Starved => {
                 self.act([Action::Resume(node)]);
-                // It may notice only now what happened to its disk.
-                self.member(node).released = self.lab.conductor.now();
+                // The member may only now notice an earlier disk fault.
+                self.member(node).released_at = self.lab.conductor.now();
             }
-            Kind::HungDisk => {
+            FaultKind::HungDisk => {
                 self.act([Action::HangDisk(node, HungFiles::default())]);
-                self.member(node).released = self.lab.conductor.now();
+                self.member(node).released_at = self.lab.conductor.now();
             }
-            Kind::Isolate
-            | Kind::HalfIsolate
-            | Kind::ClosedLink
-            | Kind::ClosedLinks
-            | Kind::Mute
-            | Kind::Deaf
-            | Kind::SlowLink
-            | Kind::SlowLinks
-            | Kind::NarrowLinks
-            | Kind::LosesLarge
-            | Kind::LosesLargeInbound
-            | Kind::NotDialled
-            | Kind::NotDialling => {
+            FaultKind::Isolate
+            | FaultKind::HalfIsolate
+            | FaultKind::ClosedLink
+            | FaultKind::ClosedLinks
+            | FaultKind::Mute
+            | FaultKind::Deaf
+            | FaultKind::SlowLink
+            | FaultKind::SlowLinks
+            | FaultKind::NarrowLinks
+            | FaultKind::LosesLarge
+            | FaultKind::LosesLargeInbound
+            | FaultKind::NotDialled
+            | FaultKind::NotDialling => {
                 let others = self.state().nodes.into_iter().map(|view| view.id);
                 self.act(others.filter(|id| *id != node).map(|other| Action::Mend(node, other)));
             }
-            Kind::Partition | Kind::Split => {
+            FaultKind::Partition | FaultKind::Split => {
                 let all: Vec<NodeNumber> = self.state().nodes.iter().map(|view| view.id).collect();
                 let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
                 self.act(pairs.filter(|(one, other)| one < other).map(|(a, b)| Action::Mend(a, b)));
             }
-            Kind::LossyNetwork | Kind::Reordering => {
-                self.act([Action::Network(self.usual_network())])
+            FaultKind::LossyNetwork | FaultKind::Reordering => {
+                self.act([Action::Network(self.normal_network())])
             }
-            Kind::CancelledChange => self.act([Action::CancelChanges(None)]),
-            Kind::WrongClock | Kind::JumpingClock => self.act([Action::SkewClock(node, 1.0)]),
+            FaultKind::CancelledChange => self.act([Action::CancelChanges(None)]),
+            FaultKind::WrongClock | FaultKind::JumpingClock => {
+                self.act([Action::SkewClock(node, 1.0)])
+            }
             _ => {}
         }
     }
@@ -420,11 +433,11 @@ impl Cluster {
     fn release(&mut self, node: NodeNumber) {
         let now = self.lab.conductor.now();
         let member = self.member(node);
-        member.held = member.held.saturating_sub(1);
-        member.released = now;
+        member.blocking_faults = member.blocking_faults.saturating_sub(1);
+        member.released_at = now;
     }
 
-    fn usual_network(&self) -> NetworkChange {
+    fn normal_network(&self) -> NetworkChange {
         let network = self.settings.network;
         NetworkChange {
             delay_ms: Some(f64::from(network.delay_us) / 1000.0),
@@ -435,7 +448,7 @@ impl Cluster {
     }
 
     /// Ends all faults. The operator continues to restart members.
-    pub fn mend(&mut self) {
+    pub fn heal_all(&mut self) {
         self.trigger = None;
         self.healed = None;
         for (fault, node) in std::mem::take(&mut self.active) {
@@ -443,11 +456,11 @@ impl Cluster {
         }
     }
 
-    /// Does the operator's regular check of all members.
-    pub fn tend(&mut self) {
+    /// Runs the operator's periodic check of all members.
+    pub fn tick(&mut self) {
         let state = self.state();
-        self.note_silence();
-        self.expect_no_difference(&state);
+        self.update_silent_loss();
+        self.check_no_divergence(&state);
         for view in &state.nodes {
             // A member that is down while it waits for its promotion would never catch up.
             // A member of the healed majority may be needed to commit its own removal.
@@ -458,9 +471,9 @@ impl Cluster {
                 continue;
             }
             match &view.condition {
-                Condition::Up => self.tend_running(view, state.time),
-                Condition::Down => self.tend_stopped(view.id, None, state.time),
-                Condition::Stopped(why) => self.tend_stopped(view.id, Some(why), state.time),
+                Condition::Up => self.handle_running(view, state.time),
+                Condition::Down => self.handle_stopped(view.id, None, state.time),
+                Condition::Stopped(why) => self.handle_stopped(view.id, Some(why), state.time),
                 Condition::Starting | Condition::Paused | Condition::Removed => {}
             }
         }
@@ -474,34 +487,35 @@ impl Cluster {
         }
     }
 
-    fn tend_running(&mut self, view: &NodeView, now: Nanos) {
-        let is_intact = !self.checks.borrow().damage.may_remain(view.id);
+    fn handle_running(&mut self, view: &NodeView, now: Nanos) {
+        let is_intact = !self.checks.borrow().corruption.may_remain(view.id);
         let member = self.member(view.id);
         member.has_run = true;
-        member.futile_starts = 0;
+        member.failed_starts = 0;
         if view.role == Role::Learner {
             if now >= member.next_attempt && view.leader.is_some() {
-                member.next_attempt = now + ATTEMPT_PAUSE;
+                member.next_attempt = now + RETRY_INTERVAL;
                 self.act([Action::Promote(view.id)]);
             }
             return;
         }
         if is_intact
             && view.leader.is_some()
-            && member.lacks.is_some_and(|lacks| view.applied >= lacks)
+            && member.lost_through.is_some_and(|lost_through| view.applied >= lost_through)
         {
-            member.lacks = None;
-            member.must_ask = false;
+            member.lost_through = None;
+            member.needs_all_peers = false;
         }
-        member.may_stop &= member.held > 0 || now < member.released + NOTICE;
+        member.may_stop &=
+            member.blocking_faults > 0 || now < member.released_at + DISK_FAULT_GRACE;
     }
 
-    fn tend_stopped(&mut self, node: NodeNumber, why: Option<&String>, now: Nanos) {
+    fn handle_stopped(&mut self, node: NodeNumber, why: Option<&String>, now: Nanos) {
         let stays_down = self.healed.as_ref().is_some_and(|healed| !healed.contains(&node));
-        let failure = why.and(self.start_failures.borrow().of(node));
+        let failure = why.and(self.start_failures.borrow().get(node));
         let member = self.member(node);
         if let Some(why) = why
-            && member.lacks.is_none()
+            && member.lost_through.is_none()
             && !member.may_stop
             && failure != Some(StartFailure::JoinUnconfirmed)
         {
@@ -510,15 +524,15 @@ impl Cluster {
             self.violations.push(Violation::new(Property::RunningMembers, detail));
             return;
         }
-        if stays_down || member.held > 0 || now < member.next_attempt {
+        if stays_down || member.blocking_faults > 0 || now < member.next_attempt {
             return;
         }
-        member.next_attempt = now + ATTEMPT_PAUSE;
-        member.futile_starts += 1;
+        member.next_attempt = now + RETRY_INTERVAL;
+        member.failed_starts += 1;
         if failure == Some(StartFailure::AlreadyBootstrapped) {
             self.act([Action::Fault(node, DiskFault::Wipe(true)), Action::Restart(node)]);
-        } else if member.lacks.is_some()
-            && member.futile_starts > FUTILE_STARTS
+        } else if member.lost_through.is_some()
+            && member.failed_starts > MAX_FAILED_STARTS
             && !self.self_healing
         {
             self.act([Action::LoseDisk(node)]);

@@ -1,7 +1,7 @@
-//! Checks that a majority of the listed voters has synced each confirmed write.
+//! Checks that a majority of the listed voters has synced each acknowledged write.
 //!
-//! A member confirms a write when it applies it. So each write is checked when the first member
-//! applies it, even if its client no longer waits.
+//! A member acknowledges a write when it applies it. So each write is checked when the first member
+//! applies it, even if its client is no longer waiting.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ struct Disk {
 }
 
 impl Disk {
-    fn look(&mut self, event: &Event) {
+    fn observe(&mut self, event: &Event) {
         match *event {
             Event::Started { member, .. } => self.member = member,
             Event::Note(Note::LogOpened { .. }) => self.unsynced.clear(),
@@ -56,20 +56,20 @@ impl Disk {
 }
 
 impl Durability {
-    /// The node starts with an empty disk.
+    /// Records that the node starts with an empty disk.
     pub fn replace_disk(&mut self, node: NodeNumber) {
         self.former.extend(self.disks.remove(&node));
     }
 
     /// Checks an event of `node`. `lists` are the listed voters before and after its step.
-    pub fn look(
+    pub fn observe(
         &mut self,
         node: NodeNumber,
         at: Nanos,
         event: &Event,
         lists: &[&[Voter]],
     ) -> Option<Violation> {
-        self.disks.entry(node).or_default().look(event);
+        self.disks.entry(node).or_default().observe(event);
         match event {
             Event::Note(Note::Entry {
                 index, change: Change::Membership { voters, .. }, ..
@@ -125,13 +125,13 @@ mod tests {
     fn is_durable(events: &[Event]) -> bool {
         let voters = [1, 2, 3].map(|node| Voter { id: node.into(), node, has_started: true });
         let mut durability = Durability::default();
-        let mut look = |node, event: &Event| durability.look(node, 0, event, &[&voters]);
+        let mut observe = |node, event: &Event| durability.observe(node, 0, event, &[&voters]);
         for (node, events) in [(1, &[logged(2), synced(5)][..]), (2, events)] {
-            look(node, &Event::Started { member: node.into(), applied: 0, revision: 1 });
-            assert!(events.iter().all(|event| look(node, event).is_none()));
+            observe(node, &Event::Started { member: node.into(), applied: 0, revision: 1 });
+            assert!(events.iter().all(|event| observe(node, event).is_none()));
         }
         let change = Change::Txn { operations: 1 };
-        look(1, &Event::Applied { index: 5, term: 2, revision: 2, change }).is_none()
+        observe(1, &Event::Applied { index: 5, term: 2, revision: 2, change }).is_none()
     }
 
     fn logged(term: u64) -> Event {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_later_membership_can_replace_the_list() {
+    fn only_a_later_membership_entry_can_override_the_listed_voters() {
         let alone = |index| {
             let change = Change::Membership { voters: vec![1], learners: Vec::new() };
             Event::Note(Note::Entry { index, term: 2, command: 0, change })

@@ -4,17 +4,17 @@ use std::fmt;
 
 use coracle_core::platform::SplitMix64;
 
-/// The end of a fault that lasts until its member is healed.
+/// The `end` of a fault that lasts until its member is healed.
 pub const LASTING: u64 = u64::MAX;
 
 /// One fault of a run. Times are virtual milliseconds since its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fault {
-    pub kind: Kind,
+    pub kind: FaultKind,
     pub begin: u64,
     pub end: u64,
     pub victim: Victim,
-    /// The fault's strength; its meaning depends on the [`Kind`].
+    /// The fault's parameter, such as its strength; its meaning depends on the [`FaultKind`].
     pub amount: u32,
 }
 
@@ -43,19 +43,19 @@ impl Fault {
 }
 
 macro_rules! kinds {
-    ($($(#[$meta:meta])* $kind:ident $words:literal)*) => {
-        /// The kinds of faults.
+    ($($(#[$meta:meta])* $kind:ident $description:literal)*) => {
+        /// The kinds of faults. The variant names, in kebab case, are values of `--with`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Kind {
+        pub enum FaultKind {
             $($(#[$meta])* $kind,)*
         }
 
-        impl Kind {
-            pub const ALL: &[Kind] = &[$(Kind::$kind),*];
+        impl FaultKind {
+            pub const ALL: &[FaultKind] = &[$(FaultKind::$kind),*];
 
-            fn words(self) -> &'static str {
+            fn description(self) -> &'static str {
                 match self {
-                    $(Kind::$kind => $words,)*
+                    $(FaultKind::$kind => $description,)*
                 }
             }
         }
@@ -63,8 +63,8 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// The others only notice its silence. Like after all faults that end a process, the process is
-    /// restarted when the fault ends.
+    /// The process dies without closing its connections. As with every fault that kills a process,
+    /// it is restarted when the fault ends.
     Crash "is killed"
     /// The amount is the number of disk operations before the power failure.
     PowerLoss "loses its power during a disk operation"
@@ -106,7 +106,7 @@ kinds! {
     /// The amount selects the bit.
     FlipBit "is killed, and a bit of its disk flips"
     TearLog "is killed, and its log loses its last bytes"
-    /// The amount determines whether the log hangs, the state, or both.
+    /// The amount determines whether I/O hangs on the log, the backend, or both.
     HungDisk "has a disk that hangs"
     NotDialled "can call the others, but cannot be called"
     NotDialling "can be called, but cannot call the others"
@@ -119,100 +119,103 @@ kinds! {
     FailedChange "fails right after a step of a membership change"
     /// The amount determines the change, and when its requests are cancelled.
     CancelledChange "sees a membership change whose client gives up"
-    /// The amount determines which of the others.
+    /// The amount determines which links are cut.
     HalfIsolate "loses its links to half of the others"
     Split "and all others lose all their links"
     /// `kill -9`.
     Exit "is killed, and its connections close"
-    /// The amount determines which link.
+    /// The amount determines which link is cut.
     ClosedLink "loses a link, whose connections close"
-    /// As behind a proxy that has stopped.
+    /// Simulates a member behind a proxy that has stopped.
     ClosedLinks "loses all its links, whose connections close"
-    /// As behind a proxy that restarts: the messages under way are lost, and the links work.
+    /// Simulates a proxy restart: messages in flight are lost, but the links keep working.
     Reconnect "has to open all its connections again"
     /// The amount is the new timeout, in thousandths of the usual one.
     OtherTimeout "is restarted with another election timeout"
-    /// The amount determines the file, the place, whether a bit flips or the file is cut off, and
-    /// whether the member runs meanwhile. Only for members that heal, beside any other fault.
+    /// The amount determines the file, the offset, whether a bit flips or the file is truncated,
+    /// and whether the member keeps running. Used only with self-healing; may overlap any other
+    /// fault.
     Damage "has a damaged file"
     DamageLog "is killed, and a bit of its log flips"
-    /// For the next three, each bit of the amount adds the node with its number to the victim.
+    /// For this fault and the next two, bit N of the amount makes node N a victim too.
     CopyDisks "and some others have their disks copied"
     RollBack "and some others get the last copies of their disks"
     /// They start with `--initial-cluster-state=existing`, unless the amount is odd.
     Wipe "and some others start with empty disks"
     /// With an odd amount, the value is removed.
     AlterValue "is killed, and a stored value changes without any damage"
-    /// As `Damage` at a stop, but whatever the other members have lost.
+    /// Like `Damage` on a stopped member, but injected even if other members have lost data.
     LateDamage "is killed, and a file is damaged"
     /// The amount is the duration of each job of its backend worker, in milliseconds.
     SlowBackend "applies long entries slowly"
     /// The amount is the mean length of its pauses in milliseconds. It runs for 100 ms after each.
     Starved "is starved of CPU time"
-    /// For the next two, the amount is the size of the largest message that arrives, in bytes.
+    /// For this fault and the next, the amount is the size in bytes of the largest message that is
+    /// delivered.
     LosesLarge "has links that lose large messages"
     LosesLargeInbound "receives no large messages"
 }
 
-impl Kind {
-    /// The kinds from which each run chooses. Later steps of a plan add the others.
-    pub fn independent() -> impl Iterator<Item = Kind> {
-        Kind::ALL.iter().copied().filter(|kind| *kind < Kind::HalfIsolate)
+impl FaultKind {
+    /// The kinds that any run may draw. Later stages of planning add the others.
+    pub fn independent() -> impl Iterator<Item = FaultKind> {
+        FaultKind::ALL.iter().copied().filter(|kind| *kind < FaultKind::HalfIsolate)
     }
 
     /// Whether the fault can destroy data that the member had acknowledged, so that the other
     /// members must have all entries.
-    pub fn destroys(self) -> bool {
-        matches!(self, Kind::LoseDisk | Kind::Damage | Kind::DamageLog) || self.deceives()
+    pub fn destroys_data(self) -> bool {
+        matches!(self, FaultKind::LoseDisk | FaultKind::Damage | FaultKind::DamageLog)
+            || self.loses_data_silently()
     }
 
-    /// Whether the member may continue to vote although it has lost data that it had acknowledged.
-    /// No other fault may occur meanwhile, since Raft does not protect against that.
-    pub fn deceives(self) -> bool {
-        matches!(self, Kind::PutBack | Kind::FlipBit | Kind::TearLog)
+    /// Whether the member may keep voting although it has lost data that it had acknowledged. No
+    /// other fault may overlap it, since Raft does not tolerate such a loss.
+    pub fn loses_data_silently(self) -> bool {
+        matches!(self, FaultKind::PutBack | FaultKind::FlipBit | FaultKind::TearLog)
     }
 
-    /// Whether the fault is one of those in `cluster/losses.rs`, which occur beside any other.
+    /// Whether the fault is one of those in `cluster/losses.rs`, which may overlap any other.
     pub fn is_loss(self) -> bool {
-        use Kind::*;
+        use FaultKind::*;
         matches!(self, CopyDisks | RollBack | Wipe | AlterValue | LateDamage)
     }
 
     /// Whether the fault may change the number of members.
     pub fn changes_members(self) -> bool {
-        use Kind::*;
+        use FaultKind::*;
         matches!(self, AddNode | AddVoter | RemoveNode | FailedChange | CancelledChange)
     }
 
     /// Whether the fault affects links, and not the member itself.
     pub fn affects_links(self) -> bool {
-        use Kind::*;
+        use FaultKind::*;
         matches!(self, Isolate | Partition | Mute | Deaf | NotDialled | NotDialling)
             || matches!(self, HalfIsolate | Split | ClosedLink | ClosedLinks)
             || matches!(self, SlowLink | SlowLinks | NarrowLinks | LossyNetwork | Reordering)
             || matches!(self, LosesLarge | LosesLargeInbound)
     }
 
-    /// Whether the fault is a state that can last, and not a single event.
-    pub fn can_last(self) -> bool {
-        use Kind::*;
+    /// Whether the fault is a condition that can persist, rather than a one-time event.
+    pub fn can_persist(self) -> bool {
+        use FaultKind::*;
         let is_request =
             matches!(self, Elect | Transfer | AddNode | AddVoter | RemoveNode | CancelledChange);
-        !is_request && self != Reconnect && !self.destroys() && !self.is_loss()
+        !is_request && self != Reconnect && !self.destroys_data() && !self.is_loss()
     }
 
     /// Draws a random amount for a fault of this kind.
     pub fn draw_amount(self, random: &mut SplitMix64) -> u32 {
         match self {
-            Kind::PowerLoss | Kind::DiskError => logarithmic(random, 1, 200) as u32 - 1,
-            Kind::NarrowLinks => logarithmic(random, 10_000, 1_000_000) as u32,
-            Kind::SlowDisk | Kind::SlowLink | Kind::SlowLinks => {
-                logarithmic(random, 5, 2_000) as u32
+            FaultKind::PowerLoss | FaultKind::DiskError => log_uniform(random, 1, 200) as u32 - 1,
+            FaultKind::NarrowLinks => log_uniform(random, 10_000, 1_000_000) as u32,
+            FaultKind::SlowDisk | FaultKind::SlowLink | FaultKind::SlowLinks => {
+                log_uniform(random, 5, 2_000) as u32
             }
-            Kind::OtherTimeout => 800 + random.below(800) as u32,
-            Kind::LossyNetwork => 10 + random.below(300) as u32,
-            Kind::Reordering => logarithmic(random, 5, 1_000) as u32,
-            Kind::WrongClock => match random.chance(50) {
+            FaultKind::OtherTimeout => 800 + random.below(800) as u32,
+            FaultKind::LossyNetwork => 10 + random.below(300) as u32,
+            FaultKind::Reordering => log_uniform(random, 5, 1_000) as u32,
+            FaultKind::WrongClock => match random.chance(50) {
                 true => 1_000 + random.below(1_000) as u32,
                 false => 500 + random.below(500) as u32,
             },
@@ -221,17 +224,17 @@ impl Kind {
     }
 }
 
-/// A random number from `least` to `most`; all orders of magnitude are equally likely.
-pub fn logarithmic(random: &mut SplitMix64, least: u64, most: u64) -> u64 {
+/// A log-uniform random number from `min` to `max`: all orders of magnitude are equally likely.
+pub fn log_uniform(random: &mut SplitMix64, min: u64, max: u64) -> u64 {
     let share = random.below(1 << 32) as f64 / (1u64 << 32) as f64;
-    let drawn = (least as f64) * (most as f64 / least as f64).powf(share);
-    (drawn.round() as u64).clamp(least, most)
+    let drawn = (min as f64) * (max as f64 / min as f64).powf(share);
+    (drawn.round() as u64).clamp(min, max)
 }
 
-/// Like [`logarithmic`], but the larger of two draws: for intervals whose shortest values make a
-/// run so expensive that each of them would cost many other seeds.
-pub fn mostly_large(random: &mut SplitMix64, least: u64, most: u64) -> u64 {
-    logarithmic(random, least, most).max(logarithmic(random, least, most))
+/// Like [`log_uniform`], but the larger of two draws. Used for intervals whose smallest values make
+/// a run as expensive as many other runs together.
+pub fn log_uniform_skewed(random: &mut SplitMix64, min: u64, max: u64) -> u64 {
+    log_uniform(random, min, max).max(log_uniform(random, min, max))
 }
 
 impl fmt::Display for Fault {
@@ -245,9 +248,9 @@ impl fmt::Display for Fault {
             Victim::Leader => write!(f, "the leader")?,
             Victim::RevokingLeader => write!(f, "the next leader that revokes a lease")?,
             Victim::ChangingLeader => write!(f, "the next leader that changes the membership")?,
-            Victim::Node(place) => write!(f, "existing node {}", place + 1)?,
-            Victim::Follower(place) => write!(f, "follower {}", place + 1)?,
+            Victim::Node(index) => write!(f, "existing node {}", index + 1)?,
+            Victim::Follower(index) => write!(f, "follower {}", index + 1)?,
         }
-        write!(f, " {} ({})", self.kind.words(), self.amount)
+        write!(f, " {} ({})", self.kind.description(), self.amount)
     }
 }

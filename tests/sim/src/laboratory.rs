@@ -1,6 +1,6 @@
 //! The laboratory without a browser: runs the conductor and its nodes in one thread.
 //!
-//! The conductor and the nodes are the same code as in the page. Only the Web Workers and the
+//! The conductor and the nodes are the same code as in the web UI. Only the Web Workers and the
 //! browser's file system are replaced.
 
 use std::collections::BTreeMap;
@@ -27,19 +27,19 @@ pub struct Output {
 }
 
 /// What an [`Observer`] receives about a node.
-pub enum Seen<'a> {
+pub enum Observation<'a> {
     /// A process starts, with the disk of the previous process or with an empty one.
     Started { is_new: bool },
     /// The output of a step, and the process after it.
     Stepped(&'a StepOutput, &'a NodeProcess),
     /// The disk of a running process after the step in which it has opened its log.
     OpenedLog(&'a MemoryDisk),
-    /// The process panicked and has ended.
+    /// The process panicked and has exited.
     Panicked(&'a str),
 }
 
-/// Is called for every start and every step of a process.
-pub type Observer = Box<dyn FnMut(NodeNumber, Seen<'_>)>;
+/// Called for every start and every step of a process.
+pub type Observer = Box<dyn FnMut(NodeNumber, Observation<'_>)>;
 
 /// A laboratory in the current thread.
 pub struct Laboratory {
@@ -51,9 +51,9 @@ pub struct Laboratory {
     /// How often the process of each node was started.
     starts: BTreeMap<NodeNumber, u64>,
     observer: Option<Observer>,
-    /// If it is set, the input of every step is added.
+    /// If set, records the input of every step.
     pub inputs: Option<BTreeMap<NodeNumber, Vec<StepInput>>>,
-    /// The last text that the conductor asked to have saved.
+    /// The metadata that the conductor last saved, for [`BootConfig::memory`].
     pub memory: Option<String>,
     reports: Vec<Report>,
     next_id: u64,
@@ -71,28 +71,30 @@ impl Laboratory {
     }
 
     pub fn boot(boot: BootConfig) -> Laboratory {
-        let mut laboratory = Laboratory::at_rest(boot);
-        laboratory.set_going();
+        let mut laboratory = Laboratory::unstarted(boot);
+        laboratory.initialize();
         laboratory
     }
 
-    /// A laboratory that also records what the page's pictures show.
+    /// A laboratory that also records the data for the web UI's visualizations.
     pub fn with_pictures(settings: Settings) -> Laboratory {
-        let mut laboratory = Laboratory::at_rest(BootConfig { settings, ..BootConfig::default() });
+        let mut laboratory =
+            Laboratory::unstarted(BootConfig { settings, ..BootConfig::default() });
         laboratory.conductor = laboratory.conductor.with_pictures();
-        laboratory.set_going();
+        laboratory.initialize();
         laboratory
     }
 
     /// A laboratory that calls `observer` for every step.
     pub fn observed(settings: Settings, observer: Observer) -> Laboratory {
-        let mut laboratory = Laboratory::at_rest(BootConfig { settings, ..BootConfig::default() });
+        let mut laboratory =
+            Laboratory::unstarted(BootConfig { settings, ..BootConfig::default() });
         laboratory.observer = Some(observer);
-        laboratory.set_going();
+        laboratory.initialize();
         laboratory
     }
 
-    fn at_rest(boot: BootConfig) -> Laboratory {
+    fn unstarted(boot: BootConfig) -> Laboratory {
         Laboratory {
             conductor: Conductor::new(boot),
             disks: BTreeMap::new(),
@@ -107,17 +109,20 @@ impl Laboratory {
         }
     }
 
-    /// How the data of `node` compares with that of its peers; `None` unless it runs.
-    pub fn standing(&self, node: NodeNumber) -> Option<coracle_core::node::DivergenceStatus> {
+    /// The divergence status of `node` relative to its peers; `None` unless it is running.
+    pub fn divergence_status(
+        &self,
+        node: NodeNumber,
+    ) -> Option<coracle_core::node::DivergenceStatus> {
         self.processes.get(&node)?.divergence_status()
     }
 
-    fn set_going(&mut self) {
+    fn initialize(&mut self) {
         self.conductor.request(Request::Speed(Speed::Paused));
         self.work();
     }
 
-    /// Processes all outputs of the conductor, until there are none.
+    /// Executes the conductor's tasks until none remain.
     pub fn work(&mut self) {
         loop {
             let tasks = self.conductor.next_tasks();
@@ -125,21 +130,23 @@ impl Laboratory {
                 break;
             }
             for task in tasks {
-                self.carry_out(task);
+                self.execute(task);
             }
         }
         self.reports.extend(self.conductor.reports(false));
     }
 
-    fn carry_out(&mut self, task: Task) {
+    fn execute(&mut self, task: Task) {
         match task {
             Task::Spawn { node, image } => {
                 if let Some(observer) = &mut self.observer {
-                    observer(node, Seen::Started { is_new: image.is_some() });
+                    observer(node, Observation::Started { is_new: image.is_some() });
                 }
                 if let Some(image) = image {
-                    self.disks
-                        .insert(node, disk_of(&image).expect("memory takes what it is given"));
+                    self.disks.insert(
+                        node,
+                        disk_from_image(&image).expect("memory takes what it is given"),
+                    );
                 }
                 let disk = self.disks.entry(node).or_default().clone();
                 self.processes.insert(node, NodeProcess::new(Arc::new(disk)));
@@ -150,9 +157,9 @@ impl Laboratory {
             Task::SaveMetadata(text) => self.memory = Some(text),
             Task::Query { node, query } => {
                 let process = self.processes.get(&node);
-                let seen =
+                let result =
                     process.map_or(Err("it has no process".to_owned()), |it| it.query(&query));
-                self.conductor.on_query_result(node, seen);
+                self.conductor.on_query_result(node, result);
             }
             Task::Step { node, input } => {
                 self.steps += 1;
@@ -163,24 +170,24 @@ impl Laboratory {
                 if let Some(observer) = &mut self.observer {
                     match catch(|| process.step(input)) {
                         Ok(output) => {
-                            observer(node, Seen::Stepped(&output, process));
+                            observer(node, Observation::Stepped(&output, process));
                             if let Some(disk) = self.disks.get(&node).filter(|_| opens_log(&output))
                             {
-                                observer(node, Seen::OpenedLog(disk));
+                                observer(node, Observation::OpenedLog(disk));
                             }
                             self.conductor.on_step_output(node, output);
                         }
-                        Err(said) => {
+                        Err(message) => {
                             // Dropping the process could panic again, since it stopped in the
                             // middle of a step.
                             std::mem::forget(self.processes.remove(&node));
-                            observer(node, Seen::Panicked(&said));
-                            self.conductor.on_process_failure(node, said);
+                            observer(node, Observation::Panicked(&message));
+                            self.conductor.on_process_failure(node, message);
                         }
                     }
                     return;
                 }
-                // Encoded as bytes, like between the workers of the page.
+                // Round-trip the input through its encoding, as between the browser's Web Workers.
                 let bytes = coracle_lab::encode(&input).expect("inputs can be encoded");
                 let output = step_bytes(process, &bytes).expect("the process takes its input");
                 let output = coracle_lab::decode(&output).expect("outputs can be decoded");
@@ -194,7 +201,7 @@ impl Laboratory {
         self.next_id
     }
 
-    /// Sends a request to the conductor and works until the answer arrives.
+    /// Sends a request to the conductor and executes tasks until the response arrives.
     pub fn ask(&mut self, make: impl FnOnce(u64) -> Request) -> Result<LabResponse, String> {
         let id = self.id();
         self.conductor.request(make(id));
@@ -212,7 +219,7 @@ impl Laboratory {
         panic!("no answer to a request");
     }
 
-    /// Performs an action, like a visitor of the page.
+    /// Performs an action, as a user of the web UI would.
     pub fn act(&mut self, action: Action) {
         self.try_act(action).expect("the action is possible");
     }
@@ -226,7 +233,7 @@ impl Laboratory {
         self.ask(|id| Request::Run { id, millis: millis as f64 }).expect("time passes");
     }
 
-    /// Runs a command of the terminal until it ends, and advances virtual time as needed.
+    /// Runs a terminal command until it exits, advancing virtual time as needed.
     pub fn exec(&mut self, line: &str, node: Option<NodeNumber>) -> Output {
         let id = self.start(line, node, true);
         for _ in 0..100_000 {
@@ -253,7 +260,7 @@ impl Laboratory {
         self.work();
     }
 
-    /// Starts a command; returns its number.
+    /// Starts a command and returns its ID.
     pub fn start(&mut self, line: &str, node: Option<NodeNumber>, advance: bool) -> u64 {
         let id = self.id();
         let line = line.to_owned();
@@ -294,7 +301,7 @@ impl Laboratory {
         std::mem::take(&mut self.reports)
     }
 
-    /// The frame that the page would receive for the time since the last call.
+    /// The frame that the web UI would receive for the time since the last call.
     pub fn frame(&mut self) -> Frame {
         let mut frame = Frame::default();
         for report in self.conductor.reports(true) {
@@ -306,12 +313,12 @@ impl Laboratory {
         frame
     }
 
-    /// How often the node's process was started. It identifies the process that gives an answer.
+    /// How often the node's process was started. This identifies the process that sent a response.
     pub fn starts(&self, node: NodeNumber) -> u64 {
         self.starts.get(&node).copied().unwrap_or(0)
     }
 
-    /// The running nodes that count pending proposals, each with their number.
+    /// The running nodes that have pending proposals, each with its count.
     pub fn pending_proposals(&self) -> Vec<(NodeNumber, u64)> {
         let all = self.processes.iter();
         let counts = all.filter_map(|(node, process)| Some((*node, process.proposals_pending()?)));
@@ -328,11 +335,11 @@ impl Laboratory {
 
     /// Drops what commands have printed so far, which would otherwise fill the memory in a long
     /// run.
-    pub fn forget_reports(&mut self) {
+    pub fn clear_reports(&mut self) {
         self.reports.clear();
     }
 
-    /// What a command printed, if it has ended.
+    /// What a command printed, if it has exited.
     pub fn finished(&self, command: u64) -> Option<Output> {
         let ended = |report: &Report| matches!(report, Report::Exit { id, .. } if *id == command);
         self.reports.iter().any(ended).then(|| self.output(command))
@@ -380,9 +387,9 @@ impl Laboratory {
         leader_of(&state).expect("just found")
     }
 
-    /// The images of all disks, as a page finds them after it is reloaded.
+    /// The images of all disks, as the web UI finds them after a page reload.
     pub fn images(&self) -> BTreeMap<NodeNumber, DiskImage> {
-        let image = |disk: &MemoryDisk| image_of(disk).expect("memory can be read");
+        let image = |disk: &MemoryDisk| image_from_disk(disk).expect("memory can be read");
         self.disks.iter().map(|(node, disk)| (*node, image(disk))).collect()
     }
 }
@@ -397,26 +404,27 @@ pub fn leader_of(lab: &Lab) -> Option<NodeNumber> {
 }
 
 impl Laboratory {
-    /// A copy of the node's disk, for [`Laboratory::put_back`].
+    /// A copy of the node's disk, for [`Laboratory::restore_disk`].
     pub fn copy_disk(&self, node: NodeNumber) -> DiskImage {
-        image_of(&self.disks[&node]).expect("memory can be read")
+        image_from_disk(&self.disks[&node]).expect("memory can be read")
     }
 
     /// Replaces the disk of a node that has no process with a copy.
-    pub fn put_back(&mut self, node: NodeNumber, copy: &DiskImage) {
+    pub fn restore_disk(&mut self, node: NodeNumber, copy: &DiskImage) {
         assert!(!self.processes.contains_key(&node), "node {node} runs");
-        self.disks.insert(node, disk_of(copy).expect("memory takes what it is given"));
+        self.disks.insert(node, disk_from_image(copy).expect("memory takes what it is given"));
     }
 }
 
-/// A process that stops in the same step may have torn its log again.
+/// Whether the step opened the log and the process is still running. A process that stops in the
+/// same step may have torn its log again.
 fn opens_log(output: &StepOutput) -> bool {
     let events = || output.events.iter().map(|(_, event)| event);
     events().any(|event| matches!(event, Event::Note(Note::LogOpened { .. })))
         && !events().any(|event| matches!(event, Event::Stopped { .. }))
 }
 
-fn disk_of(image: &DiskImage) -> io::Result<MemoryDisk> {
+fn disk_from_image(image: &DiskImage) -> io::Result<MemoryDisk> {
     let disk = MemoryDisk::default();
     for (name, bytes) in image.iter() {
         disk.open(name, true)?.write_at(0, bytes)?;
@@ -424,7 +432,7 @@ fn disk_of(image: &DiskImage) -> io::Result<MemoryDisk> {
     Ok(disk)
 }
 
-fn image_of(disk: &MemoryDisk) -> io::Result<DiskImage> {
+fn image_from_disk(disk: &MemoryDisk) -> io::Result<DiskImage> {
     let read = |name: String| {
         let file = disk.open(&name, false)?;
         let mut bytes = vec![0; file.len()? as usize];

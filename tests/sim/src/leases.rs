@@ -7,7 +7,7 @@ use coracle_lab::protocol::{MILLISECOND, Nanos};
 
 use crate::violation::{Property, Violation};
 
-/// A leader looks for expired leases every half second, and revoking one must be committed.
+/// A leader checks for expired leases every half second, and must then commit the revocation.
 const EXPIRY_SLACK: Nanos = 1_500 * MILLISECOND;
 /// How many round trips it may take to revoke a lease: leases that expired earlier are revoked
 /// first.
@@ -22,11 +22,11 @@ pub struct Lease {
     pub ttl: u64,
     /// When the last successful renewal was requested; at first, when the lease was requested.
     pub renewed: Nanos,
-    /// When the last attempt to renew the lease ended, successfully or not.
-    pub touched: Nanos,
+    /// When the last attempt to renew the lease finished, successfully or not.
+    pub last_attempt: Nanos,
     /// Number of renewals in progress.
-    pub renewals: u32,
-    /// When each successful call to renew it began and ended.
+    pub pending_renewals: u32,
+    /// The start and end time of each successful renewal.
     pub confirmed: Vec<RangeInclusive<Nanos>>,
     /// When a client first requested to revoke it.
     pub revoked: Option<Nanos>,
@@ -35,21 +35,30 @@ pub struct Lease {
 impl Lease {
     pub fn granted(id: i64, ttl: u64, started: Nanos, ended: Nanos) -> Lease {
         let confirmed = Vec::new();
-        Lease { id, ttl, renewed: started, touched: ended, renewals: 0, confirmed, revoked: None }
+        Lease {
+            id,
+            ttl,
+            renewed: started,
+            last_attempt: ended,
+            pending_renewals: 0,
+            confirmed,
+            revoked: None,
+        }
     }
 }
 
 /// The conditions of the run that affect leases.
 pub struct Conditions<'a> {
-    /// When each lease ended.
+    /// When each lease expired or was revoked.
     pub ended: &'a BTreeMap<i64, Nanos>,
     /// The speed of the fastest clock during the run; 1 is the correct speed.
-    pub fastest: f64,
+    pub fastest_clock: f64,
     /// Since when the cluster has been healthy, with one leader and correct clocks.
-    pub calm: Nanos,
-    /// When the leader of that time handed over, if it did. It may just then have noticed a fault
-    /// that has ended, such as a write that has hung for two election timeouts.
-    pub hand_over: Option<Nanos>,
+    pub healthy_since: Nanos,
+    /// When leadership was first transferred after `healthy_since`, if it was. The leader may only
+    /// then have noticed a fault that has ended, such as a write that hung for two election
+    /// timeouts.
+    pub leader_transfer: Option<Nanos>,
     /// By how much a new leader extends each lease: an election timeout.
     pub extension: Nanos,
     /// The duration of a round trip between members with a sync, in a healthy cluster.
@@ -66,10 +75,11 @@ fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
     let ttl = lease.ttl * SECOND;
     let seconds = |at: Nanos| at as f64 / 1e9;
     let ended = conditions.ended.get(&lease.id).copied();
-    let least = (ttl as f64 / conditions.fastest) as Nanos;
-    let own = lease.revoked.is_some_and(|revoked| ended.is_none_or(|ended| revoked <= ended));
+    let min_lifetime = (ttl as f64 / conditions.fastest_clock) as Nanos;
+    let is_revoked_by_client =
+        lease.revoked.is_some_and(|revoked| ended.is_none_or(|ended| revoked <= ended));
     match ended {
-        Some(ended) if !own && ended < lease.renewed + least => {
+        Some(ended) if !is_revoked_by_client && ended < lease.renewed + min_lifetime => {
             let detail = format!(
                 "lease {:x} of {} s was renewed at {:.3} s and ended at {:.3} s",
                 lease.id,
@@ -81,22 +91,23 @@ fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
         }
         _ => {}
     }
-    let since = match lease.renewed > conditions.calm {
-        true => lease.touched,
-        false => lease.touched.max(conditions.calm) + conditions.extension,
+    let since = match lease.renewed > conditions.healthy_since {
+        true => lease.last_attempt,
+        false => lease.last_attempt.max(conditions.healthy_since) + conditions.extension,
     };
     let lifetime = ttl + EXPIRY_SLACK + EXPIRY_ROUND_TRIPS * conditions.round_trip;
-    // The successor extends a lease that it has not renewed itself, unless that was overdue.
+    // The new leader extends a lease that it has not renewed itself, unless the lease was already
+    // overdue.
     let extended =
-        conditions.hand_over.filter(|at| (lease.renewed..=since + lifetime).contains(at));
+        conditions.leader_transfer.filter(|at| (lease.renewed..=since + lifetime).contains(at));
     let last = extended.map_or(since, |at| since.max(at + conditions.extension)) + lifetime;
-    let is_endless = lease.renewals == 0 && last < ended.unwrap_or(conditions.now);
+    let is_endless = lease.pending_renewals == 0 && last < ended.unwrap_or(conditions.now);
     let detail = || {
         format!(
             "lease {:x} of {} s was touched at {:.3} s, and had not ended at {:.3} s",
             lease.id,
             lease.ttl,
-            seconds(lease.touched),
+            seconds(lease.last_attempt),
             seconds(last)
         )
     };
@@ -107,21 +118,21 @@ fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
 mod tests {
     use super::*;
 
-    fn judge(ended: Option<u64>, now: u64) -> Option<Property> {
-        judge_with_hand_over(None, ended, now)
+    fn verdict(ended: Option<u64>, now: u64) -> Option<Property> {
+        verdict_with_transfer(None, ended, now)
     }
 
-    /// Judges a lease of 5 s whose last renewal lasted from 12 s to 13 s. Times are in seconds.
-    fn judge_with_hand_over(at: Option<u64>, ended: Option<u64>, now: u64) -> Option<Property> {
+    /// Checks a 5 s lease whose last renewal took from 12 s to 13 s. Times are in seconds.
+    fn verdict_with_transfer(at: Option<u64>, ended: Option<u64>, now: u64) -> Option<Property> {
         let mut lease = Lease::granted(7, 5, 10 * SECOND, 11 * SECOND);
         lease.renewed = 12 * SECOND;
-        lease.touched = 13 * SECOND;
+        lease.last_attempt = 13 * SECOND;
         let ended = ended.map(|at| (7, at * SECOND)).into_iter().collect();
         let conditions = Conditions {
             ended: &ended,
-            fastest: 1.0,
-            calm: 0,
-            hand_over: at.map(|at| at * SECOND),
+            fastest_clock: 1.0,
+            healthy_since: 0,
+            leader_transfer: at.map(|at| at * SECOND),
             extension: 3 * SECOND,
             round_trip: 20 * MILLISECOND,
             now: now * SECOND,
@@ -130,24 +141,28 @@ mod tests {
     }
 
     #[test]
-    fn a_hand_over_after_the_faults_extends_a_lease_by_one_election_timeout() {
+    fn a_leadership_transfer_after_the_faults_extends_a_lease_by_one_election_timeout() {
         let endless = Some(Property::LeasesNotEndless);
-        for (case, hand_over, ended, expected) in [
+        for (case, leader_transfer, ended, expected) in [
             ("it ends after its TTL and the extension", 15, 24, None),
             ("it ends later", 15, 25, endless),
             ("the successor has renewed it", 11, 20, endless),
             ("it was overdue before", 20, 21, endless),
         ] {
-            assert_eq!(judge_with_hand_over(Some(hand_over), Some(ended), 30), expected, "{case}");
+            assert_eq!(
+                verdict_with_transfer(Some(leader_transfer), Some(ended), 30),
+                expected,
+                "{case}"
+            );
         }
     }
 
     #[test]
-    fn a_lease_lives_for_its_time_after_the_last_renewal() {
-        assert_eq!(judge(Some(16), 30), Some(Property::LeasesNotEarly));
-        assert_eq!(judge(Some(18), 30), None);
-        assert_eq!(judge(None, 19), None);
-        assert_eq!(judge(None, 30), Some(Property::LeasesNotEndless));
-        assert_eq!(judge(Some(25), 30), Some(Property::LeasesNotEndless));
+    fn a_lease_lives_for_its_ttl_after_the_last_renewal() {
+        assert_eq!(verdict(Some(16), 30), Some(Property::LeasesNotEarly));
+        assert_eq!(verdict(Some(18), 30), None);
+        assert_eq!(verdict(None, 19), None);
+        assert_eq!(verdict(None, 30), Some(Property::LeasesNotEndless));
+        assert_eq!(verdict(Some(25), 30), Some(Property::LeasesNotEndless));
     }
 }

@@ -5,16 +5,16 @@
 //! |---|---|
 //! | [`laboratory`] | the laboratory's conductor and its nodes in one thread |
 //! | [`plan`], [`fault`] | what a seed determines: settings, load, faults |
-//! | [`cluster`], [`space`] | the nodes, their faults, and the operator who repairs them |
+//! | [`cluster`], [`quota_recovery`] | the nodes, their faults, and the operator who repairs them |
 //! | [`load`], [`watchers`], [`commands`], [`users`] | the clients, which use etcdctl |
 //! | [`run`] | runs a plan and checks the result |
 //! | [`check`], [`raft`], [`leases`], [`renewals`], [`durability`], [`probes`] | the checks |
 //! | `backlog` | the clients and the checks of runs in which members fall behind |
-//! | [`membership`] | the lists of members that the nodes show |
+//! | [`membership`] | the member lists that the nodes report |
 //! | [`shrink`], [`report`], [`panics`] | turn a failure into something that can be examined |
 //!
-//! All faults are actions of the laboratory. Therefore a run can be written as an experiment in the
-//! page's format, and the page can load it.
+//! All faults are laboratory actions, so a run can be saved as an experiment that the web UI can
+//! load.
 
 #![forbid(unsafe_code)]
 
@@ -22,7 +22,7 @@ mod backlog;
 pub mod check;
 pub mod cluster;
 pub mod commands;
-mod damage;
+mod corruption;
 pub mod durability;
 pub mod fault;
 mod histories;
@@ -34,13 +34,13 @@ pub mod membership;
 pub mod panics;
 pub mod plan;
 pub mod probes;
+pub mod quota_recovery;
 pub mod raft;
 pub mod renewals;
 pub mod report;
 mod revocations;
 pub mod run;
 pub mod shrink;
-pub mod space;
 pub mod users;
 pub mod violation;
 mod votes;
@@ -49,5 +49,5 @@ pub mod wasm;
 pub mod watchers;
 
 pub use plan::Plan;
-pub use run::{Outcome, Run, carry_out};
+pub use run::{Outcome, Run, run_plan};
 pub use violation::{Property, Violation};

@@ -1,4 +1,4 @@
-//! The clients of a run: each runs one command after the other, and the answers are recorded.
+//! The clients of a run: each runs one command at a time, and the responses are recorded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,24 +12,24 @@ use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber};
 
 use crate::check::{Answer, Guard, Operation, Outcome, Request, Write};
-use crate::commands::{Command, Line};
-use crate::fault::logarithmic;
+use crate::commands::{Command, CommandLine};
+use crate::fault::log_uniform;
 use crate::leases::Lease;
 use crate::plan::Plan;
 
 /// All clients write the same few keys, so that their operations conflict.
 const KEYS: u64 = 6;
 /// The probability, in percent, that a client's next call goes to the same member as its last one.
-const LOYALTY: u64 = 90;
+const SAME_NODE_PERCENT: u64 = 90;
 /// Number of clients that only keep a lease alive.
-const KEEPERS: u32 = 2;
+const KEEP_ALIVE_CLIENTS: u32 = 2;
 /// How long such a client waits after a failed renewal.
 const RETRY_PAUSE: Nanos = 100 * MILLISECOND;
-/// The probability, in percent, that a client gives up at a random moment of its call.
-const IMPATIENCE: u64 = 8;
-/// The same for maintenance, which is rare.
-const UPKEEP_IMPATIENCE: u64 = 30;
-/// Calls that change nothing, and whose answers are not checked.
+/// The probability, in percent, that a client cancels its call at a random moment.
+const CANCEL_PERCENT: u64 = 8;
+/// The probability, in percent, that a client cancels a maintenance call. Such calls are rare.
+const MAINTENANCE_CANCEL_PERCENT: u64 = 30;
+/// Read-only calls whose responses are not checked.
 const QUERIES: [&str; 6] = [
     "endpoint status",
     "endpoint hashkv",
@@ -42,40 +42,39 @@ const QUERIES: [&str; 6] = [
 pub struct Load {
     random: SplitMix64,
     clients: Vec<Client>,
-    /// Calls in progress, by the numbers of their commands.
+    /// Calls in progress, by command ID.
     calls: BTreeMap<u64, Call>,
     pub operations: Vec<Operation>,
     pub leases: Vec<Lease>,
     /// The newest revision that a client requested to compact.
     pub compacted: i64,
-    pause: u64,
-    /// The shortest pause of a client between two commands.
-    least_pause: Nanos,
+    think_time_ms: u64,
+    /// A client's minimum think time between two commands.
+    min_think_time: Nanos,
     round_trip_us: u64,
     /// Whether the load exhausts the quota: with long values and without compactions.
     fills_quota: bool,
     /// See [`Plan::compacts_deletions`].
     compacts_deletions: bool,
-    values: u64,
+    value_count: u64,
     /// The last revision of each key that a client received, for guards.
-    seen: BTreeMap<Bytes, i64>,
+    mod_revisions: BTreeMap<Bytes, i64>,
 }
 
 struct Client {
     node: NodeNumber,
     /// When the client starts its next command; `None` while one is running.
     next: Option<Nanos>,
-    does: Work,
+    role: ClientRole,
 }
 
 /// What a client does during the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Work {
-    /// Runs one command of any kind after the other.
-    Anything,
-    /// Keeps a lease alive, like a registered service. The number is the lease's position in
-    /// `leases`.
-    KeepLease(Option<usize>),
+enum ClientRole {
+    /// Runs random commands, one at a time.
+    Random,
+    /// Keeps a lease alive, like a registered service. The number is the lease's index in `leases`.
+    KeepAlive(Option<usize>),
 }
 
 struct Call {
@@ -86,26 +85,26 @@ struct Call {
 /// Why a command is run.
 #[derive(Clone, Debug)]
 enum Purpose {
-    /// Its answer is recorded and checked with the history.
+    /// Its response is recorded in the history and checked.
     Recorded(Request),
     Grant,
-    /// Renews the lease at this position.
+    /// Renews the lease with this index.
     Renew(usize),
-    /// Maintenance, whose answer is not checked.
-    Upkeep,
+    /// Maintenance, whose response is not checked.
+    Maintenance,
 }
 
 impl Load {
     pub fn new(plan: &Plan) -> Load {
         let mut random = SplitMix64(plan.seed ^ 0x10ad);
-        let mut client = |does| Client {
+        let mut client = |role| Client {
             node: 1 + random.below(plan.settings.nodes.into()) as NodeNumber,
             next: Some(random.below(2_000) * MILLISECOND),
-            does,
+            role,
         };
-        let usual = (0..plan.clients).map(|_| Work::Anything);
-        let keepers = (0..KEEPERS).map(|_| Work::KeepLease(None));
-        let clients = usual.chain(keepers).map(&mut client).collect();
+        let usual = (0..plan.clients).map(|_| ClientRole::Random);
+        let keep_alive = (0..KEEP_ALIVE_CLIENTS).map(|_| ClientRole::KeepAlive(None));
+        let clients = usual.chain(keep_alive).map(&mut client).collect();
         Load {
             random,
             clients,
@@ -113,20 +112,20 @@ impl Load {
             operations: Vec::new(),
             leases: Vec::new(),
             compacted: 0,
-            pause: plan.pause,
-            least_pause: 0,
+            think_time_ms: plan.think_time_ms,
+            min_think_time: 0,
             round_trip_us: plan.round_trip_us(),
             fills_quota: plan.settings.tuning.quota_bytes > 0,
             compacts_deletions: plan.compacts_deletions,
-            values: 0,
-            seen: BTreeMap::new(),
+            value_count: 0,
+            mod_revisions: BTreeMap::new(),
         }
     }
 
     /// Limits the load to one command per round trip. With low limits and a slow network, clients
-    /// that give up early would otherwise add entries faster than any cluster can replicate them.
+    /// that time out early would otherwise add entries faster than any cluster can replicate them.
     pub fn throttle(&mut self) {
-        self.least_pause = self.clients.len() as u64 * self.round_trip_us * 1_000;
+        self.min_think_time = self.clients.len() as u64 * self.round_trip_us * 1_000;
     }
 
     /// When the next client starts a command.
@@ -139,48 +138,59 @@ impl Load {
         self.calls.is_empty()
     }
 
-    /// The next command, if it is due, with its client and its node. `nodes` are the nodes that
-    /// accept commands. `told` is the newest revision up to which a watcher has received all
+    /// The next command, if one is due, with its client and its node. `nodes` are the nodes that
+    /// accept commands. `watched` is the revision up to which the watchers have received all
     /// changes.
-    pub fn draw(&mut self, now: Nanos, nodes: &[NodeNumber], told: i64) -> Option<Given> {
+    pub fn next_command(
+        &mut self,
+        now: Nanos,
+        nodes: &[NodeNumber],
+        watched: i64,
+    ) -> Option<DueCommand> {
         let due = |client: &Client| client.next.is_some_and(|next| next <= now);
         let client = self.clients.iter().position(due)?;
         let state = &mut self.clients[client];
         state.next = None;
-        if !nodes.contains(&state.node) || !self.random.chance(LOYALTY) {
+        if !nodes.contains(&state.node) || !self.random.chance(SAME_NODE_PERCENT) {
             state.node = nodes[self.random.below(nodes.len() as u64) as usize];
         }
         let node = state.node;
-        let (mut line, purpose) = match state.does {
-            Work::Anything => self.draw_command(now, told),
-            Work::KeepLease(None) => self.grant(),
-            Work::KeepLease(Some(place)) => self.renew(place),
+        let (mut line, purpose) = match state.role {
+            ClientRole::Random => self.draw_command(now, watched),
+            ClientRole::KeepAlive(None) => self.grant(),
+            ClientRole::KeepAlive(Some(index)) => self.renew(index),
         };
-        let patience = self.draw_timeout_us(&purpose);
-        line.text.push_str(&format!(" -w protobuf --command-timeout={patience}us"));
+        let timeout_us = self.draw_timeout_us(&purpose);
+        line.text.push_str(&format!(" -w protobuf --command-timeout={timeout_us}us"));
         if !matches!(purpose, Purpose::Recorded(_)) {
             line.text = line.text.replace(" -w protobuf", "");
         }
-        Some(Given { node, line, call: GivenCall(Call { client, purpose }) })
+        Some(DueCommand { node, line, call: PendingCall(Call { client, purpose }) })
     }
 
     fn draw_timeout_us(&mut self, purpose: &Purpose) -> u64 {
-        let is_upkeep = matches!(purpose, Purpose::Upkeep);
-        match self.random.chance(if is_upkeep { UPKEEP_IMPATIENCE } else { IMPATIENCE }) {
+        let is_maintenance = matches!(purpose, Purpose::Maintenance);
+        match self.random.chance(if is_maintenance {
+            MAINTENANCE_CANCEL_PERCENT
+        } else {
+            CANCEL_PERCENT
+        }) {
             true => {
-                logarithmic(&mut self.random, self.round_trip_us / 20 + 1, self.round_trip_us * 4)
+                log_uniform(&mut self.random, self.round_trip_us / 20 + 1, self.round_trip_us * 4)
             }
             false => [300_000, 1_000_000, 5_000_000][self.random.below(3) as usize],
         }
     }
 
-    fn draw_command(&mut self, now: Nanos, told: i64) -> (Line, Purpose) {
+    fn draw_command(&mut self, now: Nanos, watched: i64) -> (CommandLine, Purpose) {
         match self.random.below(100) {
             48..68 if self.compacts_deletions => {
                 let write = self.delete();
                 self.write(None, vec![write])
             }
-            74..84 if self.compacts_deletions && told > 1 => (self.compact(told), Purpose::Upkeep),
+            74..84 if self.compacts_deletions && watched > 1 => {
+                (self.compact(watched), Purpose::Maintenance)
+            }
             0..30 => {
                 let write = self.put();
                 self.write(None, vec![write])
@@ -191,9 +201,9 @@ impl Load {
             }
             36..48 => self.transaction(),
             48..70 => self.read(),
-            70..74 => self.read_past(told),
+            70..74 => self.read_at_revision(watched),
             74..96 => self.lease_command(now),
-            _ => self.upkeep(told),
+            _ => self.maintenance(watched),
         }
     }
 
@@ -208,12 +218,12 @@ impl Load {
 
     /// A value that no other operation puts; rarely a long one.
     fn value(&mut self) -> Bytes {
-        self.values += 1;
+        self.value_count += 1;
         let length = match self.random.chance(if self.fills_quota { 40 } else { 5 }) {
-            true => logarithmic(&mut self.random, 10, 20_000) as usize,
+            true => log_uniform(&mut self.random, 10, 20_000) as usize,
             false => 0,
         };
-        format!("v{}{}", self.values, ".".repeat(length)).into()
+        format!("v{}{}", self.value_count, ".".repeat(length)).into()
     }
 
     fn delete(&mut self) -> Write {
@@ -225,10 +235,10 @@ impl Load {
         }
     }
 
-    fn transaction(&mut self) -> (Line, Purpose) {
+    fn transaction(&mut self) -> (CommandLine, Purpose) {
         let guard = self.random.chance(70).then(|| {
             let key = self.key();
-            let mod_revision = self.seen.get(&key).copied().unwrap_or(0);
+            let mod_revision = self.mod_revisions.get(&key).copied().unwrap_or(0);
             Guard { key, mod_revision }
         });
         // A transaction must not write a key twice, so the second write is to a key that the first
@@ -244,15 +254,15 @@ impl Load {
         self.write(guard, writes)
     }
 
-    fn write(&mut self, guard: Option<Guard>, writes: Vec<Write>) -> (Line, Purpose) {
+    fn write(&mut self, guard: Option<Guard>, writes: Vec<Write>) -> (CommandLine, Purpose) {
         let line = match (&guard, writes.as_slice()) {
-            (None, [write]) => Line::new(words_of(write)),
-            _ => transaction_of(guard.as_ref(), &writes),
+            (None, [write]) => CommandLine::new(etcdctl_args(write)),
+            _ => txn_command(guard.as_ref(), &writes),
         };
         (line, Purpose::Recorded(Request::Write { guard, writes }))
     }
 
-    fn read(&mut self) -> (Line, Purpose) {
+    fn read(&mut self) -> (CommandLine, Purpose) {
         let serializable = self.random.chance(40);
         let (key, range_end) = match self.random.chance(30) {
             true => (Bytes::from("k"), Bytes::from("l")),
@@ -260,121 +270,130 @@ impl Load {
         };
         let consistency = if serializable { "s" } else { "l" };
         let line = format!("get {} {} --consistency={consistency}", text(&key), text(&range_end));
-        (Line::new(line), Purpose::Recorded(Request::Read { key, range_end, serializable }))
+        (CommandLine::new(line), Purpose::Recorded(Request::Read { key, range_end, serializable }))
     }
 
     /// Reads at one of the last revisions that a watcher has received. It may be compacted.
-    fn read_past(&mut self, told: i64) -> (Line, Purpose) {
+    fn read_at_revision(&mut self, watched: i64) -> (CommandLine, Purpose) {
         let (key, range_end) = (Bytes::from("k"), Bytes::from("n"));
-        let at = (told - logarithmic(&mut self.random, 1, 100) as i64).max(1);
+        let at = (watched - log_uniform(&mut self.random, 1, 100) as i64).max(1);
         let line = format!("get {} {} --rev={at}", text(&key), text(&range_end));
-        (Line::new(line), Purpose::Recorded(Request::ReadPast { key, range_end, at }))
+        (CommandLine::new(line), Purpose::Recorded(Request::ReadAtRevision { key, range_end, at }))
     }
 
     /// Grants a lease, attaches a key to a lease, or renews or revokes one.
-    fn lease_command(&mut self, now: Nanos) -> (Line, Purpose) {
-        let is_open = |lease: &Lease| {
-            let end = lease.touched + lease.ttl * 1_000 * MILLISECOND;
+    fn lease_command(&mut self, now: Nanos) -> (CommandLine, Purpose) {
+        let is_live = |lease: &Lease| {
+            let end = lease.last_attempt + lease.ttl * 1_000 * MILLISECOND;
             lease.revoked.is_none() && now < end
         };
-        let open: Vec<usize> =
-            (0..self.leases.len()).filter(|place| is_open(&self.leases[*place])).collect();
+        let live: Vec<usize> =
+            (0..self.leases.len()).filter(|index| is_live(&self.leases[*index])).collect();
         let drawn = self.random.below(100);
-        if open.is_empty() || drawn < 15 {
+        if live.is_empty() || drawn < 15 {
             return self.grant();
         }
-        let place = open[self.random.below(open.len() as u64) as usize];
+        let index = live[self.random.below(live.len() as u64) as usize];
         let value = self.value();
-        let id = self.leases[place].id;
+        let id = self.leases[index].id;
         match drawn {
             15..50 => {
                 // Few keys, so that they often move to another lease or lose theirs.
                 let key = format!("lease{}", self.random.below(4)).into();
                 let write = Write::Put { key, value };
                 let attached = if self.random.chance(80) { id } else { 0 };
-                let line = Line::new(format!("{} --lease={attached:x}", words_of(&write)));
+                let line =
+                    CommandLine::new(format!("{} --lease={attached:x}", etcdctl_args(&write)));
                 let request = Request::Write { guard: None, writes: vec![write] };
                 (line, Purpose::Recorded(request))
             }
             95.. => {
-                self.leases[place].revoked = Some(now);
-                (Line::new(format!("lease revoke {id:x}")), Purpose::Upkeep)
+                self.leases[index].revoked = Some(now);
+                (CommandLine::new(format!("lease revoke {id:x}")), Purpose::Maintenance)
             }
-            _ => self.renew(place),
+            _ => self.renew(index),
         }
     }
 
-    fn grant(&mut self) -> (Line, Purpose) {
+    fn grant(&mut self) -> (CommandLine, Purpose) {
         let ttl = 1 + self.random.below(6);
-        (Line::new(format!("lease grant {ttl}")), Purpose::Grant)
+        (CommandLine::new(format!("lease grant {ttl}")), Purpose::Grant)
     }
 
-    fn renew(&mut self, place: usize) -> (Line, Purpose) {
-        let lease = &mut self.leases[place];
-        lease.renewals += 1;
-        (Line::new(format!("lease keep-alive --once {:x}", lease.id)), Purpose::Renew(place))
+    fn renew(&mut self, index: usize) -> (CommandLine, Purpose) {
+        let lease = &mut self.leases[index];
+        lease.pending_renewals += 1;
+        (CommandLine::new(format!("lease keep-alive --once {:x}", lease.id)), Purpose::Renew(index))
     }
 
     /// A maintenance command that operators run occasionally. Only revisions that a watcher has
     /// received are compacted.
-    fn upkeep(&mut self, told: i64) -> (Line, Purpose) {
+    fn maintenance(&mut self, watched: i64) -> (CommandLine, Purpose) {
         let line = match self.random.below(10) {
-            0..6 if told > 1 && !self.fills_quota => {
-                let behind = logarithmic(&mut self.random, 1, 50) as i64 - 1;
-                return (self.compact((told - behind).max(1)), Purpose::Upkeep);
+            0..6 if watched > 1 && !self.fills_quota => {
+                let behind = log_uniform(&mut self.random, 1, 50) as i64 - 1;
+                return (self.compact((watched - behind).max(1)), Purpose::Maintenance);
             }
             0..8 => "defrag".to_owned(),
             _ => QUERIES[self.random.below(QUERIES.len() as u64) as usize].to_owned(),
         };
-        (Line::new(line), Purpose::Upkeep)
+        (CommandLine::new(line), Purpose::Maintenance)
     }
 
-    fn compact(&mut self, revision: i64) -> Line {
+    fn compact(&mut self, revision: i64) -> CommandLine {
         self.compacted = self.compacted.max(revision);
-        Line::new(format!("compaction {revision}"))
+        CommandLine::new(format!("compaction {revision}"))
     }
 
-    /// Records that the command was started with this number.
-    pub fn given(&mut self, id: u64, call: GivenCall) {
+    /// Records that the command was started with this ID.
+    pub fn on_start(&mut self, id: u64, call: PendingCall) {
         self.calls.insert(id, call.0);
     }
 
-    /// Processes a command that has ended. `is_same` says whether one process of the node gave the
-    /// whole answer. Returns `false` if the command does not belong to the load.
-    pub fn ended(&mut self, id: u64, command: &Command, now: Nanos, is_same: bool) -> bool {
+    /// Processes a command that has exited. `is_same_process` is true if the node was not restarted
+    /// during the call. Returns `false` if the command does not belong to the load.
+    pub fn on_exit(
+        &mut self,
+        id: u64,
+        command: &Command,
+        now: Nanos,
+        is_same_process: bool,
+    ) -> bool {
         let Some(Call { client, purpose }) = self.calls.remove(&id) else { return false };
-        let pause = logarithmic(&mut self.random, (self.pause / 10).max(1), self.pause * 3);
-        self.clients[client].next = Some(now + self.least_pause.max(pause * MILLISECOND));
+        let think_time_ms =
+            log_uniform(&mut self.random, (self.think_time_ms / 10).max(1), self.think_time_ms * 3);
+        self.clients[client].next =
+            Some(now + self.min_think_time.max(think_time_ms * MILLISECOND));
         match purpose {
             Purpose::Recorded(request) => {
-                self.record(format!("client {client}"), request, command, now, is_same);
+                self.record(format!("client {client}"), request, command, now, is_same_process);
             }
             Purpose::Grant => {
-                let place = self.note_grant(command, now);
-                if let Work::KeepLease(kept) = &mut self.clients[client].does {
-                    *kept = place;
+                let index = self.record_grant(command, now);
+                if let ClientRole::KeepAlive(kept) = &mut self.clients[client].role {
+                    *kept = index;
                 }
             }
-            Purpose::Renew(place) => {
-                self.leases[place].renewals -= 1;
-                self.note_renewal(place, command, now);
-                let has_ended = command.text().is_some_and(|text| text.contains("expired"));
-                if has_ended && let Work::KeepLease(kept) = &mut self.clients[client].does {
+            Purpose::Renew(index) => {
+                self.leases[index].pending_renewals -= 1;
+                self.record_renewal(index, command, now);
+                let has_expired = command.text().is_some_and(|text| text.contains("expired"));
+                if has_expired && let ClientRole::KeepAlive(kept) = &mut self.clients[client].role {
                     *kept = None;
                 }
             }
-            Purpose::Upkeep => {}
+            Purpose::Maintenance => {}
         }
-        if let Work::KeepLease(Some(place)) = self.clients[client].does {
-            self.clients[client].next = Some(self.next_renewal(place, now));
+        if let ClientRole::KeepAlive(Some(index)) = self.clients[client].role {
+            self.clients[client].next = Some(self.next_renewal(index, now));
         }
         true
     }
 
     /// When the client renews the lease again: usually early, and sometimes when the leader may
     /// already have proposed its revocation.
-    fn next_renewal(&mut self, place: usize, now: Nanos) -> Nanos {
-        let Lease { ttl, renewed, .. } = self.leases[place];
+    fn next_renewal(&mut self, index: usize, now: Nanos) -> Nanos {
+        let Lease { ttl, renewed, .. } = self.leases[index];
         let share = if self.random.chance(60) { 20 + self.random.below(40) } else { 100 };
         let due = renewed + (ttl * share * 10 + self.random.below(1_000)) * MILLISECOND;
         due.max(now + RETRY_PAUSE)
@@ -382,25 +401,26 @@ impl Load {
 
     /// Makes the waiting clients that keep a lease alive renew lease `id` instead, at `node`.
     pub fn renew_now(&mut self, id: i64, node: NodeNumber, now: Nanos) {
-        let Some(place) = self.leases.iter().position(|lease| lease.id == id) else { return };
+        let Some(index) = self.leases.iter().position(|lease| lease.id == id) else { return };
         for client in &mut self.clients {
-            if client.does != Work::Anything && client.next.is_some() {
-                *client = Client { node, next: Some(now), does: Work::KeepLease(Some(place)) };
+            if client.role != ClientRole::Random && client.next.is_some() {
+                *client =
+                    Client { node, next: Some(now), role: ClientRole::KeepAlive(Some(index)) };
             }
         }
     }
 
-    /// Records the lease that `command` was granted, if it succeeded. Returns its position.
-    pub fn note_grant(&mut self, command: &Command, now: Nanos) -> Option<usize> {
-        let (id, ttl) = command.text().as_deref().and_then(granted_lease)?;
+    /// Records the lease that `command` was granted, if it succeeded. Returns its index.
+    pub fn record_grant(&mut self, command: &Command, now: Nanos) -> Option<usize> {
+        let (id, ttl) = command.text().as_deref().and_then(parse_lease_grant)?;
         self.leases.push(Lease::granted(id, ttl, command.started, now));
         Some(self.leases.len() - 1)
     }
 
-    /// Records that `command` tried to renew the lease at `place`.
-    pub fn note_renewal(&mut self, place: usize, command: &Command, now: Nanos) {
-        let lease = &mut self.leases[place];
-        lease.touched = now;
+    /// Records that `command` tried to renew the lease at `index`.
+    pub fn record_renewal(&mut self, index: usize, command: &Command, now: Nanos) {
+        let lease = &mut self.leases[index];
+        lease.last_attempt = now;
         // etcdctl also succeeds if the lease has expired.
         if command.text().is_some_and(|text| text.contains("keepalived")) {
             lease.renewed = lease.renewed.max(command.started);
@@ -408,21 +428,21 @@ impl Load {
         }
     }
 
-    /// Records what `command` received, for the check of the history.
+    /// Records the request and the outcome of `command` in the history.
     pub fn record(
         &mut self,
         client: String,
         request: Request,
         command: &Command,
         now: Nanos,
-        is_same: bool,
+        is_same_process: bool,
     ) {
         let outcome = outcome(&request, command);
-        self.note_seen(&request, &outcome);
+        self.record_mod_revisions(&request, &outcome);
         let process = u64::from(command.node) * 1_000_000 + command.starts;
         self.operations.push(Operation {
             client,
-            process: is_same.then_some(process),
+            process: is_same_process.then_some(process),
             request,
             started: Duration::from_nanos(command.started),
             ended: Duration::from_nanos(now),
@@ -430,18 +450,18 @@ impl Load {
         });
     }
 
-    fn note_seen(&mut self, request: &Request, outcome: &Outcome) {
+    fn record_mod_revisions(&mut self, request: &Request, outcome: &Outcome) {
         let Outcome::Answered { revision, answer } = outcome else { return };
         match (request, answer) {
             (Request::Write { writes, .. }, Answer::Written { .. }) => {
                 for write in writes {
                     if let Write::Put { key, .. } = write {
-                        self.seen.insert(key.clone(), *revision);
+                        self.mod_revisions.insert(key.clone(), *revision);
                     }
                 }
             }
             (Request::Read { .. }, Answer::Read { kvs, .. }) => {
-                self.seen.extend(kvs.iter().map(|kv| (kv.key.clone(), kv.mod_revision)));
+                self.mod_revisions.extend(kvs.iter().map(|kv| (kv.key.clone(), kv.mod_revision)));
             }
             _ => {}
         }
@@ -449,20 +469,20 @@ impl Load {
 }
 
 /// A command that is to be started now.
-pub struct Given {
+pub struct DueCommand {
     pub node: NodeNumber,
-    pub line: Line,
-    pub call: GivenCall,
+    pub line: CommandLine,
+    pub call: PendingCall,
 }
 
-/// What [`Load::given`] needs to know about the command.
-pub struct GivenCall(Call);
+/// What [`Load::on_start`] needs to know about the command.
+pub struct PendingCall(Call);
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn words_of(write: &Write) -> String {
+fn etcdctl_args(write: &Write) -> String {
     match write {
         Write::Put { key, value } => format!("put {} {} --prev-kv", text(key), text(value)),
         Write::Delete { key, range_end } => {
@@ -472,21 +492,21 @@ fn words_of(write: &Write) -> String {
 }
 
 /// A transaction as etcdctl reads it: compares, operations, and operations if a compare fails.
-fn transaction_of(guard: Option<&Guard>, writes: &[Write]) -> Line {
+fn txn_command(guard: Option<&Guard>, writes: &[Write]) -> CommandLine {
     let mut input = Vec::new();
     if let Some(Guard { key, mod_revision }) = guard {
         input.push(format!("mod(\"{}\") = \"{mod_revision}\"", text(key)));
     }
     input.push(String::new());
-    input.extend(writes.iter().map(words_of));
+    input.extend(writes.iter().map(etcdctl_args));
     input.push(String::new());
     input.extend(guard.map(|guard| format!("get {}", text(&guard.key))));
     input.push(String::new());
-    Line { text: "txn".to_owned(), input: Some(input) }
+    CommandLine { text: "txn".to_owned(), input: Some(input) }
 }
 
 /// The id and the TTL in seconds from `lease 694d... granted with TTL(5s)`.
-pub(crate) fn granted_lease(text: &str) -> Option<(i64, u64)> {
+pub(crate) fn parse_lease_grant(text: &str) -> Option<(i64, u64)> {
     let rest = text.strip_prefix("lease ")?;
     let (id, rest) = rest.split_once(" granted with TTL(")?;
     let ttl = rest.split_once("s)")?.0;
@@ -497,14 +517,14 @@ fn outcome(request: &Request, command: &Command) -> Outcome {
     let answered = match request {
         Request::Write { guard: None, writes } if writes.len() == 1 => match &writes[0] {
             Write::Put { .. } => command.reply().and_then(|reply: PutResponse| {
-                written(reply.header, vec![reply.prev_kv.into_iter().collect()])
+                write_outcome(reply.header, vec![reply.prev_kv.into_iter().collect()])
             }),
-            Write::Delete { .. } => command
-                .reply()
-                .and_then(|reply: DeleteRangeResponse| written(reply.header, vec![reply.prev_kvs])),
+            Write::Delete { .. } => command.reply().and_then(|reply: DeleteRangeResponse| {
+                write_outcome(reply.header, vec![reply.prev_kvs])
+            }),
         },
-        Request::Write { .. } => command.reply().and_then(transacted),
-        Request::Read { .. } | Request::ReadPast { .. } => {
+        Request::Write { .. } => command.reply().and_then(txn_outcome),
+        Request::Read { .. } | Request::ReadAtRevision { .. } => {
             command.reply().and_then(|reply: RangeResponse| {
                 let answer = Answer::Read { kvs: reply.kvs, count: reply.count };
                 Some(Outcome::Answered { revision: reply.header?.revision, answer })
@@ -514,14 +534,14 @@ fn outcome(request: &Request, command: &Command) -> Outcome {
     answered.unwrap_or(Outcome::Unknown)
 }
 
-fn written(
+fn write_outcome(
     header: Option<ResponseHeader>,
     previous: Vec<Vec<coracle_core::api::mvccpb::KeyValue>>,
 ) -> Option<Outcome> {
     Some(Outcome::Answered { revision: header?.revision, answer: Answer::Written { previous } })
 }
 
-fn transacted(reply: TxnResponse) -> Option<Outcome> {
+fn txn_outcome(reply: TxnResponse) -> Option<Outcome> {
     let previous = reply.responses.into_iter().map(|operation| match operation.response {
         Some(Response::ResponsePut(put)) => put.prev_kv.into_iter().collect(),
         Some(Response::ResponseDeleteRange(delete)) => delete.prev_kvs,
@@ -530,7 +550,7 @@ fn transacted(reply: TxnResponse) -> Option<Outcome> {
     });
     let mut previous: Vec<Vec<_>> = previous.collect();
     if reply.succeeded {
-        return written(reply.header, previous);
+        return write_outcome(reply.header, previous);
     }
     let current = previous.pop().and_then(|mut kvs| kvs.pop());
     let answer = Answer::GuardFailed { current };
@@ -543,8 +563,8 @@ mod tests {
 
     #[test]
     fn the_output_of_etcdctl_for_a_lease_is_parsed() {
-        let said = "lease 694d71ddacfda21f granted with TTL(10s)\n";
-        assert_eq!(granted_lease(said), Some((0x694d_71dd_acfd_a21f, 10)));
-        assert_eq!(granted_lease("Error: etcdserver: request timed out"), None);
+        let output = "lease 694d71ddacfda21f granted with TTL(10s)\n";
+        assert_eq!(parse_lease_grant(output), Some((0x694d_71dd_acfd_a21f, 10)));
+        assert_eq!(parse_lease_grant("Error: etcdserver: request timed out"), None);
     }
 }

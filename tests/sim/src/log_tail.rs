@@ -1,8 +1,8 @@
 //! Checks that only zeroes follow the last record of a log that was just opened.
 //!
-//! A power loss can leave a valid record behind a torn one. If it stays, and a new record happens
+//! A power loss can leave a valid record after a torn one. If it remains, and a new record happens
 //! to end where it begins, the next start reads it as part of the log. That coincidence is too rare
-//! for a run, so this checks its precondition.
+//! to occur in a run, so this checks its precondition.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_behind_the_last_record_is_found() {
+    fn a_stale_byte_after_the_last_record_is_detected() {
         let disk = MemoryDisk::default();
         Wal::open(Arc::new(disk.clone()), WalOptions::default(), b"state", &mut |_| Ok(()))
             .unwrap();

@@ -12,7 +12,7 @@ use coracle_lab::protocol::NodeNumber;
 use coracle_sim::panics::catch;
 use coracle_sim::plan::Selection;
 use coracle_sim::shrink::shrink;
-use coracle_sim::{Outcome, Plan, carry_out, report};
+use coracle_sim::{Outcome, Plan, report, run_plan};
 use mimalloc::MiMalloc;
 
 /// The simulator makes many small allocations; with this allocator it is twice as fast as with
@@ -21,9 +21,9 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MetricAlloc<MiMalloc> = MetricAlloc::new(MiMalloc);
 
 /// Number of seeds if `--seeds` is not given.
-const FRESH_SEEDS: u64 = 100;
-/// How many failures are shrunk and written to files; further ones rarely help to find the cause.
-const TOLD: u64 = 3;
+const DEFAULT_SEEDS: u64 = 100;
+/// How many failures are shrunk and written to files; more rarely help to find the cause.
+const DETAILED_FAILURES_MAX: u64 = 3;
 
 /// Runs whole clusters with faults that a seed determines.
 #[derive(Parser)]
@@ -34,13 +34,13 @@ struct Options {
     /// How many seeds to run; those that `--with` skips do not count.
     #[arg(long)]
     seeds: Option<u64>,
-    /// Virtual minutes of each run, before all faults end.
+    /// Virtual minutes per run, after which all faults are healed.
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
     /// Number of nodes in each cluster; the seed determines it by default.
     #[arg(long)]
     nodes: Option<NodeNumber>,
-    /// Number of parallel runs; one for each processor by default.
+    /// Number of parallel runs; one per CPU by default.
     #[arg(long)]
     jobs: Option<usize>,
     /// Writes a failure without searching for the smallest set of faults that causes it.
@@ -52,10 +52,10 @@ struct Options {
     /// Writes the trace and the experiment of every run, not only of failed ones.
     #[arg(long)]
     write: bool,
-    /// The folder for traces and experiments.
-    #[arg(long, default_value = "target/sim-failures")]
-    folder: PathBuf,
-    /// Starts no seed after a failure, and neither shrinks nor writes it.
+    /// The directory for traces and experiments.
+    #[arg(long = "folder", value_name = "FOLDER", default_value = "target/sim-failures")]
+    directory: PathBuf,
+    /// Stops after the first failure, without shrinking it or writing its files.
     #[arg(long)]
     until_failure: bool,
     /// Skips the seeds whose plans lack one of these kinds of faults or situations.
@@ -65,36 +65,37 @@ struct Options {
 
 impl Options {
     fn seeds(&self) -> u64 {
-        self.seeds.unwrap_or(if self.seed.is_some() { 1 } else { FRESH_SEEDS })
+        self.seeds.unwrap_or(if self.seed.is_some() { 1 } else { DEFAULT_SEEDS })
     }
 
     fn jobs(&self) -> usize {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        self.jobs.unwrap_or(processors).max(1)
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        self.jobs.unwrap_or(cpus).max(1)
     }
 }
 
 /// Shared by all threads.
 struct Progress {
     selection: Selection,
-    begun: u64,
+    started: u64,
     failed: u64,
     /// Why no further plan could be selected.
-    refusal: Option<String>,
+    selection_error: Option<String>,
     /// The number of runs whose plans have each kind of fault, and each situation.
     faults: BTreeMap<String, u64>,
     situations: BTreeMap<String, u64>,
 }
 
 impl Progress {
-    /// The plan to run next, which is counted; `None` if no further run is to begin.
-    fn begin(&mut self, options: &Options) -> Option<Plan> {
-        let has_ended = self.refusal.is_some() || (options.until_failure && self.failed > 0);
-        if has_ended || self.begun == options.seeds() {
+    /// Selects and counts the next plan. Returns `None` if no more runs should start.
+    fn next_plan(&mut self, options: &Options) -> Option<Plan> {
+        let is_done = self.selection_error.is_some() || (options.until_failure && self.failed > 0);
+        if is_done || self.started == options.seeds() {
             return None;
         }
-        let plan = self.selection.next_plan().map_err(|why| self.refusal = Some(why)).ok()?;
-        self.begun += 1;
+        let plan =
+            self.selection.next_plan().map_err(|why| self.selection_error = Some(why)).ok()?;
+        self.started += 1;
         for name in plan.fault_names() {
             *self.faults.entry(name).or_default() += 1;
         }
@@ -111,30 +112,31 @@ fn main() -> ExitCode {
     let Options { minutes, nodes, .. } = options;
     let progress = Mutex::new(Progress {
         selection: Selection { next_seed: first, minutes, nodes, required: options.with.clone() },
-        begun: 0,
+        started: 0,
         failed: 0,
-        refusal: None,
+        selection_error: None,
         faults: BTreeMap::new(),
         situations: BTreeMap::new(),
     });
-    // Held while a failure is printed, so that the texts of two failures do not mix.
+    // Held while a failure is printed, so that the output of two failures does not interleave.
     let printing = Mutex::new(());
     let start = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..options.jobs().min(options.seeds().max(1) as usize) {
-            scope.spawn(|| work(&options, &progress, &printing));
+            scope.spawn(|| run_worker(&options, &progress, &printing));
         }
     });
-    let Progress { selection, begun, failed, refusal, faults, situations } = progress.into_inner();
-    if let Some(refusal) = refusal {
-        eprintln!("{refusal}");
+    let Progress { selection, started, failed, selection_error, faults, situations } =
+        progress.into_inner();
+    if let Some(selection_error) = selection_error {
+        eprintln!("{selection_error}");
         return ExitCode::FAILURE;
     }
     print_counts("Runs by the kinds of faults in their plans", &faults);
     print_counts("Runs by situation", &situations);
     // `cargo xtask sim --bugs` reads this line.
     println!(
-        "\n{begun} seeds ran, of those from {first} to {}, in {:.0} s: {failed} violations.",
+        "\n{started} seeds ran, of those from {first} to {}, in {:.0} s: {failed} violations.",
         selection.next_seed.wrapping_sub(1),
         start.elapsed().as_secs_f64()
     );
@@ -153,10 +155,10 @@ fn print_counts(title: &str, counts: &BTreeMap<String, u64>) {
     }
 }
 
-fn work(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()>) {
+fn run_worker(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()>) {
     loop {
-        let Some(plan) = progress.lock().begin(options) else { return };
-        let outcome = carry_out(&plan);
+        let Some(plan) = progress.lock().next_plan(options) else { return };
+        let outcome = run_plan(&plan);
         if options.traces {
             println!("seed {}: {}", plan.seed, outcome.trace);
         }
@@ -166,17 +168,22 @@ fn work(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()>) {
                 progress.failed += 1;
                 progress.failed
             };
-            let _one = printing.lock();
-            tell(options, &plan, &outcome, failed <= TOLD && !options.until_failure);
+            let _guard = printing.lock();
+            report_failure(
+                options,
+                &plan,
+                &outcome,
+                failed <= DETAILED_FAILURES_MAX && !options.until_failure,
+            );
         } else if options.write {
-            let _one = printing.lock();
-            write(options, &plan);
+            let _guard = printing.lock();
+            write_files(options, &plan);
         }
     }
 }
 
-/// Prints which property a run broke, how to reproduce it, and which faults cause it.
-fn tell(options: &Options, plan: &Plan, outcome: &Outcome, in_full: bool) {
+/// Prints which property a run violated, how to reproduce it, and which faults cause it.
+fn report_failure(options: &Options, plan: &Plan, outcome: &Outcome, in_full: bool) {
     let first = &outcome.violations[0];
     // `cargo xtask sim --bugs` reads this line.
     println!("\nSeed {} breaks {first}", plan.seed);
@@ -185,26 +192,26 @@ fn tell(options: &Options, plan: &Plan, outcome: &Outcome, in_full: bool) {
     if !in_full {
         return;
     }
-    let breaks = |plan: &Plan| {
-        carry_out(plan).violations.first().is_some_and(|other| other.property == first.property)
+    let still_fails = |plan: &Plan| {
+        run_plan(plan).violations.first().is_some_and(|other| other.property == first.property)
     };
-    let least = if options.no_shrink { plan.clone() } else { shrink(plan, breaks) };
-    println!("  {} of {} faults are enough:", least.faults.len(), plan.faults.len());
-    for fault in &least.faults {
+    let minimal = if options.no_shrink { plan.clone() } else { shrink(plan, still_fails) };
+    println!("  {} of {} faults are enough:", minimal.faults.len(), plan.faults.len());
+    for fault in &minimal.faults {
         println!("    {fault}");
     }
-    write(options, &least);
+    write_files(options, &minimal);
 }
 
-/// Repeats `plan` and writes its trace and its experiment.
-fn write(options: &Options, plan: &Plan) {
-    match catch(|| report::write(plan, &options.folder)) {
+/// Replays `plan` and writes its trace and its experiment.
+fn write_files(options: &Options, plan: &Plan) {
+    match catch(|| report::write(plan, &options.directory)) {
         Ok(Ok((trace, experiment))) => println!(
             "  The trace is in {}. Load {} into the laboratory to watch it.",
             trace.display(),
             experiment.display()
         ),
         Ok(Err(error)) => println!("  The trace cannot be written: {error}"),
-        Err(said) => println!("  The trace cannot be made: {said}"),
+        Err(message) => println!("  The trace cannot be made: {message}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Follows the voters that `member list` shows at each node, and the steps of their changes.
+//! Tracks the voters that `member list` shows at each node, and the steps of membership changes.
 
 use std::collections::BTreeMap;
 
@@ -20,54 +20,56 @@ pub struct Voter {
 
 #[derive(Default)]
 pub struct Membership {
-    shown: BTreeMap<NodeNumber, Vec<Voter>>,
-    /// The list of the node that has applied the most entries, and the last of them at that time.
+    reported: BTreeMap<NodeNumber, Vec<Voter>>,
+    /// The voters listed by the node that has applied the most entries, and its applied index at
+    /// that time.
     newest: (Vec<Voter>, u64),
-    /// The term and index of the newest entry of a change that was created.
+    /// The term and index of the newest membership change entry that was created.
     created: (u64, u64),
-    /// The index of the newest entry of a change that was applied.
+    /// The index of the newest membership change entry that was applied.
     applied: u64,
     /// Raft's voters at that entry.
     raft_voters: Vec<u64>,
-    /// The times of all steps of changes: an entry is created, or is applied for the first time.
+    /// The times of all steps of membership changes. A step is the creation of an entry, or its
+    /// first application.
     pub steps: Vec<Nanos>,
 }
 
 impl Membership {
-    /// The newest list that any node has shown.
+    /// The newest voter list that any node has reported.
     pub fn newest(&self) -> &[Voter] {
         &self.newest.0
     }
 
-    /// The last list that `node` has shown.
-    pub fn shown_by(&self, node: NodeNumber) -> &[Voter] {
-        self.shown.get(&node).map_or(&[], Vec::as_slice)
+    /// The last voter list that `node` has reported.
+    pub fn reported_by(&self, node: NodeNumber) -> &[Voter] {
+        self.reported.get(&node).map_or(&[], Vec::as_slice)
     }
 
     /// Processes a step of `node`. If that replaces the newest list, returns the former one.
-    pub fn look(
+    pub fn observe(
         &mut self,
         node: NodeNumber,
         output: &StepOutput,
         process: &NodeProcess,
     ) -> Option<Vec<Voter>> {
         for (at, event) in &output.events {
-            self.note_step(*at, event);
+            self.record_step(*at, event);
         }
         if !output.events.iter().any(|(_, event)| may_change_list(event)) {
             return None;
         }
         let members = process.members()?;
-        // A new member shows the lists of the past while it applies the entries before its own.
+        // A new member reports outdated lists while it applies the entries before its own addition.
         let is_listed = members.iter().any(|member| member.id == output.status.member);
         let voters: Vec<Voter> = members.iter().filter_map(voter).collect();
-        self.shown.insert(node, if is_listed { voters.clone() } else { Vec::new() });
+        self.reported.insert(node, if is_listed { voters.clone() } else { Vec::new() });
         let applied = output.status.applied;
         let is_newest = applied > self.newest.1 || self.newest.0.is_empty();
         is_newest.then(|| std::mem::replace(&mut self.newest, (voters, applied)).0)
     }
 
-    /// Checks that each majority of the newest list is also one for Raft. Otherwise a majority of
+    /// Checks that every majority of the newest list is also a Raft quorum. Otherwise a majority of
     /// the listed voters could not elect a leader if the others failed at this moment.
     pub fn check_majorities(&self) -> Option<Violation> {
         let listed: Vec<u64> = self.newest().iter().map(|voter| voter.id).collect();
@@ -87,7 +89,7 @@ impl Membership {
         (fewest_votes <= in_raft.len() / 2).then(|| Violation::new(Property::Liveness, detail()))
     }
 
-    fn note_step(&mut self, at: Nanos, event: &Event) {
+    fn record_step(&mut self, at: Nanos, event: &Event) {
         match event {
             Event::Note(Note::Entry { index, term, change, .. })
                 if is_step(change) && (*term, *index) > self.created =>

@@ -1,4 +1,4 @@
-//! Turns panics into values: a panic in a node ends that node, not the simulator.
+//! Turns panics into values: a panic in a node kills that node, not the simulator.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, set_hook, take_hook};
@@ -11,34 +11,34 @@ thread_local! {
 
 static HOOK: Once = Once::new();
 
-/// Calls `function`. If it panics, returns the message and the place.
+/// Calls `function`. If it panics, returns the message and the source location.
 ///
 /// # Errors
 /// The panic's message.
 pub fn catch<T>(function: impl FnOnce() -> T) -> Result<T, String> {
     HOOK.call_once(|| {
-        let usual = take_hook();
+        let default_hook = take_hook();
         set_hook(Box::new(move |info| {
-            if !note(info) {
-                usual(info);
+            if !record_panic(info) {
+                default_hook(info);
             }
         }));
     });
     let outer = CAUGHT.replace(Some(String::new()));
     // The state that the function leaves behind is not used after a panic.
     let result = catch_unwind(AssertUnwindSafe(function));
-    let said = CAUGHT.replace(outer).unwrap_or_default();
-    result.map_err(|_| said)
+    let message = CAUGHT.replace(outer).unwrap_or_default();
+    result.map_err(|_| message)
 }
 
 /// Stores the panic's message, if [`catch`] is running on this thread.
-fn note(info: &PanicHookInfo<'_>) -> bool {
-    let place = info.location().map(ToString::to_string).unwrap_or_default();
+fn record_panic(info: &PanicHookInfo<'_>) -> bool {
+    let location = info.location().map(ToString::to_string).unwrap_or_default();
     let text = info.payload_as_str().unwrap_or_default();
     CAUGHT.with_borrow_mut(|caught| {
         let is_caught = caught.is_some();
-        if let Some(said) = caught {
-            *said = format!("panicked at {place}: {text}");
+        if let Some(message) = caught {
+            *message = format!("panicked at {location}: {text}");
         }
         is_caught
     })
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn a_panic_becomes_an_error_with_its_text() {
         assert_eq!(catch(|| 7), Ok(7));
-        let said = catch(|| panic!("no {}", "reason")).unwrap_err();
-        assert!(said.ends_with(": no reason") && said.contains("panics.rs"), "{said}");
+        let message = catch(|| panic!("no {}", "reason")).unwrap_err();
+        assert!(message.ends_with(": no reason") && message.contains("panics.rs"), "{message}");
     }
 }

@@ -9,7 +9,7 @@ mod features;
 mod healing;
 mod leaders;
 mod losses;
-mod narrow;
+mod races;
 mod scenario;
 
 use coracle_core::platform::SplitMix64;
@@ -18,47 +18,49 @@ use coracle_lab::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 pub use self::backlog::Backlog;
 use self::directed::Directed;
 pub use self::features::Selection;
-use crate::fault::{Fault, Kind, LASTING, Victim, logarithmic, mostly_large};
+use crate::fault::{Fault, FaultKind, LASTING, Victim, log_uniform, log_uniform_skewed};
 
 /// There are no faults before this time (virtual milliseconds), so that a first leader is elected.
-const CALM_START: u64 = 2_000;
-/// The time in which a member must detect that its disk was changed, and be replaced.
-const RECOGNITION: u64 = 12_000;
+const WARM_UP_MS: u64 = 2_000;
+/// The milliseconds that a member gets to detect that its disk was tampered with, and to be
+/// replaced.
+const DETECTION_MS: u64 = 12_000;
 
 /// The input of a run. The same plan always gives the same run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     pub seed: u64,
     pub settings: Settings,
-    /// Virtual milliseconds with faults and load. After them no fault begins.
-    pub millis: u64,
-    /// Whether only a majority is healed at first, which must serve while the other faults last.
+    /// How long the faults and the load run, in virtual milliseconds. No fault begins later.
+    pub duration_ms: u64,
+    /// Whether only a majority is healed at first. It must serve while the other faults persist.
     pub checks_liveness: bool,
     pub faults: Vec<Fault>,
     pub clients: u32,
-    /// The mean pause of a client between two commands, in milliseconds.
-    pub pause: u64,
+    /// A client's mean think time between two commands.
+    pub think_time_ms: u64,
     /// Whether authentication is enabled, with a user whose permissions change.
     pub has_users: bool,
-    /// What must be true at the end of each fault.
-    pub expects: Option<Expected>,
+    /// What must be true of the leader at the end of each fault.
+    pub expected_leader: Option<ExpectedLeader>,
     /// Whether members must repair their files without the operator.
     pub self_healing: bool,
     /// Whether clients mostly delete and compact, and watchers often begin at a compacted revision.
     pub compacts_deletions: bool,
-    /// What the members fall behind with, in a run that is directed at that.
+    /// The kind of backlog, if this is a directed run in which members or watchers fall behind.
     pub backlog: Option<Backlog>,
-    /// The name of the situation at which the run is directed, such as `torn-logs`.
+    /// The name of the situation that a directed run stages, such as `torn-logs`.
     pub situation: Option<String>,
 }
 
-/// Which member must lead, compared with the beginning of a fault.
+/// Which member must lead when a fault ends, relative to the leader when it began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expected {
+pub enum ExpectedLeader {
     /// The same one, in the same term.
     SameLeader,
     OtherLeader,
-    /// With the next three, entries must also be committed shortly before the fault ends.
+    /// This variant and the next two also require that entries are committed shortly before the
+    /// fault ends.
     SameLeaderCommits,
     OtherLeaderCommits,
     AnyLeaderCommits,
@@ -68,61 +70,63 @@ impl Plan {
     /// The plan for `seed`. If `nodes` is `None`, the seed also determines the number of nodes.
     pub fn draw(seed: u64, minutes: f64, nodes: Option<NodeNumber>) -> Plan {
         let mut random = SplitMix64(seed ^ 0x5eed);
-        let millis = (minutes * 60_000.0) as u64;
+        let duration_ms = (minutes * 60_000.0) as u64;
         let mut directed = Directed::draw(seed);
-        let narrow = narrow::Situation::of(seed).filter(|_| nodes.is_none());
-        let backlog = Backlog::of(seed).filter(|_| nodes.is_none());
-        let nodes_are_free = nodes.is_none();
+        let races = races::Situation::from_seed(seed).filter(|_| nodes.is_none());
+        let backlog = Backlog::from_seed(seed).filter(|_| nodes.is_none());
+        let may_resize = nodes.is_none();
         let nodes = nodes.or(directed.as_mut().map(Directed::nodes));
         let checks_liveness = random.chance(50) || directed.is_some();
-        // The check takes about the last quarter of the time.
-        let millis = if checks_liveness { millis - millis / 4 } else { millis };
+        // The liveness check takes about the last quarter of the time.
+        let duration_ms = if checks_liveness { duration_ms - duration_ms / 4 } else { duration_ms };
         let mut settings = draw_settings(seed, nodes, &mut random);
-        let mut faults = draw_faults(&settings, millis, &mut random);
+        let mut faults = draw_faults(&settings, duration_ms, &mut random);
         if checks_liveness {
-            add_lasting_faults(&mut faults, &settings, millis, &mut random);
+            add_lasting_faults(&mut faults, &settings, duration_ms, &mut random);
         }
-        // Reads with the leader's lease require correct clocks.
-        let is_wrong = |fault: &Fault| matches!(fault.kind, Kind::WrongClock | Kind::JumpingClock);
-        settings.tuning.lease_reads = random.chance(20) && !faults.iter().any(is_wrong);
-        settings.tuning.batch_interval_ms = mostly_large(&mut random, 10, 5_000) as u32;
+        // Lease-based reads require correct clocks.
+        let is_clock_fault =
+            |fault: &Fault| matches!(fault.kind, FaultKind::WrongClock | FaultKind::JumpingClock);
+        settings.tuning.lease_reads = random.chance(20) && !faults.iter().any(is_clock_fault);
+        settings.tuning.batch_interval_ms = log_uniform_skewed(&mut random, 10, 5_000) as u32;
         settings.tuning.low_limits = random.chance(50);
-        // The alarm of one member stops the writes of all, so it cannot be a lasting fault.
+        // One member's NOSPACE alarm blocks writes on all members, so a quota cannot be combined
+        // with the liveness check.
         if !checks_liveness && random.chance(30) {
-            settings.tuning.quota_bytes = logarithmic(&mut random, 300_000, 1_000_000) as i64;
+            settings.tuning.quota_bytes = log_uniform(&mut random, 300_000, 1_000_000) as i64;
         }
         let clients = 2 + random.below(5) as u32;
-        let pause = mostly_large(&mut random, 30, 600);
+        let think_time_ms = log_uniform_skewed(&mut random, 30, 600);
         let has_users = random.chance(15);
         let mut plan = Plan {
             seed,
             settings,
-            millis,
+            duration_ms,
             checks_liveness,
             faults,
             clients,
-            pause,
+            think_time_ms,
             has_users,
-            expects: None,
+            expected_leader: None,
             self_healing: false,
             compacts_deletions: false,
             backlog: None,
             situation: None,
         };
         scenario::add(&mut plan, &mut random);
-        if let Some(situation) = narrow {
+        if let Some(situation) = races {
             situation.apply(&mut plan);
         } else if let Some(backlog) = backlog {
             backlog.apply(&mut plan, minutes);
         } else if bootstrap::is_disturbed(seed) {
             bootstrap::disturb(&mut plan);
-        } else if nodes_are_free && degraded::is_selected(&plan) {
+        } else if may_resize && degraded::is_selected(&plan) {
             degraded::apply(&mut plan);
         } else if let Some(directed) = directed {
             directed.apply(&mut plan);
         } else {
             connections::add(&mut plan);
-            if !leaders::direct(&mut plan, nodes.is_none()) {
+            if !leaders::try_apply(&mut plan, nodes.is_none()) {
                 healing::add(&mut plan);
                 losses::add(&mut plan, nodes);
                 backlog::add_slow_backends(&mut plan);
@@ -131,14 +135,14 @@ impl Plan {
         plan
     }
 
-    /// Whether members are wiped or rolled back beside other faults.
+    /// Whether members are wiped or rolled back alongside other faults.
     pub fn has_losses(&self) -> bool {
         self.faults.iter().any(|fault| fault.kind.is_loss())
     }
 
     /// The longest time that a cluster of healthy members may take to recover, in milliseconds:
     /// some elections, and a transfer of the whole state to members that were replaced.
-    pub fn patience(&self, entries: u64) -> u64 {
+    pub fn recovery_timeout(&self, entries: u64) -> u64 {
         30_000 + 20 * u64::from(self.settings.election_ms) + self.catch_up_time(entries)
     }
 
@@ -156,18 +160,19 @@ impl Plan {
         round_trips * self.round_trip_us() / 1_000
     }
 
-    /// The longest duration of a message, a sync and the answer without faults.
+    /// The maximum duration of a request, a sync and the response, without faults.
     pub fn round_trip_us(&self) -> u64 {
         round_trip_us(&self.settings)
     }
 
     /// The most memory that all nodes, their disks and the recorded history may use together, in
     /// bytes: about ten times what most runs use.
-    pub fn most_memory(&self) -> isize {
-        const A_NODE: u64 = 64 << 20;
-        const A_MINUTE_OF_HISTORY: u64 = 256 << 20;
+    pub fn memory_limit(&self) -> isize {
+        const BYTES_PER_NODE: u64 = 64 << 20;
+        const HISTORY_BYTES_PER_MINUTE: u64 = 256 << 20;
         let nodes = u64::from(self.settings.nodes) + 2;
-        (nodes * A_NODE + self.millis.div_ceil(60_000) * A_MINUTE_OF_HISTORY) as isize
+        (nodes * BYTES_PER_NODE + self.duration_ms.div_ceil(60_000) * HISTORY_BYTES_PER_MINUTE)
+            as isize
     }
 }
 
@@ -178,19 +183,19 @@ pub(crate) fn round_trip_us(settings: &Settings) -> u64 {
 }
 
 fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) -> Settings {
-    const MOSTLY: [NodeNumber; 10] = [3, 3, 3, 3, 3, 3, 5, 5, 4, 1];
-    let drawn = MOSTLY[random.below(MOSTLY.len() as u64) as usize];
-    let heartbeat_ms = mostly_large(random, 10, 500) as u32;
+    const CLUSTER_SIZES: [NodeNumber; 10] = [3, 3, 3, 3, 3, 3, 5, 5, 4, 1];
+    let drawn = CLUSTER_SIZES[random.below(CLUSTER_SIZES.len() as u64) as usize];
+    let heartbeat_ms = log_uniform_skewed(random, 10, 500) as u32;
     let election_ms = (heartbeat_ms * (5 + random.below(15) as u32)).clamp(50, 5_000);
     // A healthy cluster must be able to elect a leader: an election timeout is at least as long as
     // a round trip with a sync, and usually several times as long.
     let slowest = u64::from(election_ms) * 1_000 / if random.chance(25) { 6 } else { 20 };
-    let delay_us = logarithmic(random, 100, slowest) as u32;
-    let disk_latency_us = logarithmic(random, 50, slowest) as u32;
-    let snapshot_count = logarithmic(random, 1, 5_000) as u32 - 1;
+    let delay_us = log_uniform(random, 100, slowest) as u32;
+    let disk_latency_us = log_uniform(random, 50, slowest) as u32;
+    let snapshot_count = log_uniform(random, 1, 5_000) as u32 - 1;
     let tuning = Tuning {
         catchup_entries: Some(random.below(u64::from(snapshot_count) + 1) as u32),
-        segment_bytes: logarithmic(random, 4 * 1024, 1024 * 1024) as u32,
+        segment_bytes: log_uniform(random, 4 * 1024, 1024 * 1024) as u32,
         pre_vote: random.chance(85),
         lease_reads: false,
         loses_unsynced: true,
@@ -219,43 +224,47 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
     }
 }
 
-/// Draws the faults. Each run has only some of the kinds, so that it has more faults of each.
-fn draw_faults(settings: &Settings, millis: u64, random: &mut SplitMix64) -> Vec<Fault> {
-    let mut kinds: Vec<Kind> = Kind::independent().collect();
+/// Draws the faults. Each run uses only some of the fault kinds, so that each occurs more often.
+fn draw_faults(settings: &Settings, duration_ms: u64, random: &mut SplitMix64) -> Vec<Fault> {
+    let mut kinds: Vec<FaultKind> = FaultKind::independent().collect();
     kinds.retain(|_| random.chance(40));
-    let unrest = if random.chance(30) { draw_unrest(settings, millis, random) } else { Vec::new() };
-    if !unrest.is_empty() {
-        kinds.retain(|kind| !kind.deceives());
+    let leader_churn = if random.chance(30) {
+        draw_leader_churn(settings, duration_ms, random)
+    } else {
+        Vec::new()
+    };
+    if !leader_churn.is_empty() {
+        kinds.retain(|kind| !kind.loses_data_silently());
     }
-    let rate = logarithmic(random, 500, 10_000);
-    let longest = logarithmic(random, 300, 15_000);
+    let rate = log_uniform(random, 500, 10_000);
+    let longest = log_uniform(random, 300, 15_000);
     let mut faults = Vec::new();
-    let mut at = CALM_START;
-    // A fault for which `deceives` holds starts only after all earlier ones have ended, and the
-    // next fault starts only after it.
+    let mut at = WARM_UP_MS;
+    // A fault that loses data silently must not overlap any other: it starts after all earlier
+    // faults have ended, and the next one starts after it ends.
     let mut latest_end = 0;
     while !kinds.is_empty() {
-        at += logarithmic(random, rate / 10, rate * 3);
+        at += log_uniform(random, rate / 10, rate * 3);
         let kind = kinds[random.below(kinds.len() as u64) as usize];
-        let mut end = at + logarithmic(random, 20, longest);
-        if kind == Kind::FailedChange {
-            end += change_time(settings);
+        let mut end = at + log_uniform(random, 20, longest);
+        if kind == FaultKind::FailedChange {
+            end += membership_change_ms(settings);
         }
-        if kind.deceives() {
+        if kind.loses_data_silently() {
             at = at.max(latest_end + 2 * u64::from(settings.election_ms) + 1_000);
-            end = at + RECOGNITION + 10 * u64::from(settings.election_ms);
+            end = at + DETECTION_MS + 10 * u64::from(settings.election_ms);
         }
-        if end >= millis {
+        if end >= duration_ms {
             break;
         }
         let victim = draw_victim(40, random);
         faults.push(Fault { kind, begin: at, end, victim, amount: kind.draw_amount(random) });
         latest_end = latest_end.max(end);
-        if kind.deceives() {
+        if kind.loses_data_silently() {
             at = end;
         }
     }
-    faults.extend(unrest);
+    faults.extend(leader_churn);
     faults.sort_by_key(|fault| fault.begin);
     faults
 }
@@ -268,54 +277,61 @@ fn draw_victim(percent: u64, random: &mut SplitMix64) -> Victim {
     }
 }
 
-/// The milliseconds in which most changes of the membership end.
-fn change_time(settings: &Settings) -> u64 {
+/// The milliseconds within which most membership changes complete.
+fn membership_change_ms(settings: &Settings) -> u64 {
     1_000 + 4 * u64::from(settings.election_ms)
 }
 
-/// Adds up to three faults that begin shortly before `millis` and do not end.
+/// Adds up to three faults that begin shortly before `duration_ms` and do not end.
 fn add_lasting_faults(
     faults: &mut Vec<Fault>,
     settings: &Settings,
-    millis: u64,
+    duration_ms: u64,
     random: &mut SplitMix64,
 ) {
-    let kinds: Vec<Kind> = Kind::independent().filter(|kind| kind.can_last()).collect();
-    let deceiving = faults.iter().filter(|fault| fault.kind.deceives());
-    let earliest = deceiving.map(|fault| fault.end).max().unwrap_or(CALM_START);
+    let kinds: Vec<FaultKind> =
+        FaultKind::independent().filter(|kind| kind.can_persist()).collect();
+    let silent_losses = faults.iter().filter(|fault| fault.kind.loses_data_silently());
+    let earliest = silent_losses.map(|fault| fault.end).max().unwrap_or(WARM_UP_MS);
     for number in 0..=random.below(3) {
-        let (kind, lead) = match number == 0 && random.chance(30) {
-            true => (Kind::FailedChange, change_time(settings)),
+        let (kind, lead_time) = match number == 0 && random.chance(30) {
+            true => (FaultKind::FailedChange, membership_change_ms(settings)),
             false => {
                 let kind = kinds[random.below(kinds.len() as u64) as usize];
-                (kind, logarithmic(random, 20, change_time(settings)))
+                (kind, log_uniform(random, 20, membership_change_ms(settings)))
             }
         };
-        let begin = millis.saturating_sub(lead).max(earliest);
+        let begin = duration_ms.saturating_sub(lead_time).max(earliest);
         let victim = draw_victim(70, random);
         faults.push(Fault { kind, begin, end: LASTING, victim, amount: kind.draw_amount(random) });
     }
     faults.sort_by_key(|fault| fault.begin);
 }
 
-/// Faults that hit several leaders soon after their election. Members then have entries of several
-/// terms that no majority has.
-fn draw_unrest(settings: &Settings, millis: u64, random: &mut SplitMix64) -> Vec<Fault> {
-    const KINDS: [Kind; 6] =
-        [Kind::Crash, Kind::PowerLoss, Kind::Pause, Kind::Isolate, Kind::Mute, Kind::Deaf];
+/// Draws faults that hit successive leaders soon after their election. This leaves members with
+/// uncommitted entries from several terms.
+fn draw_leader_churn(settings: &Settings, duration_ms: u64, random: &mut SplitMix64) -> Vec<Fault> {
+    const KINDS: [FaultKind; 6] = [
+        FaultKind::Crash,
+        FaultKind::PowerLoss,
+        FaultKind::Pause,
+        FaultKind::Isolate,
+        FaultKind::Mute,
+        FaultKind::Deaf,
+    ];
     let election = u64::from(settings.election_ms);
-    let mut at = CALM_START + random.below(millis);
+    let mut at = WARM_UP_MS + random.below(duration_ms);
     let mut faults = Vec::new();
     for _ in 0..5 + random.below(25) {
-        at += logarithmic(random, election / 5, election * 4);
-        let end = at + logarithmic(random, election / 2, election * 8);
-        if end >= millis {
+        at += log_uniform(random, election / 5, election * 4);
+        let end = at + log_uniform(random, election / 2, election * 8);
+        if end >= duration_ms {
             break;
         }
         let kind = KINDS[random.below(KINDS.len() as u64) as usize];
         let amount = match kind {
             // While the new leader writes its first entries.
-            Kind::PowerLoss => random.below(8) as u32,
+            FaultKind::PowerLoss => random.below(8) as u32,
             _ => kind.draw_amount(random),
         };
         faults.push(Fault { kind, begin: at, end, victim: Victim::Leader, amount });
@@ -328,18 +344,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_has_one_plan_without_other_faults_beside_a_deceived_member() {
+    fn plans_are_deterministic_and_silent_data_loss_overlaps_no_other_fault() {
         for seed in 0..300 {
             let plan = Plan::draw(seed, 1.0, None);
             assert_eq!(plan, Plan::draw(seed, 1.0, None));
-            // In this situation the member can ask the leader, so it knows what it lacks.
-            let can_know = narrow::Situation::of(seed) == Some(narrow::Situation::OlderCopyVotes);
-            let is_open = |fault: &&Fault| fault.kind.deceives() && !can_know;
-            for deceived in plan.faults.iter().filter(is_open) {
+            // In this situation the member can query the leader, so it detects its data loss.
+            let is_detectable =
+                races::Situation::from_seed(seed) == Some(races::Situation::OlderCopyVotes);
+            let is_silent = |fault: &&Fault| fault.kind.loses_data_silently() && !is_detectable;
+            for silent_loss in plan.faults.iter().filter(is_silent) {
                 let overlaps = |other: &&Fault| {
-                    *other != deceived && other.begin < deceived.end && deceived.begin < other.end
+                    *other != silent_loss
+                        && other.begin < silent_loss.end
+                        && silent_loss.begin < other.end
                 };
-                assert_eq!(plan.faults.iter().find(overlaps), None, "seed {seed}: {deceived}");
+                assert_eq!(plan.faults.iter().find(overlaps), None, "seed {seed}: {silent_loss}");
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Clients that test whether some members serve without interruption.
 //!
-//! At each member, one client puts a key and reads it linearizably, in turns. A member answers both
-//! only after it has applied all earlier entries, so they also show that it has caught up. Another
-//! client renews a lease at one member after the other, for longer than its TTL.
+//! At each member, one client alternately puts a key and reads it linearizably. A member responds
+//! to either only after it has applied all earlier entries, so they also show that it has caught
+//! up. Another client renews a lease at each member in turn, for longer than its TTL.
 
 use bytes::Bytes;
 use coracle_core::error::Error;
@@ -10,21 +10,21 @@ use coracle_core::trace::Role;
 use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
 use crate::check::{Request, Write};
-use crate::commands::{Command, Line};
-use crate::load::granted_lease;
+use crate::commands::{Command, CommandLine};
+use crate::load::parse_lease_grant;
 use crate::plan::Plan;
 
 const SECOND: Nanos = 1_000 * MILLISECOND;
 /// The pause of each client between two commands.
 const PAUSE: Nanos = 400 * MILLISECOND;
-/// How often a request is repeated because permissions have changed.
-const MOST_REPETITIONS: u32 = 100;
+/// The maximum number of retries of a request that fails because permissions have changed.
+const MAX_RETRIES: u32 = 100;
 const KEY: &str = "probe";
 
 /// One attempt, in which every command must succeed.
 pub struct Probes {
     nodes: Vec<NodeNumber>,
-    /// One for each of the nodes, and then the one with the lease.
+    /// One client per node, followed by the client that renews the lease.
     clients: Vec<Client>,
     timeout_ms: u64,
     /// In seconds.
@@ -39,8 +39,8 @@ pub struct Probes {
 #[derive(Clone)]
 struct Client {
     successes: usize,
-    /// How often its current request was repeated.
-    repetitions: u32,
+    /// How often its current request was retried.
+    retries: u32,
     /// When it starts its next command; `None` while one is running.
     next: Option<Nanos>,
 }
@@ -49,19 +49,19 @@ struct Client {
 pub struct Probe {
     client: usize,
     pub node: NodeNumber,
-    pub line: Line,
-    /// What the history must contain about it.
+    pub line: CommandLine,
+    /// The request to record in the history, if any.
     pub request: Option<Request>,
 }
 
 impl Probes {
-    /// An attempt at `nodes`, which begins a moment after `state`.
+    /// Creates an attempt against `nodes`, which begins shortly after `state.time`.
     pub fn new(plan: &Plan, nodes: Vec<NodeNumber>, state: &Lab) -> Probes {
         // The leader's clock measures the TTL, and may still run fast.
         let leaders = state.nodes.iter().filter(|view| view.role == Role::Leader);
         let permille = leaders.map(|view| u64::from(view.clock_permille)).fold(1_000, u64::max);
         let round_trips_ms = |count| count * plan.round_trip_us() / 1_000;
-        let client = Client { successes: 0, repetitions: 0, next: Some(state.time + PAUSE) };
+        let client = Client { successes: 0, retries: 0, next: Some(state.time + PAUSE) };
         Probes {
             clients: vec![client; nodes.len() + 1],
             nodes,
@@ -81,7 +81,7 @@ impl Probes {
     }
 
     /// The next command that is due, unless the attempt has passed or failed.
-    pub fn draw(&mut self, now: Nanos) -> Option<Probe> {
+    pub fn next_probe(&mut self, now: Nanos) -> Option<Probe> {
         if self.failure.is_some() || self.have_passed() {
             return None;
         }
@@ -107,33 +107,35 @@ impl Probes {
         };
         let node = own.unwrap_or(self.nodes[turn % self.nodes.len()]);
         let limit = self.timeout_ms;
-        let line =
-            Line::new(format!("{text} --command-timeout={limit}ms --dial-timeout={limit}ms"));
+        let line = CommandLine::new(format!(
+            "{text} --command-timeout={limit}ms --dial-timeout={limit}ms"
+        ));
         Some(Probe { client, node, line, request })
     }
 
-    /// Processes the end of `probe`'s command.
-    pub fn ended(&mut self, probe: &Probe, command: &Command, now: Nanos) {
+    /// Processes the exit of `probe`'s command.
+    pub fn on_exit(&mut self, probe: &Probe, command: &Command, now: Nanos) {
         let client = &mut self.clients[probe.client];
         client.next = Some(now + PAUSE);
         let Some(text) = command.text() else {
-            // etcd's client repeats a request during which the permissions have changed.
-            let is_repeated = command.complaint.contains(Error::AuthOldRevision.message());
-            if !is_repeated || client.repetitions == MOST_REPETITIONS {
-                let (line, node, error) = (&probe.line.text, probe.node, command.complaint.trim());
+            // etcd's client retries a request during which the permissions have changed.
+            let is_retriable = command.stderr.contains(Error::AuthOldRevision.message());
+            if !is_retriable || client.retries == MAX_RETRIES {
+                let (line, node, error) = (&probe.line.text, probe.node, command.stderr.trim());
                 self.failure.get_or_insert(format!("`{line}` at node {node}: {error}"));
             }
-            client.repetitions += 1;
+            client.retries += 1;
             return;
         };
-        client.repetitions = 0;
+        client.retries = 0;
         client.successes += 1;
         if probe.request.is_some() {
             return;
         }
         match self.lease {
             None => {
-                self.lease = granted_lease(&text).map(|(id, ttl)| (id, now + (ttl + 1) * SECOND))
+                self.lease =
+                    parse_lease_grant(&text).map(|(id, ttl)| (id, now + (ttl + 1) * SECOND))
             }
             Some((_, end)) => {
                 self.has_kept_lease = command.started > end && client.successes > self.nodes.len()

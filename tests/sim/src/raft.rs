@@ -1,5 +1,4 @@
-//! Checks Raft's safety properties (Raft paper, figure 3) with the events and messages of the
-//! nodes.
+//! Checks Raft's safety properties (Raft paper, figure 3) against the nodes' events and messages.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +10,16 @@ use coracle_core::trace::{Change, Event, Note, Role};
 use coracle_lab::protocol::{Body, Nanos, NodeNumber, Packet};
 use prost::Message;
 
-use crate::damage::Damage;
+use crate::corruption::CorruptionTracker;
 use crate::renewals::Renewals;
 use crate::revocations::Revocations;
 use crate::violation::{Property, Violation};
 use crate::votes::UnsyncedVotes;
 
-/// How an encoded vote request begins. Other requests, which may be long, are not decoded.
+/// The first byte of an encoded vote request. Other requests, which may be large, are not decoded.
 const VOTE_REQUEST: u8 = 0x12;
-/// How many append requests a member may refuse in one second, even with faults.
-const MOST_REFUSALS: u32 = 50;
+/// How many AppendEntries requests a member may reject in one second, even with faults.
+const MAX_REJECTIONS: u32 = 50;
 
 /// What is known from the events and messages of all nodes.
 #[derive(Default)]
@@ -29,19 +28,19 @@ pub struct RaftChecks {
     leaders: BTreeMap<u64, NodeNumber>,
     /// Applied entries by index.
     committed: BTreeMap<u64, Committed>,
-    /// The newest term of which a log has an entry.
+    /// The newest term of any entry in any log.
     newest_term: u64,
     nodes: BTreeMap<NodeNumber, Node>,
     /// When each lease was revoked, by a client or by the leader.
     pub revoked: BTreeMap<i64, Nanos>,
     /// The lease whose revocation a follower has last appended, and that follower.
     pub replicated_revocation: Option<(i64, NodeNumber)>,
-    /// When each leader was elected that its predecessor had asked to take over.
-    pub hand_overs: Vec<Nanos>,
+    /// The times at which a leader was elected through a leadership transfer.
+    pub leader_transfers: Vec<Nanos>,
     revocations: Revocations,
     unsynced_votes: UnsyncedVotes,
     pub renewals: Renewals,
-    pub damage: Damage,
+    pub corruption: CorruptionTracker,
     pub violations: Vec<Violation>,
 }
 
@@ -56,7 +55,7 @@ struct Committed {
     entry: Entry,
     /// The newest term when a node first applied the entry, which was therefore committed in this
     /// term or an earlier one.
-    by: u64,
+    by_term: u64,
 }
 
 /// What is known about one node's log and process.
@@ -67,8 +66,8 @@ struct Node {
     log: BTreeMap<u64, u64>,
     /// The newest term that its process knows.
     term: u64,
-    /// The last term whose leader has asked it to take over.
-    asked_to_lead: Option<u64>,
+    /// The last term whose leader started a leadership transfer to this node.
+    transfer_term: Option<u64>,
     /// The candidate that it voted for in each term.
     votes: BTreeMap<u64, u64>,
     /// The last entry that its process has applied.
@@ -77,9 +76,9 @@ struct Node {
     /// snapshot may replace entries that conflict with it, and the committed entries before them:
     /// a majority without this member has all of them.
     dropped: Option<(u64, u64)>,
-    /// The last second in which it refused entries, and how many requests it refused in that
+    /// The last second in which it rejected entries, and how many requests it rejected in that
     /// second.
-    refusals: (u64, u32),
+    rejections: (u64, u32),
 }
 
 impl RaftChecks {
@@ -93,38 +92,38 @@ impl RaftChecks {
         node.dropped = None;
     }
 
-    /// The node's disk was replaced or damaged, so the node may have forgotten its votes.
-    pub fn tampered(&mut self, node: NodeNumber) {
+    /// Forgets the node's state: its disk was replaced or corrupted, so it may have lost its votes.
+    pub fn forget_node(&mut self, node: NodeNumber) {
         self.nodes.remove(&node);
     }
 
     /// Checks one event of `node`.
-    pub fn look(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
-        self.damage.look(node, event);
+    pub fn observe(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
+        self.corruption.observe(node, event);
         if let Event::Note(Note::StateReplaced { keeps_log: false, .. }) = event {
             // It may now repeat a vote in a term in which its first candidate cannot win.
-            return self.tampered(node);
+            return self.forget_node(node);
         }
-        let broken = self.replaced(node, event);
-        self.note(at, broken);
+        let violated = self.check_dropped_entries(node, event);
+        self.report(at, violated);
         if let Event::Role { term, .. } | Event::Voted { term, .. } | Event::Appended { term, .. } =
             event
         {
             let known = &mut self.nodes.entry(node).or_default().term;
             *known = (*known).max(*term);
         }
-        self.renewals.look(self.nodes.get(&node).map_or(0, |node| node.term), at, event);
-        self.unsynced_votes.look(node, event);
-        let lease = self.revocations.look(node, event);
+        self.renewals.observe(self.nodes.get(&node).map_or(0, |node| node.term), at, event);
+        self.unsynced_votes.observe(node, event);
+        let lease = self.revocations.observe(node, event);
         if let Some(lease) = lease.filter(|lease| !self.revoked.contains_key(lease)) {
             self.replicated_revocation = Some((lease, node));
         }
-        self.note_hand_over(node, at, event);
-        let broken = match event {
-            Event::Role { role: Role::Leader, term, .. } => self.led(node, *term),
-            Event::Appended { last, term, .. } => self.appended(node, *last, *term),
+        self.record_leader_transfer(node, at, event);
+        let violated = match event {
+            Event::Role { role: Role::Leader, term, .. } => self.check_leader(node, *term),
+            Event::Appended { last, term, .. } => self.check_append(node, *last, *term),
             Event::Truncated { after } => {
-                self.truncated(node, *after);
+                self.record_truncation(node, *after);
                 None
             }
             Event::SnapshotInstalled { index } => {
@@ -136,63 +135,72 @@ impl RaftChecks {
                     self.revoked.entry(*id).or_insert(at);
                 }
                 let entry = Entry { term: *term, revision: *revision, change: change.clone() };
-                self.applied(node, *index, entry)
+                self.check_apply(node, *index, entry)
             }
             _ => None,
         };
-        self.note(at, broken);
+        self.report(at, violated);
     }
 
-    fn note_hand_over(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
+    fn record_leader_transfer(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
         let Some(node) = self.nodes.get_mut(&node) else { return };
         match event {
-            Event::Note(Note::AskedToLead) => node.asked_to_lead = Some(node.term),
+            Event::Note(Note::AskedToLead) => node.transfer_term = Some(node.term),
             Event::Role { role: Role::Leader, term, .. } => {
-                let is_asked = node.asked_to_lead.take().is_some_and(|asked| asked + 1 == *term);
-                self.hand_overs.extend(is_asked.then_some(at));
+                let is_asked = node.transfer_term.take().is_some_and(|asked| asked + 1 == *term);
+                self.leader_transfers.extend(is_asked.then_some(at));
             }
             _ => {}
         }
     }
 
-    /// Checks a message that `node` sends: it must not vote twice in one term, nor refuse entries
+    /// Checks a message that `node` sends: it must not vote twice in one term, nor reject entries
     /// too often.
-    pub fn look_at_packet(&mut self, node: NodeNumber, packet: &Packet) {
-        let (data, is_answer) = match &packet.body {
+    pub fn observe_packet(&mut self, node: NodeNumber, packet: &Packet) {
+        let (data, is_response) = match &packet.body {
             Body::PeerRequest { data, .. } => (data, false),
             Body::PeerAnswer { data, .. } => (data, true),
             _ => return,
         };
-        if !is_answer && data.first() != Some(&VOTE_REQUEST) {
+        if !is_response && data.first() != Some(&VOTE_REQUEST) {
             return;
         }
-        let broken = match if is_answer { said(data) } else { own_vote(data).map(Said::Vote) } {
-            Some(Said::Vote(vote)) if self.unsynced_votes.contains(node, vote.term) => {
+        let violated = match if is_response {
+            decode_response(data)
+        } else {
+            candidate_vote(data).map(CheckedMessage::Vote)
+        } {
+            Some(CheckedMessage::Vote(vote)) if self.unsynced_votes.contains(node, vote.term) => {
                 let detail =
                     format!("node {node} sent its vote of term {} before a sync", vote.term);
                 Some((Property::ElectionSafety, detail))
             }
-            Some(Said::Vote(vote)) => self.voted(node, vote.term, vote.node_id),
-            Some(Said::Refusal) => self.refused(node, packet.at),
+            Some(CheckedMessage::Vote(vote)) => self.check_vote(node, vote.term, vote.node_id),
+            Some(CheckedMessage::Rejection) => self.check_rejection(node, packet.at),
             None => None,
         };
-        self.note(packet.at, broken);
+        self.report(packet.at, violated);
     }
 
-    fn note(&mut self, at: Nanos, broken: Option<(Property, String)>) {
-        if let Some((property, detail)) = broken {
+    fn report(&mut self, at: Nanos, violated: Option<(Property, String)>) {
+        if let Some((property, detail)) = violated {
             let detail = format!("{detail} ({:.3} s)", at as f64 / 1e9);
             self.violations.push(Violation::new(property, detail));
         }
     }
 
-    fn led(&mut self, node: NodeNumber, term: u64) -> Option<(Property, String)> {
+    fn check_leader(&mut self, node: NodeNumber, term: u64) -> Option<(Property, String)> {
         let first = *self.leaders.entry(term).or_insert(node);
         let detail = || format!("nodes {first} and {node} both led in term {term}");
         (first != node).then(|| (Property::ElectionSafety, detail()))
     }
 
-    fn voted(&mut self, node: NodeNumber, term: u64, candidate: u64) -> Option<(Property, String)> {
+    fn check_vote(
+        &mut self,
+        node: NodeNumber,
+        term: u64,
+        candidate: u64,
+    ) -> Option<(Property, String)> {
         let votes = &mut self.nodes.entry(node).or_default().votes;
         let first = *votes.entry(term).or_insert(candidate);
         let detail =
@@ -200,19 +208,24 @@ impl RaftChecks {
         (first != candidate).then(|| (Property::ElectionSafety, detail()))
     }
 
-    fn refused(&mut self, node: NodeNumber, at: Nanos) -> Option<(Property, String)> {
+    fn check_rejection(&mut self, node: NodeNumber, at: Nanos) -> Option<(Property, String)> {
         let second = at / 1_000_000_000;
-        let refusals = &mut self.nodes.entry(node).or_default().refusals;
-        *refusals = if refusals.0 == second { (second, refusals.1 + 1) } else { (second, 1) };
+        let rejections = &mut self.nodes.entry(node).or_default().rejections;
+        *rejections = if rejections.0 == second { (second, rejections.1 + 1) } else { (second, 1) };
         let detail = || format!("node {node} was sent entries again that it had just refused");
-        (refusals.1 == MOST_REFUSALS).then(|| (Property::BoundedRetries, detail()))
+        (rejections.1 == MAX_REJECTIONS).then(|| (Property::BoundedRetries, detail()))
     }
 
-    fn appended(&mut self, node: NodeNumber, last: u64, term: u64) -> Option<(Property, String)> {
+    fn check_append(
+        &mut self,
+        node: NodeNumber,
+        last: u64,
+        term: u64,
+    ) -> Option<(Property, String)> {
         self.newest_term = self.newest_term.max(term);
         self.nodes.entry(node).or_default().log.insert(last, term);
         // A former leader may still append entries of its own, older term.
-        let committed = self.required(node, last).filter(|entry| entry.term < term)?;
+        let committed = self.required_entry(node, last).filter(|entry| entry.term < term)?;
         let detail = format!(
             "node {node} wrote entry {last} of term {term}, where one of term {} is committed",
             committed.term
@@ -224,24 +237,28 @@ impl RaftChecks {
     /// before the one in which the entry was committed. For example, a leader that was paused right
     /// after its election can lack an entry of an earlier term that a later leader has committed
     /// meanwhile.
-    fn required(&self, node: NodeNumber, index: u64) -> Option<&Entry> {
+    fn required_entry(&self, node: NodeNumber, index: u64) -> Option<&Entry> {
         let term = self.nodes.get(&node)?.term;
-        let committed = self.committed.get(&index).filter(|committed| committed.by <= term)?;
+        let committed = self.committed.get(&index).filter(|committed| committed.by_term <= term)?;
         Some(&committed.entry)
     }
 
-    fn truncated(&mut self, node: NodeNumber, after: u64) {
+    fn record_truncation(&mut self, node: NodeNumber, after: u64) {
         let log = &mut self.nodes.entry(node).or_default().log;
         let dropped = log.split_off(&(after + 1));
         let is_required =
-            |index, term| self.required(node, index).is_some_and(|entry| entry.term == term);
+            |index, term| self.required_entry(node, index).is_some_and(|entry| entry.term == term);
         let last = dropped.into_iter().rfind(|(index, term)| is_required(*index, *term));
         self.nodes.entry(node).or_default().dropped = last;
     }
 
     /// Checks that a node that has dropped committed entries installs a snapshot that contains them
     /// before its Raft takes another step.
-    fn replaced(&mut self, node: NodeNumber, event: &Event) -> Option<(Property, String)> {
+    fn check_dropped_entries(
+        &mut self,
+        node: NodeNumber,
+        event: &Event,
+    ) -> Option<(Property, String)> {
         let dropped = &mut self.nodes.entry(node).or_default().dropped;
         let (index, term) = match event {
             // A majority without this node has the snapshot's last entry, and so all earlier ones.
@@ -254,14 +271,15 @@ impl RaftChecks {
             | Event::Purged { .. }
             | Event::Committed { .. }
             | Event::Applied { .. } => dropped.take(),
-            // Other tasks go on meanwhile: they serve clients, sync files and report the leader.
+            // Other tasks keep running meanwhile: they serve clients, sync files and report the
+            // leader.
             _ => None,
         }?;
         let detail = format!("node {node} dropped the committed entry {index} of term {term}");
         Some((Property::LeaderCompleteness, detail))
     }
 
-    fn applied(
+    fn check_apply(
         &mut self,
         node: NodeNumber,
         index: u64,
@@ -283,7 +301,7 @@ impl RaftChecks {
         let first = match self.committed.entry(index) {
             std::collections::btree_map::Entry::Occupied(first) => &first.into_mut().entry,
             std::collections::btree_map::Entry::Vacant(none) => {
-                none.insert(Committed { entry, by: self.newest_term });
+                none.insert(Committed { entry, by_term: self.newest_term });
                 return None;
             }
         };
@@ -293,7 +311,7 @@ impl RaftChecks {
 }
 
 /// The vote of a candidate for itself, which is in its request for votes.
-fn own_vote(request: &[u8]) -> Option<Vote> {
+fn candidate_vote(request: &[u8]) -> Option<Vote> {
     match PeerRequest::decode(Bytes::copy_from_slice(request)).ok()?.request? {
         Request::Vote(asked) => asked.vote,
         _ => None,
@@ -301,17 +319,17 @@ fn own_vote(request: &[u8]) -> Option<Vote> {
 }
 
 /// The part of a message that is checked.
-enum Said {
+enum CheckedMessage {
     Vote(Vote),
-    /// The member lacks the entry before those that it received, or cannot store any.
-    Refusal,
+    /// The member lacks the entry preceding those that it received, or cannot store entries.
+    Rejection,
 }
 
-fn said(answer: &[u8]) -> Option<Said> {
-    match PeerResponse::decode(Bytes::copy_from_slice(answer)).ok()?.response? {
-        Response::Vote(answer) if answer.granted => answer.vote.map(Said::Vote),
-        Response::AppendEntries(answer) => match answer.kind() {
-            append_entries_response::Kind::Conflict => Some(Said::Refusal),
+fn decode_response(response: &[u8]) -> Option<CheckedMessage> {
+    match PeerResponse::decode(Bytes::copy_from_slice(response)).ok()?.response? {
+        Response::Vote(response) if response.granted => response.vote.map(CheckedMessage::Vote),
+        Response::AppendEntries(response) => match response.kind() {
+            append_entries_response::Kind::Conflict => Some(CheckedMessage::Rejection),
             _ => None,
         },
         _ => None,
@@ -328,47 +346,47 @@ mod tests {
         Event::Applied { index, term, revision: 1, change: Change::Blank }
     }
 
-    fn broken(events: &[(NodeNumber, Event)]) -> Vec<Property> {
+    fn violated(events: &[(NodeNumber, Event)]) -> Vec<Property> {
         let mut checks = RaftChecks::default();
-        events.iter().for_each(|(node, event)| checks.look(*node, 0, event));
+        events.iter().for_each(|(node, event)| checks.observe(*node, 0, event));
         checks.violations.iter().map(|violation| violation.property).collect()
     }
 
     #[test]
-    fn each_broken_property_is_named() {
+    fn each_violated_property_is_reported() {
         let leads = |term| Event::Role { role: Role::Leader, term, leader: None };
-        assert!(broken(&[(1, leads(2)), (2, leads(3)), (1, leads(2))]).is_empty());
-        assert_eq!(broken(&[(1, leads(2)), (2, leads(2))]), [Property::ElectionSafety]);
+        assert!(violated(&[(1, leads(2)), (2, leads(3)), (1, leads(2))]).is_empty());
+        assert_eq!(violated(&[(1, leads(2)), (2, leads(2))]), [Property::ElectionSafety]);
         let wrote = |last, term| Event::Appended { first: last, last, term };
         let lost = [(1, applied(5, 2)), (2, wrote(5, 3))];
-        assert_eq!(broken(&lost), [Property::LeaderCompleteness]);
+        assert_eq!(violated(&lost), [Property::LeaderCompleteness]);
         let dropped = [(1, wrote(5, 2)), (2, applied(5, 2)), (1, Event::Truncated { after: 4 })];
-        let then = |event| broken(&[&dropped[..], &[(1, event)]].concat());
+        let then = |event| violated(&[&dropped[..], &[(1, event)]].concat());
         assert_eq!(then(wrote(5, 2)), [Property::LeaderCompleteness]);
         assert_eq!(then(Event::SnapshotInstalled { index: 4 }), [Property::LeaderCompleteness]);
         assert!(then(Event::SnapshotInstalled { index: 5 }).is_empty());
         let follows = Event::Role { role: Role::Follower, term: 3, leader: Some(2) };
         let forwards = Event::Note(Note::Proposed { command: 1, leader: 2 });
         let meanwhile = [(1, follows), (1, forwards)];
-        let following = |event| broken(&[&dropped[..], &meanwhile, &[(1, event)]].concat());
+        let following = |event| violated(&[&dropped[..], &meanwhile, &[(1, event)]].concat());
         assert!(following(Event::SnapshotInstalled { index: 5 }).is_empty());
         assert_eq!(following(wrote(5, 3))[0], Property::LeaderCompleteness);
         assert_eq!(then(leads(3)), [Property::LeaderCompleteness]);
         let differ = [(1, applied(5, 2)), (2, applied(5, 3))];
-        assert_eq!(broken(&differ), [Property::StateMachineSafety]);
+        assert_eq!(violated(&differ), [Property::StateMachineSafety]);
         assert_eq!(
-            broken(&[(1, applied(5, 2)), (1, applied(7, 2))]),
+            violated(&[(1, applied(5, 2)), (1, applied(7, 2))]),
             [Property::StateMachineSafety]
         );
     }
 
     #[test]
-    fn an_entry_is_required_from_the_term_on_in_which_it_was_committed() {
+    fn an_entry_is_required_from_the_term_in_which_it_was_committed() {
         let wrote = |last, term| Event::Appended { first: last, last, term };
         let votes = |term| Event::Voted { term, candidate: 1, committed: false };
         // Node 2 leads in term 4 and commits an entry of term 2.
         let committed = [(1, wrote(5, 2)), (2, wrote(5, 2)), (2, wrote(6, 4)), (2, applied(5, 2))];
-        let then = |events: &[(NodeNumber, Event)]| broken(&[&committed[..], events].concat());
+        let then = |events: &[(NodeNumber, Event)]| violated(&[&committed[..], events].concat());
         // Node 3 was elected in term 3.
         assert_eq!(then(&[(3, wrote(5, 3))]), []);
         assert_eq!(then(&[(1, Event::Truncated { after: 4 }), (1, wrote(5, 3))]), []);
@@ -382,7 +400,7 @@ mod tests {
         for keeps_log in [true, false] {
             let repair = Event::Note(Note::StateReplaced { index: 6, keeps_log });
             let mut checks = RaftChecks::default();
-            [applied(5, 2), repair].iter().for_each(|event| checks.look(1, 0, event));
+            [applied(5, 2), repair].iter().for_each(|event| checks.observe(1, 0, event));
             assert_eq!(checks.nodes.contains_key(&1), keeps_log);
         }
     }
@@ -391,20 +409,20 @@ mod tests {
     fn a_member_votes_once_in_a_term() {
         let grant = |term, node_id| {
             let vote = Some(Vote { term, node_id, ..Vote::default() });
-            let answer = VoteResponse { vote, granted: true, ..VoteResponse::default() };
-            let answer = PeerResponse::new(Response::Vote(answer));
+            let response = VoteResponse { vote, granted: true, ..VoteResponse::default() };
+            let response = PeerResponse::new(Response::Vote(response));
             Packet {
                 at: 0,
                 to: 2,
-                body: Body::PeerAnswer { call: 1, data: answer.encode_to_vec() },
+                body: Body::PeerAnswer { call: 1, data: response.encode_to_vec() },
             }
         };
         let mut checks = RaftChecks::default();
-        checks.look_at_packet(1, &grant(2, 7));
-        checks.look_at_packet(1, &grant(2, 7));
-        checks.look_at_packet(1, &grant(3, 8));
+        checks.observe_packet(1, &grant(2, 7));
+        checks.observe_packet(1, &grant(2, 7));
+        checks.observe_packet(1, &grant(3, 8));
         assert_eq!(checks.violations, []);
-        checks.look_at_packet(1, &grant(2, 8));
+        checks.observe_packet(1, &grant(2, 8));
         assert_eq!(checks.violations[0].property, Property::ElectionSafety);
     }
 }

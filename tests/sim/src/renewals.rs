@@ -1,7 +1,7 @@
-//! Checks that a former leader confirms no renewal of a lease.
+//! Checks that a former leader acknowledges no lease renewal.
 //!
-//! The new leader does not learn of such a renewal, so the lease can end too early. The check in
-//! [`leases`](crate::leases) sees that only if the client does not renew the lease again.
+//! The new leader does not learn of such a renewal, so the lease can expire too early. The check in
+//! [`leases`](crate::leases) detects that only if the client does not renew the lease again.
 
 use std::collections::BTreeMap;
 
@@ -17,27 +17,31 @@ pub struct Renewals {
     /// When an entry of each term was first applied.
     first_applied: BTreeMap<u64, Nanos>,
     /// For each lease: when a node renewed it, and the term of that node.
-    made: BTreeMap<i64, Vec<(Nanos, u64)>>,
+    handled: BTreeMap<i64, Vec<(Nanos, u64)>>,
 }
 
 impl Renewals {
     /// Records an event of a node that is in `node_term`.
-    pub fn look(&mut self, node_term: u64, at: Nanos, event: &Event) {
+    pub fn observe(&mut self, node_term: u64, at: Nanos, event: &Event) {
         match event {
             Event::Applied { term, .. } => _ = self.first_applied.entry(*term).or_insert(at),
             Event::LeaseKeptAlive { id, .. } => {
-                self.made.entry(*id).or_default().push((at, node_term));
+                self.handled.entry(*id).or_default().push((at, node_term));
             }
             _ => {}
         }
     }
 
-    /// Finds a successful call during which only nodes renewed `lease` whose successor had already
-    /// committed an entry when the call began.
+    /// Finds a successful renewal of `lease` that only deposed leaders handled: a later leader had
+    /// already committed an entry when the call began.
     pub fn check(&self, lease: &Lease) -> Option<Violation> {
-        let made = self.made.get(&lease.id)?;
+        let handled = self.handled.get(&lease.id)?;
         lease.confirmed.iter().find_map(|call| {
-            let term = made.iter().filter(|(at, _)| call.contains(at)).map(|made| made.1).max()?;
+            let term = handled
+                .iter()
+                .filter(|(at, _)| call.contains(at))
+                .map(|handled| handled.1)
+                .max()?;
             let mut later = self.first_applied.range(term + 1..);
             let (newer, _) = later.find(|(_, applied)| *applied < call.start())?;
             let detail = format!(
@@ -61,8 +65,8 @@ mod tests {
     fn a_former_leader_may_only_answer_calls_that_began_before_its_successor_committed() {
         let mut renewals = Renewals::default();
         let change = Change::LeaseRevoke { id: 1 };
-        renewals.look(2, 100, &Event::Applied { index: 9, term: 2, revision: 1, change });
-        renewals.look(1, 120, &Event::LeaseKeptAlive { id: 7, ttl: 5 });
+        renewals.observe(2, 100, &Event::Applied { index: 9, term: 2, revision: 1, change });
+        renewals.observe(1, 120, &Event::LeaseKeptAlive { id: 7, ttl: 5 });
         let is_violated = |call| {
             let lease = Lease { confirmed: vec![call], ..Lease::granted(7, 5, 0, 0) };
             renewals.check(&lease).is_some()

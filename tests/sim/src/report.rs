@@ -10,25 +10,25 @@ use crate::laboratory::Laboratory;
 use crate::plan::Plan;
 use crate::run::Run;
 
-/// Repeats `plan` and writes its trace and its experiment to `folder`. Returns the paths of both
+/// Replays `plan` and writes its trace and its experiment to `directory`. Returns the paths of both
 /// files.
 ///
 /// # Errors
 /// If a file cannot be written.
-pub fn write(plan: &Plan, folder: &Path) -> std::io::Result<(PathBuf, PathBuf)> {
-    let (text, saved) = repeat(plan);
-    fs::create_dir_all(folder)?;
-    let trace = folder.join(format!("seed-{}.txt", plan.seed));
-    let experiment = folder.join(format!("seed-{}.json", plan.seed));
+pub fn write(plan: &Plan, directory: &Path) -> std::io::Result<(PathBuf, PathBuf)> {
+    let (text, saved) = replay(plan);
+    fs::create_dir_all(directory)?;
+    let trace = directory.join(format!("seed-{}.txt", plan.seed));
+    let experiment = directory.join(format!("seed-{}.json", plan.seed));
     fs::write(&trace, text)?;
     fs::write(&experiment, saved)?;
     Ok((trace, experiment))
 }
 
-/// Repeats `plan`. Returns the readable trace and the experiment.
-pub fn repeat(plan: &Plan) -> (String, String) {
+/// Replays `plan`. Returns the readable trace and the experiment.
+pub fn replay(plan: &Plan) -> (String, String) {
     let mut text = String::new();
-    let mut run = Run::new(plan).witnessed(Box::new(|lab: &mut Laboratory| {
+    let mut run = Run::new(plan).with_hook(Box::new(|lab: &mut Laboratory| {
         let frame = lab.frame();
         if frame.omitted > 0 {
             // Writing to a string does not fail.
@@ -36,7 +36,7 @@ pub fn repeat(plan: &Plan) -> (String, String) {
         }
         for record in frame.records.iter().filter(|record| !is_routine(record)) {
             let at = record.at as f64 / 1e9;
-            let _ = writeln!(text, "{at:11.6} {} {}", record.node, words(&record.what));
+            let _ = writeln!(text, "{at:11.6} {} {}", record.node, describe(&record.what));
         }
     }));
     let outcome = run.complete();
@@ -57,7 +57,7 @@ fn is_routine(record: &Record) -> bool {
     }
 }
 
-fn words(what: &TraceEventKind) -> String {
+fn describe(what: &TraceEventKind) -> String {
     match what {
         TraceEventKind::Node(event) => format!("{event:?}"),
         TraceEventKind::Sent { id, to, message } => {

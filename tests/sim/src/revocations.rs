@@ -1,15 +1,16 @@
-//! Notices when a follower appends the revocation of a lease, so that a fault can begin then.
+//! Detects when a follower appends the revocation of a lease, so that a fault can begin then.
 
 use coracle_core::trace::{Change, Event, Note};
 use coracle_lab::protocol::NodeNumber;
 
 #[derive(Default)]
 pub(crate) struct Revocations {
-    /// The newest one that a leader has created. Only that node traces the content of the entry.
-    created: Option<Created>,
+    /// The newest revocation entry that a leader has created. Only the leader traces the entry's
+    /// content.
+    created: Option<RevocationEntry>,
 }
 
-struct Created {
+struct RevocationEntry {
     lease: i64,
     leader: NodeNumber,
     index: u64,
@@ -18,16 +19,16 @@ struct Created {
 
 impl Revocations {
     /// Returns the lease if `node` is the first follower that appends its revocation.
-    pub(crate) fn look(&mut self, node: NodeNumber, event: &Event) -> Option<i64> {
+    pub(crate) fn observe(&mut self, node: NodeNumber, event: &Event) -> Option<i64> {
         match *event {
             Event::Note(Note::Entry {
                 index, term, change: Change::LeaseRevoke { id }, ..
             }) => {
-                self.created = Some(Created { lease: id, leader: node, index, term });
+                self.created = Some(RevocationEntry { lease: id, leader: node, index, term });
                 None
             }
             Event::Appended { first, last, term } => {
-                let is_appended = |created: &mut Created| {
+                let is_appended = |created: &mut RevocationEntry| {
                     created.leader != node
                         && created.term == term
                         && (first..=last).contains(&created.index)

@@ -1,37 +1,37 @@
-//! Reduces a plan to the faults that are necessary to break the same property.
+//! Reduces a plan to the faults that are necessary to violate the same property.
 
 use crate::plan::Plan;
 
 /// The maximum number of runs for one search.
-const ATTEMPTS: u32 = 60;
+const MAX_ATTEMPTS: u32 = 60;
 
-/// Removes faults from the plan as long as `breaks` still holds: first halves, in the end single
-/// faults.
-pub fn shrink(plan: &Plan, mut breaks: impl FnMut(&Plan) -> bool) -> Plan {
-    let mut least = plan.clone();
-    let mut part = least.faults.len().div_ceil(2);
+/// Removes faults from the plan as long as `still_fails` holds: first half of them at a time, and
+/// finally one at a time.
+pub fn shrink(plan: &Plan, mut still_fails: impl FnMut(&Plan) -> bool) -> Plan {
+    let mut minimal = plan.clone();
+    let mut chunk_len = minimal.faults.len().div_ceil(2);
     let mut attempts = 0;
-    while part > 0 && !least.faults.is_empty() {
+    while chunk_len > 0 && !minimal.faults.is_empty() {
         let mut from = 0;
         let mut has_shrunk = false;
-        while from < least.faults.len() && attempts < ATTEMPTS {
+        while from < minimal.faults.len() && attempts < MAX_ATTEMPTS {
             attempts += 1;
-            let mut tried = least.clone();
-            tried.faults.drain(from..(from + part).min(least.faults.len()));
-            if breaks(&tried) {
-                least = tried;
+            let mut candidate = minimal.clone();
+            candidate.faults.drain(from..(from + chunk_len).min(minimal.faults.len()));
+            if still_fails(&candidate) {
+                minimal = candidate;
                 has_shrunk = true;
             } else {
-                from += part;
+                from += chunk_len;
             }
         }
-        part = match (part, has_shrunk) {
-            _ if attempts >= ATTEMPTS => 0,
+        chunk_len = match (chunk_len, has_shrunk) {
+            _ if attempts >= MAX_ATTEMPTS => 0,
             (1, true) => 1,
-            (part, _) => part / 2,
+            (chunk_len, _) => chunk_len / 2,
         };
     }
-    least
+    minimal
 }
 
 #[cfg(test)]
@@ -43,8 +43,8 @@ mod tests {
         let plan =
             (0..).map(|seed| Plan::draw(seed, 5.0, None)).find(|plan| plan.faults.len() > 20);
         let plan = plan.expect("a plan with many faults");
-        let guilty = [plan.faults[3], plan.faults[17]];
-        let breaks = |plan: &Plan| guilty.iter().all(|fault| plan.faults.contains(fault));
-        assert_eq!(shrink(&plan, breaks).faults, guilty);
+        let required = [plan.faults[3], plan.faults[17]];
+        let still_fails = |plan: &Plan| required.iter().all(|fault| plan.faults.contains(fault));
+        assert_eq!(shrink(&plan, still_fails).faults, required);
     }
 }

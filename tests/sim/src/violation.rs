@@ -5,18 +5,18 @@ use std::fmt;
 use crate::check;
 
 macro_rules! properties {
-    ($($property:ident $words:literal;)*) => {
+    ($($property:ident $name:literal;)*) => {
         /// What must hold in every run. docs/internals/testing.md describes each property.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Property {
-            $(#[doc = $words] $property,)*
+            $(#[doc = $name] $property,)*
         }
 
         impl Property {
             /// The property's name in docs/internals/testing.md.
-            pub fn words(self) -> &'static str {
+            pub fn name(self) -> &'static str {
                 match self {
-                    $(Property::$property => $words,)*
+                    $(Property::$property => $name,)*
                 }
             }
         }
@@ -42,7 +42,7 @@ properties! {
     EqualStates "equal states";
     RunningMembers "running members";
     Recovery "recovery";
-    Rights "rights";
+    Permissions "rights";
     BoundedMemory "bounded memory";
     BoundedRetries "bounded retries";
     NoPanic "no panic";
@@ -57,14 +57,14 @@ properties! {
 }
 
 impl Property {
-    /// Whether it must also hold after a loss of data that the members cannot know of.
+    /// Whether the property must hold even after a data loss that the members cannot detect.
     pub fn survives_any_loss(self) -> bool {
         use Property::*;
         matches!(self, NoSilentDifference | LastCopy | Replacement | NoPanic | BoundedMemory)
     }
 }
 
-/// A broken property, with the evidence.
+/// A violated property, with the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub property: Property,
@@ -79,7 +79,7 @@ impl Violation {
 
 impl From<check::Violation> for Violation {
     fn from(found: check::Violation) -> Violation {
-        use check::Kind::*;
+        use check::ViolationKind::*;
         let property = match found.kind {
             MembersDiffer => Property::EqualStates,
             DuplicateEvent | MissingEvent | ReorderedEvent | SplitRevision | WrongEvent
@@ -92,6 +92,6 @@ impl From<check::Violation> for Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.property.words(), self.detail)
+        write!(f, "{}: {}", self.property.name(), self.detail)
     }
 }

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use coracle_core::trace::Event;
 use coracle_lab::protocol::NodeNumber;
 
-/// For each node, the term of a vote that waits for a sync.
+/// For each node, the term of a vote that has not been synced yet.
 #[derive(Default)]
 pub(crate) struct UnsyncedVotes(BTreeMap<NodeNumber, u64>);
 
 impl UnsyncedVotes {
-    pub(crate) fn look(&mut self, node: NodeNumber, event: &Event) {
+    pub(crate) fn observe(&mut self, node: NodeNumber, event: &Event) {
         match *event {
             Event::Voted { term, committed: false, .. } => _ = self.0.insert(node, term),
             Event::LogSynced { .. } | Event::Started { .. } => _ = self.0.remove(&node),
@@ -31,14 +31,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vote_waits_for_the_next_sync_of_its_node() {
+    fn a_vote_is_unsynced_until_the_next_sync_of_its_node() {
         let mut votes = UnsyncedVotes::default();
         let synced = Event::LogSynced { bytes: 0, requests: 1 };
-        votes.look(1, &synced);
-        votes.look(1, &Event::Voted { term: 2, candidate: 7, committed: false });
-        votes.look(2, &synced);
+        votes.observe(1, &synced);
+        votes.observe(1, &Event::Voted { term: 2, candidate: 7, committed: false });
+        votes.observe(2, &synced);
         assert!(votes.contains(1, 2) && !votes.contains(1, 1));
-        votes.look(1, &synced);
+        votes.observe(1, &synced);
         assert!(!votes.contains(1, 2));
     }
 }

@@ -2,16 +2,16 @@
 
 use wasm_bindgen::prelude::wasm_bindgen;
 
-use crate::{Plan, carry_out};
+use crate::{Plan, run_plan};
 
 /// The hash of the trace of `seed`, with `minutes` of virtual time.
 #[wasm_bindgen]
 pub fn trace_hash(seed: u64, minutes: f64) -> String {
-    carry_out(&Plan::draw(seed, minutes, None)).trace
+    run_plan(&Plan::draw(seed, minutes, None)).trace
 }
 
 /// The readable trace of `seed`, for finding the first difference between two runs.
 #[wasm_bindgen]
 pub fn trace(seed: u64, minutes: f64) -> String {
-    crate::report::repeat(&Plan::draw(seed, minutes, None)).0
+    crate::report::replay(&Plan::draw(seed, minutes, None)).0
 }

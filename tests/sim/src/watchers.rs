@@ -1,5 +1,5 @@
-//! The watchers of a run: each watches through one member after the other, and all responses are
-//! recorded.
+//! The watchers of a run: each reconnects to a random member when its watch ends, and all responses
+//! are recorded.
 //!
 //! Some watch all keys from the first revision on. Together, their events are the history that the
 //! checks use. Therefore only revisions that one of them has received may be compacted.
@@ -16,14 +16,14 @@ use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber};
 use prost::Message;
 
 use crate::check::{WatchLog, WatchResponse};
-use crate::commands::{Command, Commands, Line};
+use crate::commands::{Command, CommandLine, Commands};
 use crate::laboratory::Laboratory;
 use crate::violation::{Property, Violation};
 
 /// How long a watcher waits before it starts a new command after the last one ended.
-const PAUSE: Nanos = 50 * MILLISECOND;
-/// Number of watchers of a part of the keys.
-const PARTIAL: u64 = 3;
+const RECONNECT_DELAY: Nanos = 50 * MILLISECOND;
+/// Number of watchers that watch only some of the keys.
+const PARTIAL_WATCHERS: u64 = 3;
 
 pub struct Watchers {
     random: SplitMix64,
@@ -31,8 +31,8 @@ pub struct Watchers {
     /// All changes that any watcher of all keys received, by revision.
     history: BTreeMap<i64, Vec<Event>>,
     /// The history has no gap up to this revision.
-    complete: i64,
-    /// How often a watcher of a part of the keys restarts, in percent of the operator's rounds.
+    watched_revision: i64,
+    /// The probability, in percent, that a partial watcher restarts in each tick.
     restart_percent: u64,
     pub violations: Vec<Violation>,
 }
@@ -66,12 +66,12 @@ impl Watcher {
         self.log.key == "\0"
     }
 
-    fn line(&self) -> Line {
+    fn line(&self) -> CommandLine {
         let mut line = match self.watches_all() {
             true => "watch '' --prefix".to_owned(),
             false => {
-                let word = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-                format!("watch {} {}", word(&self.log.key), word(&self.log.range_end))
+                let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+                format!("watch {} {}", text(&self.log.key), text(&self.log.range_end))
             }
         };
         if self.log.prev_kv {
@@ -79,7 +79,7 @@ impl Watcher {
         }
         // The limit applies to the login, whose four round trips can exceed the default of 5 s.
         line.push_str(&format!(" --rev={} -w protobuf --command-timeout=20s", self.revision));
-        Line::new(line)
+        CommandLine::new(line)
     }
 
     /// Continues at `revision`, because earlier revisions have been compacted.
@@ -98,10 +98,10 @@ impl Watcher {
 impl Watchers {
     pub fn new(seed: u64, nodes: NodeNumber) -> Watchers {
         let mut random = SplitMix64(seed ^ 0x3a7c);
-        let whole = (1..=nodes.max(2))
+        let full = (1..=nodes.max(2))
             .map(|number| Watcher::new(format!("of everything {number}"), "\0", "\0", true));
-        let mut watchers: Vec<Watcher> = whole.collect();
-        for number in 1..=PARTIAL {
+        let mut watchers: Vec<Watcher> = full.collect();
+        for number in 1..=PARTIAL_WATCHERS {
             let (key, end) = match random.chance(50) {
                 true => ("k", "l"),
                 false => (["k0", "k1", "k2"][random.below(3) as usize], ""),
@@ -110,17 +110,17 @@ impl Watchers {
             watchers.push(Watcher::new(name, key, end, random.chance(50)));
         }
         let (history, violations) = (BTreeMap::new(), Vec::new());
-        Watchers { random, watchers, history, complete: 1, restart_percent: 1, violations }
+        Watchers { random, watchers, history, watched_revision: 1, restart_percent: 1, violations }
     }
 
-    /// Lets the watchers of a part of the keys restart about three times a second.
+    /// Makes the partial watchers restart about three times per second.
     pub fn restart_often(&mut self) {
         self.restart_percent = 30;
     }
 
     /// The revision up to which all changes are known.
-    pub fn complete(&self) -> i64 {
-        self.complete
+    pub fn watched_revision(&self) -> i64 {
+        self.watched_revision
     }
 
     /// Whether each watcher of all keys has received all changes up to `revision`.
@@ -129,16 +129,16 @@ impl Watchers {
         all.into_iter().all(|watcher| watcher.revision > revision)
     }
 
-    /// Restarts the watchers whose command has ended, on one of the running nodes `up`, and
-    /// interrupts those whose node is not in `there`, which lists all existing nodes.
+    /// Restarts the watchers whose command has exited, on one of the running nodes `up`, and
+    /// interrupts those whose node is no longer in `existing`.
     ///
-    /// With `restarts_at`, the newest compacted revision, some watchers of a part of the keys also
-    /// restart although their node runs, and some start anew at that revision.
-    pub fn tend(
+    /// If `restarts_at`, the newest compacted revision, is given, some partial watchers also
+    /// restart although their node is running, and some of them resume from that revision.
+    pub fn tick(
         &mut self,
         lab: &mut Laboratory,
         commands: &mut Commands,
-        there: &[NodeNumber],
+        existing: &[NodeNumber],
         up: &[NodeNumber],
         restarts_at: Option<i64>,
     ) {
@@ -149,7 +149,7 @@ impl Watchers {
                     // Some clients restart although their member runs.
                     let may_restart = restarts_at.is_some() && !watcher.watches_all();
                     if may_restart && self.random.chance(self.restart_percent)
-                        || !there.contains(&node)
+                        || !existing.contains(&node)
                     {
                         lab.interrupt(id);
                         watcher.next = Nanos::MAX;
@@ -173,21 +173,21 @@ impl Watchers {
 
     /// Processes the output of a command; returns `false` if it is not a watcher's. `starts` is how
     /// often the node has been started by now: a new process means a new connection.
-    pub fn told(&mut self, id: u64, command: &Command, starts: u64, now: Nanos) -> bool {
+    pub fn on_output(&mut self, id: u64, command: &Command, starts: u64, now: Nanos) -> bool {
         let is_own = |watcher: &&mut Watcher| watcher.command.is_some_and(|(own, _)| own == id);
         let Some(watcher) = self.watchers.iter_mut().find(is_own) else { return false };
         let connection = (id * 10_000 + starts) as usize;
         let mut compacted = 0;
-        for piece in &command.pieces {
+        for chunk in &command.stdout_chunks {
             // For a progress notification, etcdctl prints a line of text before the response.
-            let Ok(reply) = Reply::decode(Bytes::copy_from_slice(piece)) else { continue };
+            let Ok(reply) = Reply::decode(Bytes::copy_from_slice(chunk)) else { continue };
             if reply.canceled {
                 compacted = reply.compact_revision;
                 continue;
             }
             let Some(header) = reply.header else { continue };
             if watcher.watches_all() {
-                note(&mut self.history, &mut self.complete, &reply.events);
+                record_events(&mut self.history, &mut self.watched_revision, &reply.events);
             }
             if let Some(last) = reply.events.last().and_then(|event| event.kv.as_ref()) {
                 watcher.revision = last.mod_revision + 1;
@@ -199,11 +199,11 @@ impl Watchers {
                 events: reply.events,
             });
         }
-        if command.exit.is_none() {
+        if command.exit_code.is_none() {
             return true;
         }
         watcher.command = None;
-        watcher.next = now + PAUSE;
+        watcher.next = now + RECONNECT_DELAY;
         if compacted > watcher.revision {
             // The previous value of a change at the compacted revision itself may have been
             // compacted.
@@ -260,12 +260,16 @@ impl Watchers {
 }
 
 /// Adds the events of a watcher of all keys to the history.
-fn note(history: &mut BTreeMap<i64, Vec<Event>>, complete: &mut i64, events: &[Event]) {
+fn record_events(
+    history: &mut BTreeMap<i64, Vec<Event>>,
+    watched_revision: &mut i64,
+    events: &[Event],
+) {
     let revision = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
     for same in events.chunk_by(|one, other| revision(one) == revision(other)) {
         history.entry(revision(&same[0])).or_insert_with(|| same.to_vec());
     }
-    while history.contains_key(&(*complete + 1)) {
-        *complete += 1;
+    while history.contains_key(&(*watched_revision + 1)) {
+        *watched_revision += 1;
     }
 }

@@ -1,4 +1,4 @@
-//! Whole runs: they break no property, repeat exactly, and can be loaded by the laboratory.
+//! Whole runs: they violate no property, are deterministic, and can be loaded by the laboratory.
 
 mod model;
 
@@ -6,12 +6,12 @@ use std::env;
 use std::process::Command;
 
 use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, NetworkChange, Request};
-use coracle_sim::fault::{Fault, Kind, LASTING, Victim};
+use coracle_sim::fault::{Fault, FaultKind, LASTING, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
 
 /// This environment variable makes the test process print only the trace's hash.
-const IS_SECOND: &str = "CORACLE_PRINT_TRACE_HASH";
+const PRINT_HASH_VAR: &str = "CORACLE_PRINT_TRACE_HASH";
 
 /// Runs three nodes with some faults for a quarter of a virtual minute. Returns the run as an
 /// experiment, and the trace's hash.
@@ -27,7 +27,7 @@ fn experiment() -> (String, String) {
 }
 
 #[test]
-fn the_laboratory_repeats_a_run() {
+fn the_laboratory_replays_a_run() {
     let (experiment, hash) = experiment();
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment });
@@ -37,35 +37,35 @@ fn the_laboratory_repeats_a_run() {
 #[test]
 fn two_processes_give_the_same_trace() {
     let (_, hash) = experiment();
-    if env::var_os(IS_SECOND).is_some() {
+    if env::var_os(PRINT_HASH_VAR).is_some() {
         println!("trace hash: {hash}.");
         return;
     }
     let mut again = Command::new(env::current_exe().expect("this test"));
     again.args(["--exact", "two_processes_give_the_same_trace", "--nocapture"]);
-    let output = again.env(IS_SECOND, "1").output().expect("it runs");
+    let output = again.env(PRINT_HASH_VAR, "1").output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains(&format!("trace hash: {hash}.")), "not {hash}: {text}");
 }
 
 #[test]
-fn a_majority_serves_while_a_fault_of_its_leader_lasts() {
-    use Kind::*;
+fn a_majority_serves_while_a_leader_fault_persists() {
+    use FaultKind::*;
     for kind in [Deaf, HungDisk, NotDialled, NotDialling] {
         let fault = Fault { kind, begin: 2_900, end: LASTING, victim: Victim::Leader, amount: 0 };
         let plan = Plan {
-            expects: None,
+            expected_leader: None,
             self_healing: false,
             compacts_deletions: false,
             backlog: None,
             situation: None,
             seed: 1,
             settings: settings(3, 1),
-            millis: 3_000,
+            duration_ms: 3_000,
             checks_liveness: true,
             faults: vec![fault],
             clients: 2,
-            pause: 300,
+            think_time_ms: 300,
             has_users: false,
         };
         let mut run = Run::new(&plan);
@@ -76,7 +76,7 @@ fn a_majority_serves_while_a_fault_of_its_leader_lasts() {
 }
 
 #[test]
-fn a_leader_that_cannot_be_called_hands_over_although_one_link_is_slow() {
+fn an_unreachable_leader_transfers_leadership_despite_one_slow_link() {
     let mut lab = Laboratory::new(settings(3, 1));
     lab.run(3_000);
     let leader = lab.leader();
@@ -89,12 +89,12 @@ fn a_leader_that_cannot_be_called_hands_over_although_one_link_is_slow() {
     assert!((0..4).any(|_| lab.exec("put k v", Some(near)).code == 0));
 }
 
-/// A single member crashes before it confirms the addition of a second one. Both are started while
-/// the operator still repeats its request.
+/// A single member crashes before it acknowledges the addition of a second one. Both are started
+/// while the operator is still retrying its request.
 #[test]
-fn a_voter_stays_if_it_starts_before_its_addition_is_confirmed() {
+fn a_voter_is_kept_if_it_starts_before_its_addition_is_acknowledged() {
     let plan = Plan::draw(7_000_004, 1.0, None);
-    let fails_a_change = plan.faults.iter().any(|fault| fault.kind == Kind::FailedChange);
+    let fails_a_change = plan.faults.iter().any(|fault| fault.kind == FaultKind::FailedChange);
     assert!(plan.settings.nodes == 1 && fails_a_change, "the seed gives another plan now");
     let mut run = Run::new(&plan);
     assert_eq!(run.complete().violations, []);
@@ -102,30 +102,34 @@ fn a_voter_stays_if_it_starts_before_its_addition_is_confirmed() {
 }
 
 /// The leader's log has hung for two election timeouts when the fault ends, and its write is still
-/// under way. So it hands over in a healthy cluster (rule 10). Its successor extends all leases.
+/// in flight. So it transfers leadership in a healthy cluster (rule 10 of `coracle_core::raft`).
+/// Its successor extends all leases.
 #[test]
-fn a_hand_over_just_after_the_faults_may_extend_leases() {
+fn a_leadership_transfer_just_after_the_faults_may_extend_leases() {
     let mut settings = settings(3, 1);
     settings.election_ms = 3_000;
     let fault =
         |kind, amount| Fault { kind, begin: 8_000, end: 14_000, victim: Victim::Leader, amount };
     let plan = Plan {
-        expects: None,
+        expected_leader: None,
         self_healing: false,
         compacts_deletions: false,
         backlog: None,
         situation: None,
         seed: 1,
         settings,
-        millis: 14_000,
+        duration_ms: 14_000,
         checks_liveness: false,
-        faults: vec![fault(Kind::HungDisk, 2), fault(Kind::SlowDisk, 2_000)],
+        faults: vec![fault(FaultKind::HungDisk, 2), fault(FaultKind::SlowDisk, 2_000)],
         clients: 2,
-        pause: 100,
+        think_time_ms: 100,
         has_users: false,
     };
     let mut run = Run::new(&plan);
     assert_eq!(run.complete().violations, []);
-    let hand_overs = &run.cluster.checks.borrow().hand_overs;
-    assert!(matches!(hand_overs[..], [at] if at > 14_000 * MILLISECOND), "{hand_overs:?}");
+    let leader_transfers = &run.cluster.checks.borrow().leader_transfers;
+    assert!(
+        matches!(leader_transfers[..], [at] if at > 14_000 * MILLISECOND),
+        "{leader_transfers:?}"
+    );
 }

@@ -1,26 +1,26 @@
-//! A client at each member renews its lease five times a second. The lease must never expire, and
-//! while the leader stays, each renewal must succeed within a second.
+//! A client at each member renews its lease five times per second. The lease must never expire, and
+//! while the leader is stable, each renewal must succeed within a second.
 
 use std::collections::BTreeMap;
 
 use coracle_lab::protocol::{Condition, MILLISECOND, Nanos, NodeNumber};
 
-use super::{Clients, World};
-use crate::commands::{Command, Line};
-use crate::load::granted_lease;
-use crate::plan::backlog::FIRST;
+use super::{ClientGroup, Context};
+use crate::commands::{Command, CommandLine};
+use crate::load::parse_lease_grant;
+use crate::plan::backlog::FIRST_FAULT_MS;
 use crate::plan::{Backlog, Plan};
 use crate::violation::Property;
 
 const TTL: u64 = 3;
 const INTERVAL: Nanos = 200 * MILLISECOND;
 
-pub(super) struct Holders {
-    keeps_leader: bool,
-    /// By the member at which each was granted.
+pub(super) struct LeaseHolders {
+    has_stable_leader: bool,
+    /// The lease IDs, by the member that granted each.
     leases: BTreeMap<NodeNumber, i64>,
     calls: BTreeMap<u64, Call>,
-    has_asked: bool,
+    has_requested_leases: bool,
     next: Nanos,
 }
 
@@ -30,62 +30,61 @@ enum Call {
     Renew(i64),
 }
 
-impl Holders {
-    pub(super) fn new(plan: &Plan) -> Holders {
-        Holders {
-            keeps_leader: plan.backlog != Some(Backlog::SlowSuccessor),
+impl LeaseHolders {
+    pub(super) fn new(plan: &Plan) -> LeaseHolders {
+        LeaseHolders {
+            has_stable_leader: plan.backlog != Some(Backlog::SlowSuccessor),
             leases: BTreeMap::new(),
             calls: BTreeMap::new(),
-            has_asked: false,
-            next: (FIRST - 2_000) * MILLISECOND,
+            has_requested_leases: false,
+            next: (FIRST_FAULT_MS - 2_000) * MILLISECOND,
         }
     }
 }
 
-impl Clients for Holders {
-    fn tend(&mut self, world: &mut World<'_>) {
-        if !world.is_loaded || world.now() < self.next {
+impl ClientGroup for LeaseHolders {
+    fn tick(&mut self, context: &mut Context<'_>) {
+        if !context.is_load_active || context.now() < self.next {
             return;
         }
-        self.next = world.now() + INTERVAL;
-        let nodes = world.cluster.state().nodes.into_iter();
+        self.next = context.now() + INTERVAL;
+        let nodes = context.cluster.state().nodes.into_iter();
         let up = Vec::from_iter(nodes.filter(|it| it.condition == Condition::Up).map(|it| it.id));
-        if !std::mem::replace(&mut self.has_asked, true) {
+        if !std::mem::replace(&mut self.has_requested_leases, true) {
             for node in &up {
-                let id = world.begin(*node, Line::new(format!("lease grant {TTL}")));
+                let id = context.begin(*node, CommandLine::new(format!("lease grant {TTL}")));
                 self.calls.insert(id, Call::Grant);
             }
         }
         for (home, &lease) in &self.leases {
-            if world.has_ended(lease) {
+            if context.is_revoked(lease) {
                 let detail = format!("lease {lease:x} has expired, although it is being renewed");
-                return world.report(Property::RenewedLeases, detail);
+                return context.report(Property::RenewedLeases, detail);
             }
             let Some(node) = up.iter().find(|node| *node == home).or(up.first()) else { continue };
             let line = format!("lease keep-alive --once {lease:x} --command-timeout=1s");
-            self.calls.insert(world.begin(*node, Line::new(line)), Call::Renew(lease));
+            self.calls.insert(context.begin(*node, CommandLine::new(line)), Call::Renew(lease));
         }
     }
 
-    fn listen(&mut self, id: u64, command: &Command, world: &mut World<'_>) -> bool {
+    fn on_output(&mut self, id: u64, command: &Command, context: &mut Context<'_>) -> bool {
         let Some(&call) = self.calls.get(&id) else { return false };
-        if command.exit.is_none() {
+        if command.exit_code.is_none() {
             return true;
         }
         self.calls.remove(&id);
         match call {
             Call::Grant => {
-                let granted = command.text().as_deref().and_then(granted_lease);
+                let granted = command.text().as_deref().and_then(parse_lease_grant);
                 self.leases.extend(granted.map(|(lease, _)| (command.node, lease)));
             }
             Call::Renew(lease) => {
-                let took = (world.now() - command.started) / MILLISECOND;
-                if self.keeps_leader && (command.exit != Some(0) || took > 1_000) {
-                    let Command { node, complaint, .. } = command;
-                    let detail = format!(
-                        "renewing lease {lease:x} at node {node} took {took} ms: {complaint}"
-                    );
-                    world.report(Property::PromptRenewals, detail);
+                let took = (context.now() - command.started) / MILLISECOND;
+                if self.has_stable_leader && (command.exit_code != Some(0) || took > 1_000) {
+                    let Command { node, stderr, .. } = command;
+                    let detail =
+                        format!("renewing lease {lease:x} at node {node} took {took} ms: {stderr}");
+                    context.report(Property::PromptRenewals, detail);
                 }
             }
         }

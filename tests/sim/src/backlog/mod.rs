@@ -1,6 +1,7 @@
-//! Further clients for the runs of [`Backlog`], and the checks of what a backlog must never cost.
+//! Additional clients for the [`Backlog`] runs, and checks of the guarantees that must hold under a
+//! backlog.
 //!
-//! Their commands create no revision, so the check of the history need not know them.
+//! Their commands create no revisions, so they need not be recorded in the history.
 
 mod grants;
 mod holders;
@@ -10,42 +11,42 @@ mod writers;
 use coracle_lab::protocol::{Nanos, NodeNumber};
 
 use crate::cluster::Cluster;
-use crate::commands::{Command, Commands, Line};
+use crate::commands::{Command, CommandLine, Commands};
 use crate::plan::{Backlog, Plan};
 use crate::violation::{Property, Violation};
 
 /// A group of clients.
-pub(crate) trait Clients {
+pub(crate) trait ClientGroup {
     /// Starts the commands that are due, and checks the cluster.
-    fn tend(&mut self, world: &mut World<'_>);
+    fn tick(&mut self, context: &mut Context<'_>);
 
-    /// Processes the output of a command. Returns `false` if it is not one of theirs.
-    fn listen(&mut self, id: u64, command: &Command, world: &mut World<'_>) -> bool;
+    /// Processes the output of a command. Returns `false` if this group did not start it.
+    fn on_output(&mut self, id: u64, command: &Command, context: &mut Context<'_>) -> bool;
 
-    /// When they must run next, if that may be sooner than usual.
+    /// When the group must next be ticked, if that may be before the next regular poll.
     fn next(&self) -> Option<Nanos> {
         None
     }
 }
 
-/// What the clients act on.
-pub(crate) struct World<'a> {
+/// The parts of a run that the backlog clients act on.
+pub(crate) struct Context<'a> {
     pub cluster: &'a mut Cluster,
     pub commands: &'a mut Commands,
     /// Whether clients continue to start commands.
-    pub is_loaded: bool,
+    pub is_load_active: bool,
 }
 
-impl World<'_> {
+impl Context<'_> {
     fn now(&self) -> Nanos {
         self.cluster.lab.conductor.now()
     }
 
-    fn begin(&mut self, node: NodeNumber, line: Line) -> u64 {
+    fn begin(&mut self, node: NodeNumber, line: CommandLine) -> u64 {
         self.commands.begin(&mut self.cluster.lab, node, line)
     }
 
-    fn has_ended(&self, lease: i64) -> bool {
+    fn is_revoked(&self, lease: i64) -> bool {
         self.cluster.checks.borrow().revoked.contains_key(&lease)
     }
 
@@ -55,17 +56,17 @@ impl World<'_> {
     }
 }
 
-/// The further clients of `plan`.
-pub(crate) fn clients(plan: &Plan) -> Vec<Box<dyn Clients>> {
+/// The additional clients that `plan` needs for its backlog.
+pub(crate) fn clients(plan: &Plan) -> Vec<Box<dyn ClientGroup>> {
     let Some(backlog) = plan.backlog else { return Vec::new() };
-    let holders = Box::new(holders::Holders::new(plan));
+    let holders = Box::new(holders::LeaseHolders::new(plan));
     match backlog {
         Backlog::SlowSuccessor | Backlog::QueuedWrites => {
             vec![holders, Box::new(writers::Writers::new(plan))]
         }
         Backlog::SlowWatchers | Backlog::WatchersAtQuota => {
-            vec![Box::new(readers::Readers::new(plan))]
+            vec![Box::new(readers::SlowReaders::new(plan))]
         }
-        Backlog::GrantStorm => vec![holders, Box::new(grants::Storm::new(plan))],
+        Backlog::GrantStorm => vec![holders, Box::new(grants::GrantStorm::new(plan))],
     }
 }

@@ -12,7 +12,7 @@ pub struct History {
     pub operations: Vec<Operation>,
     pub watches: Vec<WatchLog>,
     /// The state of each member after the load has ended.
-    pub finals: Vec<Final>,
+    pub final_states: Vec<FinalState>,
 }
 
 /// One operation of one client.
@@ -20,13 +20,13 @@ pub struct History {
 pub struct Operation {
     /// The name of the client, for messages.
     pub client: String,
-    /// A number for the server process that answered: two answers have the same number only if the
-    /// same process gave them. `None` if the process may have been restarted during the call.
+    /// Identifies the server process that responded: two responses have the same number only if the
+    /// same process sent them. `None` if the process may have been restarted during the call.
     pub process: Option<u64>,
     pub request: Request,
-    /// Before the request was sent.
+    /// A time just before the request was sent.
     pub started: Duration,
-    /// After the answer came, or when the client gave up.
+    /// A time just after the response arrived, or when the client gave up.
     pub ended: Duration,
     pub outcome: Outcome,
 }
@@ -40,7 +40,7 @@ pub enum Request {
     /// A range of keys at the newest revision.
     Read { key: Bytes, range_end: Bytes, serializable: bool },
     /// A range of keys at an earlier revision.
-    ReadPast { key: Bytes, range_end: Bytes, at: i64 },
+    ReadAtRevision { key: Bytes, range_end: Bytes, at: i64 },
 }
 
 /// The compare of a transaction: the expected mod_revision of a key, 0 for a missing key.
@@ -78,7 +78,7 @@ pub enum Outcome {
     Refused,
 }
 
-/// The content of an answer.
+/// The content of a response.
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// The writes were applied. For each write: the key-values that it replaced or deleted.
@@ -125,7 +125,7 @@ pub struct WatchResponse {
 /// The final state of one member: the events of a watch of all keys from revision 1 with previous
 /// values, and a linearizable range of all keys.
 #[derive(Clone, Debug, Default)]
-pub struct Final {
+pub struct FinalState {
     pub member: String,
     pub revision: i64,
     pub events: Vec<Event>,

@@ -1,6 +1,6 @@
-//! Checks keys and values: every answer is correct at its revision, every revision has exactly one
-//! writer, and the order of revisions agrees with real time. The documentation of the parent module
-//! explains why this is sufficient.
+//! Checks keys and values: every response is correct at its revision, every revision has exactly
+//! one writer, and the order of revisions agrees with real time. The documentation of the parent
+//! module explains why this is sufficient.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +11,8 @@ use coracle_lab::linearizability::{Interval, newest_predecessors};
 
 use super::watch::revision_of;
 use super::{
-    Answer, Guard, History, Kind, Operation, Outcome, Report, Request, Timeline, Violations, Write,
+    Answer, Guard, History, Operation, Outcome, Report, Request, Timeline, ViolationKind,
+    Violations, Write,
 };
 
 /// Checks all operations of `history`, and that no watcher received a change before the write that
@@ -23,62 +24,62 @@ pub(super) fn check(
     violations: &mut Violations,
 ) {
     let mut checker = Checker { timeline, report, violations, writers: BTreeMap::new() };
-    let mut sightings = Vec::new();
+    let mut observations = Vec::new();
     for operation in &history.operations {
         if let Outcome::Answered { revision, answer } = &operation.outcome {
-            sightings.extend(checker.answer(operation, *revision, answer));
+            observations.extend(checker.check_response(operation, *revision, answer));
         }
     }
-    check_real_time(&sightings, checker.violations);
-    check_processes(&sightings, checker.violations);
+    check_real_time(&observations, checker.violations);
+    check_monotonic_reads(&observations, checker.violations);
     for log in &history.watches {
         for response in &log.responses {
             if let Some(newest) = response.events.iter().map(revision_of).max() {
-                sightings.push(Sighting::of_watch(&log.name, response.received, newest));
+                observations.push(Observation::from_watch(&log.name, response.received, newest));
             }
         }
     }
-    let first_seen = FirstSeen::new(&sightings);
+    let first_seen = FirstSeen::new(&observations);
     checker.match_unknown(&history.operations, &first_seen);
     checker.check_seen_after_started(&first_seen);
 }
 
-/// A response told a client or a watcher this revision.
-struct Sighting<'a> {
+/// A revision that a client or a watcher observed in a response.
+struct Observation<'a> {
     name: &'a str,
     process: Option<u64>,
     started: Duration,
     ended: Duration,
     revision: i64,
-    nature: Nature,
+    source: Source,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Nature {
-    /// The answer to the write that made the revision.
+enum Source {
+    /// The response to the write that created the revision.
     Write,
     LinearizableRead,
     SerializableRead,
-    /// A linearizable answer to a write that changed nothing. It comes from the leader's state.
+    /// A linearizable response to a write that changed nothing. It comes from the leader's state.
     Unchanged,
     Watch,
 }
 
-impl<'a> Sighting<'a> {
-    fn new(operation: &'a Operation, revision: i64, nature: Nature) -> Sighting<'a> {
-        Sighting {
+impl<'a> Observation<'a> {
+    fn new(operation: &'a Operation, revision: i64, source: Source) -> Observation<'a> {
+        Observation {
             name: &operation.client,
             process: operation.process,
             started: operation.started,
             ended: operation.ended,
             revision,
-            nature,
+            source,
         }
     }
 
-    fn of_watch(name: &'a str, received: Duration, revision: i64) -> Sighting<'a> {
-        let nature = Nature::Watch;
-        Sighting { name, process: None, started: received, ended: received, revision, nature }
+    fn from_watch(name: &'a str, received: Duration, revision: i64) -> Observation<'a> {
+        let source = Source::Watch;
+        Observation { name, process: None, started: received, ended: received, revision, source }
     }
 }
 
@@ -91,51 +92,55 @@ struct Checker<'a, 'h> {
 }
 
 impl<'h> Checker<'_, 'h> {
-    /// Checks one answer against the model's state at the answer's revision.
-    fn answer(
+    /// Checks one response against the model's state at the response's revision.
+    fn check_response(
         &mut self,
         operation: &'h Operation,
         revision: i64,
         answer: &'h Answer,
-    ) -> Option<Sighting<'h>> {
-        let nature = match (&operation.request, answer) {
+    ) -> Option<Observation<'h>> {
+        let source = match (&operation.request, answer) {
             (Request::Write { guard, writes }, Answer::Written { previous }) => {
                 if changes_something(writes, previous) {
-                    self.written(operation, revision, guard.as_ref(), writes, previous)?
+                    self.check_write(operation, revision, guard.as_ref(), writes, previous)?
                 } else {
-                    self.unchanged(operation, revision, guard.as_ref(), writes)?
+                    self.check_no_op(operation, revision, guard.as_ref(), writes)?
                 }
             }
             (Request::Write { guard: Some(guard), .. }, Answer::GuardFailed { current }) => {
-                self.guard_failed(operation, revision, guard, current.as_ref())?
+                self.check_failed_guard(operation, revision, guard, current.as_ref())?
             }
             (Request::Read { key, range_end, serializable }, Answer::Read { kvs, count }) => {
-                self.known(operation, revision)?;
-                self.found(operation, (key, range_end), revision, (kvs, *count));
+                self.check_revision_exists(operation, revision)?;
+                self.check_read(operation, (key, range_end), revision, (kvs, *count));
                 if *serializable {
                     self.report.serializable_reads += 1;
-                    Nature::SerializableRead
+                    Source::SerializableRead
                 } else {
                     self.report.linearizable_reads += 1;
-                    Nature::LinearizableRead
+                    Source::LinearizableRead
                 }
             }
-            (Request::ReadPast { key, range_end, at }, Answer::Read { kvs, count }) => {
-                self.known(operation, revision)?;
-                self.found(operation, (key, range_end), *at, (kvs, *count));
+            (Request::ReadAtRevision { key, range_end, at }, Answer::Read { kvs, count }) => {
+                self.check_revision_exists(operation, revision)?;
+                self.check_read(operation, (key, range_end), *at, (kvs, *count));
                 self.report.linearizable_reads += 1;
-                Nature::LinearizableRead
+                Source::LinearizableRead
             }
             _ => {
-                self.wrong(operation, revision, "the answer is to another kind of request");
+                self.report_wrong_response(
+                    operation,
+                    revision,
+                    "the answer is to another kind of request",
+                );
                 return None;
             }
         };
-        Some(Sighting::new(operation, revision, nature))
+        Some(Observation::new(operation, revision, source))
     }
 
     /// Compares what a read found with the model's state at `revision`.
-    fn found(
+    fn check_read(
         &mut self,
         operation: &Operation,
         (key, range_end): (&[u8], &[u8]),
@@ -144,23 +149,27 @@ impl<'h> Checker<'_, 'h> {
     ) {
         let expected = self.timeline.range_at(key, range_end, revision);
         if count != expected.len() as i64 || !expected.iter().copied().eq(kvs) {
-            self.wrong(operation, revision, &format!("got {kvs:?}, not {expected:?}"));
+            self.report_wrong_response(
+                operation,
+                revision,
+                &format!("got {kvs:?}, not {expected:?}"),
+            );
         }
     }
 
-    fn written(
+    fn check_write(
         &mut self,
         operation: &'h Operation,
         revision: i64,
         guard: Option<&Guard>,
         writes: &[Write],
         previous: &[Vec<KeyValue>],
-    ) -> Option<Nature> {
+    ) -> Option<Source> {
         self.report.acknowledged_writes += 1;
         let events = self.timeline.events_at(revision);
         if !is_effect(self.timeline, guard, writes, revision) {
             self.violations.add(
-                Kind::LostWrite,
+                ViolationKind::LostWrite,
                 format!(
                     "{} was acknowledged at revision {revision}, where the history has {events:?}: \
                      {operation:?}",
@@ -169,58 +178,62 @@ impl<'h> Checker<'_, 'h> {
             );
             return None;
         }
-        let expected = writes.iter().map(|write| victims(self.timeline, write, revision - 1));
+        let expected = writes.iter().map(|write| affected_kvs(self.timeline, write, revision - 1));
         if !expected.eq(previous.iter().map(|kvs| kvs.iter().collect::<Vec<_>>())) {
-            self.wrong(operation, revision, &format!("previous values are not {previous:?}"));
+            self.report_wrong_response(
+                operation,
+                revision,
+                &format!("previous values are not {previous:?}"),
+            );
         }
         if let Some(other) = self.writers.insert(revision, operation) {
             self.violations.add(
-                Kind::TwoWriters,
+                ViolationKind::TwoWriters,
                 format!("revision {revision} was given to {other:?} and to {operation:?}"),
             );
         }
-        Some(Nature::Write)
+        Some(Source::Write)
     }
 
     /// A delete that found no key: it is checked like a read that returned nothing.
-    fn unchanged(
+    fn check_no_op(
         &mut self,
         operation: &Operation,
         revision: i64,
         guard: Option<&Guard>,
         writes: &[Write],
-    ) -> Option<Nature> {
-        self.known(operation, revision)?;
+    ) -> Option<Source> {
+        self.check_revision_exists(operation, revision)?;
         self.report.linearizable_reads += 1;
         let holds = guard.is_none_or(|guard| holds(self.timeline, guard, revision));
-        if !holds || writes.iter().any(|w| !victims(self.timeline, w, revision).is_empty()) {
-            self.wrong(operation, revision, "there was something to change");
+        if !holds || writes.iter().any(|w| !affected_kvs(self.timeline, w, revision).is_empty()) {
+            self.report_wrong_response(operation, revision, "there was something to change");
         }
-        Some(Nature::Unchanged)
+        Some(Source::Unchanged)
     }
 
-    fn guard_failed(
+    fn check_failed_guard(
         &mut self,
         operation: &Operation,
         revision: i64,
         guard: &Guard,
         current: Option<&KeyValue>,
-    ) -> Option<Nature> {
-        self.known(operation, revision)?;
+    ) -> Option<Source> {
+        self.check_revision_exists(operation, revision)?;
         self.report.linearizable_reads += 1;
         let expected = self.timeline.value_at(&guard.key, revision);
         if holds(self.timeline, guard, revision) || expected != current {
-            self.wrong(operation, revision, &format!("the key was {expected:?}"));
+            self.report_wrong_response(operation, revision, &format!("the key was {expected:?}"));
         }
-        Some(Nature::Unchanged)
+        Some(Source::Unchanged)
     }
 
-    fn known(&mut self, operation: &Operation, revision: i64) -> Option<()> {
+    fn check_revision_exists(&mut self, operation: &Operation, revision: i64) -> Option<()> {
         if revision >= 1 && revision <= self.timeline.last_revision() {
             return Some(());
         }
         self.violations.add(
-            Kind::UnknownRevision,
+            ViolationKind::UnknownRevision,
             format!(
                 "{operation:?} answered at revision {revision}; the history ends at {}",
                 self.timeline.last_revision()
@@ -229,9 +242,11 @@ impl<'h> Checker<'_, 'h> {
         None
     }
 
-    fn wrong(&mut self, operation: &Operation, revision: i64, detail: &str) {
-        self.violations
-            .add(Kind::WrongAnswer, format!("at revision {revision}, {detail}: {operation:?}"));
+    fn report_wrong_response(&mut self, operation: &Operation, revision: i64, detail: &str) {
+        self.violations.add(
+            ViolationKind::WrongAnswer,
+            format!("at revision {revision}, {detail}: {operation:?}"),
+        );
     }
 
     /// Finds, for every revision without an acknowledged writer, an operation of unknown outcome
@@ -246,24 +261,28 @@ impl<'h> Checker<'_, 'h> {
             .filter(|operation| matches!(operation.request, Request::Write { .. }))
             .collect();
         let mut matching = Matching { candidates: BTreeMap::new(), chosen: BTreeMap::new() };
-        let mut ended_leases = BTreeSet::new();
+        let mut revoked_leases = BTreeSet::new();
         for revision in 2..=self.timeline.last_revision() {
             if self.writers.contains_key(&revision) {
                 continue;
             }
-            // The members wrote this revision, not a client. Each lease ends only once.
-            if self.timeline.ended_lease(revision).is_some_and(|lease| ended_leases.insert(lease)) {
+            // The members wrote this revision, not a client. Each lease is revoked only once.
+            if self
+                .timeline
+                .revoked_lease(revision)
+                .is_some_and(|lease| revoked_leases.insert(lease))
+            {
                 continue;
             }
-            let (_, seen) = first_seen.of(revision);
+            let (_, seen) = first_seen.get(revision);
             let candidates = (0..unknown.len())
                 .filter(|index| unknown[*index].started < seen)
                 .filter(|index| has_effect(self.timeline, unknown[*index], revision))
                 .collect();
             matching.candidates.insert(revision, candidates);
-            if !matching.place(revision, &mut BTreeSet::new()) {
+            if !matching.assign(revision, &mut BTreeSet::new()) {
                 self.violations.add(
-                    Kind::PhantomWrite,
+                    ViolationKind::PhantomWrite,
                     format!(
                         "no operation can have written revision {revision}: {:?}",
                         self.timeline.events_at(revision)
@@ -280,10 +299,10 @@ impl<'h> Checker<'_, 'h> {
 
     fn check_seen_after_started(&mut self, first_seen: &FirstSeen) {
         for (revision, writer) in &self.writers {
-            let (name, seen) = first_seen.of(*revision);
+            let (name, seen) = first_seen.get(*revision);
             if seen < writer.started {
                 self.violations.add(
-                    Kind::SeenBeforeWritten,
+                    ViolationKind::SeenBeforeWritten,
                     format!(
                         "{name} saw revision {revision} or later at {seen:?}, before {writer:?}"
                     ),
@@ -293,88 +312,99 @@ impl<'h> Checker<'_, 'h> {
     }
 }
 
-/// A linearizable answer has at least the newest revision that was known when the request started.
-fn check_real_time(sightings: &[Sighting<'_>], violations: &mut Violations) {
-    for_each_with_known(sightings.iter().collect(), |sighting, known| {
-        let (kind, broken) = match sighting.nature {
-            Nature::Write => (Kind::RevisionWentBack, sighting.revision <= known.revision),
-            Nature::LinearizableRead | Nature::Unchanged => {
-                (Kind::StaleRead, sighting.revision < known.revision)
+/// Checks that a linearizable response has at least the newest revision that was known when the
+/// request started.
+fn check_real_time(observations: &[Observation<'_>], violations: &mut Violations) {
+    for_each_with_predecessor(observations.iter().collect(), |observation, known| {
+        let (kind, broken) = match observation.source {
+            Source::Write => {
+                (ViolationKind::RevisionWentBack, observation.revision <= known.revision)
             }
-            Nature::SerializableRead | Nature::Watch => return,
+            Source::LinearizableRead | Source::Unchanged => {
+                (ViolationKind::StaleRead, observation.revision < known.revision)
+            }
+            Source::SerializableRead | Source::Watch => return,
         };
         if broken {
-            violations.add(kind, behind(sighting, known));
+            violations.add(kind, describe_stale(observation, known));
         }
     });
 }
 
 /// Serializable reads from one process never return an older revision than an earlier read.
-fn check_processes(sightings: &[Sighting<'_>], violations: &mut Violations) {
-    let mut reads: BTreeMap<u64, Vec<&Sighting<'_>>> = BTreeMap::new();
-    for sighting in sightings {
+fn check_monotonic_reads(observations: &[Observation<'_>], violations: &mut Violations) {
+    let mut reads: BTreeMap<u64, Vec<&Observation<'_>>> = BTreeMap::new();
+    for observation in observations {
         let is_read =
-            matches!(sighting.nature, Nature::LinearizableRead | Nature::SerializableRead);
-        if let (true, Some(process)) = (is_read, sighting.process) {
-            reads.entry(process).or_default().push(sighting);
+            matches!(observation.source, Source::LinearizableRead | Source::SerializableRead);
+        if let (true, Some(process)) = (is_read, observation.process) {
+            reads.entry(process).or_default().push(observation);
         }
     }
     for of_one_process in reads.into_values() {
-        for_each_with_known(of_one_process, |sighting, known| {
-            if sighting.nature == Nature::SerializableRead && sighting.revision < known.revision {
-                violations.add(Kind::SerializableWentBack, behind(sighting, known));
+        for_each_with_predecessor(of_one_process, |observation, known| {
+            if observation.source == Source::SerializableRead
+                && observation.revision < known.revision
+            {
+                violations
+                    .add(ViolationKind::SerializableWentBack, describe_stale(observation, known));
             }
         });
     }
 }
 
-/// Calls `judge` with each sighting and with the newest sighting that had ended before it started.
-fn for_each_with_known<'a>(
-    mut by_start: Vec<&Sighting<'a>>,
-    mut judge: impl FnMut(&Sighting<'a>, &Sighting<'a>),
+/// Calls `check` with each observation and the newest observation that had ended before it started.
+fn for_each_with_predecessor<'a>(
+    mut by_start: Vec<&Observation<'a>>,
+    mut check: impl FnMut(&Observation<'a>, &Observation<'a>),
 ) {
-    by_start.sort_by_key(|sighting| sighting.started);
-    let interval = |it: &&Sighting<'_>| {
+    by_start.sort_by_key(|observation| observation.started);
+    let interval = |it: &&Observation<'_>| {
         let [started, ended] = [it.started, it.ended].map(|time| time.as_nanos() as u64);
         Interval { started, ended, revision: it.revision }
     };
     let known = newest_predecessors(&by_start.iter().map(interval).collect::<Vec<_>>());
-    for (sighting, known) in by_start.iter().zip(known) {
+    for (observation, known) in by_start.iter().zip(known) {
         if let Some(known) = known {
-            judge(sighting, by_start[known]);
+            check(observation, by_start[known]);
         }
     }
 }
 
-fn behind(sighting: &Sighting<'_>, known: &Sighting<'_>) -> String {
+fn describe_stale(observation: &Observation<'_>, known: &Observation<'_>) -> String {
     format!(
         "{} began at {:?} and got revision {}; {} had got {} at {:?}",
-        sighting.name, sighting.started, sighting.revision, known.name, known.revision, known.ended
+        observation.name,
+        observation.started,
+        observation.revision,
+        known.name,
+        known.revision,
+        known.ended
     )
 }
 
 /// For each revision: which operation or watcher first received it or a later one, and when.
 struct FirstSeen<'a> {
-    /// Ascending by revision. The instants ascend with it.
+    /// Sorted by revision. The times never decrease as the revision increases.
     steps: BTreeMap<i64, (&'a str, Duration)>,
 }
 
 impl<'a> FirstSeen<'a> {
-    fn new(sightings: &[Sighting<'a>]) -> FirstSeen<'a> {
-        let mut newest_first: Vec<&Sighting<'a>> = sightings.iter().collect();
-        newest_first.sort_by_key(|sighting| -sighting.revision);
+    fn new(observations: &[Observation<'a>]) -> FirstSeen<'a> {
+        let mut newest_first: Vec<&Observation<'a>> = observations.iter().collect();
+        newest_first.sort_by_key(|observation| -observation.revision);
         let mut steps = BTreeMap::new();
         let mut earliest = ("no client", Duration::MAX);
-        for sighting in newest_first {
-            if sighting.ended < earliest.1 {
-                earliest = (sighting.name, sighting.ended);
+        for observation in newest_first {
+            if observation.ended < earliest.1 {
+                earliest = (observation.name, observation.ended);
             }
-            steps.insert(sighting.revision, earliest);
+            steps.insert(observation.revision, earliest);
         }
         FirstSeen { steps }
     }
 
-    fn of(&self, revision: i64) -> (&'a str, Duration) {
+    fn get(&self, revision: i64) -> (&'a str, Duration) {
         self.steps.range(revision..).next().map_or(("no client", Duration::MAX), |(_, seen)| *seen)
     }
 }
@@ -389,13 +419,13 @@ struct Matching {
 
 impl Matching {
     /// Assigns an operation to `revision`; reassigns other operations if necessary.
-    fn place(&mut self, revision: i64, tried: &mut BTreeSet<usize>) -> bool {
+    fn assign(&mut self, revision: i64, tried: &mut BTreeSet<usize>) -> bool {
         for index in self.candidates.get(&revision).cloned().unwrap_or_default() {
             if !tried.insert(index) {
                 continue;
             }
             let is_free = match self.chosen.get(&index).copied() {
-                Some(other) => self.place(other, tried),
+                Some(other) => self.assign(other, tried),
                 None => true,
             };
             if is_free {
@@ -410,7 +440,7 @@ impl Matching {
 fn has_effect(timeline: &Timeline, operation: &Operation, revision: i64) -> bool {
     match &operation.request {
         Request::Write { guard, writes } => is_effect(timeline, guard.as_ref(), writes, revision),
-        Request::Read { .. } | Request::ReadPast { .. } => false,
+        Request::Read { .. } | Request::ReadAtRevision { .. } => false,
     }
 }
 
@@ -430,9 +460,9 @@ fn is_effect(timeline: &Timeline, guard: Option<&Guard>, writes: &[Write], revis
     for write in writes {
         let matches = match write {
             Write::Put { key, value } => next_is(EventType::Put, key, value),
-            Write::Delete { .. } => victims(timeline, write, before)
+            Write::Delete { .. } => affected_kvs(timeline, write, before)
                 .iter()
-                .all(|victim| next_is(EventType::Delete, &victim.key, b"")),
+                .all(|deleted| next_is(EventType::Delete, &deleted.key, b"")),
         };
         if !matches {
             return false;
@@ -443,7 +473,7 @@ fn is_effect(timeline: &Timeline, guard: Option<&Guard>, writes: &[Write], revis
 }
 
 /// The key-values that `write` replaces or deletes in the state at `revision`.
-fn victims<'t>(timeline: &'t Timeline, write: &Write, revision: i64) -> Vec<&'t KeyValue> {
+fn affected_kvs<'t>(timeline: &'t Timeline, write: &Write, revision: i64) -> Vec<&'t KeyValue> {
     match write {
         Write::Put { key, .. } => timeline.range_at(key, b"", revision),
         Write::Delete { key, range_end } => timeline.range_at(key, range_end, revision),

@@ -7,16 +7,16 @@
 //! Finding *some* legal order of concurrent operations takes exponential time in general. etcd
 //! reports the order: every response has the store's revision in its header, and every change has a
 //! revision. So after the run, each member's whole change history is read (with a watch from
-//! revision 1) and becomes the [`Timeline`]. Each recorded answer is looked up in it. Two questions
-//! remain, and sorting answers both:
+//! revision 1) and becomes the [`Timeline`]. Each recorded response is looked up in it. Two
+//! questions remain, and sorting answers both:
 //!
-//! - *Is the answer correct at its revision?* A read must return the model's state at its revision.
-//!   A write must have exactly the effect that the timeline has at its revision, and must be the
-//!   only writer of that revision.
-//! - *Does the order of revisions agree with real time?* A request that starts after an answer with
-//!   revision r arrived must not get a lower revision (a stale read), and a write must get a higher
-//!   one. A serializable read may be stale, but must return a state that existed, and one process
-//!   must never answer with an older revision than before.
+//! - *Is the response correct at its revision?* A read must return the model's state at its
+//!   revision. A write must have exactly the effect that the timeline has at its revision, and must
+//!   be the only writer of that revision.
+//! - *Does the order of revisions agree with real time?* A request that starts after a response
+//!   with revision r arrived must not get a lower revision (a stale read), and a write must get a
+//!   higher one. A serializable read may be stale, but must return a state that existed, and one
+//!   process must never respond with an older revision than before.
 //!
 //! ```text
 //!   time ──►    put x=1 ├──────┤ rev 5
@@ -26,7 +26,7 @@
 //! A write whose outcome the client does not know (timeout, broken connection) may have been
 //! applied once or not at all. Values are unique in the simulator's load, so a revision without an
 //! acknowledged writer can be matched with a write of unknown outcome. A revision that no client
-//! can have written is an error. The exception is the end of a lease, which members write
+//! can have written is an error. The exception is the revocation of a lease, which members write
 //! themselves; the checker recognises it by the keys that it deletes.
 //!
 //! # What the checker requires
@@ -43,7 +43,7 @@ mod timeline;
 mod watch;
 
 pub use history::{
-    Answer, Final, Guard, History, Operation, Outcome, Request, WatchLog, WatchResponse, Write,
+    Answer, FinalState, Guard, History, Operation, Outcome, Request, WatchLog, WatchResponse, Write,
 };
 pub use timeline::{Timeline, in_range};
 
@@ -52,9 +52,9 @@ use std::fmt;
 /// The checker stops after this many violations; the first ones are enough to find the cause.
 const MAX_VIOLATIONS: usize = 20;
 
-/// Which guarantee was broken.
+/// Which guarantee was violated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ViolationKind {
     /// The change history that a member returned is inconsistent: a gap, a wrong version, or a
     /// wrong prev_kv.
     BrokenTimeline,
@@ -66,17 +66,17 @@ pub enum Kind {
     TwoWriters,
     /// No recorded operation can have written this revision.
     PhantomWrite,
-    /// A linearizable answer is older than an answer that arrived before the request started.
+    /// A linearizable response is older than one that arrived before the request started.
     StaleRead,
     /// A write got a revision that a client had already received before the write started.
     RevisionWentBack,
-    /// A serializable read is older than an earlier one that the same process answered.
+    /// A serializable read is older than an earlier one from the same process.
     SerializableWentBack,
     /// A client received a revision before the operation that wrote it started.
     SeenBeforeWritten,
-    /// The content of an answer differs from the model at its revision.
+    /// The content of a response differs from the model at its revision.
     WrongAnswer,
-    /// An answer names a revision that the final history does not have.
+    /// A response has a revision that the final history does not have.
     UnknownRevision,
     /// A watcher received the same event twice.
     DuplicateEvent,
@@ -96,10 +96,10 @@ pub enum Kind {
     WrongWatchHeader,
 }
 
-/// One broken guarantee, with the evidence.
+/// One violated guarantee, with the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    pub kind: Kind,
+    pub kind: ViolationKind,
     pub detail: String,
 }
 
@@ -152,7 +152,7 @@ impl fmt::Display for Report {
 struct Violations(Vec<Violation>);
 
 impl Violations {
-    fn add(&mut self, kind: Kind, detail: impl Into<String>) {
+    fn add(&mut self, kind: ViolationKind, detail: impl Into<String>) {
         if !self.is_full() {
             self.0.push(Violation { kind, detail: detail.into() });
         }
@@ -170,7 +170,7 @@ impl Violations {
 pub fn check(history: &History) -> Result<Report, Vec<Violation>> {
     let mut violations = Violations::default();
     let mut report = Report::default();
-    if let Some(timeline) = timeline::of_finals(&history.finals, &mut violations) {
+    if let Some(timeline) = timeline::from_final_states(&history.final_states, &mut violations) {
         report.revisions = timeline.last_revision();
         linearizability::check(history, &timeline, &mut report, &mut violations);
         for log in &history.watches {

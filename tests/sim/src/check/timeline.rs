@@ -19,7 +19,7 @@ use bytes::Bytes;
 use coracle_core::api::mvccpb::event::EventType;
 use coracle_core::api::mvccpb::{Event, KeyValue};
 
-use super::{Final, Kind, Violations};
+use super::{FinalState, ViolationKind, Violations};
 
 /// The revision of an empty store. The first change has revision 2.
 const FIRST_REVISION: i64 = 1;
@@ -126,17 +126,17 @@ impl Timeline {
             .map_or(&[], Vec::as_slice)
     }
 
-    /// The lease whose end made `revision`: the revision deletes all keys that were attached to
-    /// that lease, and nothing else.
-    pub fn ended_lease(&self, revision: i64) -> Option<i64> {
+    /// The lease whose revocation created `revision`: the revision deletes all keys that were
+    /// attached to that lease, and nothing else.
+    pub fn revoked_lease(&self, revision: i64) -> Option<i64> {
         let events = self.events_at(revision);
         let lease = events.first()?.prev_kv.as_ref()?.lease;
-        let is_of_it = |kv: &KeyValue| kv.lease == lease;
+        let is_attached = |kv: &KeyValue| kv.lease == lease;
         let are_its_keys = events.iter().all(|event| {
-            event.r#type() == EventType::Delete && event.prev_kv.as_ref().is_some_and(is_of_it)
+            event.r#type() == EventType::Delete && event.prev_kv.as_ref().is_some_and(is_attached)
         });
         let states = self.keys.values().filter_map(|states| state_at(states, revision - 1));
-        let attached = states.filter(|kv| is_of_it(kv)).count();
+        let attached = states.filter(|kv| is_attached(kv)).count();
         (lease != 0 && are_its_keys && attached == events.len()).then_some(lease)
     }
 
@@ -163,53 +163,60 @@ pub fn in_range(key: &[u8], start: &[u8], range_end: &[u8]) -> bool {
 
 /// Replays the final state of each member and compares them. `None` if no member returned a
 /// consistent history.
-pub(super) fn of_finals(finals: &[Final], violations: &mut Violations) -> Option<Timeline> {
-    let mut agreed: Option<(Timeline, &Final)> = None;
-    for last in finals {
-        let timeline = match Timeline::replay(&last.events) {
+pub(super) fn from_final_states(
+    final_states: &[FinalState],
+    violations: &mut Violations,
+) -> Option<Timeline> {
+    let mut agreed: Option<(Timeline, &FinalState)> = None;
+    for final_state in final_states {
+        let timeline = match Timeline::replay(&final_state.events) {
             Ok(timeline) => timeline,
             Err(detail) => {
-                violations.add(Kind::BrokenTimeline, format!("{}: {detail}", last.member));
+                violations.add(
+                    ViolationKind::BrokenTimeline,
+                    format!("{}: {detail}", final_state.member),
+                );
                 continue;
             }
         };
-        check_final_state(last, &timeline, violations);
+        check_final_state(final_state, &timeline, violations);
         match &agreed {
-            Some((_, first)) if first.events != last.events => {
-                violations.add(Kind::MembersDiffer, difference(first, last));
+            Some((_, first)) if first.events != final_state.events => {
+                violations
+                    .add(ViolationKind::MembersDiffer, describe_divergence(first, final_state));
             }
             Some(_) => {}
-            None => agreed = Some((timeline, last)),
+            None => agreed = Some((timeline, final_state)),
         }
     }
-    if finals.is_empty() {
-        violations.add(Kind::BrokenTimeline, "no member told its history");
+    if final_states.is_empty() {
+        violations.add(ViolationKind::BrokenTimeline, "no member told its history");
     }
     agreed.map(|(timeline, _)| timeline)
 }
 
-fn check_final_state(last: &Final, timeline: &Timeline, violations: &mut Violations) {
-    if last.revision != timeline.last_revision() {
+fn check_final_state(final_state: &FinalState, timeline: &Timeline, violations: &mut Violations) {
+    if final_state.revision != timeline.last_revision() {
         violations.add(
-            Kind::MembersDiffer,
+            ViolationKind::MembersDiffer,
             format!(
                 "{} is at revision {}, but its history ends at {}",
-                last.member,
-                last.revision,
+                final_state.member,
+                final_state.revision,
                 timeline.last_revision()
             ),
         );
     }
-    let expected = timeline.range_at(b"\0", b"\0", last.revision);
-    if !expected.iter().copied().eq(&last.kvs) {
+    let expected = timeline.range_at(b"\0", b"\0", final_state.revision);
+    if !expected.iter().copied().eq(&final_state.kvs) {
         violations.add(
-            Kind::MembersDiffer,
-            format!("the keys of {} are not those of its own history", last.member),
+            ViolationKind::MembersDiffer,
+            format!("the keys of {} are not those of its own history", final_state.member),
         );
     }
 }
 
-fn difference(first: &Final, other: &Final) -> String {
+fn describe_divergence(first: &FinalState, other: &FinalState) -> String {
     let at = first.events.iter().zip(&other.events).position(|(left, right)| left != right);
     match at {
         Some(at) => format!(

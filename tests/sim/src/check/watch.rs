@@ -5,7 +5,7 @@
 
 use coracle_core::api::mvccpb::Event;
 
-use super::{Kind, Report, Timeline, Violations, WatchLog, WatchResponse, in_range};
+use super::{Report, Timeline, ViolationKind, Violations, WatchLog, WatchResponse, in_range};
 
 /// Checks one watcher's log. Reports only its first violation.
 pub(super) fn check(
@@ -18,9 +18,9 @@ pub(super) fn check(
         .events_from(log.start_revision)
         .filter(|event| in_range(key_of(event), &log.key, &log.range_end))
         .collect();
-    let mut follower = Follower { log, expected, next: 0, last_header: (0, 0) };
+    let mut checker = LogChecker { log, expected, next: 0, last_header: (0, 0) };
     for (index, response) in log.responses.iter().enumerate() {
-        match follower.response(index, response) {
+        match checker.check_response(index, response) {
             Ok(()) if response.events.is_empty() => report.watch_progress += 1,
             Ok(()) => report.watch_events += response.events.len(),
             Err((kind, detail)) => {
@@ -29,18 +29,18 @@ pub(super) fn check(
             }
         }
     }
-    if let Some(missing) = follower.expected.get(follower.next)
+    if let Some(missing) = checker.expected.get(checker.next)
         && revision_of(missing) <= log.complete_through
     {
         let detail = format!("watcher {}: never got {missing:?}", log.name);
-        violations.add(Kind::MissingEvent, detail);
+        violations.add(ViolationKind::MissingEvent, detail);
     }
 }
 
-type Finding = (Kind, String);
+type Finding = (ViolationKind, String);
 
 /// Compares a log with the expected events, one after the other.
-struct Follower<'a> {
+struct LogChecker<'a> {
     log: &'a WatchLog,
     expected: Vec<&'a Event>,
     /// Index of the next expected event.
@@ -49,20 +49,20 @@ struct Follower<'a> {
     last_header: (usize, i64),
 }
 
-impl Follower<'_> {
-    fn response(&mut self, index: usize, response: &WatchResponse) -> Result<(), Finding> {
+impl LogChecker<'_> {
+    fn check_response(&mut self, index: usize, response: &WatchResponse) -> Result<(), Finding> {
         self.check_header(response)?;
         if let (Some(first), true) = (response.events.first(), self.next > 0)
             && revision_of(first) == revision_of(self.expected[self.next - 1])
             && self.expected.get(self.next).is_some_and(|next| is_same(next, first))
         {
             return Err((
-                Kind::SplitRevision,
+                ViolationKind::SplitRevision,
                 format!("revision {} came in two responses", revision_of(first)),
             ));
         }
         for event in &response.events {
-            self.event(index, event)?;
+            self.check_event(index, event)?;
         }
         match self.expected.get(self.next) {
             Some(missing)
@@ -70,7 +70,7 @@ impl Follower<'_> {
                     && revision_of(missing) <= response.header_revision =>
             {
                 Err((
-                    Kind::MissingEvent,
+                    ViolationKind::MissingEvent,
                     format!(
                         "was told of progress to {} before {missing:?}",
                         response.header_revision
@@ -88,16 +88,16 @@ impl Follower<'_> {
         self.last_header = (response.connection, revision);
         if revision < newest {
             let detail = format!("header revision {revision}, but an event of {newest}");
-            return Err((Kind::WrongWatchHeader, detail));
+            return Err((ViolationKind::WrongWatchHeader, detail));
         }
         if connection == response.connection && revision < last {
             let detail = format!("header revision {revision} after {last}");
-            return Err((Kind::WrongWatchHeader, detail));
+            return Err((ViolationKind::WrongWatchHeader, detail));
         }
         Ok(())
     }
 
-    fn event(&mut self, response: usize, event: &Event) -> Result<(), Finding> {
+    fn check_event(&mut self, response: usize, event: &Event) -> Result<(), Finding> {
         match self.expected.get(self.next) {
             Some(expected) if is_same(expected, event) => {
                 check_contents(expected, event, self.log.prev_kv)?;
@@ -110,17 +110,19 @@ impl Follower<'_> {
 
     /// Explains why `event` is not the expected one.
     fn diagnose(&self, response: usize, event: &Event) -> Finding {
-        let place = self.expected.iter().position(|expected| is_same(expected, event));
-        match (place, self.expected.get(self.next)) {
-            (None, _) => (Kind::WrongEvent, format!("got {event:?}, which never happened")),
-            (Some(place), _) if place < self.next => {
-                (Kind::DuplicateEvent, format!("got {event:?} again"))
+        let index = self.expected.iter().position(|expected| is_same(expected, event));
+        match (index, self.expected.get(self.next)) {
+            (None, _) => {
+                (ViolationKind::WrongEvent, format!("got {event:?}, which never happened"))
+            }
+            (Some(index), _) if index < self.next => {
+                (ViolationKind::DuplicateEvent, format!("got {event:?} again"))
             }
             (Some(_), Some(next)) if self.comes_later(response, next) => {
-                (Kind::ReorderedEvent, format!("got {event:?} before {next:?}"))
+                (ViolationKind::ReorderedEvent, format!("got {event:?} before {next:?}"))
             }
             (Some(_), next) => {
-                (Kind::MissingEvent, format!("got {event:?}, but {next:?} comes first"))
+                (ViolationKind::MissingEvent, format!("got {event:?}, but {next:?} comes first"))
             }
         }
     }
@@ -138,12 +140,12 @@ fn is_same(left: &Event, right: &Event) -> bool {
 
 fn check_contents(expected: &Event, event: &Event, prev_kv: bool) -> Result<(), Finding> {
     if event.r#type != expected.r#type || event.kv != expected.kv {
-        return Err((Kind::WrongEvent, format!("got {event:?} instead of {expected:?}")));
+        return Err((ViolationKind::WrongEvent, format!("got {event:?} instead of {expected:?}")));
     }
     let former = if prev_kv { expected.prev_kv.as_ref() } else { None };
     if event.prev_kv.as_ref() != former {
         return Err((
-            Kind::WrongPrevKv,
+            ViolationKind::WrongPrevKv,
             format!("got prev_kv {:?} instead of {former:?}", event.prev_kv),
         ));
     }

@@ -1,20 +1,30 @@
-//! Membership changes that are disturbed: a member fails right after one of their steps, or their
-//! client gives up.
+//! Interrupted membership changes: a member fails right after one of the change's steps, or the
+//! client cancels its request.
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{Action, CLIENT, Lab, MILLISECOND, Nanos};
 
 use super::Cluster;
-use crate::fault::{Fault, Kind, Victim, logarithmic};
+use crate::fault::{Fault, FaultKind, Victim, log_uniform};
 use crate::plan::round_trip_us;
 
-/// The changes, each with its number of steps. An addition, a promotion and a removal have two
-/// entries each, which are created and applied.
-const CHANGES: [(Kind, u64); 4] =
-    [(Kind::AddVoter, 4), (Kind::RemoveNode, 4), (Kind::AddNode, 8), (Kind::LoseDisk, 12)];
-const FAILURES: [Kind; 6] =
-    [Kind::Crash, Kind::Pause, Kind::Isolate, Kind::Mute, Kind::Deaf, Kind::HungDisk];
-/// For this many round trips after a step, the next one is expected.
+/// The kinds of membership change, each with its number of steps. An addition, a promotion and a
+/// removal take two entries each, and each entry has two steps: it is created and applied.
+const CHANGES: [(FaultKind, u64); 4] = [
+    (FaultKind::AddVoter, 4),
+    (FaultKind::RemoveNode, 4),
+    (FaultKind::AddNode, 8),
+    (FaultKind::LoseDisk, 12),
+];
+const FAILURES: [FaultKind; 6] = [
+    FaultKind::Crash,
+    FaultKind::Pause,
+    FaultKind::Isolate,
+    FaultKind::Mute,
+    FaultKind::Deaf,
+    FaultKind::HungDisk,
+];
+/// The next step of a change is expected within this many round trips of the previous one.
 const STEP_ROUND_TRIPS: u64 = 20;
 
 /// A fault that waits for a step of a change.
@@ -25,7 +35,8 @@ pub(super) struct Trigger {
 }
 
 impl Cluster {
-    /// Begins a [`Kind::FailedChange`] or a [`Kind::CancelledChange`], if any change is possible.
+    /// Begins a [`FaultKind::FailedChange`] or a [`FaultKind::CancelledChange`], if any change is
+    /// possible.
     pub(super) fn begin_change(&mut self, fault: Fault, state: &Lab) {
         let mut random = SplitMix64(fault.amount.into());
         let mut changes = CHANGES.to_vec();
@@ -35,9 +46,9 @@ impl Cluster {
         }
         let (kind, steps) = changes[random.below(changes.len() as u64) as usize];
         let change = Fault { kind, victim: Victim::Node(random.below(9) as u8), ..fault };
-        if fault.kind == Kind::CancelledChange {
+        if fault.kind == FaultKind::CancelledChange {
             let round_trip = round_trip_us(&self.settings);
-            let micros = logarithmic(&mut random, round_trip / 4 + 1, round_trip * 5) as u32;
+            let micros = log_uniform(&mut random, round_trip / 4 + 1, round_trip * 5) as u32;
             self.act([Action::CancelChanges(Some(micros))]);
             self.active.push((fault, CLIENT));
         } else {
@@ -54,7 +65,7 @@ impl Cluster {
     }
 
     /// When [`Cluster::check_trigger`] must be called, so that a fault begins before the messages
-    /// of its step are answered.
+    /// of its step get a response.
     pub fn next_trigger_check(&self) -> Option<Nanos> {
         let begin = self.trigger.as_ref()?.fault.begin * MILLISECOND;
         let last = self.membership.borrow().steps.last().map_or(begin, |at| begin.max(*at));

@@ -1,20 +1,22 @@
-//! Wipes and rollbacks of any number of members, and whether the members can know of them.
+//! Wipes and rollbacks of any number of members, and whether the members can detect them.
 //!
-//! A wiped member with `--initial-cluster-state=existing` always learns of its loss. One that was
-//! rolled back, or has the flags of a new cluster, learns of it only while all other members answer
-//! it. If they may not, or if no majority is intact, the run is *deceived*: writes may be lost, and
-//! only the properties that [survive any loss](Property::survives_any_loss) are checked.
+//! A wiped member with `--initial-cluster-state=existing` always detects its loss. A member that
+//! was rolled back, or has the flags of a new cluster, detects it only if all other members respond
+//! to it. If they might not, or if no majority is intact, the run has *silent data loss*: writes
+//! may be lost, and only the properties that [survive any loss](Property::survives_any_loss) are
+//! checked.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, Fault as DiskFault, Lab, NodeNumber, NodeView};
 
 use super::{Cluster, newest_entry};
-use crate::fault::{Fault, Kind};
+use crate::fault::{Fault, FaultKind};
 use crate::violation::{Property, Violation};
 
 impl Cluster {
     pub(super) fn begin_loss(&mut self, fault: Fault, victim: NodeNumber, state: &Lab) {
-        let has_others = matches!(fault.kind, Kind::CopyDisks | Kind::RollBack | Kind::Wipe);
+        let has_others =
+            matches!(fault.kind, FaultKind::CopyDisks | FaultKind::RollBack | FaultKind::Wipe);
         let is_hit = |view: &&NodeView| {
             view.id == victim || (has_others && fault.amount >> (view.id % 32) & 1 == 1)
         };
@@ -25,19 +27,19 @@ impl Cluster {
                 continue;
             }
             match fault.kind {
-                Kind::CopyDisks if view.condition != Condition::Up => {}
-                Kind::CopyDisks => {
+                FaultKind::CopyDisks if view.condition != Condition::Up => {}
+                FaultKind::CopyDisks => {
                     self.histories.borrow_mut().copy(view.id);
-                    self.member(view.id).copied_with.clone_from(&voters);
+                    self.member(view.id).voters_at_copy.clone_from(&voters);
                     self.act(self.actions(fault, view.id, &[]));
                 }
-                _ => self.lose(fault, view, state, &voters),
+                _ => self.inject_loss(fault, view, state, &voters),
             }
         }
     }
 
-    fn lose(&mut self, fault: Fault, view: &NodeView, state: &Lab, voters: &[u64]) {
-        let is_rollback = fault.kind == Kind::RollBack;
+    fn inject_loss(&mut self, fault: Fault, view: &NodeView, state: &Lab, voters: &[u64]) {
+        let is_rollback = fault.kind == FaultKind::RollBack;
         if is_rollback && !self.histories.borrow_mut().roll_back(view.id) {
             return;
         }
@@ -47,33 +49,38 @@ impl Cluster {
                 || self.lab.conductor.has_membership_change(it.id)
         };
         let have_started = self.membership.borrow().newest().iter().all(|it| it.has_started);
-        self.is_deceived |= !have_started
+        self.has_silent_loss |= !have_started
             || state.nodes.len() != voters.len()
             || state.nodes.iter().any(is_changing)
-            || fault.kind == Kind::AlterValue
-            || (is_rollback && self.member(view.id).copied_with != voters);
-        self.checks.borrow_mut().tampered(view.id);
-        if fault.kind == Kind::LateDamage {
-            self.checks.borrow_mut().damage.note(view.id);
+            || fault.kind == FaultKind::AlterValue
+            || (is_rollback && self.member(view.id).voters_at_copy != voters);
+        self.checks.borrow_mut().forget_node(view.id);
+        if fault.kind == FaultKind::LateDamage {
+            self.checks.borrow_mut().corruption.record(view.id);
         }
         let member = self.member(view.id);
-        member.lacks = member.lacks.max(newest_entry(state));
-        member.damaged = view.member;
-        member.must_ask |= is_rollback || (fault.kind == Kind::Wipe && fault.amount & 1 == 1);
-        member.held += u32::from(matches!(fault.kind, Kind::RollBack | Kind::Wipe));
-        let lost = self.members.values().filter(|member| member.lacks.is_some()).count();
-        self.is_deceived |= 2 * lost >= voters.len();
-        self.strike(fault, view.id, &[], state);
+        member.lost_through = member.lost_through.max(newest_entry(state));
+        member.corrupt_id = view.member;
+        member.needs_all_peers |=
+            is_rollback || (fault.kind == FaultKind::Wipe && fault.amount & 1 == 1);
+        member.blocking_faults +=
+            u32::from(matches!(fault.kind, FaultKind::RollBack | FaultKind::Wipe));
+        let lost = self.members.values().filter(|member| member.lost_through.is_some()).count();
+        self.has_silent_loss |= 2 * lost >= voters.len();
+        self.inject(fault, view.id, &[], state);
     }
 
-    /// Notes whether a member that depends on the others' answers may not get them.
-    pub(super) fn note_silence(&mut self) {
-        if self.is_deceived || self.members.values().all(|member| !member.must_ask) {
+    /// Sets `has_silent_loss` if a member needs responses from all its peers to detect its data
+    /// loss, and might not get them.
+    pub(super) fn update_silent_loss(&mut self) {
+        if self.has_silent_loss || self.members.values().all(|member| !member.needs_all_peers) {
             return;
         }
         let state = self.state();
         let asking = state.nodes.iter().filter(|view| {
-            self.members.get(&view.id).is_some_and(|member| member.must_ask && member.held == 0)
+            self.members
+                .get(&view.id)
+                .is_some_and(|member| member.needs_all_peers && member.blocking_faults == 0)
         });
         let is_unanswered = |asks: &NodeView| {
             let answers = |other: &NodeView| {
@@ -84,18 +91,22 @@ impl Cluster {
             };
             let may_delay = |(fault, victim): &(Fault, NodeNumber)| match fault.kind {
                 // These only cut links, which is checked above.
-                Kind::Isolate | Kind::HalfIsolate | Kind::Partition | Kind::ClosedLink => false,
-                Kind::NotDialling => *victim == asks.id,
+                FaultKind::Isolate
+                | FaultKind::HalfIsolate
+                | FaultKind::Partition
+                | FaultKind::ClosedLink => false,
+                FaultKind::NotDialling => *victim == asks.id,
                 kind => !kind.is_loss(),
             };
             !state.nodes.iter().all(answers) || self.active.iter().any(may_delay)
         };
-        self.is_deceived = asking.into_iter().any(is_unanswered);
+        self.has_silent_loss = asking.into_iter().any(is_unanswered);
     }
 
-    pub(super) fn expect_no_difference(&mut self, state: &Lab) {
-        for view in state.nodes.iter().filter(|_| !self.is_deceived) {
-            if let Some(found) = self.lab.standing(view.id).and_then(|mut it| it.divergences.pop())
+    pub(super) fn check_no_divergence(&mut self, state: &Lab) {
+        for view in state.nodes.iter().filter(|_| !self.has_silent_loss) {
+            if let Some(found) =
+                self.lab.divergence_status(view.id).and_then(|mut it| it.divergences.pop())
             {
                 let (other, evidence) = (found.member.id, found.finding.describe());
                 let detail = format!("node {} differs from member {other:x}: {evidence}", view.id);
@@ -104,23 +115,25 @@ impl Cluster {
         }
     }
 
-    /// Whether `node` runs, and refuses its clients.
-    pub fn refuses(&self, node: NodeNumber) -> bool {
-        self.lab.standing(node).is_some_and(|standing| standing.is_rejecting)
+    /// Whether `node` is running but rejects its clients because of divergence.
+    pub fn is_rejecting(&self, node: NodeNumber) -> bool {
+        self.lab
+            .divergence_status(node)
+            .is_some_and(|divergence_status| divergence_status.is_rejecting)
     }
 
-    /// Does the operator's explicit step.
+    /// Runs the operator's `replace-data` on `node`, and restarts it.
     pub fn replace_data(&mut self, node: NodeNumber) {
-        self.histories.borrow_mut().give_up(node);
+        self.histories.borrow_mut().discard_data(node);
         self.act([Action::Fault(node, DiskFault::ReplaceData), Action::Restart(node)]);
     }
 
-    /// Starts `node` again, without links to the others.
-    pub fn restart_alone(&mut self, node: NodeNumber) {
+    /// Restarts `node`, isolated from the others.
+    pub fn restart_isolated(&mut self, node: NodeNumber) {
         self.act([Action::Isolate(node), Action::Crash(node), Action::Restart(node)]);
     }
 
-    pub fn mend_links(&mut self, node: NodeNumber) {
+    pub fn heal_links(&mut self, node: NodeNumber) {
         let others = self.state().nodes.into_iter().map(|view| view.id).filter(|id| *id != node);
         self.act(others.map(|other| Action::Mend(node, other)));
     }

@@ -1,4 +1,5 @@
-//! Heals a majority of the listed voters and the links between them, while all other faults last.
+//! Heals a majority of the listed voters and the links between them, while all other faults
+//! persist.
 
 use coracle_core::platform::SplitMix64;
 use coracle_core::trace::Role;
@@ -10,11 +11,12 @@ use crate::membership::{Voter, is_majority};
 
 /// The probability, in percent, that members without a fault are chosen first. Otherwise the choice
 /// would often end all faults.
-const PREFERS_HEALTHY: u64 = 80;
+const PREFER_HEALTHY_PERCENT: u64 = 80;
 
 impl Cluster {
-    /// Makes all faults last until [`Cluster::mend`], and heals nodes until they are a majority of
-    /// the newest list and of each list that one of them shows. Returns whether it healed any.
+    /// Makes all faults persist until [`Cluster::heal_all`], and heals nodes until they form a
+    /// majority of the newest member list and of each healed node's own list. Returns whether it
+    /// healed any.
     pub fn heal_majority(&mut self, random: &mut SplitMix64) -> bool {
         self.trigger = None;
         self.healed.get_or_insert_default();
@@ -22,7 +24,7 @@ impl Cluster {
         let mut has_healed = false;
         while let Some(mut candidates) = self.candidates(&state) {
             let is_healthy = |node: &NodeNumber| !self.has_fault(*node);
-            if candidates.iter().any(is_healthy) && random.chance(PREFERS_HEALTHY) {
+            if candidates.iter().any(is_healthy) && random.chance(PREFER_HEALTHY_PERCENT) {
                 candidates.retain(is_healthy);
             }
             self.heal(candidates[random.below(candidates.len() as u64) as usize]);
@@ -31,12 +33,12 @@ impl Cluster {
         has_healed
     }
 
-    /// The nodes that can be healed in the first list that has no healed majority.
+    /// The nodes that can be healed in the first member list that has no healed majority.
     fn candidates(&self, state: &Lab) -> Option<Vec<NodeNumber>> {
         let membership = self.membership.borrow();
         let healed = state.nodes.iter().filter(|view| self.is_healed(view.id));
-        let shown = healed.map(|view| membership.shown_by(view.id));
-        [membership.newest()].into_iter().chain(shown).find_map(|list| {
+        let reported = healed.map(|view| membership.reported_by(view.id));
+        [membership.newest()].into_iter().chain(reported).find_map(|list| {
             let usable = list.iter().filter(|voter| self.has_its_data(voter, state));
             let (healed, others): (Vec<_>, Vec<_>) =
                 usable.map(|voter| voter.node).partition(|node| self.is_healed(*node));
@@ -49,11 +51,11 @@ impl Cluster {
         let Some(view) = state.nodes.iter().find(|view| view.id == voter.node) else {
             return false;
         };
-        let is_damaged = self
+        let is_corrupt = self
             .members
             .get(&view.id)
-            .is_some_and(|member| member.lacks.is_some() && member.damaged == voter.id);
-        [0, voter.id].contains(&view.member) && !view.disk_lost && !is_damaged
+            .is_some_and(|member| member.lost_through.is_some() && member.corrupt_id == voter.id);
+        [0, voter.id].contains(&view.member) && !view.disk_lost && !is_corrupt
     }
 
     fn is_healed(&self, node: NodeNumber) -> bool {
@@ -61,7 +63,7 @@ impl Cluster {
     }
 
     fn has_fault(&self, node: NodeNumber) -> bool {
-        self.active.iter().any(|(fault, victim)| *victim == node && fault.kind.can_last())
+        self.active.iter().any(|(fault, victim)| *victim == node && fault.kind.can_persist())
     }
 
     /// Ends the faults of `node`, and those of its links to the other healed nodes.
@@ -75,12 +77,12 @@ impl Cluster {
         }
         for other in self.healed.clone().unwrap_or_default() {
             // With its own settings, the link is exempt from the faults of the whole network.
-            self.act([Action::Mend(node, other), Action::Link(node, other, self.usual_network())]);
+            self.act([Action::Mend(node, other), Action::Link(node, other, self.normal_network())]);
         }
         self.healed.get_or_insert_default().insert(node);
     }
 
-    /// The healed nodes that are voters in the newest list.
+    /// The healed nodes that are voters in the newest member list.
     pub fn healed_voters(&self) -> Vec<NodeNumber> {
         let membership = self.membership.borrow();
         let listed = membership.newest().iter().map(|voter| voter.node);
@@ -100,10 +102,10 @@ impl Cluster {
             running().any(|view| view.id == voter.node)
                 && conductor.are_connected(leader.id, voter.node)
         };
-        let works = is_majority(self.membership.borrow().newest(), follows);
+        let has_quorum = is_majority(self.membership.borrow().newest(), follows);
         let is_faulty = |node| !conductor.is_link_healthy(leader.id, node);
-        let is_apart =
+        let has_faulty_link =
             !self.is_healed(leader.id) && self.healed_voters().into_iter().any(is_faulty);
-        (works && is_apart).then(|| leader.clone())
+        (has_quorum && has_faulty_link).then(|| leader.clone())
     }
 }

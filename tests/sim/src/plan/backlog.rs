@@ -1,40 +1,41 @@
-//! Directed runs in which members fall behind with applying or expiry, or watchers with reading.
-//! Their clients and checks are in `crate::backlog`.
+//! Directed runs in which members fall behind on applying entries or expiring leases, or watchers
+//! fall behind on reading. Their clients and checks are in `crate::backlog`.
 //!
-//! As in `narrow`, the seed's remainder selects them, and they have their own random numbers.
+//! As in `races`, the seed modulo 64 selects them, and they use their own random number generator.
 
 use coracle_core::platform::SplitMix64;
 
-use super::{CALM_START, Plan, draw_victim};
-use crate::fault::{Fault, Kind, Victim, logarithmic};
+use super::{Plan, WARM_UP_MS, draw_victim};
+use crate::fault::{Fault, FaultKind, Victim, log_uniform};
 
-/// Among this many consecutive seeds, one has each situation.
-const SEEDS: u64 = 64;
-/// The seeds with these remainders get slow backends beside their other faults.
-const MIXED: [u64; 6] = [31, 32, 34, 35, 62, 63];
+/// Each situation occurs once in this many consecutive seeds.
+const SEED_MODULUS: u64 = 64;
+/// Seeds with these remainders get slow backends in addition to their other faults.
+const SLOW_BACKEND_REMAINDERS: [u64; 6] = [31, 32, 34, 35, 62, 63];
 /// When the first fault or load begins, in milliseconds.
-pub(crate) const FIRST: u64 = 8_000;
+pub(crate) const FIRST_FAULT_MS: u64 = 8_000;
 /// The time between two rounds of faults.
 const PERIOD: u64 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Backlog {
-    /// The leader is killed while all members apply long entries, for longer than a lease lives.
+    /// The leader is killed while all members spend longer than a lease's TTL applying expensive
+    /// entries.
     SlowSuccessor,
-    /// More separate commits than the limit queue behind long entries: at the leader, and then at
-    /// both followers.
+    /// More separately committed entries than the backlog limit queue up behind expensive entries:
+    /// first at the leader, then at both followers.
     QueuedWrites,
     /// Watchers read slowly, while clients delete, compact and defragment.
     SlowWatchers,
-    /// The history that they have not read would exceed the quota.
+    /// The history that slow watchers have not read yet would exceed the quota.
     WatchersAtQuota,
     /// Clients grant short leases at all members, faster than the leader can revoke them.
     GrantStorm,
 }
 
 impl Backlog {
-    pub(super) fn of(seed: u64) -> Option<Backlog> {
-        match seed % SEEDS {
+    pub(super) fn from_seed(seed: u64) -> Option<Backlog> {
+        match seed % SEED_MODULUS {
             53 => Some(Backlog::SlowSuccessor),
             54 => Some(Backlog::QueuedWrites),
             55 => Some(Backlog::SlowWatchers),
@@ -47,12 +48,12 @@ impl Backlog {
     /// Replaces the faults of `plan`, and the settings that the situation depends on.
     pub(super) fn apply(self, plan: &mut Plan, minutes: f64) {
         let random = &mut SplitMix64(plan.seed ^ 0xbac1);
-        plan.name_situation(self);
+        plan.set_situation(self);
         plan.backlog = Some(self);
-        plan.millis = (minutes * 60_000.0) as u64;
+        plan.duration_ms = (minutes * 60_000.0) as u64;
         plan.checks_liveness = false;
         plan.has_users = false;
-        (plan.clients, plan.pause) = (4, 200);
+        (plan.clients, plan.think_time_ms) = (4, 200);
         let settings = &mut plan.settings;
         (settings.nodes, settings.heartbeat_ms, settings.election_ms) = (3, 100, 1_000);
         settings.network.delay_us = 200 + random.below(500) as u32;
@@ -64,15 +65,16 @@ impl Backlog {
         tuning.catchup_entries = Some(5_000);
         tuning.segment_bytes = 1 << 20;
         (tuning.pre_vote, tuning.quota_bytes, tuning.batch_interval_ms) = (true, 0, 100);
-        // With low limits, an entry with three operations is a long one.
+        // With low limits, an entry with three operations counts as expensive.
         tuning.low_limits = true;
         tuning.low_backlog_limits = true;
         match self {
             Backlog::SlowSuccessor => {}
-            // A leader rightly hands over after five election timeouts without progress.
+            // A leader is expected to transfer leadership after five election timeouts without
+            // progress.
             Backlog::QueuedWrites => {
                 settings.election_ms = 2_000;
-                plan.expects = Some(super::Expected::SameLeader);
+                plan.expected_leader = Some(super::ExpectedLeader::SameLeader);
             }
             Backlog::SlowWatchers => (plan.clients, plan.compacts_deletions) = (8, true),
             Backlog::WatchersAtQuota => {
@@ -84,14 +86,15 @@ impl Backlog {
                 settings.disk_latency_us = 80_000 + random.below(40_000) as u32;
             }
         }
-        let starts = (FIRST..plan.millis.saturating_sub(PERIOD)).step_by(PERIOD as usize);
+        let starts =
+            (FIRST_FAULT_MS..plan.duration_ms.saturating_sub(PERIOD)).step_by(PERIOD as usize);
         plan.faults =
             starts.enumerate().flat_map(|(round, start)| self.faults(round, start)).collect();
     }
 
     fn faults(self, round: usize, begin: u64) -> Vec<Fault> {
         let slow = |victim, length| Fault {
-            kind: Kind::SlowBackend,
+            kind: FaultKind::SlowBackend,
             victim,
             begin,
             end: begin + length,
@@ -100,36 +103,36 @@ impl Backlog {
         match self {
             Backlog::SlowSuccessor => {
                 let mut faults =
-                    Vec::from_iter((0..3).map(|place| slow(Victim::Node(place), 9_000)));
-                let kind = if round.is_multiple_of(2) { Kind::Crash } else { Kind::Exit };
+                    Vec::from_iter((0..3).map(|index| slow(Victim::Node(index), 9_000)));
+                let kind = if round.is_multiple_of(2) { FaultKind::Crash } else { FaultKind::Exit };
                 faults.push(Fault { kind, begin: begin + 500, ..slow(Victim::Leader, 9_000) });
                 faults
             }
             Backlog::QueuedWrites if round.is_multiple_of(2) => vec![slow(Victim::Leader, 7_000)],
             Backlog::QueuedWrites => {
-                [0, 1].map(|place| slow(Victim::Follower(place), 7_000)).into()
+                [0, 1].map(|index| slow(Victim::Follower(index), 7_000)).into()
             }
             Backlog::SlowWatchers | Backlog::WatchersAtQuota | Backlog::GrantStorm => Vec::new(),
         }
     }
 }
 
-/// Adds slow backends to some of the plans that have no deceived member.
+/// Adds slow backends to some of the plans without silent data loss.
 pub(super) fn add_slow_backends(plan: &mut Plan) {
-    let is_deceived = plan.faults.iter().any(|fault| fault.kind.deceives());
-    if !MIXED.contains(&(plan.seed % SEEDS)) || is_deceived {
+    let has_silent_loss = plan.faults.iter().any(|fault| fault.kind.loses_data_silently());
+    if !SLOW_BACKEND_REMAINDERS.contains(&(plan.seed % SEED_MODULUS)) || has_silent_loss {
         return;
     }
     let random = &mut SplitMix64(plan.seed ^ 0x510b);
-    let mut begin = CALM_START;
+    let mut begin = WARM_UP_MS;
     loop {
-        begin += logarithmic(random, 500, 10_000);
-        let end = begin + logarithmic(random, 500, 10_000);
-        if end >= plan.millis {
+        begin += log_uniform(random, 500, 10_000);
+        let end = begin + log_uniform(random, 500, 10_000);
+        if end >= plan.duration_ms {
             break;
         }
-        let (victim, amount) = (draw_victim(50, random), logarithmic(random, 5, 1_000) as u32);
-        plan.faults.push(Fault { kind: Kind::SlowBackend, begin, end, victim, amount });
+        let (victim, amount) = (draw_victim(50, random), log_uniform(random, 5, 1_000) as u32);
+        plan.faults.push(Fault { kind: FaultKind::SlowBackend, begin, end, victim, amount });
     }
     plan.faults.sort_by_key(|fault| fault.begin);
 }

@@ -1,14 +1,14 @@
 //! Adds closed connections and unequal timeouts to half of the plans.
 //!
-//! This has its own random numbers, so a change here does not affect the other runs.
+//! This uses its own random number generator, so a change here does not affect the other runs.
 
 use coracle_core::platform::SplitMix64;
 
-use super::{CALM_START, Plan, draw_victim};
-use crate::fault::{Fault, Kind, logarithmic};
+use super::{Plan, WARM_UP_MS, draw_victim};
+use crate::fault::{Fault, FaultKind, log_uniform};
 
 pub(super) fn add(plan: &mut Plan) {
-    use Kind::*;
+    use FaultKind::*;
     let random = &mut SplitMix64(plan.seed ^ 0xc105);
     if random.chance(50) || plan.settings.nodes < 3 {
         return;
@@ -20,15 +20,15 @@ pub(super) fn add(plan: &mut Plan) {
             _ => {}
         }
     }
-    if plan.faults.iter().any(|fault| fault.kind.deceives()) {
+    if plan.faults.iter().any(|fault| fault.kind.loses_data_silently()) {
         return;
     }
     let kinds = [Exit, ClosedLink, ClosedLinks, Reconnect, Reconnect, OtherTimeout];
-    for _ in 0..logarithmic(random, 2, 20) {
+    for _ in 0..log_uniform(random, 2, 20) {
         let kind = kinds[random.below(kinds.len() as u64) as usize];
-        let begin = CALM_START + random.below(plan.millis);
-        let (end, victim) = (begin + logarithmic(random, 20, 3_000), draw_victim(60, random));
-        if end < plan.millis {
+        let begin = WARM_UP_MS + random.below(plan.duration_ms);
+        let (end, victim) = (begin + log_uniform(random, 20, 3_000), draw_victim(60, random));
+        if end < plan.duration_ms {
             plan.faults.push(Fault { kind, begin, end, victim, amount: kind.draw_amount(random) });
         }
     }

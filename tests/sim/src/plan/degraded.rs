@@ -1,16 +1,16 @@
-//! Directed runs in which one fault lasts on a follower, on the leader or on all members. No member
-//! is healed, and the cluster must keep committing, as etcd's does.
+//! Directed runs in which one fault persists on a follower, on the leader or on all members. No
+//! member is healed, and the cluster must keep committing, as an etcd cluster does.
 
 use coracle_core::platform::SplitMix64;
 
-use super::{Expected, Plan};
-use crate::fault::{Fault, Kind, Victim, logarithmic};
+use super::{ExpectedLeader, Plan};
+use crate::fault::{Fault, FaultKind, Victim, log_uniform};
 
-/// The seeds with these remainders by 64 are such runs.
+/// A seed selects a degraded run if it has one of these remainders modulo 64.
 const REMAINDERS: [u64; 3] = [13, 28, 47];
-const BEGIN: u64 = 6_000;
+const FAULT_BEGIN_MS: u64 = 6_000;
 /// In a shorter run, the cluster may still be adapting when the fault ends.
-const SHORTEST_RUN: u64 = 45_000;
+const MIN_DURATION_MS: u64 = 45_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Degradation {
@@ -21,7 +21,7 @@ enum Degradation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Target {
     Follower,
     Leader,
     All,
@@ -30,58 +30,65 @@ enum Place {
 }
 
 pub(super) fn is_selected(plan: &Plan) -> bool {
-    REMAINDERS.contains(&(plan.seed % 64)) && plan.millis >= SHORTEST_RUN
+    REMAINDERS.contains(&(plan.seed % 64)) && plan.duration_ms >= MIN_DURATION_MS
 }
 
 /// Replaces the faults of `plan`, and the settings that the expectations depend on.
 pub(super) fn apply(plan: &mut Plan) {
     use Degradation::*;
     let random = &mut SplitMix64(plan.seed ^ 0xde64);
-    let places = [Place::Follower, Place::Leader, Place::All];
-    let mut cases = vec![(SlowSyncs, Place::Survivors)];
+    let targets = [Target::Follower, Target::Leader, Target::All];
+    let mut cases = vec![(SlowSyncs, Target::Survivors)];
     for degradation in [SlowSyncs, SlowLinks, Starvation, LargeLoss] {
-        cases.extend(places.map(|place| (degradation, place)));
+        cases.extend(targets.map(|target| (degradation, target)));
     }
-    let (degradation, place) = cases[random.below(cases.len() as u64) as usize];
-    plan.name_situation(format_args!("{degradation:?}On{place:?}"));
+    let (degradation, target) = cases[random.below(cases.len() as u64) as usize];
+    plan.set_situation(format_args!("{degradation:?}On{target:?}"));
     prepare(plan, random);
 
-    let (kind, amount) = match (degradation, place) {
+    let (kind, amount) = match (degradation, target) {
         // An election takes several syncs.
-        (SlowSyncs, Place::Survivors) => (Kind::SlowDisk, 500 + random.below(2_000)),
-        (SlowSyncs, _) => (Kind::SlowDisk, 500 + random.below(6_000)),
-        (SlowLinks, Place::All) => (Kind::SlowLinks, logarithmic(random, 100, 500)),
-        (SlowLinks, _) => (Kind::SlowLinks, logarithmic(random, 100, 1_500)),
-        (Starvation, _) => (Kind::Starved, 400 + random.below(2_100)),
-        (LargeLoss, _) if random.chance(50) => (Kind::LosesLarge, 1_400),
-        (LargeLoss, _) => (Kind::LosesLargeInbound, 1_400),
+        (SlowSyncs, Target::Survivors) => (FaultKind::SlowDisk, 500 + random.below(2_000)),
+        (SlowSyncs, _) => (FaultKind::SlowDisk, 500 + random.below(6_000)),
+        (SlowLinks, Target::All) => (FaultKind::SlowLinks, log_uniform(random, 100, 500)),
+        (SlowLinks, _) => (FaultKind::SlowLinks, log_uniform(random, 100, 1_500)),
+        (Starvation, _) => (FaultKind::Starved, 400 + random.below(2_100)),
+        (LargeLoss, _) if random.chance(50) => (FaultKind::LosesLarge, 1_400),
+        (LargeLoss, _) => (FaultKind::LosesLargeInbound, 1_400),
     };
-    let (end, amount) = (plan.millis - 1_000, amount as u32);
-    let fault = |victim| Fault { kind, victim, amount, begin: BEGIN, end };
-    plan.faults = match place {
-        Place::Follower => vec![fault(Victim::Follower(0))],
-        Place::Leader => vec![fault(Victim::Leader)],
-        Place::All | Place::Survivors => {
+    let (end, amount) = (plan.duration_ms - 1_000, amount as u32);
+    let fault = |victim| Fault { kind, victim, amount, begin: FAULT_BEGIN_MS, end };
+    plan.faults = match target {
+        Target::Follower => vec![fault(Victim::Follower(0))],
+        Target::Leader => vec![fault(Victim::Leader)],
+        Target::All | Target::Survivors => {
             (0..plan.settings.nodes).map(Victim::Node).map(fault).collect()
         }
     };
-    if place == Place::Survivors {
-        plan.faults.push(Fault { kind: Kind::Crash, begin: BEGIN + 500, ..fault(Victim::Leader) });
+    if target == Target::Survivors {
+        plan.faults.push(Fault {
+            kind: FaultKind::Crash,
+            begin: FAULT_BEGIN_MS + 500,
+            ..fault(Victim::Leader)
+        });
     }
-    if let (LargeLoss, Place::All) = (degradation, place) {
+    if let (LargeLoss, Target::All) = (degradation, target) {
         // TCP retransmits a lost message or breaks the connection. The simulated network does
         // neither, so the leader would wait for the message as if its link were very slow.
         let reconnect =
-            |node| Fault { kind: Kind::Reconnect, begin: end, ..fault(Victim::Node(node)) };
+            |node| Fault { kind: FaultKind::Reconnect, begin: end, ..fault(Victim::Node(node)) };
         plan.faults.extend((0..plan.settings.nodes).map(reconnect));
     }
-    plan.expects = match (degradation, place) {
+    plan.expected_leader = match (degradation, target) {
         // No leader can replicate a large entry. The run checks safety and the later recovery.
-        (LargeLoss, Place::All) => None,
-        (_, Place::Follower) | (SlowSyncs, Place::All) => Some(Expected::SameLeaderCommits),
-        (_, Place::Survivors) | (LargeLoss, Place::Leader) => Some(Expected::OtherLeaderCommits),
-        // Rule 20 may find a member that reaches the others sooner.
-        (_, Place::Leader | Place::All) => Some(Expected::AnyLeaderCommits),
+        (LargeLoss, Target::All) => None,
+        (_, Target::Follower) | (SlowSyncs, Target::All) => Some(ExpectedLeader::SameLeaderCommits),
+        (_, Target::Survivors) | (LargeLoss, Target::Leader) => {
+            Some(ExpectedLeader::OtherLeaderCommits)
+        }
+        // The leader may transfer leadership to a member with faster links (rule 20 of
+        // `coracle_core::raft`).
+        (_, Target::Leader | Target::All) => Some(ExpectedLeader::AnyLeaderCommits),
     };
 }
 
@@ -96,5 +103,5 @@ fn prepare(plan: &mut Plan, random: &mut SplitMix64) {
     (tuning.pre_vote, tuning.tolerates_slowness) = (true, true);
     (tuning.low_limits, tuning.quota_bytes) = (false, 0);
     // Few values are large, so a lossy link shows only with many writes.
-    (plan.clients, plan.pause, plan.has_users) = (12, 100, false);
+    (plan.clients, plan.think_time_ms, plan.has_users) = (12, 100, false);
 }

@@ -1,4 +1,4 @@
-//! Names the faults and the situation of a plan, and selects the seeds whose plans have some names.
+//! Names a plan's features (its fault kinds and its situation), and selects seeds by feature.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -7,14 +7,14 @@ use coracle_lab::protocol::NodeNumber;
 
 use super::Plan;
 
-/// The feature of a plan in which members are wiped or rolled back beside other faults.
+/// The feature of a plan in which members are wiped or rolled back alongside other faults.
 const LOSSES: &str = "losses";
-/// A selection ends after this many consecutive seeds without the features. The rarest situation
-/// has about one seed in 150.
+/// A selection fails after this many consecutive seeds without the required features. The rarest
+/// situation occurs in about one seed in 150.
 const SKIPPED_MAX: u64 = 100_000;
 
 /// The name of a variant on the command line: `torn-logs` for `TornLogs`.
-fn name_of(variant: impl Debug) -> String {
+fn kebab_case(variant: impl Debug) -> String {
     let mut name = String::new();
     for letter in format!("{variant:?}").chars() {
         if letter.is_uppercase() && !name.is_empty() {
@@ -26,13 +26,13 @@ fn name_of(variant: impl Debug) -> String {
 }
 
 impl Plan {
-    pub(super) fn name_situation(&mut self, situation: impl Debug) {
-        self.situation = Some(name_of(situation));
+    pub(super) fn set_situation(&mut self, situation: impl Debug) {
+        self.situation = Some(kebab_case(situation));
     }
 
     /// The names of the kinds of its faults, such as `power-loss`.
     pub fn fault_names(&self) -> BTreeSet<String> {
-        self.faults.iter().map(|fault| name_of(fault.kind)).collect()
+        self.faults.iter().map(|fault| kebab_case(fault.kind)).collect()
     }
 
     /// The names by which a [`Selection`] finds this plan.
@@ -54,7 +54,7 @@ pub struct Selection {
 
 impl Selection {
     /// # Errors
-    /// If no further plan has the features. The text lists the features that plans have.
+    /// If no further plan has the required features. The message lists the known features.
     pub fn next_plan(&mut self) -> Result<Plan, String> {
         let mut known = BTreeSet::new();
         for _ in 0..SKIPPED_MAX {
@@ -97,8 +97,8 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_feature_is_refused_with_the_known_ones() {
-        let refusal = selection(&["torn-log"]).next_plan().unwrap_err();
-        assert!(refusal.contains("has torn-log.") && refusal.contains("torn-logs"), "{refusal}");
+    fn an_unknown_feature_is_rejected_with_a_list_of_the_known_ones() {
+        let error = selection(&["torn-log"]).next_plan().unwrap_err();
+        assert!(error.contains("has torn-log.") && error.contains("torn-logs"), "{error}");
     }
 }

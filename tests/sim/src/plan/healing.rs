@@ -1,11 +1,11 @@
-//! Lets the members of some plans heal themselves, and damages their files among the other faults.
+//! Enables self-healing in some plans, and adds file corruption to their faults.
 //!
-//! This has its own random numbers, so a change here does not affect the other runs.
+//! This uses its own random number generator, so a change here does not affect the other runs.
 
 use coracle_core::platform::SplitMix64;
 
-use super::{CALM_START, Plan, draw_victim};
-use crate::fault::{Fault, Kind, Victim, logarithmic};
+use super::{Plan, WARM_UP_MS, draw_victim};
+use crate::fault::{Fault, FaultKind, Victim, log_uniform};
 
 #[derive(Debug)]
 enum Situation {
@@ -15,16 +15,17 @@ enum Situation {
 pub(super) fn add(plan: &mut Plan) {
     let random = &mut SplitMix64(plan.seed ^ 0x4ea1);
     plan.self_healing = random.chance(50) && plan.settings.nodes >= 3;
-    if !plan.self_healing || plan.faults.iter().any(|fault| fault.kind.deceives()) {
+    if !plan.self_healing || plan.faults.iter().any(|fault| fault.kind.loses_data_silently()) {
         return;
     }
     if plan.settings.nodes == 3 && random.chance(15) {
         return lose_one_of_two_copies(plan);
     }
-    for _ in 0..logarithmic(random, 3, 30) {
-        let kind = if random.chance(20) { Kind::DamageLog } else { Kind::Damage };
-        let (begin, victim) = (CALM_START + random.below(plan.millis), draw_victim(40, random));
-        if begin < plan.millis {
+    for _ in 0..log_uniform(random, 3, 30) {
+        let kind = if random.chance(20) { FaultKind::DamageLog } else { FaultKind::Damage };
+        let (begin, victim) =
+            (WARM_UP_MS + random.below(plan.duration_ms), draw_victim(40, random));
+        if begin < plan.duration_ms {
             plan.faults.push(Fault {
                 kind,
                 begin,
@@ -37,18 +38,18 @@ pub(super) fn add(plan: &mut Plan) {
     plan.faults.sort_by_key(|fault| fault.begin);
 }
 
-/// Only the leader and one follower have the latest writes. The follower loses its log, and the
-/// leader stops. The two followers must then not elect one of them.
+/// Only the leader and one follower have the latest writes. That follower loses its log, and the
+/// leader crashes. Neither follower may then be elected.
 fn lose_one_of_two_copies(plan: &mut Plan) {
     let pause = 3_000 + 6 * u64::from(plan.settings.election_ms);
     let fault = |kind, victim, begin, end| Fault { kind, victim, begin, end, amount: 0 };
     plan.faults.clear();
-    plan.name_situation(Situation::OneOfTwoCopies);
-    for at in (pause..plan.millis.saturating_sub(pause)).step_by(2 * pause as usize) {
+    plan.set_situation(Situation::OneOfTwoCopies);
+    for at in (pause..plan.duration_ms.saturating_sub(pause)).step_by(2 * pause as usize) {
         plan.faults.extend([
-            fault(Kind::Isolate, Victim::Follower(0), at - 1_000, at + 500),
-            fault(Kind::DamageLog, Victim::Follower(1), at, at),
-            fault(Kind::Crash, Victim::Leader, at + 1, at + pause),
+            fault(FaultKind::Isolate, Victim::Follower(0), at - 1_000, at + 500),
+            fault(FaultKind::DamageLog, Victim::Follower(1), at, at),
+            fault(FaultKind::Crash, Victim::Leader, at + 1, at + pause),
         ]);
     }
 }

@@ -1,15 +1,15 @@
-//! Directed runs about changes of the leader. They repeat one fault in an otherwise healthy
-//! cluster, so the simulator knows which member must lead, or a replaced leader often gets reads.
+//! Directed runs for leader changes. They repeat one fault in an otherwise healthy cluster, so that
+//! either the simulator knows which member must lead, or a deposed leader often receives reads.
 
 use coracle_core::platform::SplitMix64;
 
-use super::{Expected, Plan};
-use crate::fault::{Fault, Kind, Victim};
+use super::{ExpectedLeader, Plan};
+use crate::fault::{Fault, FaultKind, Victim};
 
-/// The share of these runs among those that are not directed otherwise, in percent.
-const SHARE: u64 = 20;
+/// The percentage of the remaining undirected runs that this module directs.
+const SHARE_PERCENT: u64 = 20;
 /// When the first fault begins.
-const FIRST: u64 = 8_000;
+const FIRST_FAULT_MS: u64 = 8_000;
 
 /// Faults that must change the leader, or must not.
 #[derive(Clone, Copy, Debug)]
@@ -21,29 +21,29 @@ enum KnownLeader {
     EquallyBadLinks,
 }
 
-/// Faults after which a leader does not know yet that it has been replaced. In all but the first,
-/// it reads by its lease.
+/// Faults after which a leader does not know yet that it has been deposed. All but the first enable
+/// lease-based reads.
 #[derive(Clone, Copy, Debug)]
 enum StaleLeader {
     /// One follower often stays with the leader.
     LeaderInMinority,
     /// The voters have shorter election timeouts than the leader.
     ShorterPromises,
-    /// The leader is cut off, and the voters restart at once with shorter election timeouts.
+    /// The leader is isolated, and the voters restart immediately with shorter election timeouts.
     RestartedVoters,
     ClosedLeaderLinks,
-    /// The leader is cut off at about the time at which it asks a follower to take over.
+    /// The leader is isolated at about the time that it starts a leadership transfer.
     InterruptedTransfer,
 }
 
 /// A fault, its victim and its amount, and when it begins and ends within each period.
-type Step = (Kind, Victim, u32, u64, u64);
+type FaultTemplate = (FaultKind, Victim, u32, u64, u64);
 
-/// Replaces the faults of some plans, and returns whether it has. `may_resize` allows another
-/// number of nodes.
-pub(super) fn direct(plan: &mut Plan, may_resize: bool) -> bool {
+/// Replaces the faults of some plans, and returns whether it did. `may_resize` allows it to change
+/// the number of nodes.
+pub(super) fn try_apply(plan: &mut Plan, may_resize: bool) -> bool {
     let random = &mut SplitMix64(plan.seed ^ 0x1ead);
-    if !random.chance(SHARE) || !may_resize || plan.settings.nodes < 3 {
+    if !random.chance(SHARE_PERCENT) || !may_resize || plan.settings.nodes < 3 {
         return false;
     }
     let settings = &mut plan.settings;
@@ -54,11 +54,12 @@ pub(super) fn direct(plan: &mut Plan, may_resize: bool) -> bool {
     settings.disk_latency_us = 1_000;
     let tuning = &mut settings.tuning;
     (tuning.pre_vote, tuning.lease_reads, tuning.quota_bytes) = (true, false, 0);
-    plan.pause = plan.pause.max(150);
+    plan.think_time_ms = plan.think_time_ms.max(150);
     let (period, steps) =
         if random.chance(50) { known_leader(plan, random) } else { stale_leader(plan, random) };
     plan.faults.clear();
-    for start in (FIRST..plan.millis.saturating_sub(period)).step_by(period as usize) {
+    for start in (FIRST_FAULT_MS..plan.duration_ms.saturating_sub(period)).step_by(period as usize)
+    {
         for &(kind, victim, amount, begin, end) in &steps {
             plan.faults.push(Fault {
                 kind,
@@ -73,12 +74,12 @@ pub(super) fn direct(plan: &mut Plan, may_resize: bool) -> bool {
 }
 
 /// Returns the period of the faults in milliseconds.
-fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
-    use {Expected::*, Kind::*, KnownLeader::*, Victim::*};
+fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemplate>) {
+    use {ExpectedLeader::*, FaultKind::*, KnownLeader::*, Victim::*};
     let any = random.below(100) as u32;
     let all = [EndedLeader, OneClosedLink, UnreachableSuccessor, SlowLeader, EquallyBadLinks];
     let situation = all[random.below(all.len() as u64) as usize];
-    plan.name_situation(situation);
+    plan.set_situation(situation);
     let (expected, period, steps) = match situation {
         // 100 ms and six round trips.
         EndedLeader => {
@@ -92,18 +93,18 @@ fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
         SlowLeader => (OtherLeader, 30_000, vec![(SlowLinks, Leader, 100 + 2 * any, 0, 12_000)]),
         EquallyBadLinks => {
             plan.settings.network.delay_us = 20_000 + 500 * any;
-            let narrow = |place| (NarrowLinks, Node(place), 100_000, 0, 29_000);
+            let narrow = |index| (NarrowLinks, Node(index), 100_000, 0, 29_000);
             (SameLeader, 30_000, (0..plan.settings.nodes).map(narrow).collect())
         }
     };
-    plan.expects = Some(expected);
+    plan.expected_leader = Some(expected);
     (period, steps)
 }
 
 /// Returns the period of the faults in milliseconds.
-fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
-    use {Kind::*, StaleLeader::*, Victim::*};
-    (plan.clients, plan.pause) = (10, 200);
+fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemplate>) {
+    use {FaultKind::*, StaleLeader::*, Victim::*};
+    (plan.clients, plan.think_time_ms) = (10, 200);
     let all = [
         LeaderInMinority,
         ShorterPromises,
@@ -112,14 +113,14 @@ fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
         InterruptedTransfer,
     ];
     let situation = all[random.below(all.len() as u64) as usize];
-    plan.name_situation(situation);
+    plan.set_situation(situation);
     let settings = &mut plan.settings;
     if matches!(situation, LeaderInMinority) {
         settings.nodes = 5;
     } else {
         (settings.nodes, settings.election_ms, settings.tuning.lease_reads) = (3, 3_000, true);
     }
-    let shorten = |place, at| (OtherTimeout, Follower(place), 150, at, at + 100);
+    let shorten = |index, at| (OtherTimeout, Follower(index), 150, at, at + 100);
     let isolate = |at| (Isolate, Leader, 0, at, at + 4_000);
     match situation {
         LeaderInMinority => (4_000, vec![(Partition, Leader, 2 << random.below(5), 0, 3_000)]),

@@ -1,24 +1,24 @@
-//! Wipes and rolls back the members of some plans, beside their other faults.
+//! Wipes and rolls back members in some plans, in addition to their other faults.
 //!
-//! This has its own random numbers, so a change here does not affect the other runs.
+//! This uses its own random number generator, so a change here does not affect the other runs.
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::NodeNumber;
 
-use super::{CALM_START, Plan, draw_victim};
-use crate::fault::{Fault, Kind, LASTING, Victim, logarithmic};
+use super::{Plan, WARM_UP_MS, draw_victim};
+use crate::fault::{Fault, FaultKind, LASTING, Victim, log_uniform};
 
-/// The share of the runs that are not directed at something else, in percent.
-const SHARE: u64 = 35;
-/// The amounts that add all nodes to the victim, or the second one.
-const ALL: u32 = !1;
-const SECOND: u32 = 1 << 2;
+/// The percentage of the remaining undirected runs that get data losses.
+const SHARE_PERCENT: u64 = 35;
+/// Fault amounts that extend a fault to all nodes, or to the second node.
+const ALL_NODES: u32 = !1;
+const SECOND_NODE: u32 = 1 << 2;
 /// In the directed situations, the first node leads at the beginning.
 const A: Victim = Victim::Node(0);
 const B: Victim = Victim::Node(1);
 const C: Victim = Victim::Node(2);
 
-/// The functions of the same names describe these.
+/// Each situation is described at the function of the same name.
 #[derive(Clone, Copy, Debug)]
 enum Situation {
     RandomLosses,
@@ -32,14 +32,14 @@ enum Situation {
 /// `nodes` is the number of nodes that the plan must keep, if there is one.
 pub(super) fn add(plan: &mut Plan, nodes: Option<NodeNumber>) {
     let random = &mut SplitMix64(plan.seed ^ 0x1055);
-    if !random.chance(SHARE) || plan.settings.nodes < 3 || plan.millis < 40_000 {
+    if !random.chance(SHARE_PERCENT) || plan.settings.nodes < 3 || plan.duration_ms < 40_000 {
         return;
     }
     plan.self_healing = true;
     plan.checks_liveness = false;
     plan.has_users = false;
     plan.settings.tuning.quota_bytes = 0;
-    plan.faults.retain(|fault| fault.end != LASTING && !fault.kind.deceives());
+    plan.faults.retain(|fault| fault.end != LASTING && !fault.kind.loses_data_silently());
     let situation = match random.below(if nodes.is_some() { 1 } else { 12 }) {
         0..6 => Situation::RandomLosses,
         6 | 7 => Situation::OnlyCopy,
@@ -48,7 +48,7 @@ pub(super) fn add(plan: &mut Plan, nodes: Option<NodeNumber>) {
         10 => Situation::OldFirstMember,
         _ => Situation::AlteredValue,
     };
-    plan.name_situation(situation);
+    plan.set_situation(situation);
     match situation {
         Situation::RandomLosses => random_losses(plan, random),
         Situation::OnlyCopy => only_copy(plan, random),
@@ -62,22 +62,28 @@ pub(super) fn add(plan: &mut Plan, nodes: Option<NodeNumber>) {
 
 fn random_losses(plan: &mut Plan, random: &mut SplitMix64) {
     let is_single = random.chance(50);
-    for _ in 0..logarithmic(random, 1, 6) {
-        let copied = CALM_START + random.below(plan.millis / 2);
-        let begin = copied + logarithmic(random, 100, plan.millis / 3);
-        let end = begin + logarithmic(random, 20, 5_000);
-        let kind = if random.chance(60) { Kind::RollBack } else { Kind::Wipe };
+    for _ in 0..log_uniform(random, 1, 6) {
+        let copied = WARM_UP_MS + random.below(plan.duration_ms / 2);
+        let begin = copied + log_uniform(random, 100, plan.duration_ms / 3);
+        let end = begin + log_uniform(random, 20, 5_000);
+        let kind = if random.chance(60) { FaultKind::RollBack } else { FaultKind::Wipe };
         let amount = random.next_u64() as u32 & if is_single { 1 } else { u32::MAX };
         let victim = draw_victim(40, random);
         plan.faults.extend([
-            Fault { kind: Kind::CopyDisks, begin: copied, end: copied, victim, amount: ALL },
+            Fault {
+                kind: FaultKind::CopyDisks,
+                begin: copied,
+                end: copied,
+                victim,
+                amount: ALL_NODES,
+            },
             Fault { kind, begin, end, victim, amount },
         ]);
     }
 }
 
 /// Replaces all faults by `faults`, in a cluster of three whose election timeout is 2 seconds.
-fn direct(plan: &mut Plan, faults: &[Fault]) {
+fn replace_faults(plan: &mut Plan, faults: &[Fault]) {
     plan.settings.nodes = 3;
     plan.settings.heartbeat_ms = 100;
     plan.settings.election_ms = 2_000;
@@ -87,70 +93,71 @@ fn direct(plan: &mut Plan, faults: &[Fault]) {
     plan.settings.tuning.lease_reads = false;
     plan.settings.tuning.batch_interval_ms = 100;
     plan.clients = 6;
-    plan.pause = 100;
-    plan.faults = [&[fault(Kind::Transfer, A, 9_000..9_000, 0)], faults].concat();
+    plan.think_time_ms = 100;
+    plan.faults = [&[fault(FaultKind::Transfer, A, 9_000..9_000, 0)], faults].concat();
 }
 
-fn fault(kind: Kind, victim: Victim, millis: std::ops::Range<u64>, amount: u32) -> Fault {
-    Fault { kind, victim, begin: millis.start, end: millis.end, amount }
+fn fault(kind: FaultKind, victim: Victim, period: std::ops::Range<u64>, amount: u32) -> Fault {
+    Fault { kind, victim, begin: period.start, end: period.end, amount }
 }
 
-/// While C is down, A and B lose writes, and go on. C then returns, in some runs with a damaged
-/// file, and meets entries, a snapshot, or a state for its repair.
+/// While C is down, A and B lose writes and continue. C then returns, in some runs with a corrupt
+/// file, and is sent entries, a snapshot, or a peer's state for its repair.
 fn only_copy(plan: &mut Plan, random: &mut SplitMix64) {
     let loss = match random.chance(70) {
-        true => fault(Kind::RollBack, A, 12_500..12_600, SECOND),
-        false => fault(Kind::Wipe, A, 12_500..12_600, SECOND | 1),
+        true => fault(FaultKind::RollBack, A, 12_500..12_600, SECOND_NODE),
+        false => fault(FaultKind::Wipe, A, 12_500..12_600, SECOND_NODE | 1),
     };
-    let copy = fault(Kind::CopyDisks, A, 10_000..10_000, SECOND);
-    direct(plan, &[copy, fault(Kind::Crash, C, 12_400..30_000, 0), loss]);
+    let copy = fault(FaultKind::CopyDisks, A, 10_000..10_000, SECOND_NODE);
+    replace_faults(plan, &[copy, fault(FaultKind::Crash, C, 12_400..30_000, 0), loss]);
     plan.settings.snapshot_count = if random.chance(50) { 5 } else { 5_000 };
     plan.settings.tuning.catchup_entries = Some(plan.settings.snapshot_count / 5);
     if random.chance(40) {
-        plan.faults.push(fault(Kind::LateDamage, C, 29_000..29_000, random.next_u64() as u32));
+        plan.faults.push(fault(FaultKind::LateDamage, C, 29_000..29_000, random.next_u64() as u32));
     }
 }
 
-/// B elects C while A is cut off. B then forgets that, and A reaches it before C does.
+/// B votes for C while A is isolated. B is then rolled back, forgetting its vote, and A reaches it
+/// before C does.
 fn deposed_leader(plan: &mut Plan) {
-    direct(
+    replace_faults(
         plan,
         &[
-            fault(Kind::CopyDisks, B, 10_000..10_000, 0),
-            fault(Kind::HalfIsolate, B, 10_000..12_500, 0),
-            fault(Kind::HalfIsolate, C, 10_000..20_000, 0),
-            fault(Kind::Elect, C, 12_100..12_100, 0),
-            fault(Kind::NotDialling, C, 12_400..14_000, 0),
-            fault(Kind::RollBack, B, 12_400..12_500, 0),
+            fault(FaultKind::CopyDisks, B, 10_000..10_000, 0),
+            fault(FaultKind::HalfIsolate, B, 10_000..12_500, 0),
+            fault(FaultKind::HalfIsolate, C, 10_000..20_000, 0),
+            fault(FaultKind::Elect, C, 12_100..12_100, 0),
+            fault(FaultKind::NotDialling, C, 12_400..14_000, 0),
+            fault(FaultKind::RollBack, B, 12_400..12_500, 0),
         ],
     );
 }
 
 /// Only A and B have the latest writes. B is wiped, and C, which cannot reach A, needs its vote.
 fn wiped_voter(plan: &mut Plan) {
-    direct(
+    replace_faults(
         plan,
         &[
-            fault(Kind::HalfIsolate, C, 10_000..38_000, 0),
-            fault(Kind::HalfIsolate, B, 10_000..12_000, 1),
-            // A has resigned when B returns, and so does not tell it what it has acknowledged.
-            fault(Kind::Wipe, B, 12_000..19_000, 0),
+            fault(FaultKind::HalfIsolate, C, 10_000..38_000, 0),
+            fault(FaultKind::HalfIsolate, B, 10_000..12_000, 1),
+            // A has stepped down when B returns, so it does not tell B what B had acknowledged.
+            fault(FaultKind::Wipe, B, 12_000..19_000, 0),
         ],
     );
 }
 
-/// A cluster grows from one member. While the others are down, that member is wiped or returns to
-/// the time when it was alone, and elects itself.
+/// A cluster grows from one member. While the others are down, that member is wiped or rolled back
+/// to when it was the only member, and elects itself.
 fn old_first_member(plan: &mut Plan, random: &mut SplitMix64) {
-    let loss = if random.chance(50) { Kind::RollBack } else { Kind::Wipe };
-    direct(
+    let loss = if random.chance(50) { FaultKind::RollBack } else { FaultKind::Wipe };
+    replace_faults(
         plan,
         &[
-            fault(Kind::CopyDisks, A, 4_000..4_000, 0),
-            fault(Kind::AddNode, A, 6_000..6_000, 0),
-            fault(Kind::AddNode, A, 14_000..14_000, 0),
-            fault(Kind::Crash, B, 28_000..34_000, 0),
-            fault(Kind::Crash, C, 28_000..34_000, 0),
+            fault(FaultKind::CopyDisks, A, 4_000..4_000, 0),
+            fault(FaultKind::AddNode, A, 6_000..6_000, 0),
+            fault(FaultKind::AddNode, A, 14_000..14_000, 0),
+            fault(FaultKind::Crash, B, 28_000..34_000, 0),
+            fault(FaultKind::Crash, C, 28_000..34_000, 0),
             fault(loss, A, 28_100..28_200, 1),
         ],
     );
@@ -159,13 +166,13 @@ fn old_first_member(plan: &mut Plan, random: &mut SplitMix64) {
 
 /// One member's stored data changes. In half of these runs, only the running digest can show that.
 fn altered_value(plan: &mut Plan, random: &mut SplitMix64) {
-    let begin = plan.millis - logarithmic(random, 100, 20_000);
+    let begin = plan.duration_ms - log_uniform(random, 100, 20_000);
     let is_dropped = random.chance(50);
     if is_dropped {
         plan.settings.tuning.compare_seconds = None;
     }
     plan.faults.push(fault(
-        Kind::AlterValue,
+        FaultKind::AlterValue,
         draw_victim(40, random),
         begin..begin,
         is_dropped.into(),

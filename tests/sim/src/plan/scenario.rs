@@ -2,8 +2,8 @@
 
 use coracle_core::platform::SplitMix64;
 
-use super::{CALM_START, Plan, change_time};
-use crate::fault::{Fault, Kind, Victim};
+use super::{Plan, WARM_UP_MS, membership_change_ms};
+use crate::fault::{Fault, FaultKind, Victim};
 
 #[derive(Clone, Copy, Debug)]
 enum Situation {
@@ -13,13 +13,13 @@ enum Situation {
     /// The others commit a leader's entry without its knowledge, and it then receives a snapshot
     /// instead, while its client still waits.
     DeafLeader,
-    /// Clients write and leases expire between the two entries of a change.
+    /// Clients write and leases expire between the two entries of a membership change.
     FailedChanges,
 }
 
-/// Adds a scenario to some of the plans that have several nodes and no deceived member.
+/// Adds a scenario to some of the plans that have at least three nodes and no silent data loss.
 pub(super) fn add(plan: &mut Plan, random: &mut SplitMix64) {
-    if plan.settings.nodes < 3 || plan.faults.iter().any(|fault| fault.kind.deceives()) {
+    if plan.settings.nodes < 3 || plan.faults.iter().any(|fault| fault.kind.loses_data_silently()) {
         return;
     }
     let election = u64::from(plan.settings.election_ms);
@@ -29,29 +29,29 @@ pub(super) fn add(plan: &mut Plan, random: &mut SplitMix64) {
         30..40 => Situation::FailedChanges,
         _ => return,
     };
-    plan.name_situation(situation);
+    plan.set_situation(situation);
     match situation {
         Situation::KilledRevoker => {
             plan.settings.disk_latency_us = plan.settings.election_ms * 100;
-            repeat(plan, random, Kind::Crash, Victim::RevokingLeader, 2_000 + 4 * election);
+            repeat(plan, random, FaultKind::Crash, Victim::RevokingLeader, 2_000 + 4 * election);
         }
         Situation::DeafLeader => {
             plan.settings.snapshot_count = 1 + random.below(4) as u32;
             plan.settings.tuning.catchup_entries = Some(0);
-            repeat(plan, random, Kind::Deaf, Victim::Leader, 500 + 3 * election);
+            repeat(plan, random, FaultKind::Deaf, Victim::Leader, 500 + 3 * election);
         }
         Situation::FailedChanges => {
-            let length = change_time(&plan.settings);
-            repeat(plan, random, Kind::FailedChange, Victim::Leader, length);
+            let length = membership_change_ms(&plan.settings);
+            repeat(plan, random, FaultKind::FailedChange, Victim::Leader, length);
         }
     }
 }
 
 /// Adds faults of `length` milliseconds, with time for recovery between them.
-fn repeat(plan: &mut Plan, random: &mut SplitMix64, kind: Kind, victim: Victim, length: u64) {
+fn repeat(plan: &mut Plan, random: &mut SplitMix64, kind: FaultKind, victim: Victim, length: u64) {
     let pause = 1_000 + 2 * u64::from(plan.settings.election_ms);
-    let mut begin = CALM_START + random.below(pause);
-    while begin + length < plan.millis {
+    let mut begin = WARM_UP_MS + random.below(pause);
+    while begin + length < plan.duration_ms {
         let amount = kind.draw_amount(random);
         plan.faults.push(Fault { kind, begin, end: begin + length, victim, amount });
         begin += length + pause + random.below(pause);

@@ -1,14 +1,14 @@
-//! Checks that a fault changes the leader, or does not, in the runs that know which is right.
+//! Checks whether a fault changes the leader, in the runs whose plan specifies the expected result.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, MILLISECOND, NodeNumber};
 
 use super::Run;
 use crate::fault::Fault;
-use crate::plan::Expected::*;
+use crate::plan::ExpectedLeader::*;
 use crate::violation::{Property, Violation};
 
-/// The last milliseconds of a fault, in which the cluster must commit.
+/// The cluster must commit an entry within this many milliseconds before a fault ends.
 const COMMIT_WINDOW: u64 = 15_000;
 
 /// A term and its leader.
@@ -16,8 +16,8 @@ pub(super) type Leader = (u64, NodeNumber);
 
 impl Run<'_> {
     /// Called before `fault` begins.
-    pub(super) fn note_leader(&mut self, fault: Fault) {
-        if self.plan.expects.is_some() {
+    pub(super) fn record_leader(&mut self, fault: Fault) {
+        if self.plan.expected_leader.is_some() {
             self.leader_before = self.leader().map(|leader| (fault, leader));
         }
     }
@@ -30,7 +30,9 @@ impl Run<'_> {
             self.commit_before = Some(self.commit());
         }
         let ended = self.leader_before.take_if(|(fault, _)| now >= fault.end);
-        let (Some(expected), Some((fault, before))) = (self.plan.expects, ended) else { return };
+        let (Some(expected), Some((fault, before))) = (self.plan.expected_leader, ended) else {
+            return;
+        };
         let after = self.leader();
         let holds = match expected {
             SameLeader | SameLeaderCommits => after == Some(before),

@@ -1,15 +1,15 @@
 //! Liveness under lasting faults: a healed majority must serve while all other faults and the load
-//! continue. The model is TigerBeetle's "Simulation Testing For Liveness".
+//! continue. This follows TigerBeetle's "Simulation Testing For Liveness".
 //!
-//! The plan's time limit is enough only because the simulator's snapshots are small: a leader sends
-//! a lost chunk of 1 MiB again only after 32 seconds. The check makes these allowances:
+//! The plan's time limit suffices only because the simulator's snapshots are small: a leader
+//! resends a lost 1 MiB chunk only after 32 seconds. The check makes these allowances:
 //!
 //! - The healed members are a majority of every member list that one of them has, because members
 //!   learn of a change at different times.
 //! - A leader outside the majority that commits with a majority of its own is healed too. etcd does
 //!   not replace such a leader either, and does not route requests around a faulty link.
 //! - A lease's TTL is longer if the leader's clock runs fast, because only that clock measures it.
-//! - A request is repeated if the permissions changed while it ran, as etcd's client does.
+//! - A request is retried if the permissions changed while it ran, as in etcd's client.
 //! - With low internal limits, clients start at most one command per round trip. A leader then
 //!   replicates only three entries per round trip, so no member could catch up with more load.
 
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber, NodeView};
 
-use super::{ROUND, Run};
+use super::{Run, TICK_INTERVAL};
 use crate::probes::{Probe, Probes};
 use crate::violation::{Property, Violation};
 
@@ -42,7 +42,7 @@ impl Run<'_> {
         let random = SplitMix64(self.plan.seed ^ 0x11fe);
         let mut majority = Majority { random, nodes: Vec::new(), since: self.now() };
         while !self.has_failed() {
-            self.update(&mut majority);
+            self.update_majority(&mut majority);
             let (begun, before) = (self.now(), self.cluster.leader_behind_faulty_link());
             let Err(failure) = self.probe(&mut majority) else { return };
             if let Some((before, after)) = before.zip(self.cluster.leader_behind_faulty_link())
@@ -58,8 +58,8 @@ impl Run<'_> {
         }
     }
 
-    /// Heals more members if the lists have changed. The time limit then begins again.
-    fn update(&mut self, majority: &mut Majority) {
+    /// Heals more members if the member lists have changed, which restarts the time limit.
+    fn update_majority(&mut self, majority: &mut Majority) {
         let has_healed = self.cluster.heal_majority(&mut majority.random);
         let nodes = self.cluster.healed_voters();
         if has_healed || nodes != majority.nodes {
@@ -74,21 +74,21 @@ impl Run<'_> {
         let mut running: BTreeMap<u64, Probe> = BTreeMap::new();
         let mut next_update = 0;
         while !self.has_failed() {
-            self.go_on();
+            self.step();
             let now = self.now();
             if now >= next_update {
-                next_update = now + ROUND;
-                self.update(majority);
+                next_update = now + TICK_INTERVAL;
+                self.update_majority(majority);
             }
-            while let Some((id, command)) = self.answers.pop_first() {
+            while let Some((id, command)) = self.finished.pop_first() {
                 let Some(probe) = running.remove(&id) else { continue };
-                probes.ended(&probe, &command, now);
+                probes.on_exit(&probe, &command, now);
                 if let Some(request) = probe.request {
                     let client = format!("the probe of node {}", probe.node);
                     self.load.record(client, request, &command, now, false);
                 }
             }
-            while let Some(probe) = probes.draw(now) {
+            while let Some(probe) = probes.next_probe(now) {
                 let id = self.commands.begin(&mut self.cluster.lab, probe.node, probe.line.clone());
                 running.insert(id, probe);
             }

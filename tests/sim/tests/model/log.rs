@@ -9,32 +9,32 @@ const CAPACITY: usize = 4;
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
 pub(super) struct Entry {
     pub(super) term: u8,
-    /// Stands for the command's random ID: entries with equal terms and indexes have different
-    /// values if different leaders made them, or one leader before and after a loss.
-    pub(super) random: u8,
-    /// One bit for each member of which the member table says, from here on, that it has run.
+    /// Models the command's random ID: entries with equal terms and indexes have different values
+    /// if different leaders created them, or the same leader before and after a data loss.
+    pub(super) random_id: u8,
+    /// One bit for each member that the member table records as started, as of this entry.
     pub(super) published: u8,
 }
 
-/// All that Raft knows of an entry. The order is that of "at least as recent".
+/// All that Raft knows of an entry. The ordering is Raft's "at least as up-to-date".
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub(super) struct LogId {
     pub(super) term: u8,
     pub(super) index: u8,
 }
 
-/// Indexes begin at 1. Unused places have the default value, so that equal logs compare equal.
+/// Indexes begin at 1. Unused slots hold the default value, so that equal logs compare equal.
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
 pub(super) struct Log {
     entries: [Entry; CAPACITY],
     pub(super) len: u8,
 }
 
-/// What a history says about an index: the first entry of the same term, and its index.
+/// What a member's lineage records for an index: the first entry of the same term.
 #[derive(PartialEq)]
-struct Row {
+struct LineageEntry {
     first: LogId,
-    random: Option<u8>,
+    random_id: Option<u8>,
 }
 
 impl Log {
@@ -65,30 +65,31 @@ impl Log {
         self
     }
 
-    /// Whether the logs really have different entries at an index. Only properties may ask this.
+    /// Whether the logs have different entries at some index. This is ground truth that members
+    /// cannot see, so only properties may use it.
     pub(super) fn contradicts(&self, other: &Log) -> bool {
         self.entries().iter().zip(other.entries()).any(|(own, other)| own != other)
     }
 
-    pub(super) fn begins_with(&self, other: &Log) -> bool {
+    pub(super) fn starts_with(&self, other: &Log) -> bool {
         self.prefix(other.len) == *other
     }
 
-    /// The first index in both logs at which their histories differ. The origin is that of index 1.
-    pub(super) fn difference(&self, other: &Log, rules: Rules) -> Option<u8> {
+    /// The first index in both logs at which their lineages diverge. Index 1 represents the origin.
+    pub(super) fn divergence(&self, other: &Log, rules: Rules) -> Option<u8> {
         let mut shared = 1..=self.len.min(other.len);
-        shared.find(|index| self.row(*index, rules) != other.row(*index, rules))
+        shared.find(|index| self.lineage_entry(*index, rules) != other.lineage_entry(*index, rules))
     }
 
-    /// The first index at which the logs have the same term, but from different leaderships.
+    /// The first index at which the logs have the same term, but from different elections.
     pub(super) fn reused_term(&self, other: &Log, rules: Rules) -> Option<u8> {
-        self.difference(other, rules).filter(|index| self.id(*index) == other.id(*index))
+        self.divergence(other, rules).filter(|index| self.id(*index) == other.id(*index))
     }
 
-    fn row(&self, index: u8, rules: Rules) -> Option<Row> {
+    fn lineage_entry(&self, index: u8, rules: Rules) -> Option<LineageEntry> {
         let term = self.at(index)?.term;
         let first = (1..=index).find(|earlier| self.id(*earlier).term == term)?;
-        let random = rules.have(Rule::RandomIds).then_some(self.at(first)?.random);
-        Some(Row { first: self.id(first), random })
+        let random_id = rules.includes(Rule::RandomIds).then_some(self.at(first)?.random_id);
+        Some(LineageEntry { first: self.id(first), random_id })
     }
 }

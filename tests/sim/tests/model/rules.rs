@@ -1,4 +1,5 @@
-//! The rules that the model's members follow, and the bounds of a search.
+//! The rules that the model's members follow, and the bounds of a search. "Rule 8" is the election
+//! restriction after a restart, in the documentation of `coracle_core::raft`.
 
 /// A rule that release 0.3.0 does not have.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -9,31 +10,33 @@ pub(super) enum Rule {
     RandomIds,
     /// A follower compares the leader's entries with those that it knows to be committed.
     CheckEntries,
-    /// It also compares them with its other entries of the same terms, which Raft takes for equal.
-    /// In `core`, the running digest finds such entries instead, once they are applied.
+    /// A follower also compares the leader's entries with its uncommitted entries of the same
+    /// terms, which Raft assumes to be equal. In `core`, the running digest detects such entries
+    /// instead, once they are applied.
     CheckReusedTerms,
-    /// These checks leave out a leader whose term is lower than the follower's.
-    SpareDeposedLeaders,
-    /// A voter counts for one side only if it has applied the entry at which the sides differ.
-    CountFromDifference,
-    /// If two members that differ both claim a majority, both must find it again.
-    DoubtTwoMajorities,
-    /// A started member enters the highest term that the other voters report.
-    EnterHighestTerm,
-    /// Rule 8 ignores the reports of members that differ.
-    IgnoreForeignReports,
-    /// Rule 8 ends only at a commit of the leader's own term. An earlier one may be outdated.
+    /// The two entry checks above skip a leader whose term is lower than the follower's.
+    SkipDeposedLeaders,
+    /// A voter counts for one side only if it has applied the entry at which the sides diverge.
+    CountFromDivergence,
+    /// If two diverged members both claim a majority, both must confirm it again.
+    RecheckTwoMajorities,
+    /// A restarted member adopts the highest term that the other voters report.
+    AdoptHighestTerm,
+    /// Rule 8 ignores the reports of diverged members.
+    IgnoreDivergedReports,
+    /// Rule 8 is lifted only by a commit in the leader's own term. An earlier commit may be
+    /// outdated.
     AwaitCommitOfTerm,
-    /// A member with an empty log that hears that it has run before returns by a repair.
+    /// A member with an empty log that learns that it has run before rejoins through a repair.
     RepairWiped,
     /// A member with an empty log also asks the other voters, in case none knows that it has run.
     EmptyMemberAsks,
-    /// A repair installs only a state that continues the member's readable past.
-    ContinuePast,
-    /// If the past is unreadable, a second member must agree with the state.
+    /// A repair installs only a state that extends the member's readable history.
+    ExtendHistory,
+    /// If the member's history is unreadable, a second member must agree with the state.
     SecondOpinion,
-    /// A repair keeps the log only if it leads to the fetched state, judged by the random IDs too.
-    /// `core` compares only terms here; its running digest finds the other cases afterwards.
+    /// A repair keeps the log only if it leads to the fetched state, comparing the random IDs too.
+    /// `core` compares only terms here; its running digest detects the other cases afterwards.
     KeepOnlyMatchingLog,
     /// A repair keeps the files that it replaces.
     KeepFiles,
@@ -47,7 +50,7 @@ pub(super) enum Rules {
 }
 
 impl Rules {
-    pub(super) fn have(self, rule: Rule) -> bool {
+    pub(super) fn includes(self, rule: Rule) -> bool {
         match self {
             Rules::Release030 => false,
             Rules::Current => true,
@@ -63,28 +66,28 @@ pub(super) enum Loss {
     /// The files are replaced by a copy from any earlier moment.
     Rollback,
     /// The log is unreadable, and the applied state is not.
-    DamagedLog,
+    CorruptLog,
     /// The applied state is unreadable, and the log is not.
-    DamagedState,
+    CorruptState,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Beginning {
+pub(super) enum InitialState {
     /// Three members that have never run.
     Empty,
     /// Member 0 leads in term 1, and all have applied one entry.
-    Formed,
+    Bootstrapped,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    pub(super) beginning: Beginning,
+    pub(super) initial_state: InitialState,
     pub(super) terms: u8,
-    /// The length of a log.
+    /// The maximum length of a log.
     pub(super) entries: u8,
     /// The kinds of loss that may happen, each to any member.
     pub(super) kinds: &'static [Loss],
     pub(super) losses: u8,
-    /// Starts with intact files.
+    /// The maximum number of restarts with intact files.
     pub(super) restarts: u8,
 }

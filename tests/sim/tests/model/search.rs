@@ -7,20 +7,20 @@ use super::state::{Event, MEMBERS, Role, State, others};
 use super::steps::{Action, Files, Step};
 
 /// Holds while at most one member lacks data at a time, that member reaches both others at each of
-/// its starts, and it does not give up waiting for the longest log.
+/// its starts, and it does not stop waiting for the longest log.
 pub(super) const WRITES_SURVIVE: &str = "no acknowledged write is lost";
 /// Holds at the end of each contact, and also between contacts unless there is a further loss.
 pub(super) const ONE_SIDE_SERVES: &str = "members that have met do not serve different data";
 pub(super) const NO_MIXING: &str = "no member accepts entries that contradict its applied ones";
-pub(super) const LAST_COPY_STAYS: &str = "no member deletes the last copy of a committed write";
-pub(super) const PAST_CONTINUES: &str =
+pub(super) const LAST_COPY_IS_KEPT: &str = "no member deletes the last copy of a committed write";
+pub(super) const HISTORY_IS_EXTENDED: &str =
     "a repair drops applied writes only if they are unreadable and both other members agree";
 pub(super) const NO_FALSE_ALARM: &str = "no difference is reported without a loss";
-pub(super) const NO_FOREIGN_VETO: &str = "the commit of a member that differs blocks no election";
+pub(super) const NO_DIVERGED_VETO: &str = "the commit of a member that differs blocks no election";
 
 pub(super) const WRITE_AFTER_LOSS: &str = "a member that lost data is complete again";
 pub(super) const REPAIRED: &str = "a member is repaired";
-pub(super) const BOTH_REFUSE: &str = "two members refuse while the third lags";
+pub(super) const BOTH_REJECT: &str = "two members refuse while the third lags";
 pub(super) const MAJORITY_SERVES: &str = "a majority serves while the third member refuses";
 pub(super) const TWO_ORIGINS: &str = "members of two origins have found each other";
 
@@ -28,8 +28,9 @@ pub(super) const TWO_ORIGINS: &str = "members of two origins have found each oth
 pub(super) struct Search {
     pub(super) rules: Rules,
     pub(super) bounds: Bounds,
-    /// Extends [`WRITES_SURVIVE`] to runs in which rule 8 gives up the longest log.
-    pub(super) promises_without_longest_log: bool,
+    /// Extends [`WRITES_SURVIVE`] to runs in which a restarted member stops waiting for the longest
+    /// log (rule 8).
+    pub(super) guarantees_without_longest_log: bool,
 }
 
 pub(super) struct Counterexample {
@@ -39,10 +40,10 @@ pub(super) struct Counterexample {
 
 impl Search {
     pub(super) fn new(rules: Rules, bounds: Bounds) -> Search {
-        Search { rules, bounds, promises_without_longest_log: false }
+        Search { rules, bounds, guarantees_without_longest_log: false }
     }
 
-    /// A short run that breaks `property`. Panics if there is none.
+    /// Returns a short run that violates `property`. Panics if there is none.
     pub(super) fn refute(self, property: &'static str) -> Counterexample {
         let checker = self.checker().finish_when(HasDiscoveries::AnyOf([property].into()));
         let path = checker.spawn_bfs().join().discovery(property);
@@ -54,7 +55,8 @@ impl Search {
         Counterexample { actions, end }
     }
 
-    /// Panics unless all states have all properties, and each of `reached` describes one of them.
+    /// Panics unless every safety property holds in all states, and each property in `reached`
+    /// holds in at least one.
     pub(super) fn prove(self, reached: &[&'static str]) {
         let checker = self.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         println!("{} states within {:?}", checker.unique_state_count(), self.bounds);
@@ -70,7 +72,7 @@ impl Search {
         }
     }
 
-    fn starts(&self, state: &State, member: usize, actions: &mut Vec<Action>) {
+    fn add_start_actions(&self, state: &State, member: usize, actions: &mut Vec<Action>) {
         let mut start = |files, asks: bool| {
             let choices = [[false, false], [true, true], [true, false], [false, true]];
             for reached in choices.into_iter().take(if asks { 4 } else { 1 }) {
@@ -90,10 +92,10 @@ impl Search {
                 Loss::Rollback => {
                     (1..=own.log.len).for_each(|kept| start(Files::After { loss, kept }, true));
                 }
-                Loss::DamagedLog | Loss::DamagedState if own.commit > 0 => {
+                Loss::CorruptLog | Loss::CorruptState if own.commit > 0 => {
                     start(Files::After { loss, kept: 0 }, false);
                 }
-                Loss::DamagedLog | Loss::DamagedState => {}
+                Loss::CorruptLog | Loss::CorruptState => {}
             }
         }
     }
@@ -104,12 +106,12 @@ impl Model for Search {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::new(self.bounds.beginning)]
+        vec![State::new(self.bounds.initial_state)]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for id in MEMBERS {
-            self.starts(state, id, actions);
+            self.add_start_actions(state, id, actions);
             let member = &state.members[id];
             let has_room = member.log.len < self.bounds.entries;
             if member.role == Role::Leader && member.serves() && has_room {
@@ -121,7 +123,7 @@ impl Model for Search {
                     continue;
                 }
                 if id < peer {
-                    actions.push(Action::Meet { one: id, other: peer });
+                    actions.push(Action::Contact { one: id, other: peer });
                 }
                 if has_room && member.term.max(state.members[peer].term) < self.bounds.terms {
                     actions.push(Action::Elect { candidate: id, voter: peer });
@@ -135,8 +137,8 @@ impl Model for Search {
     }
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
-        let Search { rules, promises_without_longest_log, .. } = *self;
-        let next = Step { rules, promises_without_longest_log, state: *state }.take(action);
+        let Search { rules, guarantees_without_longest_log, .. } = *self;
+        let next = Step { rules, guarantees_without_longest_log, state: *state }.take(action);
         (next != *state).then_some(next)
     }
 
@@ -145,43 +147,49 @@ impl Model for Search {
             Property::<Self>::always(WRITES_SURVIVE, |_, state| !state.saw(Event::LostWrite)),
             Property::<Self>::always(ONE_SIDE_SERVES, |_, state| one_side_serves(state)),
             Property::<Self>::always(NO_MIXING, |_, it| !it.saw(Event::FollowedOtherEntries)),
-            Property::<Self>::always(LAST_COPY_STAYS, |_, it| !it.saw(Event::DeletedLastCopy)),
-            Property::<Self>::always(PAST_CONTINUES, |_, state| !state.saw(Event::ReplacedPast)),
-            Property::<Self>::always(NO_FALSE_ALARM, |_, it| it.losses > 0 || !it.has_finding()),
-            Property::<Self>::always(NO_FOREIGN_VETO, |_, it| !it.saw(Event::ObeyedForeignCommit)),
+            Property::<Self>::always(LAST_COPY_IS_KEPT, |_, it| !it.saw(Event::DeletedLastCopy)),
+            Property::<Self>::always(HISTORY_IS_EXTENDED, |_, state| {
+                !state.saw(Event::ReplacedHistory)
+            }),
+            Property::<Self>::always(NO_FALSE_ALARM, |_, it| it.losses > 0 || !it.has_divergence()),
+            Property::<Self>::always(NO_DIVERGED_VETO, |_, it| {
+                !it.saw(Event::ObeyedDivergedCommit)
+            }),
             Property::<Self>::sometimes(WRITE_AFTER_LOSS, |_, state| {
-                let is_complete = state.promise.is_some_and(|it| it.incomplete.is_none());
+                let is_complete = state.guarantee.is_some_and(|it| it.incomplete.is_none());
                 state.losses > 0 && is_complete
             }),
             Property::<Self>::sometimes(REPAIRED, |_, state| state.saw(Event::Repaired)),
-            Property::<Self>::sometimes(BOTH_REFUSE, |_, state| {
-                refusing(state) == 2 && state.members.iter().any(|it| it.serves() && it.commit < 2)
+            Property::<Self>::sometimes(BOTH_REJECT, |_, state| {
+                rejecting_count(state) == 2
+                    && state.members.iter().any(|it| it.serves() && it.commit < 2)
             }),
             Property::<Self>::sometimes(MAJORITY_SERVES, |_, state| {
                 let is_settled = |id: usize| {
                     let member = &state.members[id];
-                    member.serves() && member.findings.iter().any(Option::is_some)
+                    member.serves() && member.divergences.iter().any(Option::is_some)
                 };
                 MEMBERS.into_iter().filter(|id| is_settled(*id)).count() == 2
-                    && refusing(state) == 1
+                    && rejecting_count(state) == 1
             }),
             Property::<Self>::sometimes(TWO_ORIGINS, |_, state| {
-                let mut findings = state.members.iter().flat_map(|member| member.findings);
-                findings.any(|finding| finding.is_some_and(|finding| finding.index == 1))
+                let mut divergences = state.members.iter().flat_map(|member| member.divergences);
+                divergences
+                    .any(|divergence| divergence.is_some_and(|divergence| divergence.index == 1))
             }),
         ]
     }
 }
 
-fn refusing(state: &State) -> usize {
-    state.members.iter().filter(|member| member.refuses()).count()
+fn rejecting_count(state: &State) -> usize {
+    state.members.iter().filter(|member| member.is_rejecting()).count()
 }
 
 fn one_side_serves(state: &State) -> bool {
     let both_serve = |one: usize| {
-        let has_met = |other: &usize| state.members[one].findings[*other].is_some();
+        let has_met = |other: &usize| state.members[one].divergences[*other].is_some();
         others(one).into_iter().filter(has_met).any(|other| state.serve_different_data(one, other))
     };
     !state.saw(Event::BothServed)
-        && (state.has_loss_after_finding || !MEMBERS.into_iter().any(both_serve))
+        && (state.has_loss_after_divergence || !MEMBERS.into_iter().any(both_serve))
 }

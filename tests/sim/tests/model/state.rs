@@ -1,7 +1,7 @@
 //! The state of the model: three members, and what an observer has recorded for the properties.
 
 use super::log::{Entry, Log, LogId};
-use super::rules::Beginning;
+use super::rules::InitialState;
 
 pub(super) const MEMBERS: [usize; 3] = [0, 1, 2];
 
@@ -19,20 +19,20 @@ pub(super) enum Role {
     #[default]
     Follower,
     Leader,
-    /// In a repair, with a readable applied state. After a wipe, that state is empty.
+    /// Under repair, with a readable applied state. After a wipe, that state is empty.
     LacksLog,
-    /// In a repair, with a readable log.
+    /// Under repair, with a readable log.
     LacksState,
 }
 
-/// A member's durable record that another member differs from it.
+/// A member's durable record that another member has diverged from it.
 #[derive(Clone, Copy, Debug, Hash, PartialEq)]
-pub(super) struct Finding {
+pub(super) struct Divergence {
     pub(super) index: u8,
     pub(super) has_majority: bool,
 }
 
-/// What the other voters have reported to a started member (rule 8).
+/// What the other voters have reported to a restarted member (rule 8 of `coracle_core::raft`).
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
 pub(super) struct Reports {
     pub(super) longest: LogId,
@@ -47,7 +47,7 @@ pub(super) struct Member {
     pub(super) log: Log,
     /// The member applies an entry as soon as it knows it to be committed.
     pub(super) commit: u8,
-    pub(super) findings: [Option<Finding>; 3],
+    pub(super) divergences: [Option<Divergence>; 3],
     pub(super) reports: Reports,
 }
 
@@ -60,12 +60,12 @@ impl Member {
         matches!(self.role, Role::Follower | Role::Leader)
     }
 
-    pub(super) fn refuses(&self) -> bool {
-        self.findings.iter().flatten().any(|finding| !finding.has_majority)
+    pub(super) fn is_rejecting(&self) -> bool {
+        self.divergences.iter().flatten().any(|divergence| !divergence.has_majority)
     }
 
     pub(super) fn serves(&self) -> bool {
-        self.runs_raft() && !self.refuses()
+        self.runs_raft() && !self.is_rejecting()
     }
 
     pub(super) fn knows_start_of(&self, member: usize) -> bool {
@@ -73,23 +73,24 @@ impl Member {
     }
 }
 
-/// The conditions under which acknowledged writes must survive still hold.
+/// The durability guarantee. It exists only while the conditions under which acknowledged writes
+/// must survive still hold.
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
-pub(super) struct Promise {
+pub(super) struct Guarantee {
     pub(super) acknowledged: Log,
     /// The member that has lost data, until it has the whole log of a current leader again.
     pub(super) incomplete: Option<u8>,
 }
 
-/// Something that has happened in a step, and that a property asks for.
+/// Something that happened in a step, and that a property checks.
 #[derive(Clone, Copy, Debug, Hash, PartialEq)]
 pub(super) enum Event {
     LostWrite,
     BothServed,
     FollowedOtherEntries,
     DeletedLastCopy,
-    ReplacedPast,
-    ObeyedForeignCommit,
+    ReplacedHistory,
+    ObeyedDivergedCommit,
     Repaired,
 }
 
@@ -98,39 +99,41 @@ pub(super) struct State {
     pub(super) members: [Member; 3],
     pub(super) losses: u8,
     pub(super) restarts: u8,
-    pub(super) promise: Option<Promise>,
-    /// A member has lost data after a difference was found, so it may count for both sides in turn.
-    pub(super) has_loss_after_finding: bool,
+    pub(super) guarantee: Option<Guarantee>,
+    /// A member has lost data after divergence was detected, so it may count for both sides in
+    /// turn.
+    pub(super) has_loss_after_divergence: bool,
     /// One bit for each `Event` of the last step.
     pub(super) events: u8,
 }
 
 impl State {
-    pub(super) fn new(beginning: Beginning) -> State {
+    pub(super) fn new(initial_state: InitialState) -> State {
         let mut member = Member::default();
-        if matches!(beginning, Beginning::Formed) {
-            member.log.push(Entry { term: 1, random: 0, published: 0b111 });
+        if matches!(initial_state, InitialState::Bootstrapped) {
+            member.log.push(Entry { term: 1, random_id: 0, published: 0b111 });
             member.term = 1;
             member.commit = 1;
         }
-        let promise = Some(Promise { acknowledged: member.log, incomplete: None });
-        let mut state = State { members: [member; 3], promise, ..State::default() };
-        if matches!(beginning, Beginning::Formed) {
+        let guarantee = Some(Guarantee { acknowledged: member.log, incomplete: None });
+        let mut state = State { members: [member; 3], guarantee, ..State::default() };
+        if matches!(initial_state, InitialState::Bootstrapped) {
             state.members[0].role = Role::Leader;
         }
         state
     }
 
-    /// Any member may give up the longest log, which matters only for the promise. Without the
-    /// other members' reports of it, there are fewer states.
+    /// Clears `reports.longest` on all but the member that lost data, which reduces the state
+    /// space. Any member may stop waiting for the longest log, so the field matters only for the
+    /// guarantee.
     pub(super) fn forget_unused_reports(&mut self) {
-        let incomplete = self.promise.and_then(|promise| promise.incomplete).map(usize::from);
+        let incomplete = self.guarantee.and_then(|guarantee| guarantee.incomplete).map(usize::from);
         for id in MEMBERS.into_iter().filter(|id| Some(*id) != incomplete) {
             self.members[id].reports.longest = LogId::default();
         }
     }
 
-    pub(super) fn note(&mut self, event: Event, has_happened: bool) {
+    pub(super) fn record(&mut self, event: Event, has_happened: bool) {
         self.events |= u8::from(has_happened) << event as u8;
     }
 
@@ -138,8 +141,8 @@ impl State {
         self.events & (1 << event as u8) != 0
     }
 
-    pub(super) fn has_finding(&self) -> bool {
-        self.members.iter().any(|member| member.findings.iter().any(Option::is_some))
+    pub(super) fn has_divergence(&self) -> bool {
+        self.members.iter().any(|member| member.divergences.iter().any(Option::is_some))
     }
 
     pub(super) fn serve_different_data(&self, one: usize, other: usize) -> bool {

@@ -1,8 +1,8 @@
-//! What the members do in each step of the model. A request and its answer are one step.
+//! What the members do in each step of the model. A request and its response are one step.
 
 use super::log::{Entry, Log};
 use super::rules::{Loss, Rule, Rules};
-use super::state::{Event, Finding, MEMBERS, Member, Reports, Role, State, others, third};
+use super::state::{Divergence, Event, MEMBERS, Member, Reports, Role, State, others, third};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Files {
@@ -14,17 +14,17 @@ pub(super) enum Files {
     },
 }
 
-/// A member that is down or cut off is one that takes part in no step.
+/// One step of the model. A member that is down or isolated simply takes part in no step.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Action {
-    /// The member stops, starts, and asks the others. `reached` says which of them answer in time.
+    /// The member restarts and queries the others. `reached` says which of them respond in time.
     Start {
         member: usize,
         files: Files,
         reached: [bool; 2],
     },
     /// Any request that changes nothing in Raft, such as a pre-vote.
-    Meet {
+    Contact {
         one: usize,
         other: usize,
     },
@@ -49,8 +49,9 @@ pub(super) enum Action {
 
 pub(super) struct Step {
     pub(super) rules: Rules,
-    /// Whether acknowledged writes must also survive when rule 8 gives up the longest log.
-    pub(super) promises_without_longest_log: bool,
+    /// Whether acknowledged writes must also survive when a restarted member stops waiting for the
+    /// longest log (rule 8).
+    pub(super) guarantees_without_longest_log: bool,
     pub(super) state: State,
 }
 
@@ -59,7 +60,7 @@ impl Step {
         self.state.events = 0;
         match action {
             Action::Start { member, files, reached } => self.start(member, files, reached),
-            Action::Meet { one, other } => _ = self.meet(one, other),
+            Action::Contact { one, other } => _ = self.contact(one, other),
             Action::Elect { candidate, voter } => self.elect(candidate, voter),
             Action::Write { leader } => self.write(leader),
             Action::Replicate { leader, follower, last } => {
@@ -74,7 +75,8 @@ impl Step {
     fn start(&mut self, id: usize, files: Files, reached: [bool; 2]) {
         let member = &mut self.state.members[id];
         member.reports = Reports::default();
-        // An empty directory does not record that the member was told to return by a repair.
+        // An empty data directory does not record that the member was told to rejoin through a
+        // repair.
         if member.role == Role::Leader || member.log.len == 0 {
             member.role = Role::Follower;
         }
@@ -87,20 +89,22 @@ impl Step {
             let answers = is_reached && self.state.members[peer].runs_raft();
             has_all_answers &= answers;
             if answers && self.state.members[id].runs_raft() {
-                self.ask(id, peer);
+                self.query_peer(id, peer);
             }
         }
         let is_unaware = self.state.members[id].runs_raft() && !has_all_answers;
-        self.state.promise.take_if(|promise| is_unaware && promise.incomplete == Some(id as u8));
+        self.state
+            .guarantee
+            .take_if(|guarantee| is_unaware && guarantee.incomplete == Some(id as u8));
     }
 
     fn lose(&mut self, id: usize, loss: Loss, kept: u8) {
         let state = &mut self.state;
         state.losses += 1;
-        state.has_loss_after_finding |= state.has_finding();
-        state.promise.take_if(|promise| promise.incomplete.is_some_and(|it| it != id as u8));
-        if let Some(promise) = &mut state.promise {
-            promise.incomplete = Some(id as u8);
+        state.has_loss_after_divergence |= state.has_divergence();
+        state.guarantee.take_if(|guarantee| guarantee.incomplete.is_some_and(|it| it != id as u8));
+        if let Some(guarantee) = &mut state.guarantee {
+            guarantee.incomplete = Some(id as u8);
         }
         let member = &mut state.members[id];
         match loss {
@@ -110,88 +114,92 @@ impl Step {
                 let commit = member.commit.min(kept);
                 *member = Member { log, commit, term: log.end().term, ..Member::default() };
             }
-            Loss::DamagedLog => {
+            Loss::CorruptLog => {
                 member.role = Role::LacksLog;
                 member.log = member.applied();
                 member.term = 0;
             }
-            Loss::DamagedState => member.role = Role::LacksState,
+            Loss::CorruptState => member.role = Role::LacksState,
         }
     }
 
-    fn ask(&mut self, id: usize, peer: usize) {
-        let differs = !self.meet(id, peer);
+    fn query_peer(&mut self, id: usize, peer: usize) {
+        let differs = !self.contact(id, peer);
         let peer = self.state.members[peer];
         let member = &mut self.state.members[id];
-        let asks = member.log.len > 0 || self.rules.have(Rule::EmptyMemberAsks);
-        if !asks || !member.runs_raft() || (differs && self.rules.have(Rule::IgnoreForeignReports))
+        let asks = member.log.len > 0 || self.rules.includes(Rule::EmptyMemberAsks);
+        if !asks
+            || !member.runs_raft()
+            || (differs && self.rules.includes(Rule::IgnoreDivergedReports))
         {
             return;
         }
-        if self.rules.have(Rule::EnterHighestTerm) {
+        if self.rules.includes(Rule::AdoptHighestTerm) {
             member.term = member.term.max(peer.term);
         }
         member.reports.longest = member.reports.longest.max(peer.log.end());
         member.reports.committed = member.reports.committed.max(peer.log.id(peer.commit));
-        let is_foreign = member.applied().contradicts(&peer.applied());
+        let is_diverged = member.applied().contradicts(&peer.applied());
         let is_vetoed = member.log.end() < peer.log.id(peer.commit);
-        self.state.note(Event::ObeyedForeignCommit, is_foreign && is_vetoed);
+        self.state.record(Event::ObeyedDivergedCommit, is_diverged && is_vetoed);
     }
 
-    /// The checks before every request and answer. Returns whether Raft sees the message.
-    fn meet(&mut self, one: usize, other: usize) -> bool {
-        self.tell_of_earlier_start(one, other);
-        self.tell_of_earlier_start(other, one);
+    /// The divergence checks before every request and response. Returns whether Raft sees the
+    /// message.
+    fn contact(&mut self, one: usize, other: usize) -> bool {
+        self.detect_wipe(one, other);
+        self.detect_wipe(other, one);
         let first = self.state.members[one];
         let second = self.state.members[other];
         if !first.runs_raft() || !second.runs_raft() {
             return false;
         }
-        let difference = first.applied().difference(&second.applied(), self.rules);
-        let difference = difference.filter(|_| self.rules.have(Rule::CompareHistories));
-        match difference {
-            Some(index) => self.record_difference(one, other, index),
+        let divergence = first.applied().divergence(&second.applied(), self.rules);
+        let divergence = divergence.filter(|_| self.rules.includes(Rule::CompareHistories));
+        match divergence {
+            Some(index) => self.record_divergence(one, other, index),
             None => {
                 self.record_agreement(one, other);
                 self.record_agreement(other, one);
             }
         }
-        self.state.note(Event::BothServed, self.state.serve_different_data(one, other));
-        difference.is_none()
+        self.state.record(Event::BothServed, self.state.serve_different_data(one, other));
+        divergence.is_none()
     }
 
-    fn tell_of_earlier_start(&mut self, id: usize, peer: usize) {
+    fn detect_wipe(&mut self, id: usize, peer: usize) {
         let knows = self.state.members[peer].knows_start_of(id);
         let member = &mut self.state.members[id];
-        if member.log.len == 0 && knows && self.rules.have(Rule::RepairWiped) {
+        if member.log.len == 0 && knows && self.rules.includes(Rule::RepairWiped) {
             *member = Member { role: Role::LacksLog, ..Member::default() };
         }
     }
 
-    fn record_difference(&mut self, one: usize, other: usize, index: u8) {
+    fn record_divergence(&mut self, one: usize, other: usize, index: u8) {
         let members = &mut self.state.members;
-        let settled = Some(Finding { index, has_majority: true });
-        let first_claims = members[one].findings[other] == settled;
-        let second_claims = members[other].findings[one] == settled;
-        let doubts = first_claims && second_claims && self.rules.have(Rule::DoubtTwoMajorities);
-        members[one].findings[other] =
-            Some(Finding { index, has_majority: first_claims && !doubts });
-        members[other].findings[one] =
-            Some(Finding { index, has_majority: second_claims && !doubts });
+        let settled = Some(Divergence { index, has_majority: true });
+        let first_claims = members[one].divergences[other] == settled;
+        let second_claims = members[other].divergences[one] == settled;
+        let must_recheck =
+            first_claims && second_claims && self.rules.includes(Rule::RecheckTwoMajorities);
+        members[one].divergences[other] =
+            Some(Divergence { index, has_majority: first_claims && !must_recheck });
+        members[other].divergences[one] =
+            Some(Divergence { index, has_majority: second_claims && !must_recheck });
     }
 
     fn record_agreement(&mut self, id: usize, peer: usize) {
         let shared = self.state.members[id].commit.min(self.state.members[peer].commit);
-        let findings = &mut self.state.members[id].findings;
-        findings[peer].take_if(|finding| shared >= finding.index);
-        if let Some(finding) = &mut findings[third(id, peer)] {
-            finding.has_majority |=
-                shared >= finding.index || !self.rules.have(Rule::CountFromDifference);
+        let divergences = &mut self.state.members[id].divergences;
+        divergences[peer].take_if(|divergence| shared >= divergence.index);
+        if let Some(divergence) = &mut divergences[third(id, peer)] {
+            divergence.has_majority |=
+                shared >= divergence.index || !self.rules.includes(Rule::CountFromDivergence);
         }
     }
 
     fn elect(&mut self, candidate: usize, voter: usize) {
-        if !self.meet(candidate, voter) {
+        if !self.contact(candidate, voter) {
             return;
         }
         let first = self.state.members[candidate];
@@ -205,24 +213,25 @@ impl Step {
             let id = usize::from(id);
             (id == candidate || id == voter) && end < self.state.members[id].reports.longest
         };
-        let is_given_up = self.state.promise.and_then(|it| it.incomplete).is_some_and(gives_up);
-        if is_given_up && !self.promises_without_longest_log {
-            self.state.promise = None;
+        let is_given_up = self.state.guarantee.and_then(|it| it.incomplete).is_some_and(gives_up);
+        if is_given_up && !self.guarantees_without_longest_log {
+            self.state.guarantee = None;
         }
         let term = first.term.max(second.term) + 1;
-        self.enter(voter, term);
-        self.enter(candidate, term);
+        self.become_follower(voter, term);
+        self.become_follower(candidate, term);
         self.state.members[candidate].role = Role::Leader;
         self.state.members[candidate].reports = Reports::default();
         self.write(candidate);
     }
 
-    fn enter(&mut self, id: usize, term: u8) {
+    fn become_follower(&mut self, id: usize, term: u8) {
         self.state.members[id].term = term;
         self.state.members[id].role = Role::Follower;
     }
 
-    /// A member publishes its start through the leader, so only after it has accepted one.
+    /// Appends an entry. A member publishes its start through the leader, so it is marked as
+    /// published only after it has accepted a leader.
     fn write(&mut self, leader: usize) {
         let members = &mut self.state.members;
         let term = members[leader].term;
@@ -232,30 +241,31 @@ impl Step {
         let published =
             MEMBERS.into_iter().filter(follows).fold(known | 1 << leader, |all, id| all | 1 << id);
         let earlier = members[leader].log.entries().last().filter(|entry| entry.term == term);
-        let random = earlier.map_or(self.state.losses * 3 + leader as u8, |entry| entry.random);
-        members[leader].log.push(Entry { term, random, published });
+        let random_id =
+            earlier.map_or(self.state.losses * 3 + leader as u8, |entry| entry.random_id);
+        members[leader].log.push(Entry { term, random_id, published });
     }
 
     /// Returns whether the follower has acknowledged the entries.
     fn replicate(&mut self, from: usize, to: usize, last: u8) -> bool {
-        if !self.meet(from, to) {
+        if !self.contact(from, to) {
             return false;
         }
         let leader = self.state.members[from];
         let follower = self.state.members[to];
         let sent = leader.log.prefix(last);
         let is_deposed = leader.term < follower.term;
-        let is_spared = is_deposed && self.rules.have(Rule::SpareDeposedLeaders);
-        if let Some(index) = self.contradiction(&sent, &follower).filter(|_| !is_spared) {
-            self.record_difference(from, to, index);
+        let is_skipped = is_deposed && self.rules.includes(Rule::SkipDeposedLeaders);
+        if let Some(index) = self.contradiction(&sent, &follower).filter(|_| !is_skipped) {
+            self.record_divergence(from, to, index);
             return false;
         }
         if is_deposed {
-            self.enter(from, follower.term);
+            self.become_follower(from, follower.term);
             return false;
         }
-        self.state.note(Event::FollowedOtherEntries, sent.contradicts(&follower.applied()));
-        self.enter(to, leader.term);
+        self.state.record(Event::FollowedOtherEntries, sent.contradicts(&follower.applied()));
+        self.become_follower(to, leader.term);
         let follower = &mut self.state.members[to];
         // openraft compares only terms, and accepts any term at a committed index.
         for (index, entry) in (1..).zip(sent.entries()).skip(usize::from(follower.commit)) {
@@ -266,7 +276,7 @@ impl Step {
         }
         follower.commit = follower.commit.max(leader.commit.min(last));
         let is_commit_current = leader.log.id(leader.commit).term == leader.term;
-        if is_commit_current || !self.rules.have(Rule::AwaitCommitOfTerm) {
+        if is_commit_current || !self.rules.includes(Rule::AwaitCommitOfTerm) {
             follower.reports = Reports::default();
         }
         if sent.end().term == leader.term {
@@ -277,22 +287,22 @@ impl Step {
     }
 
     fn contradiction(&self, sent: &Log, follower: &Member) -> Option<u8> {
-        let committed = sent.difference(&follower.applied(), self.rules);
+        let committed = sent.divergence(&follower.applied(), self.rules);
         let reused = sent.reused_term(&follower.log, self.rules);
-        let committed = committed.filter(|_| self.rules.have(Rule::CheckEntries));
-        committed.or(reused.filter(|_| self.rules.have(Rule::CheckReusedTerms)))
+        let committed = committed.filter(|_| self.rules.includes(Rule::CheckEntries));
+        committed.or(reused.filter(|_| self.rules.includes(Rule::CheckReusedTerms)))
     }
 
-    /// The leader answers the clients of all entries in `log`, which `follower` has too.
+    /// The leader acknowledges all entries in `log` to their clients; `follower` has them too.
     fn acknowledge(&mut self, log: Log, follower: usize) {
-        let Some(mut promise) = self.state.promise else { return };
-        self.state.note(Event::LostWrite, log.contradicts(&promise.acknowledged));
-        if log.begins_with(&promise.acknowledged) {
-            promise.acknowledged = log;
+        let Some(mut guarantee) = self.state.guarantee else { return };
+        self.state.record(Event::LostWrite, log.contradicts(&guarantee.acknowledged));
+        if log.starts_with(&guarantee.acknowledged) {
+            guarantee.acknowledged = log;
             let is_complete = self.state.members[follower].reports == Reports::default();
-            promise.incomplete.take_if(|id| usize::from(*id) == follower && is_complete);
+            guarantee.incomplete.take_if(|id| usize::from(*id) == follower && is_complete);
         }
-        self.state.promise = Some(promise);
+        self.state.guarantee = Some(guarantee);
     }
 
     fn repair(&mut self, id: usize, from: usize) {
@@ -302,21 +312,25 @@ impl Step {
         let keeps_log = member.role == Role::LacksState
             && offered.len > 0
             && member.log.id(offered.len) == offered.end()
-            && (self.continues(&member.log, &offered)
-                || !self.rules.have(Rule::KeepOnlyMatchingLog));
+            && (self.extends(&member.log, &offered)
+                || !self.rules.includes(Rule::KeepOnlyMatchingLog));
         if !keeps_log && !self.commit_barrier(from, witness) {
             return;
         }
         let source = self.state.members[from];
         let state = source.applied();
         let is_confirmed = self.state.members[witness].runs_raft()
-            && self.continues(&self.state.members[witness].applied(), &state);
+            && self.extends(&self.state.members[witness].applied(), &state);
         // The witness that has acknowledged a barrier has thereby agreed with the state.
         let is_trusted = match member.role {
-            Role::LacksState => is_confirmed || !keeps_log || !self.rules.have(Rule::SecondOpinion),
-            _ => self.continues(&state, &member.applied()) || !self.rules.have(Rule::ContinuePast),
+            Role::LacksState => {
+                is_confirmed || !keeps_log || !self.rules.includes(Rule::SecondOpinion)
+            }
+            _ => {
+                self.extends(&state, &member.applied()) || !self.rules.includes(Rule::ExtendHistory)
+            }
         };
-        if !is_trusted || member.refuses() || source.refuses() {
+        if !is_trusted || member.is_rejecting() || source.is_rejecting() {
             return;
         }
         let mut repaired = Member { log: state, commit: state.len, ..Member::default() };
@@ -330,39 +344,41 @@ impl Step {
                 .for_each(|it| repaired.log.push(*it));
         }
         self.state.members[id] = repaired;
-        self.judge_repair(id, &member, witness);
+        self.record_repair_events(id, &member, witness);
         if keeps_log {
-            // The log may be an older copy, so the start after the repair asks as every start does.
-            self.ask(id, from);
-            self.ask(id, witness);
+            // The log may be an older copy, so the member queries its peers, as after any restart.
+            self.query_peer(id, from);
+            self.query_peer(id, witness);
         }
     }
 
-    /// The real barrier is a new entry, which also defeats candidates whose votes are under way.
-    /// No vote is under way between two steps, so the leader's last entry serves as the barrier.
+    /// The real barrier is a new entry, which also defeats candidates whose votes are in flight. No
+    /// vote is in flight between two steps, so the leader's last entry serves as the barrier.
     fn commit_barrier(&mut self, from: usize, witness: usize) -> bool {
         let source = self.state.members[from];
         source.role == Role::Leader && self.replicate(from, witness, source.log.len)
     }
 
-    fn continues(&self, later: &Log, earlier: &Log) -> bool {
-        later.len >= earlier.len && later.difference(earlier, self.rules).is_none()
+    fn extends(&self, later: &Log, earlier: &Log) -> bool {
+        later.len >= earlier.len && later.divergence(earlier, self.rules).is_none()
     }
 
-    fn judge_repair(&mut self, id: usize, before: &Member, witness: usize) {
-        let past = before.applied();
+    fn record_repair_events(&mut self, id: usize, before: &Member, witness: usize) {
+        let history = before.applied();
         let members = self.state.members;
-        let is_gone = |index| members.iter().all(|member| member.log.at(index) != past.at(index));
-        let deletes = (1..=past.len).any(is_gone) && !self.rules.have(Rule::KeepFiles);
-        self.state.note(Event::DeletedLastCopy, deletes);
+        let is_gone =
+            |index| members.iter().all(|member| member.log.at(index) != history.at(index));
+        let deletes = (1..=history.len).any(is_gone) && !self.rules.includes(Rule::KeepFiles);
+        self.state.record(Event::DeletedLastCopy, deletes);
         let is_outvoted = before.role == Role::LacksState
-            && members[witness].log.begins_with(&members[id].applied());
-        self.state.note(Event::ReplacedPast, !members[id].log.begins_with(&past) && !is_outvoted);
-        self.state.note(Event::Repaired, true);
-        if let Some(promise) = &mut self.state.promise
-            && members[id].log.begins_with(&promise.acknowledged)
+            && members[witness].log.starts_with(&members[id].applied());
+        self.state
+            .record(Event::ReplacedHistory, !members[id].log.starts_with(&history) && !is_outvoted);
+        self.state.record(Event::Repaired, true);
+        if let Some(guarantee) = &mut self.state.guarantee
+            && members[id].log.starts_with(&guarantee.acknowledged)
         {
-            promise.incomplete.take_if(|incomplete| usize::from(*incomplete) == id);
+            guarantee.incomplete.take_if(|incomplete| usize::from(*incomplete) == id);
         }
     }
 }
