@@ -12,7 +12,7 @@ use coracle_web::dom::{self, url};
 use wasm_bindgen::{JsCast, JsValue};
 use yew::Callback;
 
-use crate::{browser, words};
+use crate::{browser, strings};
 
 /// The session storage key of the user's token.
 const USER_TOKEN_KEY: &str = "coracle-user-token";
@@ -38,7 +38,7 @@ pub(crate) enum Error {
 impl From<JsValue> for Error {
     fn from(thrown: JsValue) -> Error {
         let reason = thrown.dyn_ref::<js_sys::Error>().map(|error| String::from(error.message()));
-        Error::ClientSide(words::browser_failed(&reason.unwrap_or_else(|| format!("{thrown:?}"))))
+        Error::ClientSide(strings::browser_failed(&reason.unwrap_or_else(|| format!("{thrown:?}"))))
     }
 }
 
@@ -60,11 +60,11 @@ impl Error {
 
     pub(crate) fn message(&self) -> String {
         match self {
-            Error::NoResponse => words::NO_SERVER.into(),
-            Error::UnexpectedResponse(status) => words::unexpected(*status),
+            Error::NoResponse => strings::NO_SERVER.into(),
+            Error::UnexpectedResponse(status) => strings::unexpected_response(*status),
             Error::Failed(failure) => failure.message.clone(),
-            Error::PermissionDenied(sentence) => (*sentence).to_owned(),
-            Error::ClientSide(sentence) => sentence.clone(),
+            Error::PermissionDenied(message) => (*message).to_owned(),
+            Error::ClientSide(message) => message.clone(),
         }
     }
 }
@@ -159,7 +159,7 @@ impl Api {
         }
         match StoreError::from_wire(failure.code, failure.message.clone()) {
             StoreError::PermissionDenied => {
-                Err(Error::PermissionDenied(words::rights::denied(route)))
+                Err(Error::PermissionDenied(strings::permissions::denied(route)))
             }
             _ => Err(Error::Failed(failure)),
         }

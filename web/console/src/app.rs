@@ -1,4 +1,4 @@
-//! The structure of the console, its address, and the poll of the cluster.
+//! The console's root components, its URL routing, and the poll of the cluster's state.
 
 use std::rc::Rc;
 
@@ -12,51 +12,51 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use crate::accounts::AccountsView;
-use crate::activity::{Archive, Charts, ClientsView};
+use crate::activity::{Charts, ClientsView, TimelineCache};
 use crate::api::{Api, Error};
-use crate::header::{Header, Identity};
-use crate::keys::{Browser, ChangeList, Leases, LockList, unsaved};
+use crate::header::{ClusterIdentity, Header};
+use crate::history::HistoryView;
+use crate::keys::{ChangeList, KeyBrowser, Leases, LockList, unsaved};
+use crate::location::{Location, View};
 use crate::login::Login;
-use crate::overview::{self, Lags, Overview};
-use crate::past::PastView;
-use crate::place::{Place, View};
+use crate::overview::{self, BackupLagHistory, Overview};
 use crate::poll::{use_api, use_poll, use_poller};
-use crate::words::health::{Health, health};
-use crate::{browser, parts, picture, words};
+use crate::strings::health::{Health, health};
+use crate::{browser, lab_state, strings, widgets};
 
-/// The pause between two requests for the cluster, and for the session.
-const CLUSTER_MS: u32 = 500;
-const SESSION_MS: u32 = 2_000;
+/// The intervals at which the cluster's state and the session are polled.
+const CLUSTER_POLL_MS: u32 = 500;
+const SESSION_POLL_MS: u32 = 2_000;
 
 #[component]
 pub(crate) fn App() -> Html {
-    let logins = use_mut_ref(|| 0_u32);
+    let token_changes = use_mut_ref(|| 0_u32);
     let update = use_force_update();
     let api = use_memo((), |()| {
-        let logins = logins.clone();
+        let token_changes = token_changes.clone();
         Api::new(Callback::from(move |()| {
-            *logins.borrow_mut() += 1;
+            *token_changes.borrow_mut() += 1;
             update.force_update();
         }))
     });
     let control = ViewControl::clone(&use_state(ViewControl::live));
     let actions = ActionSink(use_callback((), {
         let (api, control) = (Api::clone(&api), control.clone());
-        move |action, ()| act(&api, control.clone(), &action)
+        move |action, ()| inject_fault(&api, control.clone(), &action)
     }));
     html! {
         <ContextProvider<ViewControl> context={control}>
             <ContextProvider<ActionSink> context={actions}>
                 <ContextProvider<Api> context={Api::clone(&api)}>
-                    // With another token, the page forgets all that it has read.
-                    <><Page key={*logins.borrow()} /></>
+                    // The key changes with the token, which remounts the page and drops its data.
+                    <><Page key={*token_changes.borrow()} /></>
                 </ContextProvider<Api>>
             </ContextProvider<ActionSink>>
         </ContextProvider<ViewControl>>
     }
 }
 
-fn act(api: &Api, control: ViewControl, action: &Action) {
+fn inject_fault(api: &Api, control: ViewControl, action: &Action) {
     control.close_popover();
     let Some(fault) = live::fault(action) else { return };
     let api = api.clone();
@@ -70,51 +70,52 @@ fn act(api: &Api, control: ViewControl, action: &Action) {
 #[component]
 fn Page() -> Html {
     let api = use_api();
-    let place = use_state_eq(|| Place::parse(&url::fragment()));
-    let shown = use_mut_ref(Place::default);
-    shown.replace(Place::clone(&place));
+    let location = use_state_eq(|| Location::parse(&url::fragment()));
+    let current = use_mut_ref(Location::default);
+    current.replace(Location::clone(&location));
     use_memo((), |()| browser::guard_unload(unsaved::exists));
     use_effect_with((), {
-        let place = place.setter();
+        let location = location.setter();
         move |()| {
             let listener = url::on_fragment(move || {
-                // A demo that has started again on the same port prints another token.
+                // A demo that was restarted on the same port prints a new token.
                 if api.take_demo_token() {
                     dom::reload();
                 }
-                let (next, shown) = (Place::parse(&url::fragment()), shown.borrow().clone());
-                let keeps_editor = (next.view, &next.key) == (shown.view, &shown.key);
-                match keeps_editor || unsaved::may_leave() {
-                    true => place.set(next),
-                    false => url::push(&shown.fragment()),
+                let (next, current) = (Location::parse(&url::fragment()), current.borrow().clone());
+                let keeps_editor = (next.view, &next.key) == (current.view, &current.key);
+                match keeps_editor || unsaved::confirm_discard() {
+                    true => location.set(next),
+                    false => url::push(&current.fragment()),
                 }
             });
             move || drop(listener)
         }
     });
-    let onplace = use_callback(place.setter(), |next: Place, place| {
+    let onnavigate = use_callback(location.setter(), |next: Location, location| {
         url::replace(&next.fragment());
-        place.set(next);
+        location.set(next);
     });
     let identity = use_state_eq(|| None);
     let onidentity = use_callback(identity.setter(), |next, identity| identity.set(next));
-    let polled = use_poll(GetSession {}, 0, |_, _| Some(SESSION_MS));
-    polled.value.iter().filter_map(|it| it.user.as_deref()).for_each(unsaved::note_user);
-    let is_locked = polled.value.as_ref().is_some_and(|it| it.auth_enabled && it.user.is_none());
+    let polled = use_poll(GetSession {}, 0, |_, _| Some(SESSION_POLL_MS));
+    polled.value.iter().filter_map(|it| it.user.as_deref()).for_each(unsaved::set_current_user);
+    let needs_login = polled.value.as_ref().is_some_and(|it| it.auth_enabled && it.user.is_none());
     html! {
         <div class="console">
-            <Header session={polled.value.clone()} view={(!is_locked).then_some(place.view)}
-                identity={Option::clone(&identity).filter(|_| !is_locked)} />
+            <Header session={polled.value.clone()} view={(!needs_login).then_some(location.view)}
+                identity={Option::clone(&identity).filter(|_| !needs_login)} />
             <Notices />
             <main>
-                if let Some(session) = polled.value.filter(|_| !is_locked) {
-                    <Views {session} place={Place::clone(&place)} {onplace} {onidentity} />
+                if let Some(session) = polled.value.filter(|_| !needs_login) {
+                    <Views {session} location={Location::clone(&location)} {onnavigate}
+                        {onidentity} />
                 } else {
-                    if let Some(error) = &polled.error { { outage(error, None) } }
-                    if is_locked {
+                    if let Some(error) = &polled.error { { outage_banner(error, None) } }
+                    if needs_login {
                         <Login />
                     } else if polled.error.is_none() {
-                        { parts::loading(None) }
+                        { widgets::loading(None) }
                     }
                 }
             </main>
@@ -125,47 +126,57 @@ fn Page() -> Html {
 #[derive(Properties, PartialEq)]
 struct ViewsProps {
     session: Rc<Session>,
-    place: Place,
-    /// Changes the address without a new entry in the browser's history.
-    onplace: Callback<Place>,
-    onidentity: Callback<Option<Identity>>,
+    location: Location,
+    /// Changes the URL without adding an entry to the browser's history.
+    onnavigate: Callback<Location>,
+    onidentity: Callback<Option<ClusterIdentity>>,
 }
 
 #[component]
 fn Views(props: &ViewsProps) -> Html {
-    let ViewsProps { session, place, onplace, onidentity } = props;
-    let onprefix = use_callback((place.clone(), onplace.clone()), |prefix, (place, onplace)| {
-        onplace.emit(Place { prefix, ..place.clone() });
-    });
-    let Followed { seen, health, lags, error, age } = use_cluster();
-    let archive = Archive::clone(&use_state(Archive::default));
+    let ViewsProps { session, location, onnavigate, onidentity } = props;
+    let onprefix =
+        use_callback((location.clone(), onnavigate.clone()), |prefix, (location, onnavigate)| {
+            onnavigate.emit(Location { prefix, ..location.clone() });
+        });
+    let ClusterState { observation, health, backup_lag, error, age } = use_cluster();
+    let cache = TimelineCache::clone(&use_state(TimelineCache::default));
     let onidentity = onidentity.clone();
-    use_effect_with(seen.as_deref().map(Identity::of), move |it| onidentity.emit(it.clone()));
-    let is_old = error.is_some();
+    use_effect_with(observation.as_deref().map(ClusterIdentity::new), move |it| {
+        onidentity.emit(it.clone())
+    });
+    let is_unreachable = error.is_some();
     let is_stale =
-        place.view != View::Overview && seen.as_ref().is_some_and(|it| it.may_be_stale());
-    let content = match (place.view, seen) {
-        (View::Overview, Some(seen)) => {
-            html! { <Overview {seen} {health} {lags} {archive} {is_old} {session} /> }
+        location.view != View::Overview && observation.as_ref().is_some_and(|it| it.may_be_stale());
+    let content = match (location.view, observation) {
+        (View::Overview, Some(observation)) => {
+            html! {
+                <Overview {observation} {health} {backup_lag} {cache} {is_unreachable} {session} />
+            }
         }
-        (View::Overview, None) => parts::loading(None),
-        (View::Charts, seen) => {
-            let quota = seen.as_deref().and_then(overview::quota);
-            html! { <Charts place={place.clone()} {quota} {archive} /> }
+        (View::Overview, None) => widgets::loading(None),
+        (View::Charts, observation) => {
+            let quota = observation.as_deref().and_then(overview::quota);
+            html! { <Charts location={location.clone()} {quota} {cache} /> }
         }
         (View::Clients, _) => {
-            html! { <ClientsView place={place.clone()} can_write={session.can_write} {onplace} /> }
+            html! {
+                <ClientsView location={location.clone()} can_write={session.can_write}
+                    {onnavigate} />
+            }
         }
         (View::Keys, _) => {
-            html! { <Browser place={place.clone()} can_write={session.can_write} {onprefix} /> }
+            html! {
+                <KeyBrowser location={location.clone()} can_write={session.can_write} {onprefix} />
+            }
         }
-        (View::Changes, _) => html! { <ChangeList prefix={place.prefix.clone()} {onprefix} /> },
+        (View::Changes, _) => html! { <ChangeList prefix={location.prefix.clone()} {onprefix} /> },
         (View::History, _) => {
-            html! { <PastView place={place.clone()} can_write={session.can_write} /> }
+            html! { <HistoryView location={location.clone()} can_write={session.can_write} /> }
         }
         (View::Leases, _) => html! {
             <div class="stack">
-                <LockList prefix={place.prefix.clone()} {onprefix} />
+                <LockList prefix={location.prefix.clone()} {onprefix} />
                 <Leases can_write={session.can_write} />
             </div>
         },
@@ -173,71 +184,71 @@ fn Views(props: &ViewsProps) -> Html {
     };
     html! {
         <>
-            if let Some(error) = &error { { outage(error, age) } }
-            if is_stale && !is_old {
-                <p class="banner is-bad outage" role="alert">{ words::MAY_BE_STALE }</p>
+            if let Some(error) = &error { { outage_banner(error, age) } }
+            if is_stale && !is_unreachable {
+                <p class="banner is-bad outage" role="alert">{ strings::MAY_BE_STALE }</p>
             }
-            <div class={classes!("views", is_old.then_some("is-old"))}>{ content }</div>
+            <div class={classes!("views", is_unreachable.then_some("is-old"))}>{ content }</div>
         </>
     }
 }
 
 /// The latest state of the cluster.
 #[derive(Clone, Default)]
-struct Followed {
-    seen: Option<Rc<Observation>>,
+struct ClusterState {
+    observation: Option<Rc<Observation>>,
     health: Health,
-    lags: Rc<Lags>,
-    /// Why it is old, and its age in seconds.
+    backup_lag: Rc<BackupLagHistory>,
+    /// The error of the latest poll, if it failed, and the age of the state in seconds.
     error: Option<Error>,
     age: Option<u64>,
 }
 
-/// Polls the cluster, and passes it to the picture.
+/// Polls the cluster's state, and passes it to the cluster view.
 #[hook]
-fn use_cluster() -> Followed {
+fn use_cluster() -> ClusterState {
     let control = use_view_control();
-    let followed = use_state(Followed::default);
-    let setter = followed.setter();
+    let state = use_state(ClusterState::default);
+    let setter = state.setter();
     use_poller((), async move |poller| {
         let mut observer = Observer::default();
-        let mut latest = Followed::default();
-        let mut seen_at = 0.0;
-        while let Some(result) = poller.ask(&GetCluster::default()).await {
+        let mut latest = ClusterState::default();
+        let mut observed_at = 0.0;
+        while let Some(result) = poller.call(&GetCluster::default()).await {
             match result {
                 Ok(cluster) => {
-                    seen_at = dom::now();
-                    let seen = observer.observe(cluster, seen_at);
-                    let (lab, live) = picture::picture(&seen);
-                    latest.health = health(&seen, &lab);
+                    observed_at = dom::now();
+                    let observation = observer.observe(cluster, observed_at);
+                    let (lab, live) = lab_state::to_lab_state(&observation);
+                    latest.health = health(&observation, &lab);
                     control.show_live(lab, live);
-                    Rc::make_mut(&mut latest.lags).note(&seen);
-                    latest.seen = Some(Rc::new(seen));
+                    Rc::make_mut(&mut latest.backup_lag).note(&observation);
+                    latest.observation = Some(Rc::new(observation));
                     setter.set(latest.clone());
                 }
                 Err(error) => {
-                    let age = ((dom::now() - seen_at) / 1e3).ceil() as u64;
-                    setter.set(Followed {
+                    let age = ((dom::now() - observed_at) / 1e3).ceil() as u64;
+                    setter.set(ClusterState {
                         health: latest.health.outdated(),
                         error: Some(error),
-                        age: latest.seen.is_some().then_some(age),
+                        age: latest.observation.is_some().then_some(age),
                         ..latest.clone()
                     });
                 }
             }
-            dom::sleep(CLUSTER_MS).await;
+            dom::sleep(CLUSTER_POLL_MS).await;
         }
     });
-    Followed::clone(&followed)
+    ClusterState::clone(&state)
 }
 
-fn outage(error: &Error, age: Option<u64>) -> Html {
+fn outage_banner(error: &Error, age: Option<u64>) -> Html {
     html! {
         <div class="banner is-bad outage" data-testid="outage">
-            // Screen readers would repeat the age with each attempt.
+            // The age is outside the alert, or screen readers would announce it on every retry.
             <strong role="alert">{ error.message() }</strong>
-            if let Some(age) = age { <span>{ words::old(age) }</span> }
-            <span>{ words::RETRIES }</span>
+            if let Some(age) = age { <span>{ strings::data_age(age) }</span> }
+            <span>{ strings::RETRYING }</span>
         </div>
     }
 }

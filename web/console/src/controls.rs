@@ -1,4 +1,4 @@
-//! Buttons, forms and fields that several views use.
+//! Buttons, forms and input fields shared by several views.
 
 use std::rc::Rc;
 
@@ -11,9 +11,9 @@ use yew::prelude::*;
 
 use crate::api::{Api, Error};
 use crate::poll::use_api;
-use crate::{browser, escapes, parts};
+use crate::{browser, escapes, widgets};
 
-/// What a [`Button`] or a [`Form`] does.
+/// The async action that a [`Button`] or a [`Form`] runs.
 pub(crate) type Job = Callback<Api, LocalBoxFuture<'static, Result<(), Error>>>;
 
 pub(crate) fn job(work: impl AsyncFn(Api) -> Result<(), Error> + 'static) -> Job {
@@ -24,20 +24,20 @@ pub(crate) fn job(work: impl AsyncFn(Api) -> Result<(), Error> + 'static) -> Job
     })
 }
 
-struct Runner {
-    /// Does nothing while the job runs.
+struct JobRunner {
+    /// Starts the job, unless it is already running.
     start: Callback<()>,
     aria_busy: Option<&'static str>,
-    problem: Html,
+    error_message: Html,
 }
 
 #[hook]
-fn use_runner(job: Job) -> Runner {
+fn use_job_runner(job: Job) -> JobRunner {
     let api = use_api();
     let is_busy = use_mut_ref(|| false);
     let error = use_state(|| None::<Error>);
     let aria_busy = is_busy.borrow().then_some("true");
-    let problem = error.as_ref().map(parts::error).unwrap_or_default();
+    let error_message = error.as_ref().map(widgets::error).unwrap_or_default();
     let start = Callback::from(move |()| {
         if is_busy.replace(true) {
             return;
@@ -52,7 +52,7 @@ fn use_runner(job: Job) -> Runner {
             error.set(result.err());
         });
     });
-    Runner { start, aria_busy, problem }
+    JobRunner { start, aria_busy, error_message }
 }
 
 #[derive(Properties, PartialEq)]
@@ -65,17 +65,17 @@ pub(crate) struct ButtonProps {
     pub(crate) job: Job,
 }
 
-/// A button that is followed by the error of its job.
+/// A button that runs a job, and shows the job's error after itself.
 #[component]
 pub(crate) fn Button(props: &ButtonProps) -> Html {
-    let Runner { start, aria_busy, problem } = use_runner(props.job.clone());
+    let JobRunner { start, aria_busy, error_message } = use_job_runner(props.job.clone());
     html! {
         <>
             <button type="button" data-testid={props.id} aria-label={props.description.clone()}
                 aria-busy={aria_busy} onclick={start.reform(drop)}>
                 { props.label }
             </button>
-            { problem }
+            { error_message }
         </>
     }
 }
@@ -83,22 +83,22 @@ pub(crate) fn Button(props: &ButtonProps) -> Html {
 #[derive(Properties, PartialEq)]
 pub(crate) struct FormProps {
     pub(crate) id: &'static str,
-    /// The label of its button.
+    /// The label of the submit button.
     pub(crate) label: &'static str,
     pub(crate) job: Job,
-    /// Whether its first text field gets the focus when the form appears.
+    /// Whether to focus the first text field when the form is mounted.
     #[prop_or_default]
-    pub(crate) takes_focus: bool,
+    pub(crate) autofocus: bool,
     pub(crate) children: Html,
 }
 
-/// A row of fields with a button, which is followed by the error of its job.
+/// A row of fields with a submit button that runs a job. The job's error is shown below the form.
 #[component]
 pub(crate) fn Form(props: &FormProps) -> Html {
-    let Runner { start, aria_busy, problem } = use_runner(props.job.clone());
+    let JobRunner { start, aria_busy, error_message } = use_job_runner(props.job.clone());
     let form = use_node_ref();
-    use_effect_with((form.clone(), props.takes_focus), |(form, takes_focus)| {
-        if *takes_focus {
+    use_effect_with((form.clone(), props.autofocus), |(form, autofocus)| {
+        if *autofocus {
             browser::focus_within(form, "input");
         }
     });
@@ -109,7 +109,7 @@ pub(crate) fn Form(props: &FormProps) -> Html {
                 { props.children.clone() }
                 <button>{ props.label }</button>
             </form>
-            { problem }
+            { error_message }
         </>
     }
 }
@@ -117,7 +117,7 @@ pub(crate) fn Form(props: &FormProps) -> Html {
 #[derive(Properties, PartialEq)]
 pub(crate) struct FieldProps {
     pub(crate) label: &'static str,
-    /// For [`browser::text_of`].
+    /// The reference to pass to [`browser::input_text`].
     pub(crate) input: NodeRef,
     #[prop_or_default]
     pub(crate) class: Classes,
@@ -128,7 +128,7 @@ pub(crate) struct FieldProps {
     pub(crate) disabled: bool,
 }
 
-/// A text field that must be filled in. The browser keeps its text, so no poll can change that.
+/// A required text field. It is uncontrolled, so re-rendering after a poll cannot change its text.
 #[component]
 pub(crate) fn Field(props: &FieldProps) -> Html {
     html! {
@@ -140,28 +140,29 @@ pub(crate) fn Field(props: &FieldProps) -> Html {
     }
 }
 
-/// The attributes of a field in which the user types bytes, with escapes.
-pub(crate) struct Typed {
+/// The attributes of an input in which the user types bytes, using escape sequences.
+pub(crate) struct BytesInput {
     pub(crate) value: String,
     pub(crate) oninput: Callback<InputEvent>,
 }
 
-/// The user's own spelling of `bytes` remains, unless a link has chosen other bytes.
+/// Binds an input to `bytes`. Keeps the text as the user typed it, unless `bytes` was changed from
+/// elsewhere, such as by a link.
 #[hook]
-pub(crate) fn use_typed(bytes: &Data, onchange: &Callback<Data>) -> Typed {
+pub(crate) fn use_bytes_input(bytes: &Data, onchange: &Callback<Data>) -> BytesInput {
     let typed = use_mut_ref(String::new);
-    if escapes::typed(&typed.borrow()) != *bytes {
-        typed.replace(escapes::line(bytes));
+    if escapes::parse_lenient(&typed.borrow()) != *bytes {
+        typed.replace(escapes::single_line(bytes));
     }
     let value = typed.borrow().clone();
     let oninput = onchange.reform(move |event: InputEvent| {
         typed.replace(dom::input_value(&event));
-        escapes::typed(&typed.borrow())
+        escapes::parse_lenient(&typed.borrow())
     });
-    Typed { value, oninput }
+    BytesInput { value, oninput }
 }
 
-pub(crate) fn tick(label: &str, checked: bool, onchange: impl Fn(bool) + 'static) -> Html {
+pub(crate) fn checkbox(label: &str, checked: bool, onchange: impl Fn(bool) + 'static) -> Html {
     let onchange = Callback::from(move |event: Event| onchange(dom::is_checked(&event)));
     html! { <label class="tick"><input type="checkbox" {checked} {onchange} />{ label }</label> }
 }
@@ -172,7 +173,8 @@ pub(crate) struct DetailsProps {
     pub(crate) children: Html,
 }
 
-/// A line that can be opened. Its children make no requests before that.
+/// A collapsible section. Its children are not mounted, and so send no requests, until it is
+/// opened.
 #[component]
 pub(crate) fn Details(props: &DetailsProps) -> Html {
     let was_opened = use_state_eq(|| false);

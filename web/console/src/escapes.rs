@@ -1,4 +1,4 @@
-//! Shows any bytes as text, and reads them back without a loss.
+//! Escapes arbitrary bytes as text, and parses that text back losslessly.
 //!
 //! `\\` is a backslash, `\r` a carriage return, and `\xNN` any byte.
 
@@ -8,28 +8,30 @@ use std::str::Bytes;
 use coracle_api::console::Data;
 use coracle_api::hidden::is_hidden;
 
-fn is_layout(letter: char) -> bool {
-    matches!(letter, '\n' | '\t')
+fn is_newline_or_tab(ch: char) -> bool {
+    matches!(ch, '\n' | '\t')
 }
 
-/// The bytes as a text that needs no escapes, if they are one.
-pub(crate) fn plain(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|text| text.chars().all(|it| !is_hidden(it) || is_layout(it)))
+/// Returns the bytes as a string if they are UTF-8 that needs no escaping.
+pub(crate) fn as_plain_text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes)
+        .ok()
+        .filter(|text| text.chars().all(|it| !is_hidden(it) || is_newline_or_tab(it)))
 }
 
-/// With escapes, in one line.
-pub(crate) fn line(bytes: &[u8]) -> String {
+/// Escapes the bytes as a single line.
+pub(crate) fn single_line(bytes: &[u8]) -> String {
     escape(bytes, is_hidden)
 }
 
-/// With escapes, except for line feeds and tabs.
-pub(crate) fn lines(bytes: &[u8]) -> String {
-    escape(bytes, |letter| is_hidden(letter) && !is_layout(letter))
+/// Escapes the bytes, but keeps line feeds and tabs.
+pub(crate) fn multiline(bytes: &[u8]) -> String {
+    escape(bytes, |ch| is_hidden(ch) && !is_newline_or_tab(ch))
 }
 
-/// The beginning of a value in one line. It is only for reading.
+/// Formats the start of a value as a single line. The result is for display, and cannot be parsed.
 pub(crate) fn preview(bytes: &[u8]) -> String {
-    plain(bytes).map_or_else(|| line(bytes), |text| text.replace('\n', " ↵ "))
+    as_plain_text(bytes).map_or_else(|| single_line(bytes), |text| text.replace('\n', " ↵ "))
 }
 
 fn escape(bytes: &[u8], needs_escape: fn(char) -> bool) -> String {
@@ -38,14 +40,14 @@ fn escape(bytes: &[u8], needs_escape: fn(char) -> bool) -> String {
         bytes.iter().for_each(|byte| _ = write!(text, "\\x{byte:02x}"));
     };
     for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter {
+        for ch in chunk.valid().chars() {
+            match ch {
                 '\\' => text.push_str("\\\\"),
                 '\r' => text.push_str("\\r"),
-                _ if needs_escape(letter) => {
-                    hex(&mut text, letter.encode_utf8(&mut [0; 4]).as_bytes());
+                _ if needs_escape(ch) => {
+                    hex(&mut text, ch.encode_utf8(&mut [0; 4]).as_bytes());
                 }
-                _ => text.push(letter),
+                _ => text.push(ch),
             }
         }
         hex(&mut text, chunk.invalid());
@@ -53,7 +55,7 @@ fn escape(bytes: &[u8], needs_escape: fn(char) -> bool) -> String {
     text
 }
 
-/// The bytes of a text with escapes. `None` if a backslash begins none.
+/// Parses escaped text. Returns `None` if it has an invalid escape sequence.
 pub(crate) fn parse(text: &str) -> Option<Vec<u8>> {
     let (mut bytes, mut rest) = (Vec::new(), text.bytes());
     while let Some(byte) = rest.next() {
@@ -62,18 +64,19 @@ pub(crate) fn parse(text: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// The bytes that a user is typing. An unfinished escape stands for itself.
-pub(crate) fn typed(text: &str) -> Data {
+/// Parses text that the user is still typing. Invalid escape sequences are taken literally.
+pub(crate) fn parse_lenient(text: &str) -> Data {
     unescape(text, b'\\', escaped_byte)
 }
 
-/// Replaces each `sign` and what `read` accepts after it with the byte that `read` returns.
-pub(crate) fn unescape(text: &str, sign: u8, read: fn(&mut Bytes) -> Option<u8>) -> Data {
+/// Replaces each escape sequence with its byte. A sequence is `introducer` followed by input that
+/// `read` accepts.
+pub(crate) fn unescape(text: &str, introducer: u8, read: fn(&mut Bytes) -> Option<u8>) -> Data {
     let mut bytes = Vec::new();
     let mut rest = text.bytes();
     while let Some(mut byte) = rest.next() {
         let mut ahead = rest.clone();
-        if byte == sign
+        if byte == introducer
             && let Some(escaped) = read(&mut ahead)
         {
             byte = escaped;
@@ -84,7 +87,7 @@ pub(crate) fn unescape(text: &str, sign: u8, read: fn(&mut Bytes) -> Option<u8>)
     Data(bytes)
 }
 
-/// Reads what follows a backslash.
+/// Parses the rest of an escape sequence, after the backslash.
 fn escaped_byte(rest: &mut Bytes) -> Option<u8> {
     match rest.next()? {
         b'\\' => Some(b'\\'),
@@ -105,29 +108,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_bytes_are_read_back_unchanged() {
+    fn arbitrary_bytes_round_trip() {
         let all: Vec<u8> = (0..=255).collect();
         for bytes in [&all, "a\r\nb\n\\x41 ä \u{202e}".as_bytes(), b""] {
-            assert_eq!(parse(&line(bytes)).as_deref(), Some(bytes));
-            assert_eq!(parse(&lines(bytes)).as_deref(), Some(bytes));
-            assert!(plain(lines(bytes).as_bytes()).is_some());
+            assert_eq!(parse(&single_line(bytes)).as_deref(), Some(bytes));
+            assert_eq!(parse(&multiline(bytes)).as_deref(), Some(bytes));
+            assert!(as_plain_text(multiline(bytes).as_bytes()).is_some());
         }
-        assert_eq!(lines(b"a\r\n\xff"), "a\\r\n\\xff");
+        assert_eq!(multiline(b"a\r\n\xff"), "a\\r\n\\xff");
     }
 
     #[test]
-    fn a_text_that_a_field_would_change_is_not_plain() {
-        assert_eq!(plain(b"a\\b\n\tc"), Some("a\\b\n\tc"));
-        assert_eq!([plain(b"a\r\n"), plain(b"\0"), plain(b"\xff")], [None; 3]);
+    fn bytes_that_a_text_field_would_alter_are_not_plain_text() {
+        assert_eq!(as_plain_text(b"a\\b\n\tc"), Some("a\\b\n\tc"));
+        assert_eq!(
+            [as_plain_text(b"a\r\n"), as_plain_text(b"\0"), as_plain_text(b"\xff")],
+            [None; 3]
+        );
     }
 
     #[test]
-    fn an_escape_that_is_being_typed_stands_for_itself() {
-        assert_eq!(&*typed(r"\xff\\\q\x4"), b"\xff\\\\q\\x4");
+    fn lenient_parsing_takes_invalid_escapes_literally() {
+        assert_eq!(&*parse_lenient(r"\xff\\\q\x4"), b"\xff\\\\q\\x4");
     }
 
     #[test]
-    fn an_incomplete_escape_is_refused() {
+    fn strict_parsing_rejects_invalid_escapes() {
         for text in ["\\", "\\x4", "\\xg0", "\\q"] {
             assert_eq!(parse(text), None, "{text}");
         }

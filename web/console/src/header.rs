@@ -1,4 +1,4 @@
-//! The head of the console: its views, the cluster's name, the demo's other pages, the user.
+//! The console's header: navigation, the cluster ID, links to the demo's other pages, and the user.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -13,32 +13,33 @@ use coracle_web::widgets::logo;
 use yew::prelude::*;
 
 use super::keys::unsaved;
-use super::place::{Place, View};
+use super::location::{Location, View};
 use super::poll::use_api;
-use crate::words;
+use crate::strings;
 
-/// What names the cluster.
+/// The cluster ID and the releases, as shown in the header.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(super) struct ClusterIdentity {
     cluster_id: u64,
-    /// Those of the members that report.
+    /// The releases of the members that have sent a report.
     releases: BTreeSet<String>,
 }
 
-impl Identity {
-    pub(super) fn of(seen: &Observation) -> Identity {
-        let releases = seen.reports().map(|(_, it)| words::escape_hidden(&it.release)).collect();
-        Identity { cluster_id: seen.cluster.cluster_id, releases }
+impl ClusterIdentity {
+    pub(super) fn new(observation: &Observation) -> ClusterIdentity {
+        let releases =
+            observation.reports().map(|(_, it)| strings::escape_hidden(&it.release)).collect();
+        ClusterIdentity { cluster_id: observation.cluster.cluster_id, releases }
     }
 
-    fn draw(&self) -> Html {
+    fn render(&self) -> Html {
         let releases: Vec<_> = self.releases.iter().map(String::as_str).collect();
         html! {
             <>
-                <span>{ words::CLUSTER }<code>{ format!("{:x}", self.cluster_id) }</code></span>
+                <span>{ strings::CLUSTER }<code>{ format!("{:x}", self.cluster_id) }</code></span>
                 if !releases.is_empty() {
                     <span>
-                        { words::release_label(releases.len()) }<b>{ releases.join(", ") }</b>
+                        { strings::release_label(releases.len()) }<b>{ releases.join(", ") }</b>
                     </span>
                 }
             </>
@@ -51,7 +52,7 @@ pub(super) struct Props {
     pub(super) session: Option<Rc<Session>>,
     /// `None` until the user has logged in.
     pub(super) view: Option<View>,
-    pub(super) identity: Option<Identity>,
+    pub(super) identity: Option<ClusterIdentity>,
 }
 
 #[component]
@@ -62,16 +63,16 @@ pub(super) fn Header(props: &Props) -> Html {
     let session = props.session.clone().unwrap_or_default();
     let link = |view: View| {
         html! {
-            <a href={Place::new(view, b"").fragment()} data-testid={format!("to-{}", view.id())}
+            <a href={Location::new(view, b"").fragment()} data-testid={format!("to-{}", view.id())}
                 aria-current={(props.view == Some(view)).then_some("page")}>
-                { words::view(view) }
+                { strings::view(view) }
             </a>
         }
     };
-    // The user of a client certificate cannot log out.
+    // A user who is authenticated by a client certificate cannot log out.
     let can_log_out = api.has_user_token() && session.user.is_some();
     let log_out = Callback::from(move |_| {
-        if unsaved::may_leave() {
+        if unsaved::confirm_discard() {
             api.set_user_token(None);
         }
     });
@@ -80,13 +81,13 @@ pub(super) fn Header(props: &Props) -> Html {
             { logo() }
             <h1>{ "Coracle" }</h1>
             if props.view.is_some() {
-                <nav class="ways" aria-label={words::VIEWS}>{ for View::ALL.map(link) }</nav>
+                <nav class="ways" aria-label={strings::VIEWS}>{ for View::ALL.map(link) }</nav>
             }
             <p class="identity" data-testid="identity">
-                { props.identity.as_ref().map(Identity::draw) }
+                { props.identity.as_ref().map(ClusterIdentity::render) }
             </p>
             if session.is_demo {
-                <nav class="other-pages" aria-label={words::WAYS}>
+                <nav class="other-pages" aria-label={strings::OTHER_PAGES}>
                     <a href="./#course" title={classroom::LEARN.1}>{ classroom::LEARN.0 }</a>
                     <a href="./#laboratory" title={classroom::EXPERIMENT.1}>
                         { classroom::EXPERIMENT.0 }
@@ -94,11 +95,11 @@ pub(super) fn Header(props: &Props) -> Html {
                 </nav>
             }
             if let Some(user) = &session.user {
-                <span class="user" data-testid="user">{ words::escape_hidden(user) }</span>
+                <span class="user" data-testid="user">{ strings::escape_hidden(user) }</span>
             }
             if can_log_out {
                 <button class="quiet" data-testid="log-out" onclick={log_out}>
-                    { words::LOG_OUT }
+                    { strings::LOG_OUT }
                 </button>
             }
             { theme_button(&control, theme) }

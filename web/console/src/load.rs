@@ -1,4 +1,4 @@
-//! Runs a sequence of requests for a component, and ends it when the component is removed.
+//! Hooks that run a sequence of requests for a component, and cancel it on unmount.
 
 use std::rc::Rc;
 
@@ -8,10 +8,11 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use crate::api::{Api, Error};
-use crate::parts;
 use crate::poll::{RETRY_MS, use_api};
+use crate::widgets;
 
-/// Starts `run`, and again whenever `key` changes. The previous run then ends where it waits.
+/// Spawns `run`, and respawns it whenever `key` changes. The previous task is aborted at its
+/// current await point.
 #[hook]
 pub(crate) fn use_task<K, F>(key: K, run: F)
 where
@@ -19,11 +20,11 @@ where
     F: AsyncFnOnce(Api) + 'static,
 {
     let api = use_api();
-    use_effect_with(key, move |_| start(Box::pin(async move { run(api).await })));
+    use_effect_with(key, move |_| spawn_abortable(Box::pin(async move { run(api).await })));
 }
 
-/// Returns the function that ends the task.
-fn start(task: LocalBoxFuture<'static, ()>) -> impl FnOnce() {
+/// Spawns the task, and returns a function that aborts it.
+fn spawn_abortable(task: LocalBoxFuture<'static, ()>) -> impl FnOnce() {
     let (task, handle) = abortable(task);
     spawn_local(async move { _ = task.await });
     move || handle.abort()
@@ -41,18 +42,18 @@ impl<T> Loaded<T> {
         self.result.as_ref()?.as_ref().ok()
     }
 
-    /// Draws the value or the error, and nothing before the first result.
-    pub(crate) fn draw(&self, draw: impl FnOnce(&T) -> Html) -> Html {
+    /// Renders the value or the error, or nothing before the first result.
+    pub(crate) fn render(&self, render: impl FnOnce(&T) -> Html) -> Html {
         match &self.result {
             None => Html::default(),
-            Some(Ok(value)) => draw(value),
-            Some(Err(error)) => parts::error(error),
+            Some(Ok(value)) => render(value),
+            Some(Err(error)) => widgets::error(error),
         }
     }
 }
 
-/// Loads a value for `key`, and tries again after a failure that may pass. The result for the
-/// previous key remains until the new one has arrived, so that the page does not flicker.
+/// Loads a value for `key`, and retries after transient errors. The result for the previous key is
+/// kept until the new one arrives, so that the page does not flicker.
 #[hook]
 pub(crate) fn use_load<K, T, F>(key: K, load: F) -> Rc<Loaded<T>>
 where
@@ -66,10 +67,10 @@ where
     use_task(key.clone(), async move |api| {
         loop {
             let result = load(&api, &key).await;
-            let may_pass = result.as_ref().is_err_and(Error::is_uncertain);
+            let is_transient = result.as_ref().is_err_and(Error::is_uncertain);
             latest.replace_with(|it| Rc::new(Loaded { result: Some(result), count: it.count + 1 }));
             update.force_update();
-            if !may_pass {
+            if !is_transient {
                 return;
             }
             dom::sleep(RETRY_MS).await;
@@ -78,8 +79,8 @@ where
     shown
 }
 
-/// Runs long `work` once. Returns the latest sentence that the work has passed to its callback, and
-/// in the end its result or its error.
+/// Runs the long-running task `work` once. Returns the latest progress message that it has passed
+/// to its callback, and finally its result or its error.
 #[hook]
 pub(crate) fn use_progress<F>(work: F) -> Html
 where
@@ -89,8 +90,8 @@ where
     let setter = shown.setter();
     use_task((), async move |api| {
         let status = setter.clone();
-        let report = Callback::from(move |sentence: String| status.set(parts::status(&sentence)));
-        setter.set(work(api, report).await.unwrap_or_else(|error| parts::error(&error)));
+        let report = Callback::from(move |message: String| status.set(widgets::status(&message)));
+        setter.set(work(api, report).await.unwrap_or_else(|error| widgets::error(&error)));
     });
     Html::clone(&shown)
 }

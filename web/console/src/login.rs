@@ -1,4 +1,4 @@
-//! The form with which a user logs in.
+//! The login form.
 
 use coracle_api::console::LogIn;
 use coracle_lab::protocol::Action;
@@ -8,34 +8,34 @@ use coracle_web::strings::labels::faults::HEAL;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::parts::{button, problem};
 use super::poll::use_api;
-use crate::words;
+use super::widgets::{button, error_message};
+use crate::strings;
 
 #[component]
 pub(super) fn Login() -> Html {
     let (api, actions) = (use_api(), use_actions());
-    let typed = use_mut_ref(LogIn::default);
+    let credentials = use_mut_ref(LogIn::default);
     let error = use_state(|| None::<String>);
     let input = |field: fn(&mut LogIn) -> &mut String| {
-        let typed = typed.clone();
+        let credentials = credentials.clone();
         Callback::from(move |event: InputEvent| {
-            *field(&mut typed.borrow_mut()) = dom::input_value(&event)
+            *field(&mut credentials.borrow_mut()) = dom::input_value(&event)
         })
     };
     let onsubmit = {
-        let (typed, error) = (typed.clone(), error.clone());
+        let (credentials, error) = (credentials.clone(), error.clone());
         Callback::from(move |event: SubmitEvent| {
             event.prevent_default();
             error.set(None);
-            let (api, request, error) = (api.clone(), typed.borrow().clone(), error.clone());
+            let (api, request, error) = (api.clone(), credentials.borrow().clone(), error.clone());
             spawn_local(async move {
                 match api.call(&request).await {
                     Ok(response) => api.set_user_token(Some(response.token)),
                     Err(failure) if failure.is_uncertain() => {
                         let reason = failure.message();
                         let reason = reason.trim_end_matches('.');
-                        error.set(Some(format!("{reason}. {}", words::LOGIN_NEEDS_LEADER)));
+                        error.set(Some(format!("{reason}. {}", strings::LOGIN_NEEDS_LEADER)));
                     }
                     Err(failure) => error.set(Some(failure.message())),
                 }
@@ -44,19 +44,19 @@ pub(super) fn Login() -> Html {
     };
     html! {
         <form class="box login" data-testid="login" {onsubmit}>
-            <h2>{ words::LOG_IN }</h2>
-            <p class="faint">{ words::ABOUT_LOGIN }</p>
-            <label class="entry-field">{ words::USER }
+            <h2>{ strings::LOG_IN }</h2>
+            <p class="faint">{ strings::LOGIN_HINT }</p>
+            <label class="entry-field">{ strings::USER }
                 <input autocomplete="username" autocapitalize="off" required=true
                     oninput={input(|it| &mut it.name)} />
             </label>
-            <label class="entry-field">{ words::PASSWORD }
+            <label class="entry-field">{ strings::PASSWORD }
                 <input type="password" autocomplete="current-password"
                     oninput={input(|it| &mut it.password)} />
             </label>
-            { problem(error.as_deref()) }
-            <button class="primary">{ words::LOG_IN }</button>
-            // The faults that prevent a log-in must be repairable without one.
+            { error_message(error.as_deref()) }
+            <button class="primary">{ strings::LOG_IN }</button>
+            // A user must be able to heal the faults that prevent login without logging in.
             if is_in_demo() { { button("heal", HEAL, move || actions.act(Action::Heal(true))) } }
         </form>
     }

@@ -1,4 +1,4 @@
-//! The console's program: shows a real cluster in the laboratory's picture, with its clients and
+//! The web console: shows a real cluster in the laboratory's cluster view, with its clients and
 //! keys.
 //!
 //! `?console` in the URL opens it. It sends the requests of [`coracle_api::console`] to the server
@@ -7,17 +7,17 @@
 //! | module | holds |
 //! |---|---|
 //! | [`app`], [`header`], [`login`] | the application shell around the views |
-//! | [`overview`], [`picture`] | the first screen, and the conversion to the laboratory's state |
+//! | [`overview`], [`lab_state`] | the overview, and the conversion to the laboratory's state |
 //! | [`activity`] | the views "Charts" and "Clients" |
 //! | [`keys`] | the views "Keys", "Changes" and "Leases" |
-//! | [`past`] | the view "History" |
+//! | [`history`] | the view "History" |
 //! | [`accounts`] | the view "Users" |
 //! | [`values`] | values and their diffs |
 //! | [`bulk`] | export, import and undo |
 //! | [`api`], [`poll`], [`load`] | single requests, polling, and sequences of requests |
-//! | [`parts`], [`controls`] | the elements that several views use |
-//! | [`place`], [`escapes`], [`words`] | addresses, bytes as text, labels and sentences |
-//! | [`browser`] | the parts of the browser's API that only the console needs |
+//! | [`widgets`], [`controls`] | the UI elements that several views use |
+//! | [`location`], [`escapes`], [`strings`] | URL fragments, byte escaping, and UI strings |
+//! | [`browser`] | wrappers for the browser APIs that only the console needs |
 
 mod accounts;
 mod activity;
@@ -28,19 +28,19 @@ mod bulk;
 mod controls;
 mod escapes;
 mod header;
+mod history;
 mod keys;
+mod lab_state;
 mod load;
+mod location;
 mod login;
 mod overview;
-mod parts;
-mod past;
-mod picture;
-mod place;
 mod poll;
+mod strings;
 #[cfg(test)]
 mod tests;
 mod values;
-mod words;
+mod widgets;
 
 fn main() {
     coracle_web::widgets::render::<app::App>();

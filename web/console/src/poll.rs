@@ -1,4 +1,5 @@
-//! Repeats requests while a component is shown: one of a route at a time, none in a hidden tab.
+//! Polls while a component is mounted. Each route has at most one poll in flight, and polling
+//! pauses while the browser tab is hidden.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -12,44 +13,45 @@ use yew::prelude::*;
 use super::api::{Api, Error};
 
 /// How often a poll checks whether its route is free, and whether the tab is visible again.
-const BUSY_MS: u32 = 20;
-const HIDDEN_MS: u32 = 250;
-/// The pause before a request that has failed is sent again.
+const BUSY_CHECK_MS: u32 = 20;
+const HIDDEN_CHECK_MS: u32 = 250;
+/// The delay before a failed request is retried.
 pub(super) const RETRY_MS: u32 = 2_000;
 
 #[hook]
 pub(super) fn use_api() -> Api {
-    use_context::<Api>().expect("the console provides it to all that is in it")
+    use_context::<Api>().expect("`App` provides the API context")
 }
 
-/// Makes the requests of one run of [`use_poller`].
+/// Sends the requests of one task spawned by [`use_poller`].
 pub(super) struct Poller {
     api: Api,
-    is_over: Rc<Cell<bool>>,
+    is_cancelled: Rc<Cell<bool>>,
 }
 
 impl Poller {
-    /// Returns `None` if the run has to end.
-    pub(super) async fn ask<R: Route>(&self, request: &R) -> Option<Result<R::Response, Error>> {
+    /// Sends a request once its route is free. Returns `None` if the task has been cancelled.
+    pub(super) async fn call<R: Route>(&self, request: &R) -> Option<Result<R::Response, Error>> {
         self.reserve(R::NAME).await?;
         let result = self.api.call(request).await;
         self.api.release_poll(R::NAME);
-        (!self.is_over.get()).then_some(result)
+        (!self.is_cancelled.get()).then_some(result)
     }
 
     async fn reserve(&self, route: &'static str) -> Option<()> {
-        while !self.is_over.get() {
+        while !self.is_cancelled.get() {
             match dom::is_hidden() {
-                true => dom::sleep(HIDDEN_MS).await,
+                true => dom::sleep(HIDDEN_CHECK_MS).await,
                 false if self.api.reserve_poll(route) => return Some(()),
-                false => dom::sleep(BUSY_MS).await,
+                false => dom::sleep(BUSY_CHECK_MS).await,
             }
         }
         None
     }
 }
 
-/// Starts `run`, and again whenever `key` changes. The previous run then gets no further response.
+/// Spawns `run`, and respawns it whenever `key` changes. The previous task then receives no more
+/// responses.
 #[hook]
 pub(super) fn use_poller<K, F, T>(key: K, run: F)
 where
@@ -59,28 +61,28 @@ where
 {
     let api = use_api();
     use_effect_with(key, move |_| {
-        let is_over = Rc::new(Cell::new(false));
+        let is_cancelled = Rc::new(Cell::new(false));
         let run: Pin<Box<dyn Future<Output = ()>>> =
-            Box::pin(run(Poller { api, is_over: is_over.clone() }));
+            Box::pin(run(Poller { api, is_cancelled: is_cancelled.clone() }));
         spawn_local(run);
-        move || is_over.set(true)
+        move || is_cancelled.set(true)
     });
 }
 
-/// The latest response to a request, and the error of a later attempt.
+/// The latest response to a request, and the error if the most recent attempt failed.
 pub(super) struct Polled<T> {
     pub(super) value: Option<Rc<T>>,
     pub(super) error: Option<Error>,
 }
 
-/// The milliseconds until a request is repeated, from its response if it has succeeded. `None` ends
-/// the poll.
-pub(super) type Pause<R> = fn(&R, Option<&<R as Route>::Response>) -> Option<u32>;
+/// Computes the delay in milliseconds until the next poll, given the request and its response (if
+/// it succeeded). Returning `None` stops polling.
+pub(super) type PollDelay<R> = fn(&R, Option<&<R as Route>::Response>) -> Option<u32>;
 
-/// Polls `request`. A change of `version` repeats it at once. Responses to earlier requests are
-/// never returned.
+/// Polls `request`. Changing `version` triggers an immediate poll. Never returns a response to a
+/// previous value of `request`.
 #[hook]
-pub(super) fn use_poll<R>(request: R, version: i64, pause: Pause<R>) -> Polled<R::Response>
+pub(super) fn use_poll<R>(request: R, version: i64, delay: PollDelay<R>) -> Polled<R::Response>
 where
     R: Route + Clone + PartialEq + 'static,
 {
@@ -91,10 +93,10 @@ where
     }
     let shared = latest.clone();
     use_poller((request.clone(), version), async move |poller| {
-        while let Some(result) = poller.ask(&request).await {
-            let millis = pause(&request, result.as_ref().ok());
-            if let (wanted, polled) = &mut *shared.borrow_mut()
-                && *wanted == request
+        while let Some(result) = poller.call(&request).await {
+            let millis = delay(&request, result.as_ref().ok());
+            if let (current, polled) = &mut *shared.borrow_mut()
+                && *current == request
             {
                 match result {
                     Ok(value) => *polled = Polled { value: Some(Rc::new(value)), error: None },
@@ -111,15 +113,15 @@ where
 }
 
 /// A response with its request.
-pub(super) struct Answer<R: Route> {
+pub(super) struct Exchange<R: Route> {
     pub(super) request: R,
     pub(super) response: R::Response,
 }
 
-/// Polls `request`. Unlike [`use_poll`], it returns the answer to the previous request until the
-/// new one has arrived, so that the fields and links that change the request keep the focus.
+/// Polls `request`. Unlike [`use_poll`], it keeps returning the previous request's response until
+/// the new one arrives, so that the fields and links that change the request keep the focus.
 #[hook]
-pub(super) fn use_follow<R>(request: R, pause_ms: u32) -> Polled<Answer<R>>
+pub(super) fn use_sticky_poll<R>(request: R, interval_ms: u32) -> Polled<Exchange<R>>
 where
     R: Route + Clone + PartialEq + 'static,
 {
@@ -127,23 +129,24 @@ where
     let error = use_state_eq(|| None);
     let polled = Polled { value: Option::clone(&value), error: Option::clone(&error) };
     use_poller(request.clone(), async move |poller| {
-        while let Some(result) = poller.ask(&request).await {
+        while let Some(result) = poller.call(&request).await {
             error.set(result.as_ref().err().cloned());
             if let Ok(response) = result {
-                value.set(Some(Rc::new(Answer { request: request.clone(), response })));
+                value.set(Some(Rc::new(Exchange { request: request.clone(), response })));
             }
-            dom::sleep(pause_ms).await;
+            dom::sleep(interval_ms).await;
         }
     });
     polled
 }
 
-/// The pause that a response asks for. Browsers take a longer timeout than `i32::MAX` for 0.
-pub(super) fn pause_of(refresh_after_ms: u64) -> u32 {
+/// Converts a response's refresh interval to a timeout. Clamps it to `i32::MAX`, because browsers
+/// treat longer timeouts as 0.
+pub(super) fn refresh_delay(refresh_after_ms: u64) -> u32 {
     refresh_after_ms.min(i32::MAX as u64) as u32
 }
 
-/// The pause of a request that is repeated only until it succeeds.
-pub(super) fn once<R: Route>(_: &R, response: Option<&R::Response>) -> Option<u32> {
+/// A [`PollDelay`] that retries a request until it succeeds, and then stops.
+pub(super) fn until_success<R: Route>(_: &R, response: Option<&R::Response>) -> Option<u32> {
     response.is_none().then_some(RETRY_MS)
 }

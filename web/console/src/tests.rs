@@ -1,4 +1,4 @@
-//! Tests of what the console concludes from reports: health, figures and findings.
+//! Tests of what the console derives from members' reports: health, statistics and findings.
 
 use coracle_api::console::{
     Backup, Certificate, Cluster, Disk, Entry, Link, Member, ProcessState, RecentActivity, Report,
@@ -7,15 +7,15 @@ use coracle_api::console::{
 use coracle_core::trace::{Change, Role};
 use coracle_ctl::findings::observation::{Observation, Observer};
 
-use super::picture::picture;
-use crate::overview::figures::{self, Figure};
-use crate::overview::findings::{Group, all_findings, sorted};
-use crate::words::health::health;
-use crate::words::warnings::{AdviceLayout, Warning, warnings};
+use super::lab_state::to_lab_state;
+use crate::overview::findings::{FindingGroup, all_findings, group_findings};
+use crate::overview::stats::{self, Stat};
+use crate::strings::health::health;
+use crate::strings::warnings::{AdviceLayout, Warning, warnings};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
-/// Healthy members `m1`, `m2` and so on. The first one leads, and has answered.
+/// A healthy cluster with members `m1`, `m2` and so on. `m1` is the leader and served the response.
 fn cluster(size: u64) -> Cluster {
     let member = |id| {
         let report = Report {
@@ -45,7 +45,7 @@ fn report(cluster: &mut Cluster, id: usize) -> &mut Report {
     cluster.members[id - 1].report.as_mut().unwrap()
 }
 
-fn silence(cluster: &mut Cluster, id: usize) {
+fn make_unresponsive(cluster: &mut Cluster, id: usize) {
     let member = &mut cluster.members[id - 1];
     (member.report, member.error) = (None, Some("timed out".into()));
 }
@@ -54,13 +54,13 @@ fn observe(cluster: &Cluster) -> Observation {
     Observer::default().observe(cluster.clone(), 0.0)
 }
 
-fn caption(cluster: &Cluster) -> String {
-    let seen = observe(cluster);
-    health(&seen, &picture(&seen).0).text()
+fn health_text(cluster: &Cluster) -> String {
+    let observation = observe(cluster);
+    health(&observation, &to_lab_state(&observation).0).text()
 }
 
-fn kinds(seen: &Observation) -> Vec<&'static str> {
-    warnings(seen).iter().map(|warning| warning.kind).collect()
+fn warning_kinds(observation: &Observation) -> Vec<&'static str> {
+    warnings(observation).iter().map(|warning| warning.kind).collect()
 }
 
 fn only_warning(cluster: &Cluster) -> Warning {
@@ -72,16 +72,16 @@ fn only_warning(cluster: &Cluster) -> Warning {
 fn a_healthy_cluster_has_no_warnings() {
     for size in [1, 3, 5, 7] {
         assert_eq!(warnings(&observe(&cluster(size))), []);
-        assert!(caption(&cluster(size)).starts_with("Writes work. m1 leads in term 2, and "));
+        assert!(health_text(&cluster(size)).starts_with("Writes work. m1 leads in term 2, and "));
     }
 }
 
 #[test]
-fn a_silent_member_is_not_called_dead() {
+fn an_unresponsive_member_is_not_reported_as_dead() {
     let mut cluster = cluster(3);
-    silence(&mut cluster, 3);
+    make_unresponsive(&mut cluster, 3);
     assert_eq!(
-        caption(&cluster),
+        health_text(&cluster),
         "Writes work. m1 leads in term 2, and reaches 2 of 3 voting members, a majority. m3 does \
          not respond to m1."
     );
@@ -95,9 +95,9 @@ fn a_silent_member_is_not_called_dead() {
 }
 
 #[test]
-fn the_error_of_a_silent_member_is_set_apart_from_the_advice() {
+fn the_error_of_an_unresponsive_member_is_quoted_separately_from_the_advice() {
     let mut cluster = cluster(3);
-    silence(&mut cluster, 3);
+    make_unresponsive(&mut cluster, 3);
     let Warning { advice, layout, .. } = only_warning(&cluster);
     let AdviceLayout::Quote { before, label, error, after } = layout else { panic!("{layout:?}") };
     assert_eq!([&label, &error], ["The error for m3: ", "timed out"]);
@@ -105,7 +105,7 @@ fn the_error_of_a_silent_member_is_set_apart_from_the_advice() {
 }
 
 #[test]
-fn the_advice_for_a_slow_disk_begins_with_the_expected_time() {
+fn the_advice_for_a_slow_disk_starts_with_the_expected_latency() {
     let (mut observer, mut cluster) = (Observer::default(), cluster(1));
     observer.observe(cluster.clone(), 0.0);
     report(&mut cluster, 1).disk = Disk { syncs: 10, sync_seconds: 0.5, ..Disk::default() };
@@ -115,13 +115,13 @@ fn the_advice_for_a_slow_disk_begins_with_the_expected_time() {
 }
 
 #[test]
-fn a_minority_speaks_only_for_itself_and_learners_do_not_count() {
+fn a_minority_member_reports_only_its_own_view_and_learners_do_not_count_for_quorum() {
     let mut cluster = cluster(4);
     cluster.members[3].is_learner = true;
-    silence(&mut cluster, 2);
-    silence(&mut cluster, 3);
+    make_unresponsive(&mut cluster, 2);
+    make_unresponsive(&mut cluster, 3);
     assert_eq!(
-        caption(&cluster),
+        health_text(&cluster),
         "Writes through m1 may fail. It reaches only 1 of 3 voting members, which is not a quorum, \
          and cannot tell whether the others still work. m2 and m3 do not respond to m1."
     );
@@ -131,59 +131,64 @@ fn a_minority_speaks_only_for_itself_and_learners_do_not_count() {
 }
 
 #[test]
-fn a_leader_that_does_not_answer_is_not_trusted() {
+fn writes_may_fail_if_the_leader_is_unresponsive() {
     let mut cluster = Cluster { viewpoint: 2, ..cluster(3) };
-    silence(&mut cluster, 1);
-    assert!(caption(&cluster).starts_with("Writes may fail. m1 was the last known leader"));
+    make_unresponsive(&mut cluster, 1);
+    assert!(health_text(&cluster).starts_with("Writes may fail. m1 was the last known leader"));
     [2, 3].into_iter().for_each(|id| report(&mut cluster, id).leader = None);
     assert!(
-        caption(&cluster).starts_with("Writes wait for an election. No member reports a leader")
+        health_text(&cluster)
+            .starts_with("Writes wait for an election. No member reports a leader")
     );
 }
 
 #[test]
-fn a_member_of_an_older_release_counts_as_working() {
+fn a_member_on_an_older_release_counts_as_healthy() {
     let mut cluster = Cluster { viewpoint: 2, ..cluster(3) };
     cluster.members[0].report = None;
-    let wanted = "Writes work. m1 leads in term 2, and reaches all 3 voting members.";
-    assert_eq!(caption(&cluster), wanted);
+    let expected = "Writes work. m1 leads in term 2, and reaches all 3 voting members.";
+    assert_eq!(health_text(&cluster), expected);
     assert_eq!(only_warning(&cluster).kind, "release");
 }
 
 #[test]
-fn the_demo_names_a_member_that_is_cut_off() {
+fn the_demo_names_an_isolated_member() {
     let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
     cluster.members.iter_mut().for_each(|member| member.process = Some(ProcessState::Running(9)));
     cluster.links = [1, 2].map(|a| Link { a, b: 3, is_cut: true, delay_ms: 0 }).into();
     report(&mut cluster, 3).unreachable = vec![1, 2];
     let end = "m3 is isolated: writes through it fail.";
-    assert!(caption(&cluster).starts_with("Writes work through m1 and m2."));
-    assert!(caption(&cluster).ends_with(end), "{}", caption(&cluster));
+    assert!(health_text(&cluster).starts_with("Writes work through m1 and m2."));
+    assert!(health_text(&cluster).ends_with(end), "{}", health_text(&cluster));
     assert_eq!(only_warning(&cluster).title, "m3 has no connection to m1 and m2");
 }
 
 #[test]
-fn different_indexes_under_load_are_no_lag() {
+fn differing_applied_indexes_under_load_are_not_reported_as_lag() {
     let (mut observer, mut cluster) = (Observer::default(), cluster(3));
     for round in 1..30 {
         for id in 1..=3 {
             let report = report(&mut cluster, id);
-            // The third member stops in round 20.
+            // The third member stops applying after round 20.
             report.applied = if id == 3 { round.min(20) } else { round } * 5_000 - 300 * id as u64;
             report.committed = report.applied;
         }
-        let seen = observer.observe(cluster.clone(), round as f64 * 500.0);
-        assert_eq!(kinds(&seen), if round < 22 { vec![] } else { vec!["lag"] }, "{round}");
+        let observation = observer.observe(cluster.clone(), round as f64 * 500.0);
+        assert_eq!(
+            warning_kinds(&observation),
+            if round < 22 { vec![] } else { vec!["lag"] },
+            "{round}"
+        );
     }
 }
 
 #[test]
-fn the_speed_of_a_disk_is_that_of_its_recent_syncs() {
+fn disk_latency_is_computed_from_recent_syncs() {
     let (mut observer, mut cluster) = (Observer::default(), cluster(1));
     let mut after = |at_ms, syncs, sync_seconds| {
         report(&mut cluster, 1).disk = Disk { syncs, sync_seconds, ..Disk::default() };
-        let seen = observer.observe(cluster.clone(), at_ms);
-        (seen.trends[0].sync_ms, kinds(&seen))
+        let observation = observer.observe(cluster.clone(), at_ms);
+        (observation.trends[0].sync_ms, warning_kinds(&observation))
     };
     assert_eq!(after(0.0, 1_000_000, 1_000.0), (0.0, vec![]));
     assert_eq!(after(500.0, 1_000_010, 1_000.5), (50.0, vec!["slow-disk"]));
@@ -192,7 +197,7 @@ fn the_speed_of_a_disk_is_that_of_its_recent_syncs() {
 }
 
 #[test]
-fn a_full_quota_comes_with_the_commands_that_free_it() {
+fn a_quota_warning_includes_the_commands_that_free_space() {
     let mut cluster = cluster(1);
     report(&mut cluster, 1).disk.size = 8_500;
     assert_eq!(only_warning(&cluster).title, "m1 is using 85 % of its quota");
@@ -201,7 +206,7 @@ fn a_full_quota_comes_with_the_commands_that_free_it() {
     let commands = ["compact --physical 90", "defrag --cluster", "alarm disarm"];
     assert_eq!(only_warning(&cluster).commands, commands.map(|it| format!("etcdctl {it}")));
     assert_eq!(all_findings(&observe(&cluster))[0].commands[2], "coracle ctl alarm disarm");
-    assert!(caption(&cluster).starts_with("Puts are rejected."));
+    assert!(health_text(&cluster).starts_with("Puts are rejected."));
 }
 
 #[test]
@@ -217,10 +222,16 @@ fn critical_warnings_come_first() {
     report(&mut cluster, 1).slow_requests = vec![slow(5_000), slow(600_000)];
     report(&mut cluster, 2).disk.free = Some(1_000_000);
     report(&mut cluster, 3).disk.stalled_ms = 3_000;
-    let seen = observe(&cluster);
-    assert_eq!(kinds(&seen), ["stalled", "free-space", "certificate", "slow-requests"]);
-    assert_eq!(warnings(&seen)[2].title, "The certificate in --cert-file of m1 expires in 12 days");
-    assert!(warnings(&seen)[3].title.starts_with("At least 1 slow request "));
+    let observation = observe(&cluster);
+    assert_eq!(
+        warning_kinds(&observation),
+        ["stalled", "free-space", "certificate", "slow-requests"]
+    );
+    assert_eq!(
+        warnings(&observation)[2].title,
+        "The certificate in --cert-file of m1 expires in 12 days"
+    );
+    assert!(warnings(&observation)[3].title.starts_with("At least 1 slow request "));
 }
 
 #[test]
@@ -228,12 +239,12 @@ fn a_member_that_was_removed_from_the_demo_does_not_count() {
     let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
     cluster.members.iter_mut().for_each(|member| member.process = Some(ProcessState::Running(9)));
     (cluster.members[1].process, cluster.members[1].report) = (Some(ProcessState::Removed), None);
-    assert!(caption(&cluster).contains("reaches all 2 members"), "{}", caption(&cluster));
+    assert!(health_text(&cluster).contains("reaches all 2 members"), "{}", health_text(&cluster));
     assert_eq!(warnings(&observe(&cluster)), []);
 }
 
 #[test]
-fn keys_may_be_stale_if_the_answering_member_has_no_leader() {
+fn keys_may_be_stale_if_the_responding_member_has_no_leader() {
     let mut cluster = cluster(3);
     report(&mut cluster, 2).leader = None;
     assert!(!observe(&cluster).may_be_stale());
@@ -241,7 +252,7 @@ fn keys_may_be_stale_if_the_answering_member_has_no_leader() {
 }
 
 #[test]
-fn a_mark_in_the_log_is_not_called_a_lease_checkpoint() {
+fn an_empty_lease_checkpoint_is_labelled_as_a_progress_mark() {
     let mut cluster = cluster(1);
     let entry = |leases| Entry {
         index: leases,
@@ -250,20 +261,26 @@ fn a_mark_in_the_log_is_not_called_a_lease_checkpoint() {
         first_write: None,
     };
     report(&mut cluster, 1).tail = vec![entry(0), entry(1)];
-    assert_eq!(picture(&observe(&cluster)).0.nodes[0].tail, ["progress mark", "lease checkpoint"]);
+    assert_eq!(
+        to_lab_state(&observe(&cluster)).0.nodes[0].tail,
+        ["progress mark", "lease checkpoint"]
+    );
 }
 
 #[test]
-fn findings_of_one_kind_form_a_group_and_no_critical_one_is_folded() {
+fn findings_are_grouped_by_kind_and_critical_ones_are_never_collapsed() {
     let mut cluster = cluster(5);
     (3..=5).for_each(|id| report(&mut cluster, id).disk.free = Some(1_000_000));
-    let kinds = |group: &Group| {
+    let warning_kinds = |group: &FindingGroup| {
         [group.first].iter().chain(&group.others).map(|it| it.kind).collect::<Vec<_>>().join(" ")
     };
     let groups = |cluster: &Cluster| {
         let all = warnings(&observe(cluster));
-        let found = sorted(&all);
-        (found.shown.as_ref().map(kinds), found.folded.iter().map(kinds).collect::<Vec<_>>())
+        let found = group_findings(&all);
+        (
+            found.shown.as_ref().map(warning_kinds),
+            found.collapsed.iter().map(warning_kinds).collect::<Vec<_>>(),
+        )
     };
     let full_disks = "free-space free-space free-space".to_owned();
     assert_eq!(groups(&cluster), (Some(full_disks.clone()), vec![]));
@@ -272,8 +289,9 @@ fn findings_of_one_kind_form_a_group_and_no_critical_one_is_folded() {
     assert_eq!(groups(&cluster), (Some("stalled stalled certificate".into()), vec![full_disks]));
 }
 
-/// Gives a member ten seconds with 100 reads. A release before 0.4.0 has no `micros` for them.
-fn record(cluster: &mut Cluster, id: usize, micros: Option<u64>) {
+/// Gives a member a ten-second sample with 100 reads. `micros` is their latency, which releases
+/// before 0.4.0 do not report.
+fn record_reads(cluster: &mut Cluster, id: usize, micros: Option<u64>) {
     let reads = Timing { count: 100, micros: 0 };
     let mut sample = Sample { millis: 10_000, reads, ..Sample::default() };
     if let Some(micros) = micros {
@@ -283,36 +301,36 @@ fn record(cluster: &mut Cluster, id: usize, micros: Option<u64>) {
     report(cluster, id).recent = Some(RecentActivity { sample, ..RecentActivity::default() });
 }
 
-fn figure(compute: fn(&Observation) -> Figure, cluster: &Cluster) -> String {
-    let Figure { value, note, .. } = compute(&observe(cluster));
+fn format_stat(compute: fn(&Observation) -> Stat, cluster: &Cluster) -> String {
+    let Stat { value, note, .. } = compute(&observe(cluster));
     format!("{} | {note}", value.as_deref().unwrap_or("no value"))
 }
 
 #[test]
-fn a_figure_says_what_is_absent_or_partial() {
+fn a_stat_notes_missing_or_partial_data() {
     let mut cluster = cluster(3);
-    assert_eq!(figure(figures::requests, &cluster), "no value | Not recorded");
-    (1..=3).for_each(|id| record(&mut cluster, id, None));
-    assert_eq!(figure(figures::requests, &cluster), "30 | none failed");
-    assert_eq!(figure(figures::request_time, &cluster), "no value | Not recorded");
-    record(&mut cluster, 1, Some(5_000));
-    record(&mut cluster, 2, Some(82_000));
-    assert_eq!(figure(figures::request_time, &cluster), "82 ms | only 2 of 3 members");
-    record(&mut cluster, 3, Some(5_000));
-    assert_eq!(figure(figures::request_time, &cluster), "82 ms | on m2, the slowest");
-    assert_eq!(figure(figures::backup, &cluster), "no value | No backup");
-    silence(&mut cluster, 3);
-    assert_eq!(figure(figures::requests, &cluster), "20 | only 2 of 3 members");
-    assert_eq!(figure(figures::backup, &cluster), "no value | No backup reported");
+    assert_eq!(format_stat(stats::requests, &cluster), "no value | Not recorded");
+    (1..=3).for_each(|id| record_reads(&mut cluster, id, None));
+    assert_eq!(format_stat(stats::requests, &cluster), "30 | none failed");
+    assert_eq!(format_stat(stats::request_latency, &cluster), "no value | Not recorded");
+    record_reads(&mut cluster, 1, Some(5_000));
+    record_reads(&mut cluster, 2, Some(82_000));
+    assert_eq!(format_stat(stats::request_latency, &cluster), "82 ms | only 2 of 3 members");
+    record_reads(&mut cluster, 3, Some(5_000));
+    assert_eq!(format_stat(stats::request_latency, &cluster), "82 ms | on m2, the slowest");
+    assert_eq!(format_stat(stats::backup, &cluster), "no value | No backup");
+    make_unresponsive(&mut cluster, 3);
+    assert_eq!(format_stat(stats::requests, &cluster), "20 | only 2 of 3 members");
+    assert_eq!(format_stat(stats::backup, &cluster), "no value | No backup reported");
 }
 
 #[test]
-fn the_size_is_that_of_the_fullest_member_and_the_backup_that_of_the_best_informed_one() {
+fn the_stats_use_the_fullest_member_and_the_newest_backup_report() {
     let mut cluster = cluster(2);
     report(&mut cluster, 2).disk.size = 4_000;
-    assert_eq!(figure(figures::size, &cluster), "4.0 kB | 40 % of the quota");
+    assert_eq!(format_stat(stats::size, &cluster), "4.0 kB | 40 % of the quota");
     let backup = |revision, lag_ms| Some(Backup { revision, lag_ms, ..Backup::default() });
     report(&mut cluster, 1).backup = backup(88, 3_000);
     report(&mut cluster, 2).backup = backup(20, 600_000);
-    assert_eq!(figure(figures::backup, &cluster), "3.0 s | saved to revision 88");
+    assert_eq!(format_stat(stats::backup, &cluster), "3.0 s | saved to revision 88");
 }

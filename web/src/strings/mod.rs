@@ -30,7 +30,7 @@
 //! | [`incident`] | the texts around incidents |
 //! | this file | names of nodes, roles and messages |
 //!
-//! Other texts are elsewhere: the console's in `web/console/src/words`, the lessons in
+//! Other texts are elsewhere: the console's in `web/console/src/strings`, the lessons in
 //! `www/lessons`, and those that are visible before the program runs in `www/index.html`.
 //! `www/diagram.js`, `www/filters.js` and `window.coracle` contain their own.
 

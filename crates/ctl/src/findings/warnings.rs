@@ -4,7 +4,7 @@ use coracle_api::console::{Data, Member, ProcessState, Report};
 use coracle_api::hidden::escape_hidden;
 use serde::Serialize;
 
-use super::backup::newest_backup;
+pub use super::backup::newest_backup;
 use super::display::{
     format_count, format_millis, format_phases, format_seconds, join_list, member_name,
     member_names, plural,

@@ -1,72 +1,74 @@
-//! What users and roles share: their entry in a list, and the way in which they are changed.
+//! The code shared by users and roles: their list entry, and how changes are submitted.
 
 use coracle_api::console::AdminRequest;
 use coracle_api::hidden::escape_hidden;
 use yew::prelude::*;
 
 use crate::controls::{Button, Job, job};
-use crate::words::accounts as text;
-use crate::{browser, parts};
+use crate::strings::accounts as text;
+use crate::{browser, widgets};
 
-/// Makes changes. There is one only if the user may make them.
+/// Submits changes to users and roles. It exists only if the user is allowed to make them.
 #[derive(Clone, PartialEq)]
-pub(super) struct Manager {
-    /// Gets [`Change::done`].
+pub(super) struct AccountManager {
+    /// Called with [`Change::success_message`] after a change succeeds.
     pub(super) ondone: Callback<String>,
 }
 
 #[derive(Clone)]
 pub(super) struct Change {
     pub(super) request: AdminRequest,
-    /// What the user has to confirm first.
-    pub(super) question: Option<String>,
-    /// The sentence that reports the success.
-    pub(super) done: String,
+    /// The question that the user must confirm first, if any.
+    pub(super) confirmation: Option<String>,
+    /// The message shown on success.
+    pub(super) success_message: String,
 }
 
 #[derive(Properties, PartialEq)]
 pub(super) struct NewProps {
-    pub(super) manager: Manager,
+    pub(super) manager: AccountManager,
 }
 
 /// The properties of a form that changes the user or the role `name`.
 #[derive(Properties, PartialEq)]
 pub(super) struct ChangeProps {
-    pub(super) manager: Manager,
+    pub(super) manager: AccountManager,
     pub(super) name: String,
 }
 
-impl Manager {
-    /// `read` runs when the job starts, so it can read the fields of a form.
+impl AccountManager {
+    /// Creates a job that submits a change. `read` runs when the job starts, so it can read the
+    /// form.
     pub(super) fn job(&self, read: impl Fn() -> Change + 'static) -> Job {
         let ondone = self.ondone.clone();
         job(async move |api| {
-            let Change { request, question, done } = read();
-            if question.as_deref().is_none_or(browser::confirm) {
+            let Change { request, confirmation, success_message } = read();
+            if confirmation.as_deref().is_none_or(browser::confirm) {
                 api.call(&request).await?;
-                ondone.emit(done);
+                ondone.emit(success_message);
             }
             Ok(())
         })
     }
 
-    /// A button that asks before it deletes or revokes `what`.
-    pub(super) fn removal(&self, what: &str, request: AdminRequest) -> Html {
-        let (id, label, done) = match request {
+    /// A button that deletes or revokes `what` after a confirmation.
+    pub(super) fn remove_button(&self, what: &str, request: AdminRequest) -> Html {
+        let (id, label, success_message) = match request {
             AdminRequest::DeleteUser { .. } | AdminRequest::DeleteRole { .. } => {
                 ("delete", text::DELETE, text::deleted(what))
             }
             _ => ("revoke", text::REVOKE, text::revoked(what)),
         };
         let description = format!("{label} {what}");
-        let change = Change { request, question: Some(format!("{description}?")), done };
+        let change =
+            Change { request, confirmation: Some(format!("{description}?")), success_message };
         html! { <Button {id} {label} {description} job={self.job(move || change.clone())} /> }
     }
 }
 
-/// A form that opens with a button.
+/// A form that is opened by a button.
 #[derive(PartialEq)]
-pub(super) struct Offer {
+pub(super) struct FormToggle {
     pub(super) label: &'static str,
     pub(super) form: Html,
 }
@@ -74,26 +76,26 @@ pub(super) struct Offer {
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) name: String,
-    pub(super) offers: Vec<Offer>,
-    pub(super) removal: Option<Html>,
+    pub(super) forms: Vec<FormToggle>,
+    pub(super) remove_button: Option<Html>,
     pub(super) children: Html,
 }
 
 #[component]
-pub(super) fn Entry(Props { name, offers, removal, children }: &Props) -> Html {
+pub(super) fn Entry(Props { name, forms, remove_button, children }: &Props) -> Html {
     let open = use_state(|| None::<usize>);
-    let buttons = offers.iter().enumerate().map(|(place, offer)| {
+    let buttons = forms.iter().enumerate().map(|(index, form)| {
         let open = open.clone();
-        let toggle = move || open.set((*open != Some(place)).then_some(place));
-        parts::button("open-form", offer.label, toggle)
+        let toggle = move || open.set((*open != Some(index)).then_some(index));
+        widgets::button("open-form", form.label, toggle)
     });
     html! {
         <li class="stack">
             <div class="actions">
-                <strong>{ escape_hidden(name) }</strong>{ for buttons }{ removal.clone() }
+                <strong>{ escape_hidden(name) }</strong>{ for buttons }{ remove_button.clone() }
             </div>
             { children.clone() }
-            if let Some(offer) = open.and_then(|place| offers.get(place)) { { offer.form.clone() } }
+            if let Some(it) = open.and_then(|index| forms.get(index)) { { it.form.clone() } }
         </li>
     }
 }

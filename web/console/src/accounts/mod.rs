@@ -11,12 +11,12 @@ use coracle_api::console::{Accounts, ListAccounts, Session};
 use coracle_web::dom;
 use yew::prelude::*;
 
-use self::entry::Manager;
+use self::entry::AccountManager;
 use crate::load::use_load;
-use crate::words::accounts as text;
-use crate::{browser, parts};
+use crate::strings::accounts as text;
+use crate::{browser, widgets};
 
-/// The ID of the list that suggests the names of roles.
+/// The ID of the `datalist` that suggests role names.
 const ROLE_NAMES: &str = "role-names";
 
 #[derive(Properties, PartialEq)]
@@ -26,50 +26,56 @@ pub(crate) struct Props {
 
 /// The user's latest change.
 #[derive(Clone, Default, PartialEq)]
-struct Done {
-    /// How many changes there were.
+struct LastChange {
+    /// The number of changes so far.
     count: u32,
-    sentence: String,
-    /// The ID of the section in which it was made.
+    message: String,
+    /// The ID of the section in which the change was made.
     section: &'static str,
 }
 
-/// The accounts after a change.
-struct Shown {
+/// The accounts as loaded after a change.
+struct LoadedAccounts {
     accounts: Accounts,
-    done: Done,
+    last_change: LastChange,
 }
 
 #[component]
 pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
     let request = use_state(ListAccounts::default);
-    let latest = use_mut_ref(Done::default);
+    let latest = use_mut_ref(LastChange::default);
     let update = use_force_update();
     let key = (ListAccounts::clone(&request), latest.borrow().clone());
-    let loaded = use_load(key, async |api, (request, done)| {
-        Ok(Shown { accounts: api.call(request).await?, done: done.clone() })
+    let loaded = use_load(key, async |api, (request, last_change)| {
+        Ok(LoadedAccounts { accounts: api.call(request).await?, last_change: last_change.clone() })
     });
-    // A change is announced together with the lists that show it.
-    let done = loaded.value().map_or_else(|| latest.borrow().clone(), |shown| shown.done.clone());
-    use_effect_with(done.clone(), |done| browser::focus_section(done.section));
+    // Announce a change only once the lists reflect it.
+    let last_change =
+        loaded.value().map_or_else(|| latest.borrow().clone(), |shown| shown.last_change.clone());
+    use_effect_with(last_change.clone(), |last_change| browser::focus_section(last_change.section));
     let section =
-        |accounts: &Accounts, id, title, draw: fn(&Accounts, Option<&Manager>) -> Html| {
+        |accounts: &Accounts, id, title, render: fn(&Accounts, Option<&AccountManager>) -> Html| {
             let latest = latest.clone();
             let update = update.clone();
-            let ondone = Callback::from(move |sentence| {
-                latest.replace_with(|done| Done { count: done.count + 1, sentence, section: id });
+            let ondone = Callback::from(move |message| {
+                latest.replace_with(|last_change| LastChange {
+                    count: last_change.count + 1,
+                    message,
+                    section: id,
+                });
                 update.force_update();
             });
-            let manager = (session.can_write && accounts.is_admin).then_some(Manager { ondone });
-            parts::section(id, title, draw(accounts, manager.as_ref()))
+            let manager =
+                (session.can_write && accounts.is_admin).then_some(AccountManager { ondone });
+            widgets::section(id, title, render(accounts, manager.as_ref()))
         };
-    let lists = loaded.draw(|Shown { accounts, .. }| {
+    let lists = loaded.render(|LoadedAccounts { accounts, .. }| {
         html! {
-            // Another key closes and empties all forms.
-            <div class="stack" key={done.count}>
-                if !accounts.is_admin { { parts::faint(text::OWN_RIGHTS) } }
-                if !session.can_write { { parts::faint(text::READ_ONLY) } }
-                if accounts.has_more { { parts::faint(text::HAS_MORE) } }
+            // Changing the key closes and clears all forms.
+            <div class="stack" key={last_change.count}>
+                if !accounts.is_admin { { widgets::faint(text::OWN_PERMISSIONS) } }
+                if !session.can_write { { widgets::faint(text::READ_ONLY) } }
+                if accounts.has_more { { widgets::faint(text::HAS_MORE) } }
                 <div class="accounts">
                     { section(accounts, "list-users", text::USERS, users::list) }
                     { section(accounts, "list-roles", text::ROLES, roles::list) }
@@ -82,11 +88,11 @@ pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
         move |event: InputEvent| request.set(ListAccounts { text: dom::input_value(&event) });
     html! {
         <div class="region">
-            if !session.auth_enabled { <p class="warning">{ text::AUTH_IS_OFF }</p> }
+            if !session.auth_enabled { <p class="warning">{ text::AUTH_DISABLED }</p> }
             <div class="actions">
                 <input type="search" aria-label={text::SEARCH} placeholder={text::SEARCH} {oninput}
                     autocapitalize="off" autocomplete="off" spellcheck="false" />
-                { parts::status(&done.sentence) }
+                { widgets::status(&last_change.message) }
             </div>
             { lists }
         </div>

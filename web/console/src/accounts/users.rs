@@ -4,18 +4,18 @@ use coracle_api::console::{Accounts, AdminRequest};
 use yew::prelude::*;
 
 use super::ROLE_NAMES;
-use super::entry::{Change, ChangeProps, Entry, Manager, NewProps, Offer};
-use crate::browser::text_of;
+use super::entry::{AccountManager, Change, ChangeProps, Entry, FormToggle, NewProps};
+use crate::browser::input_text;
 use crate::controls::{Field, Form};
-use crate::parts;
-use crate::words::{self, accounts as text};
+use crate::strings::{self, accounts as text};
+use crate::widgets;
 
-pub(super) fn list(accounts: &Accounts, manager: Option<&Manager>) -> Html {
+pub(super) fn list(accounts: &Accounts, manager: Option<&AccountManager>) -> Html {
     let entries = accounts.users.iter().map(|(user, roles)| entry(user, roles, manager));
     html! {
         <>
             if accounts.users.is_empty() {
-                { parts::faint(words::NONE) }
+                { widgets::faint(strings::NONE) }
             } else {
                 <ul>{ for entries }</ul>
             }
@@ -24,24 +24,25 @@ pub(super) fn list(accounts: &Accounts, manager: Option<&Manager>) -> Html {
     }
 }
 
-fn entry(user: &str, roles: &[String], manager: Option<&Manager>) -> Html {
+fn entry(user: &str, roles: &[String], manager: Option<&AccountManager>) -> Html {
     let row = |role: &String| {
         let request = AdminRequest::RevokeRole { user: user.into(), role: role.clone() };
-        let removal = manager.map(|it| it.removal(&text::role_of(role, user), request));
-        html! { <div class="actions">{ text::has_role(role) }{ removal }</div> }
+        let remove_button =
+            manager.map(|it| it.remove_button(&text::role_of_user(role, user), request));
+        html! { <div class="actions">{ text::has_role(role) }{ remove_button }</div> }
     };
-    let mut offers = Vec::new();
+    let mut forms = Vec::new();
     if let Some(manager) = manager {
         let form = html! { <GrantRole manager={manager.clone()} name={user.to_owned()} /> };
-        offers.push(Offer { label: text::GRANT_ROLE, form });
+        forms.push(FormToggle { label: text::GRANT_ROLE, form });
         let form = html! { <SetPassword manager={manager.clone()} name={user.to_owned()} /> };
-        offers.push(Offer { label: text::CHANGE_PASSWORD, form });
+        forms.push(FormToggle { label: text::CHANGE_PASSWORD, form });
     }
     let deletion = AdminRequest::DeleteUser { user: user.into() };
-    let removal = manager.map(|it| it.removal(&text::user(user), deletion));
+    let remove_button = manager.map(|it| it.remove_button(&text::user(user), deletion));
     html! {
-        <Entry key={user} name={user.to_owned()} {offers} {removal}>
-            if roles.is_empty() { { parts::faint(text::NO_ROLE) } }
+        <Entry key={user} name={user.to_owned()} {forms} {remove_button}>
+            if roles.is_empty() { { widgets::faint(text::NO_ROLE) } }
             { for roles.iter().map(row) }
         </Entry>
     }
@@ -54,15 +55,15 @@ fn NewUser(NewProps { manager }: &NewProps) -> Html {
     let fields = html! {
         <>
             <Field label={text::NAME} input={name.clone()} />
-            { password_field(words::PASSWORD, &password, false) }
+            { password_field(strings::PASSWORD, &password, false) }
         </>
     };
     let job = manager.job(move || {
-        let user = text_of(&name);
-        let password = text_of(&password);
+        let user = input_text(&name);
+        let password = input_text(&password);
         Change {
-            question: password.is_empty().then(|| text::NO_PASSWORD.into()),
-            done: text::added(&user),
+            confirmation: password.is_empty().then(|| text::CONFIRM_NO_PASSWORD.into()),
+            success_message: text::added(&user),
             request: AdminRequest::AddUser { user, password },
         }
     });
@@ -75,11 +76,11 @@ fn GrantRole(ChangeProps { manager, name }: &ChangeProps) -> Html {
     let field = html! { <Field label={text::ROLE} input={role.clone()} list={ROLE_NAMES} /> };
     let user = name.clone();
     let job = manager.job(move || Change {
-        request: AdminRequest::GrantRole { user: user.clone(), role: text_of(&role) },
-        question: None,
-        done: text::GRANTED_ROLE.into(),
+        request: AdminRequest::GrantRole { user: user.clone(), role: input_text(&role) },
+        confirmation: None,
+        success_message: text::GRANTED_ROLE.into(),
     });
-    html! { <Form id="grant-role" label={text::GRANT} {job} takes_focus=true>{ field }</Form> }
+    html! { <Form id="grant-role" label={text::GRANT} {job} autofocus=true>{ field }</Form> }
 }
 
 #[component]
@@ -88,11 +89,11 @@ fn SetPassword(ChangeProps { manager, name }: &ChangeProps) -> Html {
     let field = password_field(text::NEW_PASSWORD, &password, true);
     let user = name.clone();
     let job = manager.job(move || Change {
-        request: AdminRequest::SetPassword { user: user.clone(), password: text_of(&password) },
-        question: None,
-        done: text::PASSWORD_IS_SET.into(),
+        request: AdminRequest::SetPassword { user: user.clone(), password: input_text(&password) },
+        confirmation: None,
+        success_message: text::PASSWORD_IS_SET.into(),
     });
-    html! { <Form id="set-password" label={text::SET} {job} takes_focus=true>{ field }</Form> }
+    html! { <Form id="set-password" label={text::SET} {job} autofocus=true>{ field }</Form> }
 }
 
 fn password_field(label: &str, input: &NodeRef, required: bool) -> Html {

@@ -4,15 +4,15 @@ use yew::prelude::*;
 
 use crate::browser;
 
-/// The possible minutes between two labels, and the most such gaps on the axis.
-const GAPS: [u64; 9] = [1, 2, 5, 10, 15, 30, 60, 120, 240];
-const GAPS_MAX: u64 = 8;
-/// Members add to the current step once a second, so a step of this age has the figures of all.
+/// The candidate intervals between labels, in minutes, and the maximum number of intervals.
+const LABEL_INTERVALS: [u64; 9] = [1, 2, 5, 10, 15, 30, 60, 120, 240];
+const INTERVALS_MAX: u64 = 8;
+/// Members update the current step once per second, so a step this old has data from all of them.
 const SETTLED_MS: u64 = 2_000;
-/// The label of the chosen time hides those within this percentage of the width.
+/// The selected time's label hides other labels within this percentage of the width.
 const NEAR_PERCENT: f64 = 6.0;
 
-/// In milliseconds. Neither its length nor its step is 0.
+/// A time axis, in milliseconds. Its length and its step are both nonzero.
 #[derive(Clone, Copy)]
 pub(crate) struct Axis {
     pub(crate) from: u64,
@@ -21,23 +21,24 @@ pub(crate) struct Axis {
 }
 
 impl Axis {
-    /// The beginning of the step that contains `time`.
-    pub(super) fn step_of(self, time: u64) -> u64 {
+    /// The start of the step that contains `time`.
+    pub(super) fn step_start(self, time: u64) -> u64 {
         time / self.step * self.step
     }
 
-    /// The beginning of the last step that is drawn. A sum of a later one could lack a member.
+    /// The start of the last step that is drawn. The sum for a later step could be missing a
+    /// member.
     pub(super) fn last_step(self) -> u64 {
-        self.step_of(self.until.saturating_sub(SETTLED_MS))
+        self.step_start(self.until.saturating_sub(SETTLED_MS))
     }
 
-    /// The beginning of the step at a part of the width, from 0 to 1.
-    pub(super) fn step_at(self, part: f64) -> u64 {
-        self.step_of(self.from + (part * (self.until - self.from) as f64) as u64)
+    /// The start of the step at `fraction` of the width, from 0 to 1.
+    pub(super) fn step_at(self, fraction: f64) -> u64 {
+        self.step_start(self.from + (fraction * (self.until - self.from) as f64) as u64)
     }
 
     pub(super) fn contains(self, time: u64) -> bool {
-        (self.step_of(self.from)..=self.until).contains(&time)
+        (self.step_start(self.from)..=self.until).contains(&time)
     }
 
     /// The distance of a time from the left edge, in percent.
@@ -46,29 +47,35 @@ impl Axis {
         offset as f64 * 100.0 / (self.until - self.from) as f64
     }
 
-    /// The same for the middle of the step that begins at `time`.
-    pub(super) fn middle(self, time: u64) -> f64 {
+    /// The distance from the left edge, in percent, of the middle of the step that starts at
+    /// `time`.
+    pub(super) fn center_percent(self, time: u64) -> f64 {
         self.percent(time + self.step / 2)
     }
 
-    /// Ticks at round times. They have labels, except near the `chosen` step.
-    pub(super) fn labels(self, chosen: u64) -> Html {
+    /// Renders ticks at round times, with labels except near the `selected` step.
+    pub(super) fn labels(self, selected: u64) -> Html {
         let length = self.until - self.from;
-        let mut gaps = GAPS.into_iter().map(|minutes| minutes * 60_000);
-        let gap = gaps.find(|gap| gap * GAPS_MAX >= length).unwrap_or(length);
-        let times = (self.from.next_multiple_of(gap)..=self.until).step_by(gap as usize);
+        let mut intervals = LABEL_INTERVALS.into_iter().map(|minutes| minutes * 60_000);
+        let interval =
+            intervals.find(|interval| interval * INTERVALS_MAX >= length).unwrap_or(length);
+        let times = (self.from.next_multiple_of(interval)..=self.until).step_by(interval as usize);
         let is_clear =
-            |time: &u64| (self.percent(*time) - self.middle(chosen)).abs() > NEAR_PERCENT;
+            |time: &u64| (self.percent(*time) - self.center_percent(selected)).abs() > NEAR_PERCENT;
         let label = |time| {
-            html! { <time style={left(self.percent(time))}>{ browser::local_minute(time) }</time> }
+            html! {
+                <time style={left_style(self.percent(time))}>
+                    { browser::format_hour_minute(time) }
+                </time>
+            }
         };
-        let tick = |time| html! { <i style={left(self.percent(time))} /> };
+        let tick = |time| html! { <i style={left_style(self.percent(time))} /> };
         let labels = times.clone().filter(is_clear).map(label);
         times.map(tick).chain(labels).collect()
     }
 }
 
-/// The style of an element at this percentage of the width.
-pub(super) fn left(percent: f64) -> String {
+/// The CSS that positions an element at this percentage of the width.
+pub(super) fn left_style(percent: f64) -> String {
     format!("left:{percent:.2}%")
 }

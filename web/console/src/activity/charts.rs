@@ -1,4 +1,4 @@
-//! The view "Charts": the members' last day on one time axis, with its events.
+//! The view "Charts": the members' activity history and events on a shared time axis.
 
 use std::rc::Rc;
 
@@ -7,195 +7,208 @@ use coracle_web::dom;
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
-use super::axis::{Axis, left};
+use super::axis::{Axis, left_style};
 use super::events::{self, EventList};
 use super::plot::{Chart, Size};
-use super::series::{self, Measure};
-use super::{Archive, DAY, MINUTE, answers, frame, markers, missing, periods, seconds};
-use crate::place::{Place, Tab, View};
-use crate::poll::{Answer, use_follow};
-use crate::words::activity::{NOW, clock};
-use crate::words::charts as text;
-use crate::{browser, parts};
+use super::series::{self, Metric};
+use super::{
+    DAY, MINUTE, TimelineCache, markers, missing_members, period_links, responses, seconds,
+    with_poll_status,
+};
+use crate::location::{Location, Tab, View};
+use crate::poll::{Exchange, use_sticky_poll};
+use crate::strings::activity::{NOW, format_time};
+use crate::strings::charts as text;
+use crate::{browser, widgets};
 
 const PERIODS: [u64; 5] = [180, 900, 3_600, 21_600, DAY];
-const USUAL_SECONDS: u64 = 900;
-const PAUSE_MS: u32 = 5_000;
+const DEFAULT_SECONDS: u64 = 900;
+const POLL_INTERVAL_MS: u32 = 5_000;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    pub(crate) place: Place,
+    pub(crate) location: Location,
     pub(crate) quota: Option<u64>,
-    pub(crate) archive: Archive,
+    pub(crate) cache: TimelineCache,
 }
 
 #[component]
 pub(crate) fn Charts(props: &Props) -> Html {
-    let place = &props.place;
-    let request = GetTimeline { seconds: seconds(place, USUAL_SECONDS), until_ms: place.until_ms };
-    let polled = use_follow(request, PAUSE_MS);
-    let content = polled.value.as_deref().map(|answer| match Drawing::new(answer, props) {
-        Some(drawing) => html! { <Board drawing={Rc::new(drawing)} /> },
-        None => parts::section("charts", text::CHARTS, missing(&answer.response)),
+    let location = &props.location;
+    let request =
+        GetTimeline { seconds: seconds(location, DEFAULT_SECONDS), until_ms: location.until_ms };
+    let polled = use_sticky_poll(request, POLL_INTERVAL_MS);
+    let content = polled.value.as_deref().map(|exchange| match ChartData::new(exchange, props) {
+        Some(data) => html! { <Dashboard data={Rc::new(data)} /> },
+        None => widgets::section("charts", text::CHARTS, missing_members(&exchange.response)),
     });
-    frame(&polled, content)
+    with_poll_status(&polled, content)
 }
 
 /// The parts of the view that do not change when the pointer moves.
-struct Drawing {
-    place: Place,
+struct ChartData {
+    location: Location,
     now_ms: u64,
     axis: Axis,
     rows: Vec<Row>,
     events: Rc<Vec<TimelineEvent>>,
     is_restricted: bool,
-    missing: Html,
+    missing_members: Html,
     markers: Html,
-    /// Where the label of a limit avoids the markers' lines, in percent.
-    clearing: f64,
+    /// The horizontal position of threshold labels, in percent. It avoids the markers' lines.
+    limit_label_x: f64,
 }
 
 struct Row {
-    measure: Measure,
+    metric: Metric,
     chart: Chart,
 }
 
-impl Drawing {
-    /// `None` if no member has sent figures.
-    fn new(Answer { request, response }: &Answer<GetTimeline>, props: &Props) -> Option<Drawing> {
-        let Props { place, quota, archive } = props;
-        let response = &archive.complete(request, response);
+impl ChartData {
+    /// Returns `None` if no member has sent a timeline.
+    fn new(
+        Exchange { request, response }: &Exchange<GetTimeline>,
+        props: &Props,
+    ) -> Option<ChartData> {
+        let Props { location, quota, cache } = props;
+        let response = &cache.merge(request, response);
         let now_ms = response.now_ms;
-        let step = answers(response).map(|it| it.step_ms).max().filter(|step| *step > 0)?;
+        let step = responses(response).map(|it| it.step_ms).max().filter(|step| *step > 0)?;
         let length = request.seconds * 1_000;
         let until = request.until_ms.unwrap_or(now_ms).min(now_ms).max(length);
         let axis = Axis { from: until - length, until, step };
-        let events = events::merged(response);
-        let marked = events::of_chosen_kind(&events, place);
-        let row = |measure| {
-            let plot = series::plot(measure, &response.members, *quota);
-            Row { measure, chart: Chart::new(plot, axis, Size::Large) }
+        let events = events::merge_events(response);
+        let filtered = events::filter_by_kind(&events, location);
+        let row = |metric| {
+            let plot = series::plot(metric, &response.members, *quota);
+            Row { metric, chart: Chart::new(plot, axis, Size::Large) }
         };
-        Some(Drawing {
-            place: place.clone(),
+        Some(ChartData {
+            location: location.clone(),
             now_ms,
             axis,
-            rows: series::measures(place.tab).map(row).into(),
+            rows: series::tab_metrics(location.tab).map(row).into(),
             is_restricted: response.is_restricted,
-            missing: missing(response),
-            markers: markers::draw(axis, &marked),
-            clearing: markers::clearing(axis, &marked),
+            missing_members: missing_members(response),
+            markers: markers::render(axis, &filtered),
+            limit_label_x: markers::widest_gap_center(axis, &filtered),
             events: Rc::new(events),
         })
     }
 }
 
 #[derive(Properties)]
-struct BoardProps {
-    drawing: Rc<Drawing>,
+struct DashboardProps {
+    data: Rc<ChartData>,
 }
 
-impl PartialEq for BoardProps {
-    fn eq(&self, other: &BoardProps) -> bool {
-        Rc::ptr_eq(&self.drawing, &other.drawing)
+impl PartialEq for DashboardProps {
+    fn eq(&self, other: &DashboardProps) -> bool {
+        Rc::ptr_eq(&self.data, &other.data)
     }
 }
 
-/// Shows the values at the time under the pointer, or else at the time that the user has chosen.
+/// The charts, with the values at the time under the pointer, or else at the selected time.
 #[component]
-fn Board(BoardProps { drawing }: &BoardProps) -> Html {
-    let pointed = use_state_eq(|| None::<u64>);
+fn Dashboard(DashboardProps { data }: &DashboardProps) -> Html {
+    let hovered = use_state_eq(|| None::<u64>);
     let pinned = use_state_eq(|| None::<u64>);
     let area = use_node_ref();
-    let onchoose = use_callback((pointed.setter(), pinned.setter()), |time, (pointed, pinned)| {
-        pointed.set(None);
+    let onselect = use_callback((hovered.setter(), pinned.setter()), |time, (hovered, pinned)| {
+        hovered.set(None);
         pinned.set(Some(time));
     });
-    let axis = drawing.axis;
-    let wanted = [*pointed, *pinned].into_iter().flatten().find(|time| axis.contains(*time));
-    let chosen = axis.step_of(wanted.unwrap_or(axis.until)).min(axis.last_step());
+    let axis = data.axis;
+    let requested = [*hovered, *pinned].into_iter().flatten().find(|time| axis.contains(*time));
+    let selected = axis.step_start(requested.unwrap_or(axis.until)).min(axis.last_step());
     let time_at = {
         let area = area.clone();
-        move |event: MouseEvent| axis.step_at(browser::part_of_width(&area, &event))
+        move |event: MouseEvent| axis.step_at(browser::pointer_fraction(&area, &event))
     };
-    let onclick = onchoose.reform(time_at.clone());
-    let point = Callback::from(move |time| pointed.set(time));
-    let onpointermove = point.reform(move |event: PointerEvent| Some(time_at(event.into())));
-    let onpointerleave = point.reform(|_| None);
-    let oninput = onchoose.reform(move |event: InputEvent| {
+    let onclick = onselect.reform(time_at.clone());
+    let hover = Callback::from(move |time| hovered.set(time));
+    let onpointermove = hover.reform(move |event: PointerEvent| Some(time_at(event.into())));
+    let onpointerleave = hover.reform(|_| None);
+    let oninput = onselect.reform(move |event: InputEvent| {
         dom::input_number(&event).unwrap_or(0.0) as u64 * axis.step
     });
     let in_steps = |time: u64| (time / axis.step).to_string();
-    let clock = clock(chosen);
-    let letters = drawing.rows.iter().map(|row| row.chart.longest_label()).max().unwrap_or(0);
-    let style = format!("--letters:{letters};--clearing:{:.1}%", drawing.clearing);
-    let at_chosen = left(axis.middle(chosen));
+    let time_label = format_time(selected);
+    let label_chars = data.rows.iter().map(|row| row.chart.longest_label()).max().unwrap_or(0);
+    let style = format!("--letters:{label_chars};--clearing:{:.1}%", data.limit_label_x);
+    let cursor_style = left_style(axis.center_percent(selected));
     html! {
         <div class="charts">
-            { tools(drawing) }
-            { drawing.missing.clone() }
+            { toolbar(data) }
+            { data.missing_members.clone() }
             <section class="box board" aria-label={text::CHARTS} data-testid="charts">
                 <div class="board-rows" {style}>
                     <p class="label">{ text::EVENTS }</p>
-                    <>{ for drawing.rows.iter().map(|it| row(it, chosen, &clock)) }</>
+                    <>{ for data.rows.iter().map(|it| row(it, selected, &time_label)) }</>
                     <div class="board-area" ref={area} {onclick} {onpointermove} {onpointerleave}>
-                        <i class="board-cursor" style={at_chosen.clone()} />
-                        { drawing.markers.clone() }
+                        <i class="board-cursor" style={cursor_style.clone()} />
+                        { data.markers.clone() }
                     </div>
                     <div class="board-times">
-                        <input type="range" aria-label={text::SLIDER} aria-valuetext={clock.clone()}
-                            {oninput} max={in_steps(axis.last_step())} min={in_steps(axis.from)}
-                            value={in_steps(chosen)} />
-                        <div aria-hidden="true">{ axis.labels(chosen) }</div>
-                        <b data-testid="chosen" style={at_chosen}>{ &clock }</b>
+                        <input type="range" aria-label={text::SLIDER}
+                            aria-valuetext={time_label.clone()} {oninput}
+                            max={in_steps(axis.last_step())} min={in_steps(axis.from)}
+                            value={in_steps(selected)} />
+                        <div aria-hidden="true">{ axis.labels(selected) }</div>
+                        <b data-testid="chosen" style={cursor_style}>{ &time_label }</b>
                     </div>
                 </div>
-                { footer(drawing, chosen) }
+                { footer(data, selected) }
             </section>
-            <EventList events={&drawing.events} place={drawing.place.clone()}
-                is_restricted={drawing.is_restricted} {onchoose} />
+            <EventList events={&data.events} location={data.location.clone()}
+                is_restricted={data.is_restricted} {onselect} />
         </div>
     }
 }
 
-fn row(Row { measure, chart }: &Row, chosen: u64, clock: &str) -> Html {
-    let heading = text::measure(*measure);
+fn row(Row { metric, chart }: &Row, selected: u64, time_label: &str) -> Html {
+    let heading = text::metric(*metric);
     html! {
         <div class="board-row" data-testid="chart">
             <div class="plot-legend" data-testid="legend">
                 <h2>{ heading.title }</h2>
-                <small>{ text::at(&heading.detail, clock) }</small>
-                { chart.legend(chosen) }
+                <small>{ text::detail_at_time(&heading.detail, time_label) }</small>
+                { chart.legend(selected) }
             </div>
-            { chart.draw(Some(chosen)) }
+            { chart.render(Some(selected)) }
         </div>
     }
 }
 
-impl Drawing {
+impl ChartData {
     fn seconds(&self) -> u64 {
         (self.axis.until - self.axis.from) / 1_000
     }
 
-    /// The same charts for another period.
-    fn period(&self, end_ms: u64, seconds: u64) -> Place {
+    /// The location of the same charts for a different period.
+    fn period(&self, end_ms: u64, seconds: u64) -> Location {
         let until_ms = (end_ms < self.now_ms).then_some(end_ms);
-        Place { until_ms, seconds: Some(seconds), ..self.place.clone() }
+        Location { until_ms, seconds: Some(seconds), ..self.location.clone() }
     }
 }
 
-fn tools(drawing: &Drawing) -> Html {
-    let Drawing { place, now_ms, axis, .. } = drawing;
+fn toolbar(data: &ChartData) -> Html {
+    let ChartData { location, now_ms, axis, .. } = data;
     let half = (axis.until - axis.from) / 2;
-    let tab =
-        |tab| parts::choice(&Place { tab, ..place.clone() }, text::tab(tab), tab == place.tab);
+    let tab = |tab| {
+        widgets::tab_link(
+            &Location { tab, ..location.clone() },
+            text::tab(tab),
+            tab == location.tab,
+        )
+    };
     let step = |class: &'static str, label: &'static str, end_ms: Option<u64>| {
         let class = classes!("button", "square", class);
-        let target = end_ms.map(|end_ms| drawing.period(end_ms, drawing.seconds()));
+        let target = end_ms.map(|end_ms| data.period(end_ms, data.seconds()));
         html! {
             <a {class} role="link" aria-label={label} title={label}
                 aria-disabled={target.is_none().then_some("true")}
-                href={target.as_ref().map(Place::fragment)}>{ icon(Icon::Right) }</a>
+                href={target.as_ref().map(Location::fragment)}>{ icon(Icon::Right) }</a>
         }
     };
     let earlier = (axis.from + DAY * 1_000 > *now_ms).then_some(axis.until - half);
@@ -205,32 +218,32 @@ fn tools(drawing: &Drawing) -> Html {
             <nav class="pills" aria-label={text::TABS}>{ for Tab::ALL.map(tab) }</nav>
             <div class="actions">
                 { step("is-earlier", text::EARLIER, earlier) }
-                { periods(place, &PERIODS, drawing.seconds()) }
+                { period_links(location, &PERIODS, data.seconds()) }
                 { step("is-later", text::LATER, later) }
             </div>
         </div>
     }
 }
 
-fn footer(drawing: &Drawing, chosen: u64) -> Html {
-    let Drawing { now_ms, axis, .. } = *drawing;
-    let clients = Place {
+fn footer(data: &ChartData, selected: u64) -> Html {
+    let ChartData { now_ms, axis, .. } = *data;
+    let clients = Location {
         seconds: Some((axis.step / 1_000).max(MINUTE)),
-        until_ms: Some(chosen + axis.step),
-        ..Place::new(View::Clients, b"")
+        until_ms: Some(selected + axis.step),
+        ..Location::new(View::Clients, b"")
     };
-    let time = Some(((chosen + axis.step).min(now_ms) / 1_000) as i64);
-    let changes = Place { time, ..Place::new(View::History, b"") };
+    let time = Some(((selected + axis.step).min(now_ms) / 1_000) as i64);
+    let changes = Location { time, ..Location::new(View::History, b"") };
     html! {
         <footer>
             <span>{ text::HINT }</span>
-            { parts::onward(&clients, text::CLIENTS_THEN) }
-            { parts::onward(&changes, text::CHANGES_THEN) }
-            if let Some(closer) = PERIODS.into_iter().rfind(|period| *period < drawing.seconds()) {
-                { parts::onward(&drawing.period(chosen + closer * 500, closer), text::ZOOM_IN) }
+            { widgets::arrow_link(&clients, text::CLIENTS_AT_TIME) }
+            { widgets::arrow_link(&changes, text::CHANGES_AT_TIME) }
+            if let Some(zoom) = PERIODS.into_iter().rfind(|period| *period < data.seconds()) {
+                { widgets::arrow_link(&data.period(selected + zoom * 500, zoom), text::ZOOM_IN) }
             }
             if axis.until < now_ms {
-                { parts::onward(&drawing.period(now_ms, drawing.seconds()), NOW) }
+                { widgets::arrow_link(&data.period(now_ms, data.seconds()), NOW) }
             }
         </footer>
     }

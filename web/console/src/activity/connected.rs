@@ -1,4 +1,4 @@
-//! The table of what callers hold at each member now, with the button that disconnects them.
+//! The table of each caller's current connections, watchers and leases, with "Disconnect" buttons.
 
 use std::cmp::Reverse;
 
@@ -8,90 +8,92 @@ use coracle_api::console::{
 use yew::prelude::*;
 
 use super::holders::caller_link;
-use super::{answers, name};
+use super::{name, responses};
 use crate::controls::{Button, job};
-use crate::place::Place;
-use crate::poll::use_follow;
-use crate::words::{self, activity, callers as text};
-use crate::{browser, parts};
+use crate::location::Location;
+use crate::poll::use_sticky_poll;
+use crate::strings::{self, activity, callers as text};
+use crate::{browser, widgets};
 
-const PAUSE_MS: u32 = 2_000;
+const POLL_INTERVAL_MS: u32 = 2_000;
 const LISTED_MAX: usize = 50;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    pub(super) place: Place,
+    pub(super) location: Location,
     pub(super) can_write: bool,
 }
 
 #[component]
-pub(super) fn Connected(Props { place, can_write }: &Props) -> Html {
-    let polled = use_follow(GetCallers { who: place.who.clone() }, PAUSE_MS);
+pub(super) fn ConnectedCallers(Props { location, can_write }: &Props) -> Html {
+    let polled = use_sticky_poll(GetCallers { who: location.who.clone() }, POLL_INTERVAL_MS);
     let outcome = use_state(|| None::<String>);
     let onoutcome = use_callback(outcome.setter(), |text, outcome| outcome.set(Some(text)));
-    let content = polled.value.as_deref().map(|answer| {
-        let may_disconnect = *can_write && !answer.response.is_restricted;
-        table(place, &answer.response, may_disconnect.then_some(&onoutcome))
+    let content = polled.value.as_deref().map(|exchange| {
+        let may_disconnect = *can_write && !exchange.response.is_restricted;
+        table(location, &exchange.response, may_disconnect.then_some(&onoutcome))
     });
     html! {
         <section class="box is-wide" aria-label={text::CONNECTED} data-testid="connected">
             <h2>{ text::CONNECTED }</h2>
-            { parts::failure(polled.error.as_ref()) }
-            if let Some(outcome) = &*outcome { { parts::status(outcome) } }
-            { content.unwrap_or_else(|| parts::loading(None)) }
+            { widgets::poll_error(polled.error.as_ref()) }
+            if let Some(outcome) = &*outcome { { widgets::status(outcome) } }
+            { content.unwrap_or_else(|| widgets::loading(None)) }
         </section>
     }
 }
 
-/// With `onoutcome`, each row has a button.
+/// If `onoutcome` is set, each row has a "Disconnect" button.
 fn table(
-    place: &Place,
+    location: &Location,
     all: &MemberResponses<Callers>,
     onoutcome: Option<&Callback<String>>,
 ) -> Html {
     let mut states = Vec::new();
-    for part in &all.members {
-        states.extend(part.answer.iter().flat_map(|it| &it.callers).map(|state| (part, state)));
+    for member in &all.members {
+        states.extend(member.answer.iter().flat_map(|it| &it.callers).map(|state| (member, state)));
     }
     states.sort_by_key(|&(_, it)| (Reverse(it.connections + it.watchers + it.leases), &it.who));
     let hidden = states.len().saturating_sub(LISTED_MAX) as u64;
-    let omitted = answers(all).map(|it| it.omitted).sum::<u64>() + hidden;
+    let omitted = responses(all).map(|it| it.omitted).sum::<u64>() + hidden;
     let mut columns = vec![activity::CALLER];
-    columns.extend(text::FIGURES);
+    columns.extend(text::COUNT_COLUMNS);
     columns.extend(onoutcome.map(|_| text::ACTION));
-    let rows = states.iter().take(LISTED_MAX).map(|(part, it)| row(place, part, it, onoutcome));
+    let rows =
+        states.iter().take(LISTED_MAX).map(|(member, it)| row(location, member, it, onoutcome));
+    let usage: Vec<_> = all.members.iter().map(text::connection_usage).collect();
     html! {
         <>
             if states.is_empty() {
-                { parts::faint(words::NONE) }
+                { widgets::faint(strings::NONE) }
             } else {
-                { parts::table("held", &columns, rows) }
+                { widgets::table("held", &columns, rows) }
             }
-            if omitted > 0 { { parts::faint(&text::omitted(omitted)) } }
-            { parts::faint(&all.members.iter().map(text::places).collect::<Vec<_>>().join(" ")) }
+            if omitted > 0 { { widgets::faint(&text::omitted(omitted)) } }
+            { widgets::faint(&usage.join(" ")) }
         </>
     }
 }
 
 fn row(
-    place: &Place,
-    part: &MemberResponse<Callers>,
+    location: &Location,
+    member: &MemberResponse<Callers>,
     state: &CallerState,
     onoutcome: Option<&Callback<String>>,
 ) -> Html {
-    let figures = [state.connections, state.watchers, state.leases, state.waiting];
-    let cell = |(label, figure): (&'static str, u64)| {
-        html! { <td data-label={label}>{ words::format_count(figure) }</td> }
+    let counts = [state.connections, state.watchers, state.leases, state.waiting];
+    let cell = |(label, count): (&'static str, u64)| {
+        html! { <td data-label={label}>{ strings::format_count(count) }</td> }
     };
     let class = classes!((state.refused > 0 && !state.is_report_only).then_some("is-bad"));
     html! {
-        <tr key={format!("{} {:?}", part.id, state.who)}>
+        <tr key={format!("{} {:?}", member.id, state.who)}>
             <th scope="row">
-                { caller_link(place, &state.who) }
-                <small>{ activity::through(0, &name(part)) }</small>
+                { caller_link(location, &state.who) }
+                <small>{ activity::via_member(0, &name(member)) }</small>
                 if !state.rule.is_empty() { <small {class}>{ text::describe_limit(state) }</small> }
             </th>
-            { for text::FIGURES.into_iter().zip(figures).map(cell) }
+            { for text::COUNT_COLUMNS.into_iter().zip(counts).map(cell) }
             if let Some(onoutcome) = onoutcome { <td>{ button(&state.who, onoutcome) }</td> }
         </tr>
     }

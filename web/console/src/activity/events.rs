@@ -1,4 +1,4 @@
-//! Combines the members' events into one list, and draws it.
+//! Merges the members' events into one list, and renders it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -7,56 +7,57 @@ use coracle_api::console::{Deletion, MemberResponses, Timeline, TimelineEvent, T
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
-use crate::parts;
-use crate::place::{Place, Show, View};
-use crate::words::activity::clock;
-use crate::words::keys::keys;
-use crate::words::{charts as text, escape_hidden};
+use crate::location::{HistoryTab, Location, View};
+use crate::strings::activity::format_time;
+use crate::strings::keys::keys;
+use crate::strings::{charts as text, escape_hidden};
+use crate::widgets;
 
-/// Members that report the same text within this time have seen the same event.
-const SAME_MS: u64 = 60_000;
+/// Reports of the same text from different members within this window count as one event.
+const DEDUP_WINDOW_MS: u64 = 60_000;
 const LISTED_MAX: usize = 200;
 
-/// The latest event with some text, and the members that have reported it.
-struct Sighting<'a> {
+/// The latest event with a given text, and the members that have reported it.
+struct ReportedEvent<'a> {
     at_ms: u64,
     members: BTreeSet<&'a str>,
 }
 
-/// Each event once, the newest first.
-pub(crate) fn merged(all: &MemberResponses<Timeline>) -> Vec<TimelineEvent> {
+/// Merges and deduplicates the members' events, newest first.
+pub(crate) fn merge_events(all: &MemberResponses<Timeline>) -> Vec<TimelineEvent> {
     let mut reports = Vec::new();
     for member in &all.members {
         let events = member.answer.iter().flat_map(|timeline| &timeline.events);
         reports.extend(events.map(|event| (member.id.as_str(), event)));
     }
     reports.sort_by_key(|(_, event)| event.at_ms);
-    let mut known = BTreeMap::<_, Sighting>::new();
+    let mut known = BTreeMap::<_, ReportedEvent>::new();
     let mut events = Vec::new();
     for (member, event) in reports {
-        // The text of an election has its term, so it is the same event at any distance.
+        // An election's text includes its term, so equal texts are duplicates however far apart.
         if let Some(same) = known.get_mut(&event.text)
-            && (event.kind == TimelineEventKind::Election || event.at_ms - same.at_ms < SAME_MS)
+            && (event.kind == TimelineEventKind::Election
+                || event.at_ms - same.at_ms < DEDUP_WINDOW_MS)
             && event.deletion.is_none()
             && same.members.insert(member)
         {
             continue;
         }
-        known.insert(&event.text, Sighting { at_ms: event.at_ms, members: [member].into() });
+        known.insert(&event.text, ReportedEvent { at_ms: event.at_ms, members: [member].into() });
         events.push(event.clone());
     }
     events.reverse();
     events
 }
 
-pub(super) fn of_chosen_kind<'a>(
+pub(super) fn filter_by_kind<'a>(
     events: &'a [TimelineEvent],
-    place: &Place,
+    location: &Location,
 ) -> Vec<&'a TimelineEvent> {
-    events.iter().filter(|it| place.kind.as_ref().is_none_or(|kind| *kind == it.kind)).collect()
+    events.iter().filter(|it| location.kind.as_ref().is_none_or(|kind| *kind == it.kind)).collect()
 }
 
-pub(super) fn sign(kind: &TimelineEventKind) -> Html {
+pub(super) fn event_icon(kind: &TimelineEventKind) -> Html {
     let path = match kind {
         TimelineEventKind::Election => return icon(Icon::Crown),
         TimelineEventKind::Start => return icon(Icon::Play),
@@ -74,54 +75,54 @@ pub(super) fn sign(kind: &TimelineEventKind) -> Html {
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) events: Rc<Vec<TimelineEvent>>,
-    pub(super) place: Place,
+    pub(super) location: Location,
     pub(super) is_restricted: bool,
-    /// Gets the time of an event.
-    pub(super) onchoose: Callback<u64>,
+    /// Called with the time of the clicked event.
+    pub(super) onselect: Callback<u64>,
 }
 
 #[component]
-pub(super) fn EventList(Props { events, place, is_restricted, onchoose }: &Props) -> Html {
+pub(super) fn EventList(Props { events, location, is_restricted, onselect }: &Props) -> Html {
     let kinds: BTreeMap<_, _> = events.iter().map(|it| (it.kind.name(), &it.kind)).collect();
     let filter = |kind: Option<&TimelineEventKind>| {
         let label = kind.map_or(text::ALL_KINDS, TimelineEventKind::name).replace('_', " ");
-        let target = Place { kind: kind.cloned(), ..place.clone() };
-        parts::choice(&target, &label, target.kind == place.kind)
+        let target = Location { kind: kind.cloned(), ..location.clone() };
+        widgets::tab_link(&target, &label, target.kind == location.kind)
     };
     let item = |event: &&TimelineEvent| {
         let at_ms = event.at_ms;
-        let sentence = event
+        let message = event
             .deletion
             .as_ref()
             .map_or_else(|| escape_hidden(&event.text.to_string()).into(), deletion);
         html! {
             <li>
-                <button onclick={onchoose.reform(move |_| at_ms)}>{ clock(at_ms) }</button>
-                { sign(&event.kind) }
-                <span>{ sentence }</span>
+                <button onclick={onselect.reform(move |_| at_ms)}>{ format_time(at_ms) }</button>
+                { event_icon(&event.kind) }
+                <span>{ message }</span>
             </li>
         }
     };
-    let shown = of_chosen_kind(events, place);
+    let shown = filter_by_kind(events, location);
     let content = html! {
         <>
             <nav class="pills" aria-label={text::KINDS}>
                 { filter(None) }<>{ for kinds.into_values().map(Some).map(filter) }</>
             </nav>
             <ol class="occurrences">{ for shown.iter().take(LISTED_MAX).map(item) }</ol>
-            if shown.is_empty() { { parts::faint(text::NO_EVENTS) } }
-            if *is_restricted { { parts::withheld(text::NO_DELETIONS) } }
-            if shown.len() > LISTED_MAX { { parts::faint(&text::latest_events(LISTED_MAX)) } }
+            if shown.is_empty() { { widgets::faint(text::NO_EVENTS) } }
+            if *is_restricted { { widgets::permission_notice(text::DELETIONS_HIDDEN) } }
+            if shown.len() > LISTED_MAX { { widgets::faint(&text::latest_events(LISTED_MAX)) } }
         </>
     };
-    parts::section("events", text::EVENTS, content)
+    widgets::section("events", text::EVENTS, content)
 }
 
-/// The keys as they were before a deletion.
-pub(crate) fn before(deletion: &Deletion) -> Place {
+/// The location that shows the keys as they were before a deletion.
+pub(crate) fn before(deletion: &Deletion) -> Location {
     match deletion.revision {
-        0 => Place::new(View::History, &deletion.prefix),
-        revision => Place::at_revision(&deletion.prefix, revision - 1, Show::Keys),
+        0 => Location::new(View::History, &deletion.prefix),
+        revision => Location::at_revision(&deletion.prefix, revision - 1, HistoryTab::Keys),
     }
 }
 
@@ -131,10 +132,11 @@ fn deletion(deletion: &Deletion) -> Html {
         <>
             { keys(deletion.keys) }
             if !prefix.is_empty() {
-                { text::BELOW }{ parts::link(&Place::new(View::Keys, prefix), parts::key(prefix)) }
+                { text::UNDER_PREFIX }
+                { widgets::link(&Location::new(View::Keys, prefix), widgets::key(prefix)) }
             }
             { text::were_deleted(deletion) }
-            { parts::link(&before(deletion), text::SHOW_DELETED) }
+            { widgets::link(&before(deletion), text::SHOW_DELETED) }
         </>
     }
 }
@@ -145,8 +147,8 @@ mod tests {
 
     use super::*;
 
-    /// The times in the list if two members report `event` at the given times.
-    fn listed(event: &TimelineEvent, first: &[u64], second: &[u64]) -> Vec<u64> {
+    /// The times of the merged events when two members report `event` at the given times.
+    fn merged_times(event: &TimelineEvent, first: &[u64], second: &[u64]) -> Vec<u64> {
         let member = |id: &str, times: &[u64]| {
             let events =
                 times.iter().map(|&at_ms| TimelineEvent { at_ms, ..event.clone() }).collect();
@@ -154,7 +156,7 @@ mod tests {
             MemberResponse { id: id.into(), answer, ..MemberResponse::default() }
         };
         let members = vec![member("a", first), member("b", second)];
-        merged(&MemberResponses { members, ..MemberResponses::default() })
+        merge_events(&MemberResponses { members, ..MemberResponses::default() })
             .iter()
             .map(|it| it.at_ms)
             .collect()
@@ -164,12 +166,12 @@ mod tests {
     fn an_event_that_several_members_report_is_listed_once() {
         let mut event =
             TimelineEvent { kind: TimelineEventKind::Alarm, ..TimelineEvent::default() };
-        assert_eq!(listed(&event, &[1, 5], &[2, 6]), [5, 1]);
-        assert_eq!(listed(&event, &[0], &[SAME_MS]), [SAME_MS, 0]);
+        assert_eq!(merged_times(&event, &[1, 5], &[2, 6]), [5, 1]);
+        assert_eq!(merged_times(&event, &[0], &[DEDUP_WINDOW_MS]), [DEDUP_WINDOW_MS, 0]);
         event.kind = TimelineEventKind::Election;
-        assert_eq!(listed(&event, &[0], &[SAME_MS]), [0]);
+        assert_eq!(merged_times(&event, &[0], &[DEDUP_WINDOW_MS]), [0]);
         event.kind = TimelineEventKind::Deletion;
         event.deletion = Some(Deletion::default());
-        assert_eq!(listed(&event, &[1], &[2]), [2, 1]);
+        assert_eq!(merged_times(&event, &[1], &[2]), [2, 1]);
     }
 }

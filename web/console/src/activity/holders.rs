@@ -5,24 +5,24 @@ use std::cmp::Reverse;
 use coracle_api::console::{CallerId, Clients, MemberResponses};
 use yew::prelude::*;
 
-use super::{answers, name};
-use crate::place::Place;
-use crate::words::{self, activity as text};
-use crate::{escapes, parts};
+use super::{name, responses};
+use crate::location::Location;
+use crate::strings::{self, activity as text};
+use crate::{escapes, widgets};
 
-/// A link that adds the caller's names to the filter.
-pub(super) fn caller_link(place: &Place, who: &CallerId) -> Html {
+/// A link that adds the caller's user, certificate and address to the filter.
+pub(super) fn caller_link(location: &Location, who: &CallerId) -> Html {
     let pick = |new: &String, old: &String| if new.is_empty() { old.clone() } else { new.clone() };
     let filter = CallerId {
-        user: pick(&who.user, &place.who.user),
-        certificate: pick(&who.certificate, &place.who.certificate),
-        address: pick(&who.address, &place.who.address),
+        user: pick(&who.user, &location.who.user),
+        certificate: pick(&who.certificate, &location.who.certificate),
+        address: pick(&who.address, &location.who.address),
     };
-    parts::link(&Place { who: filter, ..place.clone() }, words::format_caller(who))
+    widgets::link(&Location { who: filter, ..location.clone() }, strings::format_caller(who))
 }
 
-pub(super) fn watches(place: &Place, all: &MemberResponses<Clients>) -> Html {
-    let mut held = with_members(all, |clients| &clients.watches);
+pub(super) fn watches(location: &Location, all: &MemberResponses<Clients>) -> Html {
+    let mut held = with_member_names(all, |clients| &clients.watches);
     held.sort_by_key(|(_, watch)| Reverse((watch.behind_seconds, watch.sent_bytes)));
     let rows = held.iter().map(|(member, watch)| {
         html! {
@@ -31,12 +31,12 @@ pub(super) fn watches(place: &Place, all: &MemberResponses<Clients>) -> Html {
                     if watch.key.is_empty() {
                         { text::ALL_KEYS }
                     } else {
-                        { parts::key(&watch.key) }if watch.is_range { { "…" } }
+                        { widgets::key(&watch.key) }if watch.is_range { { "…" } }
                     }
                 </th>
-                { holder(place, &watch.who, watch.port, member) }
+                { holder(location, &watch.who, watch.port, member) }
                 <td data-label={text::SENT}>
-                    { words::format_size(watch.sent_bytes) }
+                    { strings::format_size(watch.sent_bytes) }
                     if watch.behind_seconds > 0 {
                         <small class="is-bad">{ text::behind(watch.behind_seconds) }</small>
                     }
@@ -44,15 +44,15 @@ pub(super) fn watches(place: &Place, all: &MemberResponses<Clients>) -> Html {
             </tr>
         }
     });
-    let has_more = answers(all).any(|it| it.has_more_watches);
+    let has_more = responses(all).any(|it| it.has_more_watches);
     let list =
         table("held-watches", [text::KEYS, text::HOLDER, text::SENT], rows.collect(), has_more);
-    parts::section("watches", text::WATCHES, list)
+    widgets::section("watches", text::WATCHES, list)
 }
 
-pub(super) fn leases(place: &Place, all: &MemberResponses<Clients>, search: Html) -> Html {
-    let mut held = with_members(all, |clients| &clients.leases);
-    // A client that has moved to another member is known to both. The latest renewal counts.
+pub(super) fn leases(location: &Location, all: &MemberResponses<Clients>, search: Html) -> Html {
+    let mut held = with_member_names(all, |clients| &clients.leases);
+    // If a client has switched members, both report its lease. Keep the latest renewal.
     held.sort_by_key(|&(_, lease)| (&lease.id, Reverse(lease.at_ms)));
     held.dedup_by_key(|&mut (_, lease)| &lease.id);
     let rows = held.iter().map(|(member, lease)| {
@@ -60,22 +60,22 @@ pub(super) fn leases(place: &Place, all: &MemberResponses<Clients>, search: Html
             <tr key={lease.id.as_str()}>
                 <th scope="row">
                     <span class="bytes">{ &lease.id }</span>
-                    if let Some(key) = &lease.key { <small>{ escapes::line(key) }</small> }
+                    if let Some(key) = &lease.key { <small>{ escapes::single_line(key) }</small> }
                 </th>
-                { holder(place, &lease.who, lease.port, member) }
-                <td data-label={text::RENEWED}>{ text::clock(lease.at_ms) }</td>
+                { holder(location, &lease.who, lease.port, member) }
+                <td data-label={text::RENEWED}>{ text::format_time(lease.at_ms) }</td>
             </tr>
         }
     });
-    let has_more = answers(all).any(|it| it.has_more_leases);
+    let has_more = responses(all).any(|it| it.has_more_leases);
     let list =
         table("held-leases", [text::LEASE, text::HOLDER, text::RENEWED], rows.collect(), has_more);
     let content = html! { <><div class="actions">{ search }</div>{ list }</> };
-    parts::section("holders", text::LEASES, content)
+    widgets::section("holders", text::LEASES, content)
 }
 
-/// The items of all members, each with its member's name.
-fn with_members<T>(
+/// Collects the items of all members, each paired with its member's name.
+fn with_member_names<T>(
     all: &MemberResponses<Clients>,
     items: fn(&Clients) -> &[T],
 ) -> Vec<(String, &T)> {
@@ -86,10 +86,10 @@ fn with_members<T>(
     held
 }
 
-fn holder(place: &Place, who: &CallerId, port: u16, member: &str) -> Html {
+fn holder(location: &Location, who: &CallerId, port: u16, member: &str) -> Html {
     html! {
         <td data-label={text::HOLDER}>
-            { caller_link(place, who) }<small>{ text::through(port, member) }</small>
+            { caller_link(location, who) }<small>{ text::via_member(port, member) }</small>
         </td>
     }
 }
@@ -98,11 +98,11 @@ fn table(id: &'static str, columns: [&'static str; 3], rows: Vec<Html>, has_more
     html! {
         <>
             if rows.is_empty() {
-                { parts::faint(words::NONE) }
+                { widgets::faint(strings::NONE) }
             } else {
-                { parts::table(id, &columns, rows.into_iter()) }
+                { widgets::table(id, &columns, rows.into_iter()) }
             }
-            if has_more { { parts::faint(text::INCOMPLETE) } }
+            if has_more { { widgets::faint(text::INCOMPLETE) } }
         </>
     }
 }

@@ -1,27 +1,28 @@
-//! The events above the charts, each with a line through all of them.
+//! The event markers above the charts, each with a vertical line through all charts.
 
 use coracle_api::console::{TimelineEvent, TimelineEventKind};
 use yew::prelude::*;
 
-use super::axis::{Axis, left};
-use super::events::sign;
+use super::axis::{Axis, left_style};
+use super::events::event_icon;
 use crate::browser;
-use crate::words::charts as text;
+use crate::strings::charts as text;
 
 /// Events within this percentage of the axis share a marker.
 const NEAR_PERCENT: f64 = 4.0;
-/// The first and the last marker may stand out from the axis by these percentages.
+/// How far the first and the last marker's label may extend beyond the axis, in percent.
 const OVERHANG_PERCENT: (f64, f64) = (10.0, 3.0);
 
 struct Marker<'a> {
-    /// The most important of its events.
+    /// The highest-priority event of those that share the marker.
     event: &'a TimelineEvent,
     others: usize,
     percent: f64,
 }
 
-/// An election explains the lost connections and the starts around it, so it comes before them.
-fn rank(event: &TimelineEvent) -> u8 {
+/// Lower values take precedence. An election explains the lost connections and restarts around it,
+/// so it outranks them.
+fn priority(event: &TimelineEvent) -> u8 {
     match event.kind {
         TimelineEventKind::Alarm => 0,
         TimelineEventKind::Deletion => 1,
@@ -32,10 +33,10 @@ fn rank(event: &TimelineEvent) -> u8 {
     }
 }
 
-/// From left to right.
+/// Groups nearby events into markers, sorted from left to right.
 fn markers<'a>(axis: Axis, events: &[&'a TimelineEvent]) -> Vec<Marker<'a>> {
     let mut events = events.to_vec();
-    events.sort_by_key(|event| rank(event));
+    events.sort_by_key(|event| priority(event));
     let mut markers = Vec::<Marker>::new();
     for event in events {
         let percent = axis.percent(event.at_ms);
@@ -44,45 +45,45 @@ fn markers<'a>(axis: Axis, events: &[&'a TimelineEvent]) -> Vec<Marker<'a>> {
             None => markers.push(Marker { event, others: 0, percent }),
         }
     }
-    markers.sort_by(|one, other| one.percent.total_cmp(&other.percent));
+    markers.sort_by(|marker_html, other| marker_html.percent.total_cmp(&other.percent));
     markers
 }
 
-/// The middle of the widest stretch of the axis without a marker's line, in percent.
-pub(super) fn clearing(axis: Axis, events: &[&TimelineEvent]) -> f64 {
+/// The midpoint of the widest gap between marker lines, in percent.
+pub(super) fn widest_gap_center(axis: Axis, events: &[&TimelineEvent]) -> f64 {
     let lines = markers(axis, events).into_iter().map(|marker| marker.percent);
     let edges: Vec<f64> = [0.0].into_iter().chain(lines).chain([100.0]).collect();
     let widest = edges.windows(2).max_by(|a, b| (a[1] - a[0]).total_cmp(&(b[1] - b[0])));
     widest.map_or(50.0, |gap| gap[0].midpoint(gap[1]))
 }
 
-/// Each label has the room up to halfway to its neighbours, and shows as much as fits there. Screen
-/// readers get the list of events instead.
-pub(super) fn draw(axis: Axis, events: &[&TimelineEvent]) -> Html {
+/// Renders the markers. Each label extends up to halfway to its neighbours, and shows as much as
+/// fits. Screen readers use the event list instead.
+pub(super) fn render(axis: Axis, events: &[&TimelineEvent]) -> Html {
     let markers = markers(axis, events);
-    let one = |(place, marker): (usize, &Marker)| {
+    let marker_html = |(index, marker): (usize, &Marker)| {
         let Marker { event, others, percent } = *marker;
         let halfway = |other: &Marker| percent.midpoint(other.percent);
-        let start = markers[..place].last().map_or(-OVERHANG_PERCENT.0, halfway);
-        let end = markers.get(place + 1).map_or(100.0 + OVERHANG_PERCENT.1, halfway);
+        let start = markers[..index].last().map_or(-OVERHANG_PERCENT.0, halfway);
+        let end = markers.get(index + 1).map_or(100.0 + OVERHANG_PERCENT.1, halfway);
         let width = end - start;
-        let part = (percent - start) / width;
-        let style = format!("{};width:{width:.2}%;--part:{part:.3}", left(start));
+        let fraction = (percent - start) / width;
+        let style = format!("{};width:{width:.2}%;--part:{fraction:.3}", left_style(start));
         html! {
             <>
-                <i class="marker-line" style={left(percent)} />
+                <i class="marker-line" style={left_style(percent)} />
                 <div class="marker-room" {style}>
-                    <span data-testid="marker" title={text::sentence(event)}>
-                        { sign(&event.kind) }
+                    <span data-testid="marker" title={text::event_text(event)}>
+                        { event_icon(&event.kind) }
                         <b>{ text::marker(event) }</b>
-                        <time>{ browser::local_minute(event.at_ms) }</time>
+                        <time>{ browser::format_hour_minute(event.at_ms) }</time>
                         if others > 0 { <small>{ text::more_events(others) }</small> }
                     </span>
                 </div>
             </>
         }
     };
-    html! { <div aria-hidden="true">{ for markers.iter().enumerate().map(one) }</div> }
+    html! { <div aria-hidden="true">{ for markers.iter().enumerate().map(marker_html) }</div> }
 }
 
 #[cfg(test)]
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn close_events_share_the_marker_of_the_most_important_one() {
+    fn nearby_events_share_the_marker_of_the_highest_priority_one() {
         let event = |at_ms, kind| TimelineEvent { at_ms, kind, ..TimelineEvent::default() };
         let events = [
             &event(900, TimelineEventKind::Compaction),
@@ -99,7 +100,7 @@ mod tests {
             &event(500, TimelineEventKind::Connection),
         ];
         let axis = Axis { from: 0, until: 1_000, step: 10 };
-        assert_eq!(clearing(axis, &events), 25.5);
+        assert_eq!(widest_gap_center(axis, &events), 25.5);
         let found = markers(axis, &events);
         let found: Vec<_> = found.iter().map(|it| (it.event.kind.name(), it.others)).collect();
         assert_eq!(found, [("election", 2), ("compaction", 0)]);

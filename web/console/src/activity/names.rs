@@ -1,30 +1,31 @@
 //! Shortens members' names for the ring and the charts, and keeps them distinguishable.
 
-/// Shortens the names to `most` characters and ellipses, if any of them is longer. Names such as
-/// `etcd-prod-1.example.com` differ only in the middle, so that is the part that remains.
-pub(crate) fn shortened(names: &[String], most: usize) -> Vec<String> {
+/// Truncates the names to `max_chars` characters plus ellipses, if any of them is longer. Keeps the
+/// part that distinguishes them, which is the middle in names like `etcd-prod-1.example.com`.
+pub(crate) fn shorten_names(names: &[String], max_chars: usize) -> Vec<String> {
     let names: Vec<Vec<char>> = names.iter().map(|name| name.chars().collect()).collect();
-    let whole = |name: &Vec<char>| name.iter().collect::<String>();
-    if names.iter().all(|name| name.len() <= most) {
-        return names.iter().map(whole).collect();
+    let full = |name: &Vec<char>| name.iter().collect::<String>();
+    if names.iter().all(|name| name.len() <= max_chars) {
+        return names.iter().map(full).collect();
     }
-    let cut = |name: &Vec<char>| {
+    let truncate = |name: &Vec<char>| {
         let shared = |other: &Vec<char>| name.iter().zip(other).take_while(|(a, b)| a == b).count();
-        // The character that tells this name from the most similar one, with the rest of its word.
-        let telling = names.iter().filter(|other| *other != name).map(shared).max().unwrap_or(0);
-        let word = name[telling..].iter().take_while(|it| it.is_alphanumeric()).count();
-        let end = (telling + word.clamp(1, most)).max(most).min(name.len());
-        let start = end.saturating_sub(most);
-        let ellipsis = |is_cut: bool| is_cut.then_some('…');
+        // Keep the first character that differs from the most similar name, and the rest of its
+        // word.
+        let first_diff = names.iter().filter(|other| *other != name).map(shared).max().unwrap_or(0);
+        let word = name[first_diff..].iter().take_while(|it| it.is_alphanumeric()).count();
+        let end = (first_diff + word.clamp(1, max_chars)).max(max_chars).min(name.len());
+        let start = end.saturating_sub(max_chars);
+        let ellipsis = |is_truncated: bool| is_truncated.then_some('…');
         let kept = name[start..end].iter().copied();
         ellipsis(start > 0).into_iter().chain(kept).chain(ellipsis(end < name.len())).collect()
     };
-    let short: Vec<String> = names.iter().map(cut).collect();
-    // The number is the member's place in the table of members.
+    let short: Vec<String> = names.iter().map(truncate).collect();
+    // Disambiguate equal results with the member's position in the member table.
     let unique =
-        |(place, name): (usize, &String)| match short.iter().filter(|it| *it == name).count() {
+        |(index, name): (usize, &String)| match short.iter().filter(|it| *it == name).count() {
             1 => name.clone(),
-            _ => format!("{name} ({})", place + 1),
+            _ => format!("{name} ({})", index + 1),
         };
     short.iter().enumerate().map(unique).collect()
 }
@@ -34,7 +35,7 @@ mod tests {
     use super::*;
 
     fn short(names: &[&str]) -> String {
-        shortened(&names.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>(), 8).join(" ")
+        shorten_names(&names.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>(), 8).join(" ")
     }
 
     #[test]
@@ -46,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_would_be_equal_get_their_numbers() {
+    fn colliding_short_names_get_a_number() {
         let names = ["a-long-zone-1", "a-long-zone-2", "b-long-zone-1", "b-long-zone-2"];
         assert_eq!(short(&names), "…g-zone-1 (1) …g-zone-2 (2) …g-zone-1 (3) …g-zone-2 (4)");
     }

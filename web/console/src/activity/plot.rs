@@ -1,7 +1,7 @@
-//! Draws one chart.
+//! Renders one chart.
 //!
-//! Its lines are paths in a square of 100 by 100 that is stretched. Its texts and dots are HTML at
-//! percentages of that square, so a chart fits any room without being measured.
+//! Lines are SVG paths in a 100 by 100 view box that is stretched to fit. Labels and dots are HTML
+//! elements positioned by percentage, so a chart fits any container without measuring it.
 
 use std::fmt::Write;
 
@@ -9,17 +9,17 @@ use yew::prelude::*;
 
 use super::axis::Axis;
 use super::scale::Scale;
-use super::series::{Absence, Plot, Series};
-use crate::words::charts as text;
+use super::series::{MissingReason, Plot, Series};
+use crate::strings::charts as text;
 
-/// The number of the classes `series-0` and so on, each with a colour and its dashes.
-const STYLES: usize = 7;
-/// The percentage of a chart's height that the name of a line needs.
-const NAME_PERCENT: f64 = 11.0;
+/// The number of CSS classes `series-0`, `series-1` and so on. Each sets a colour and a dash style.
+const SERIES_STYLES: usize = 7;
+/// The height of a series label, as a percentage of the chart's height.
+const LABEL_HEIGHT_PERCENT: f64 = 11.0;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Size {
-    /// Below a figure of the first screen. It has no room for the names of lines.
+    /// For a stat card in the overview. Too small for series labels.
     Small,
     Large,
 }
@@ -28,8 +28,8 @@ pub(crate) struct Chart {
     plot: Plot,
     axis: Axis,
     scale: Scale,
-    /// All that does not depend on the chosen time.
-    picture: Html,
+    /// The markup that does not depend on the selected time.
+    background: Html,
 }
 
 impl Chart {
@@ -37,60 +37,62 @@ impl Chart {
         for line in &mut plot.lines {
             line.values.retain(|time, _| axis.contains(*time) && *time <= axis.last_step());
         }
-        let most = plot.lines.iter().map(Series::most).fold(0.0, f64::max);
+        let max_value = plot.lines.iter().map(Series::max_value).fold(0.0, f64::max);
         let limit = plot.limit.as_ref().map(|limit| limit.value);
         let scale = match size {
-            Size::Small => Scale::new(plot.unit, most, limit, 2),
-            Size::Large => Scale::even(plot.unit, most, limit, 4),
+            Size::Small => Scale::new(plot.unit, max_value, limit, 2),
+            Size::Large => Scale::uniform(plot.unit, max_value, limit, 4),
         };
-        let mut chart = Chart { plot, axis, scale, picture: Html::default() };
-        chart.picture = match chart.plot.lines.iter().all(|line| line.values.is_empty()) {
+        let mut chart = Chart { plot, axis, scale, background: Html::default() };
+        chart.background = match chart.plot.lines.iter().all(|line| line.values.is_empty()) {
             true => html! { <p class="plot-empty">{ text::no_values(&chart.plot.lines) }</p> },
-            false => html! { <div aria-hidden="true">{ chart.paths() }{ chart.texts(size) }</div> },
+            false => {
+                html! { <div aria-hidden="true">{ chart.paths() }{ chart.labels(size) }</div> }
+            }
         };
         chart
     }
 
-    /// The lines have dots at the step that begins at `chosen`.
-    pub(crate) fn draw(&self, chosen: Option<u64>) -> Html {
-        let dot = |(place, line): (usize, &Series)| {
-            let time = chosen?;
+    /// Renders the chart, with a dot on each line at the step that starts at `selected`.
+    pub(crate) fn render(&self, selected: Option<u64>) -> Html {
+        let dot = |(index, line): (usize, &Series)| {
+            let time = selected?;
             let y = self.scale.percent(*line.values.get(&time)?);
-            let style = format!("left:{:.2}%;top:{y:.1}%", self.axis.middle(time));
-            Some(html! { <i class={classes!("plot-dot", series_class(place))} {style} /> })
+            let style = format!("left:{:.2}%;top:{y:.1}%", self.axis.center_percent(time));
+            Some(html! { <i class={classes!("plot-dot", series_class(index))} {style} /> })
         };
         html! {
             <div class="plot">
-                { self.picture.clone() }
+                { self.background.clone() }
                 <>{ for self.plot.lines.iter().enumerate().filter_map(dot) }</>
-                if !self.plot.without.is_empty() {
-                    <p class="plot-partial">{ text::without(&self.plot.without) }</p>
+                if !self.plot.missing_members.is_empty() {
+                    <p class="plot-partial">{ text::partial_note(&self.plot.missing_members) }</p>
                 }
             </div>
         }
     }
 
-    /// The number of characters in the longest name at the end of a line.
+    /// The number of characters in the longest series label.
     pub(super) fn longest_label(&self) -> usize {
         self.plot.lines.iter().map(|line| line.label.chars().count()).max().unwrap_or(0)
     }
 
-    /// Has the values of the step that begins at `chosen`.
-    pub(super) fn legend(&self, chosen: u64) -> Html {
-        let item = |(place, line): (usize, &Series)| {
-            let value = line.values.get(&chosen).copied();
+    /// Renders the legend, with the values of the step that starts at `selected`.
+    pub(super) fn legend(&self, selected: u64) -> Html {
+        let item = |(index, line): (usize, &Series)| {
+            let value = line.values.get(&selected).copied();
             let limit = self.plot.limit.as_ref();
             let is_over = value.zip(limit).is_some_and(|(value, limit)| value >= limit.value);
             html! {
                 <li>
-                    { canvas(html! { <path class={line_class(place)} d="M0 50h100" /> }) }
+                    { svg_canvas(html! { <path class={line_class(index)} d="M0 50h100" /> }) }
                     <span>{ &line.name }{ " " }</span>
                     if let Some(value) = value {
                         <b class={classes!(is_over.then_some("is-bad"))}>
                             { self.plot.unit.format(value) }
                         </b>
                     } else {
-                        <small>{ text::absence(line.absence) }</small>
+                        <small>{ text::missing_reason(line.missing_reason) }</small>
                     }
                 </li>
             }
@@ -99,17 +101,17 @@ impl Chart {
     }
 
     fn paths(&self) -> Html {
-        let level = |value: f64| format!("M0 {:.1}h100", self.scale.percent(value));
+        let gridline = |value: f64| format!("M0 {:.1}h100", self.scale.percent(value));
         let limit = self.plot.limit.as_ref().map(|it| it.value).filter(|it| *it <= self.scale.top);
         let ticks = self.scale.ticks.iter().copied().filter(|tick| Some(*tick) != limit);
-        let line = |(place, line): (usize, &Series)| {
-            html! { <path class={line_class(place)} d={self.path(line, false)} /> }
+        let line = |(index, line): (usize, &Series)| {
+            html! { <path class={line_class(index)} d={self.path(line, false)} /> }
         };
-        canvas(html! {
+        svg_canvas(html! {
             <>
-                <path class="plot-grid" d={ticks.map(level).collect::<String>()} />
-                <path class="plot-zero" d={level(0.0)} />
-                if let Some(limit) = limit { <path class="plot-limit" d={level(limit)} /> }
+                <path class="plot-grid" d={ticks.map(gridline).collect::<String>()} />
+                <path class="plot-zero" d={gridline(0.0)} />
+                if let Some(limit) = limit { <path class="plot-limit" d={gridline(limit)} /> }
                 if let [only] = &self.plot.lines[..] {
                     <path class="plot-area" d={self.path(only, true)} />
                 }
@@ -118,11 +120,12 @@ impl Chart {
         })
     }
 
-    /// A step without a value is a gap, and a single value is a dot.
+    /// Builds the SVG path of a series. A step without a value is a gap, and an isolated value is a
+    /// dot.
     fn path(&self, line: &Series, is_area: bool) -> String {
         let mut path = String::new();
         for (&time, &value) in &line.values {
-            let x = self.axis.middle(time);
+            let x = self.axis.center_percent(time);
             let y = self.scale.percent(value);
             let has_value =
                 |time: Option<u64>| time.is_some_and(|it| line.values.contains_key(&it));
@@ -138,81 +141,85 @@ impl Chart {
         path
     }
 
-    fn texts(&self, size: Size) -> Html {
-        let at = |class: &'static str, percent: f64, text: &str| {
+    fn labels(&self, size: Size) -> Html {
+        let positioned = |class: &'static str, percent: f64, text: &str| {
             html! { <span {class} style={format!("top:{percent:.1}%")}>{ text }</span> }
         };
         let tick = |&tick: &f64| {
-            at("plot-tick", self.scale.percent(tick), &self.plot.unit.label(tick, self.scale.top))
+            positioned(
+                "plot-tick",
+                self.scale.percent(tick),
+                &self.plot.unit.label(tick, self.scale.top),
+            )
         };
         let limit = self.plot.limit.as_ref().filter(|limit| limit.value <= self.scale.top);
-        let end = |(place, line): (usize, &Series)| {
+        let end = |(index, line): (usize, &Series)| {
             let (time, value) = line.values.last_key_value()?;
-            let is_cut_short = line.absence == Some(Absence::NoAnswer);
-            let left = if is_cut_short { self.axis.middle(*time) } else { 100.0 };
-            Some(End { place, left, percent: self.scale.percent(*value) })
+            let ends_early = line.missing_reason == Some(MissingReason::NoResponse);
+            let left = if ends_early { self.axis.center_percent(*time) } else { 100.0 };
+            Some(LabelPosition { index, left, percent: self.scale.percent(*value) })
         };
-        let name = |End { place, left, percent }: &End| {
-            let line = &self.plot.lines[*place];
+        let name = |LabelPosition { index, left, percent }: &LabelPosition| {
+            let line = &self.plot.lines[*index];
             html! {
-                <span class={classes!("plot-name", series_class(*place))} title={line.name.clone()}
+                <span class={classes!("plot-name", series_class(*index))} title={line.name.clone()}
                     style={format!("left:{left:.1}%;top:{percent:.1}%")}>{ &line.label }</span>
             }
         };
-        // The names of lines that are always zero would push the others away from their lines.
+        // Series that are always zero get no label, as it would push other labels off their lines.
         let lines = self.plot.lines.iter().enumerate();
-        let named = lines.filter(|(_, line)| size == Size::Large && line.most() > 0.0);
-        let mut ends: Vec<_> = named.filter_map(end).collect();
-        ends.sort_by(|one, other| one.percent.total_cmp(&other.percent));
-        separate(&mut ends);
+        let named = lines.filter(|(_, line)| size == Size::Large && line.max_value() > 0.0);
+        let mut positions: Vec<_> = named.filter_map(end).collect();
+        positions.sort_by(|one, other| one.percent.total_cmp(&other.percent));
+        spread_labels(&mut positions);
         html! {
             <>
                 <>{ for self.scale.ticks.iter().map(tick) }</>
                 if let Some(limit) = limit {
-                    { at("plot-limit-name", self.scale.percent(limit.value), &limit.label) }
+                    { positioned("plot-limit-name", self.scale.percent(limit.value), &limit.label) }
                 }
-                <>{ for ends.iter().map(name) }</>
+                <>{ for positions.iter().map(name) }</>
             </>
         }
     }
 }
 
-/// Where the name of a line stands, in percent from the left and from the upper edge.
+/// The position of a series label, in percent from the left and top edges.
 #[derive(Default)]
-struct End {
-    /// The index of the line.
-    place: usize,
+struct LabelPosition {
+    /// The index of the series.
+    index: usize,
     left: f64,
     percent: f64,
 }
 
-/// Moves the sorted names apart, within the chart's height.
-fn separate(ends: &mut [End]) {
-    let gap = NAME_PERCENT.min(100.0 / ends.len() as f64);
+/// Spreads out labels, sorted from top to bottom, so that they fit the chart without overlapping.
+fn spread_labels(positions: &mut [LabelPosition]) {
+    let gap = LABEL_HEIGHT_PERCENT.min(100.0 / positions.len() as f64);
     let mut highest = 0.0;
-    for end in ends.iter_mut() {
+    for end in positions.iter_mut() {
         end.percent = end.percent.max(highest);
         highest = end.percent + gap;
     }
     let mut lowest = 100.0;
-    for end in ends.iter_mut().rev() {
+    for end in positions.iter_mut().rev() {
         end.percent = end.percent.min(lowest);
         lowest = end.percent - gap;
     }
 }
 
-fn canvas(paths: Html) -> Html {
+fn svg_canvas(paths: Html) -> Html {
     html! {
         <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">{ paths }</svg>
     }
 }
 
-fn series_class(place: usize) -> String {
-    format!("series-{}", place % STYLES)
+fn series_class(index: usize) -> String {
+    format!("series-{}", index % SERIES_STYLES)
 }
 
-fn line_class(place: usize) -> Classes {
-    classes!("plot-line", series_class(place))
+fn line_class(index: usize) -> Classes {
+    classes!("plot-line", series_class(index))
 }
 
 #[cfg(test)]
@@ -224,7 +231,7 @@ mod tests {
     fn a_step_without_a_value_is_a_gap_and_not_zero() {
         let values = [(0, 4.0), (10_000, 2.0), (30_000, 4.0)].into();
         let lines = vec![Series { values, ..Series::default() }];
-        let plot = Plot { unit: Unit::Count, lines, limit: None, without: Vec::new() };
+        let plot = Plot { unit: Unit::Count, lines, limit: None, missing_members: Vec::new() };
         let chart = Chart::new(plot, Axis { from: 0, until: 50_000, step: 10_000 }, Size::Small);
         let path = |is_area| chart.path(&chart.plot.lines[0], is_area);
         assert_eq!(path(false), "M10.00 0.0h0.1L30.00 50.0M70.00 0.0h0.1");
@@ -232,9 +239,10 @@ mod tests {
     }
 
     #[test]
-    fn the_names_of_lines_that_end_together_are_apart() {
-        let mut ends = [5.0, 99.0, 100.0].map(|percent| End { percent, ..End::default() });
-        separate(&mut ends);
-        assert_eq!(ends.map(|end| end.percent), [5.0, 100.0 - NAME_PERCENT, 100.0]);
+    fn labels_of_lines_that_end_close_together_do_not_overlap() {
+        let mut positions =
+            [5.0, 99.0, 100.0].map(|percent| LabelPosition { percent, ..LabelPosition::default() });
+        spread_labels(&mut positions);
+        assert_eq!(positions.map(|end| end.percent), [5.0, 100.0 - LABEL_HEIGHT_PERCENT, 100.0]);
     }
 }

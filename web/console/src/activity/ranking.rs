@@ -1,4 +1,4 @@
-//! A table of requests by caller or by prefix, which the user can sort.
+//! A sortable table of request counts by caller or by prefix.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use coracle_api::console::RequestCounts;
 use yew::prelude::*;
 
-use crate::parts;
-use crate::place::Place;
-use crate::words::{self, activity as text};
+use crate::location::Location;
+use crate::strings::{self, activity as text};
+use crate::widgets;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Column {
@@ -30,7 +30,7 @@ impl Column {
         Column::Failed,
     ];
 
-    /// Its name in addresses.
+    /// The column's name in URLs.
     pub(crate) fn id(self) -> &'static str {
         match self {
             Column::Writes => "writes",
@@ -42,7 +42,7 @@ impl Column {
         }
     }
 
-    fn of(self, counts: &RequestCounts) -> u64 {
+    fn value(self, counts: &RequestCounts) -> u64 {
         match self {
             Column::Writes => counts.writes,
             Column::WrittenBytes => counts.written_bytes,
@@ -54,9 +54,10 @@ impl Column {
     }
 }
 
-/// Adds up the members' rows with the same key. `name` draws the first cell of a row.
+/// Renders the table, summing the members' rows that have the same key. `name` renders the first
+/// cell of a row.
 pub(super) fn ranking<'a, K: Ord + 'a>(
-    place: &Place,
+    location: &Location,
     title: &str,
     columns: &[Column],
     rows: impl Iterator<Item = &'a (K, RequestCounts)>,
@@ -67,14 +68,14 @@ pub(super) fn ranking<'a, K: Ord + 'a>(
         sums.entry(key).or_default().add(counts);
     }
     if sums.is_empty() {
-        return parts::faint(words::NONE);
+        return widgets::faint(strings::NONE);
     }
-    let sort = place.sort.filter(|column| columns.contains(column)).unwrap_or(Column::Writes);
+    let sort = location.sort.filter(|column| columns.contains(column)).unwrap_or(Column::Writes);
     let mut sums = Vec::from_iter(sums);
-    sums.sort_by_key(|(_, counts)| Reverse((sort.of(counts), counts.read_bytes)));
-    let heads = columns.iter().map(|&column| {
-        let target = Place { sort: Some(column), ..place.clone() };
-        let link = parts::choice(&target, text::column(column), column == sort);
+    sums.sort_by_key(|(_, counts)| Reverse((sort.value(counts), counts.read_bytes)));
+    let headers = columns.iter().map(|&column| {
+        let target = Location { sort: Some(column), ..location.clone() };
+        let link = widgets::tab_link(&target, text::column(column), column == sort);
         html! { <th scope="col">{ link }</th> }
     });
     let rows = sums.iter().map(|(key, counts)| {
@@ -83,7 +84,7 @@ pub(super) fn ranking<'a, K: Ord + 'a>(
     });
     html! {
         <table class="rows">
-            <thead><tr><th scope="col">{ title }</th>{ for heads }</tr></thead>
+            <thead><tr><th scope="col">{ title }</th>{ for headers }</tr></thead>
             <tbody>{ for rows }</tbody>
         </table>
     }
@@ -91,8 +92,8 @@ pub(super) fn ranking<'a, K: Ord + 'a>(
 
 fn cell(column: Column, counts: &RequestCounts) -> Html {
     let amount = match column {
-        Column::WrittenBytes | Column::ReadBytes => words::format_size(column.of(counts)),
-        _ => words::format_count(column.of(counts)),
+        Column::WrittenBytes | Column::ReadBytes => strings::format_size(column.value(counts)),
+        _ => strings::format_count(column.value(counts)),
     };
     html! {
         <td data-label={text::column(column)}>

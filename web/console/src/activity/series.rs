@@ -1,41 +1,41 @@
-//! Computes the lines of the charts from the members' samples.
+//! Computes the charts' data series from the members' samples.
 
 use std::collections::BTreeMap;
 
 use coracle_api::console::{MemberResponse, Sample, Timeline, Timing};
 
 use super::name;
-use super::names::shortened;
+use super::names::shorten_names;
 use super::scale::Unit;
-use crate::place::Tab;
-use crate::words::charts as text;
-use crate::words::warnings::SLOW_SYNC_MS;
+use crate::location::Tab;
+use crate::strings::charts as text;
+use crate::strings::warnings::SLOW_SYNC_MS;
 
 type Member = MemberResponse<Timeline>;
 
-/// Five members have ten links, which one chart cannot tell apart.
+/// The maximum number of links in a chart. Five members have ten, which would be unreadable.
 const LINKS_MAX: usize = 5;
 
-/// The characters of a member's name at the end of its own line, and of a link's line.
+/// The maximum length of a member's name in the label of its own series, and of a link's series.
 const NAME_MAX: usize = 12;
 const LINK_END_MAX: usize = 6;
 
-/// What a chart shows.
+/// The metric that a chart shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Measure {
+pub(crate) enum Metric {
     Requests,
     AllRequests,
     RequestsByKind,
     Traffic,
     Written,
-    P99,
-    WriteTime,
-    ReadTime,
-    Slowest,
-    Sync,
+    P99Latency,
+    WriteLatency,
+    ReadLatency,
+    MaxLatency,
+    SyncLatency,
     RoundTrip,
     Lag,
-    Processor,
+    Cpu,
     Memory,
     Size,
     LargestSize,
@@ -45,15 +45,15 @@ pub(crate) enum Measure {
     Leases,
 }
 
-pub(super) fn measures(tab: Tab) -> [Measure; 3] {
+pub(super) fn tab_metrics(tab: Tab) -> [Metric; 3] {
     match tab {
-        Tab::Overview => [Measure::P99, Measure::Sync, Measure::Requests],
-        Tab::Requests => [Measure::RequestsByKind, Measure::ReadTime, Measure::Slowest],
-        Tab::Disks => [Measure::Sync, Measure::WriteTime, Measure::Lag],
-        Tab::Network => [Measure::RoundTrip, Measure::Traffic, Measure::Lag],
-        Tab::Processor => [Measure::Processor, Measure::Memory, Measure::Requests],
-        Tab::Store => [Measure::Size, Measure::Keys, Measure::Written],
-        Tab::Connections => [Measure::Connections, Measure::Watchers, Measure::Leases],
+        Tab::Overview => [Metric::P99Latency, Metric::SyncLatency, Metric::Requests],
+        Tab::Requests => [Metric::RequestsByKind, Metric::ReadLatency, Metric::MaxLatency],
+        Tab::Disks => [Metric::SyncLatency, Metric::WriteLatency, Metric::Lag],
+        Tab::Network => [Metric::RoundTrip, Metric::Traffic, Metric::Lag],
+        Tab::Cpu => [Metric::Cpu, Metric::Memory, Metric::Requests],
+        Tab::Store => [Metric::Size, Metric::Keys, Metric::Written],
+        Tab::Connections => [Metric::Connections, Metric::Watchers, Metric::Leases],
     }
 }
 
@@ -61,14 +61,14 @@ pub(crate) struct Plot {
     pub(crate) unit: Unit,
     pub(crate) lines: Vec<Series>,
     pub(crate) limit: Option<Limit>,
-    /// The members that are missing from lines which combine all members.
-    pub(crate) without: Vec<Missing>,
+    /// The members that are missing from series that aggregate all members.
+    pub(crate) missing_members: Vec<MissingMember>,
 }
 
 #[derive(Debug, PartialEq)]
-pub(crate) struct Missing {
+pub(crate) struct MissingMember {
     pub(crate) name: String,
-    /// The time up to which the member is included. Without it, any part of the sum may lack it.
+    /// The time from which the member is missing. If `None`, it may be missing at any time.
     pub(crate) since_ms: Option<u64>,
 }
 
@@ -80,108 +80,111 @@ pub(crate) struct Limit {
 #[derive(Default)]
 pub(crate) struct Series {
     pub(crate) name: String,
-    /// The name at the end of the line, which has little room.
+    /// The short name shown at the end of the line.
     pub(crate) label: String,
-    /// By the beginning of their step. A step in which nothing was measured has none.
+    /// Keyed by the start of the step. Steps in which nothing was measured have no entry.
     pub(crate) values: BTreeMap<u64, f64>,
-    /// Why a member can have no values.
-    pub(crate) absence: Option<Absence>,
+    /// Why the member's values may be missing.
+    pub(crate) missing_reason: Option<MissingReason>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Absence {
-    NoAnswer,
-    /// Its release or its flags leave the measure out.
+pub(crate) enum MissingReason {
+    NoResponse,
+    /// The member does not record this metric, because of its release or its flags.
     NotRecorded,
 }
 
 impl Series {
-    pub(crate) fn most(&self) -> f64 {
+    pub(crate) fn max_value(&self) -> f64 {
         self.values.values().copied().fold(0.0, f64::max)
     }
 }
 
-pub(crate) fn plot(measure: Measure, members: &[Member], quota: Option<u64>) -> Plot {
-    let plain = |unit, lines| Plot { unit, lines, limit: None, without: Vec::new() };
-    let each = |unit, value: fn(&Sample) -> Option<f64>| {
+pub(crate) fn plot(metric: Metric, members: &[Member], quota: Option<u64>) -> Plot {
+    let plain = |unit, lines| Plot { unit, lines, limit: None, missing_members: Vec::new() };
+    let per_member = |unit, value: fn(&Sample) -> Option<f64>| {
         let lines = members.iter().zip(labels(members, NAME_MAX));
-        plain(unit, lines.map(|(member, label)| line(measure, member, label, value)).collect())
+        plain(
+            unit,
+            lines.map(|(member, label)| member_series(metric, member, label, value)).collect(),
+        )
     };
-    let combined = |unit, lines| Plot { without: missing(members), ..plain(unit, lines) };
+    let combined = |unit, lines| Plot { missing_members: missing(members), ..plain(unit, lines) };
     let quota = quota.map(|bytes| Limit { value: bytes as f64, label: text::QUOTA.to_owned() });
-    match measure {
-        Measure::Requests => each(Unit::PerSecond, request_rate),
-        Measure::AllRequests => combined(Unit::PerSecond, vec![rate(members, "", requests)]),
-        Measure::RequestsByKind => combined(Unit::PerSecond, kinds(members)),
-        Measure::Traffic => {
-            let read = rate(members, text::READ, |it| it.read_bytes);
-            let written = rate(members, text::WRITTEN, |it| it.written_bytes);
+    match metric {
+        Metric::Requests => per_member(Unit::PerSecond, request_rate),
+        Metric::AllRequests => combined(Unit::PerSecond, vec![total_rate(members, "", requests)]),
+        Metric::RequestsByKind => combined(Unit::PerSecond, rates_by_kind(members)),
+        Metric::Traffic => {
+            let read = total_rate(members, text::READ, |it| it.read_bytes);
+            let written = total_rate(members, text::WRITTEN, |it| it.written_bytes);
             combined(Unit::BytesPerSecond, vec![read, written])
         }
-        Measure::Written => each(Unit::BytesPerSecond, |it| per_second(it, it.written_bytes)),
-        Measure::P99 => each(Unit::Millis, Sample::p99_ms),
-        Measure::WriteTime => each(Unit::Millis, |it| mean(it.writes())),
-        Measure::ReadTime => each(Unit::Millis, |it| mean(it.reads)),
-        Measure::Slowest => {
-            each(Unit::Millis, |it| (it.longest_us > 0).then(|| it.longest_us as f64 / 1e3))
+        Metric::Written => per_member(Unit::BytesPerSecond, |it| per_second(it, it.written_bytes)),
+        Metric::P99Latency => per_member(Unit::Millis, Sample::p99_ms),
+        Metric::WriteLatency => per_member(Unit::Millis, |it| mean(it.writes())),
+        Metric::ReadLatency => per_member(Unit::Millis, |it| mean(it.reads)),
+        Metric::MaxLatency => {
+            per_member(Unit::Millis, |it| (it.longest_us > 0).then(|| it.longest_us as f64 / 1e3))
         }
-        Measure::Sync => {
-            let limit = Limit { value: SLOW_SYNC_MS, label: text::warns_at(SLOW_SYNC_MS) };
-            Plot { limit: Some(limit), ..each(Unit::Millis, |it| mean(it.syncs)) }
+        Metric::SyncLatency => {
+            let limit = Limit { value: SLOW_SYNC_MS, label: text::threshold_label(SLOW_SYNC_MS) };
+            Plot { limit: Some(limit), ..per_member(Unit::Millis, |it| mean(it.syncs)) }
         }
-        Measure::RoundTrip => plain(Unit::Millis, slowest_links(members)),
-        Measure::Lag => each(Unit::Count, |it| Some(it.lag as f64)),
-        Measure::Processor => each(Unit::Percent, |it| Some(per_second(it, it.cpu_us)? / 1e4)),
-        Measure::Memory => each(Unit::Bytes, |it| Some(it.memory? as f64)),
-        Measure::Size => Plot { limit: quota, ..each(Unit::Bytes, |it| Some(it.size as f64)) },
-        Measure::LargestSize => {
+        Metric::RoundTrip => plain(Unit::Millis, slowest_links(members)),
+        Metric::Lag => per_member(Unit::Count, |it| Some(it.lag as f64)),
+        Metric::Cpu => per_member(Unit::Percent, |it| Some(per_second(it, it.cpu_us)? / 1e4)),
+        Metric::Memory => per_member(Unit::Bytes, |it| Some(it.memory? as f64)),
+        Metric::Size => Plot { limit: quota, ..per_member(Unit::Bytes, |it| Some(it.size as f64)) },
+        Metric::LargestSize => {
             Plot { limit: quota, ..combined(Unit::Bytes, vec![largest_size(members)]) }
         }
-        Measure::Keys => each(Unit::Count, |it| Some(it.keys as f64)),
-        Measure::Watchers => each(Unit::Count, |it| Some(it.watchers as f64)),
-        Measure::Connections => each(Unit::Count, |it| Some(it.connections? as f64)),
-        Measure::Leases => each(Unit::Count, |it| Some(it.leases? as f64)),
+        Metric::Keys => per_member(Unit::Count, |it| Some(it.keys as f64)),
+        Metric::Watchers => per_member(Unit::Count, |it| Some(it.watchers as f64)),
+        Metric::Connections => per_member(Unit::Count, |it| Some(it.connections? as f64)),
+        Metric::Leases => per_member(Unit::Count, |it| Some(it.leases? as f64)),
     }
 }
 
-fn labels(members: &[Member], most: usize) -> Vec<String> {
-    shortened(&members.iter().map(name).collect::<Vec<_>>(), most)
+fn labels(members: &[Member], max_chars: usize) -> Vec<String> {
+    shorten_names(&members.iter().map(name).collect::<Vec<_>>(), max_chars)
 }
 
-fn missing(members: &[Member]) -> Vec<Missing> {
+fn missing(members: &[Member]) -> Vec<MissingMember> {
     let start = |member: &Member| samples(member).next().map(|it| it.at_ms);
     let first = members.iter().filter_map(start).min().unwrap_or(0);
     let one = |member: &Member| {
         let step_ms = member.answer.as_ref().map_or(0, |it| it.step_ms);
-        let is_whole = start(member).is_some_and(|start| start <= first + step_ms);
+        let is_complete = start(member).is_some_and(|start| start <= first + step_ms);
         let end_ms = samples(member).last().map(|it| it.at_ms + it.millis.min(step_ms));
-        Missing { name: name(member), since_ms: end_ms.filter(|_| is_whole) }
+        MissingMember { name: name(member), since_ms: end_ms.filter(|_| is_complete) }
     };
     members.iter().filter(|it| it.answer.is_none() || it.error.is_some()).map(one).collect()
 }
 
-fn line(
-    measure: Measure,
+fn member_series(
+    metric: Metric,
     member: &Member,
     label: String,
     value: fn(&Sample) -> Option<f64>,
 ) -> Series {
     let values: BTreeMap<_, _> =
         samples(member).filter_map(|it| Some((it.at_ms, value(it)?))).collect();
-    let is_omitted = match measure {
-        Measure::P99 => samples(member).any(lacks_p99),
-        Measure::Memory | Measure::Connections | Measure::Leases => samples(member).count() > 0,
+    let is_omitted = match metric {
+        Metric::P99Latency => samples(member).any(lacks_p99),
+        Metric::Memory | Metric::Connections | Metric::Leases => samples(member).count() > 0,
         _ => false,
     };
-    let absence = match &member.answer {
-        _ if member.error.is_some() => Some(Absence::NoAnswer),
-        None => Some(Absence::NotRecorded),
-        Some(_) => (values.is_empty() && is_omitted).then_some(Absence::NotRecorded),
+    let missing_reason = match &member.answer {
+        _ if member.error.is_some() => Some(MissingReason::NoResponse),
+        None => Some(MissingReason::NotRecorded),
+        Some(_) => (values.is_empty() && is_omitted).then_some(MissingReason::NotRecorded),
     };
-    Series { name: name(member), label, values, absence }
+    Series { name: name(member), label, values, missing_reason }
 }
 
-/// Whether the sample is from 0.3.0, which counts requests without their durations.
+/// Whether the sample is from release 0.3.0, which counts requests but not their latencies.
 pub(crate) fn lacks_p99(sample: &Sample) -> bool {
     sample.durations.is_empty() && sample.reads.plus(sample.writes()).count > 0
 }
@@ -206,26 +209,26 @@ fn per_second(sample: &Sample, amount: u64) -> Option<f64> {
     (sample.millis > 0).then(|| amount as f64 * 1e3 / sample.millis as f64)
 }
 
-fn kinds(members: &[Member]) -> Vec<Series> {
+fn rates_by_kind(members: &[Member]) -> Vec<Series> {
     vec![
-        rate(members, text::READ, |it| it.reads.count),
-        rate(members, text::PUT, |it| it.puts.count),
-        rate(members, text::TXN, |it| it.txns.count),
-        rate(members, text::DELETE, |it| it.deletes.count),
-        rate(members, text::OTHER, |it| it.others),
-        rate(members, text::FAILED, |it| it.failed),
+        total_rate(members, text::READ, |it| it.reads.count),
+        total_rate(members, text::PUT, |it| it.puts.count),
+        total_rate(members, text::TXN, |it| it.txns.count),
+        total_rate(members, text::DELETE, |it| it.deletes.count),
+        total_rate(members, text::OTHER, |it| it.others),
+        total_rate(members, text::FAILED, |it| it.failed),
     ]
 }
 
-/// The amount in a second, of all members together.
-fn rate(members: &[Member], name: &str, amount: fn(&Sample) -> u64) -> Series {
+/// The per-second rate of `amount`, summed over all members.
+fn total_rate(members: &[Member], name: &str, amount: fn(&Sample) -> u64) -> Series {
     let mut values = BTreeMap::new();
     for sample in members.iter().flat_map(samples) {
-        if let Some(rate) = per_second(sample, amount(sample)) {
-            *values.entry(sample.at_ms).or_default() += rate;
+        if let Some(total_rate) = per_second(sample, amount(sample)) {
+            *values.entry(sample.at_ms).or_default() += total_rate;
         }
     }
-    Series { name: name.to_owned(), label: name.to_owned(), values, absence: None }
+    Series { name: name.to_owned(), label: name.to_owned(), values, missing_reason: None }
 }
 
 fn largest_size(members: &[Member]) -> Series {
@@ -237,41 +240,42 @@ fn largest_size(members: &[Member]) -> Series {
     Series { values, ..Series::default() }
 }
 
-/// In the order of the members, so that a link keeps its colour while the same links are shown.
+/// The series of the slowest links. They are in member order, so that a link keeps its colour as
+/// long as the same links are shown.
 fn slowest_links(members: &[Member]) -> Vec<Series> {
     let mut links = Vec::new();
     let ends: Vec<_> = members.iter().zip(labels(members, LINK_END_MAX)).collect();
-    for (place, (one, from)) in ends.iter().enumerate() {
+    for (index, (one, from)) in ends.iter().enumerate() {
         let link = |(other, to): &(&Member, String)| round_trip(one, other, format!("{from}–{to}"));
-        links.extend(ends[place + 1..].iter().map(link));
+        links.extend(ends[index + 1..].iter().map(link));
     }
     let mut ranked: Vec<_> = links.into_iter().enumerate().collect();
-    ranked.sort_by(|(_, one), (_, other)| other.most().total_cmp(&one.most()));
+    ranked.sort_by(|(_, one), (_, other)| other.max_value().total_cmp(&one.max_value()));
     ranked.truncate(LINKS_MAX);
-    ranked.sort_by_key(|(place, _)| *place);
+    ranked.sort_by_key(|(index, _)| *index);
     ranked.into_iter().map(|(_, link)| link).collect()
 }
 
-/// Both members measure their link, and the line has the shorter time.
+/// The round-trip time of a link. Both members measure it, and the series takes the minimum.
 fn round_trip(one: &Member, other: &Member, label: String) -> Series {
     let mut values = BTreeMap::new();
     for (from, to) in [(one, other), (other, one)] {
         for sample in samples(from) {
             let trips = sample.round_trips.iter().find(|(peer, _)| *peer == to.id);
             if let Some(took) = trips.and_then(|(_, timing)| mean(*timing)) {
-                let least = values.entry(sample.at_ms).or_insert(took);
-                *least = took.min(*least);
+                let min = values.entry(sample.at_ms).or_insert(took);
+                *min = took.min(*min);
             }
         }
     }
-    Series { name: format!("{}–{}", name(one), name(other)), label, values, absence: None }
+    Series { name: format!("{}–{}", name(one), name(other)), label, values, missing_reason: None }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Has made ten puts in five seconds, and as many round trips to `peer`.
+    /// A member that has served ten puts in five seconds, and made ten round trips to `peer`.
     fn member(id: &str, peer: &str, micros: u64) -> Member {
         let puts = Timing { count: 10, micros };
         let round_trips = vec![(peer.into(), puts)];
@@ -280,58 +284,69 @@ mod tests {
         MemberResponse { id: id.into(), answer, ..MemberResponse::default() }
     }
 
-    fn find(measure: Measure, members: &[Member], name: &str) -> Series {
-        plot(measure, members, None).lines.into_iter().find(|line| line.name == name).unwrap()
+    fn find(metric: Metric, members: &[Member], name: &str) -> Series {
+        plot(metric, members, None)
+            .lines
+            .into_iter()
+            .find(|member_series| member_series.name == name)
+            .unwrap()
     }
 
     #[test]
-    fn rates_are_added_and_a_link_has_its_shorter_round_trip() {
+    fn rates_are_summed_and_a_link_uses_the_lower_round_trip_time() {
         let members = [member("a", "b", 30_000), member("b", "a", 90_000)];
-        let value = |measure, name| find(measure, &members, name).values.get(&0).copied();
-        assert_eq!(value(Measure::RequestsByKind, "put"), Some(4.0));
-        assert_eq!(value(Measure::RoundTrip, "a–b"), Some(3.0));
-        assert_eq!(value(Measure::WriteTime, "b"), Some(9.0));
-        assert_eq!(value(Measure::ReadTime, "b"), None);
+        let value = |metric, name| find(metric, &members, name).values.get(&0).copied();
+        assert_eq!(value(Metric::RequestsByKind, "put"), Some(4.0));
+        assert_eq!(value(Metric::RoundTrip, "a–b"), Some(3.0));
+        assert_eq!(value(Metric::WriteLatency, "b"), Some(9.0));
+        assert_eq!(value(Metric::ReadLatency, "b"), None);
     }
 
     #[test]
-    fn what_is_absent_has_a_reason_and_no_values_and_makes_sums_partial() {
-        let silent = MemberResponse {
+    fn missing_data_has_a_reason_and_marks_sums_as_partial() {
+        let unresponsive = MemberResponse {
             id: "b".into(),
             error: Some("timed out".into()),
             ..MemberResponse::default()
         };
-        let members = [member("a", "b", 30_000), silent];
-        for (measure, name, absence) in [
-            (Measure::Requests, "b", Some(Absence::NoAnswer)),
-            (Measure::P99, "a", Some(Absence::NotRecorded)),
-            (Measure::Memory, "a", Some(Absence::NotRecorded)),
-            (Measure::ReadTime, "a", None),
+        let members = [member("a", "b", 30_000), unresponsive];
+        for (metric, name, missing_reason) in [
+            (Metric::Requests, "b", Some(MissingReason::NoResponse)),
+            (Metric::P99Latency, "a", Some(MissingReason::NotRecorded)),
+            (Metric::Memory, "a", Some(MissingReason::NotRecorded)),
+            (Metric::ReadLatency, "a", None),
         ] {
-            let line = find(measure, &members, name);
-            assert_eq!((line.absence, line.values.len()), (absence, 0), "{measure:?}");
+            let member_series = find(metric, &members, name);
+            assert_eq!(
+                (member_series.missing_reason, member_series.values.len()),
+                (missing_reason, 0),
+                "{metric:?}"
+            );
         }
         assert_eq!(
-            plot(Measure::AllRequests, &members, None).without,
-            [Missing { name: "b".into(), since_ms: None }]
+            plot(Metric::AllRequests, &members, None).missing_members,
+            [MissingMember { name: "b".into(), since_ms: None }]
         );
-        assert!(plot(Measure::Requests, &members, None).without.is_empty());
+        assert!(plot(Metric::Requests, &members, None).missing_members.is_empty());
     }
 
     #[test]
-    fn a_sum_includes_a_silent_member_for_as_long_as_its_past_was_kept() {
-        let mut kept = MemberResponse { error: Some("timed out".into()), ..member("b", "a", 1) };
-        kept.answer.as_mut().unwrap().step_ms = 5_000;
-        let sum = plot(Measure::AllRequests, &[member("a", "b", 1), kept], None);
+    fn a_sum_includes_the_cached_history_of_an_unresponsive_member() {
+        let mut cached = MemberResponse { error: Some("timed out".into()), ..member("b", "a", 1) };
+        cached.answer.as_mut().unwrap().step_ms = 5_000;
+        let sum = plot(Metric::AllRequests, &[member("a", "b", 1), cached], None);
         assert_eq!(sum.lines[0].values, [(0, 4.0)].into());
-        assert_eq!(sum.without, [Missing { name: "b".into(), since_ms: Some(5_000) }]);
+        assert_eq!(
+            sum.missing_members,
+            [MissingMember { name: "b".into(), since_ms: Some(5_000) }]
+        );
     }
 
     #[test]
     fn the_slowest_link_of_five_members_is_among_those_shown() {
         let mut members = ["a", "b", "c", "d", "e"].map(|id| member(id, "a", 1_000));
         members[4] = member("e", "d", 900_000);
-        assert_eq!(plot(Measure::RoundTrip, &members, None).lines.len(), LINKS_MAX);
-        assert_eq!(find(Measure::RoundTrip, &members, "d–e").most(), 90.0);
+        assert_eq!(plot(Metric::RoundTrip, &members, None).lines.len(), LINKS_MAX);
+        assert_eq!(find(Metric::RoundTrip, &members, "d–e").max_value(), 90.0);
     }
 }

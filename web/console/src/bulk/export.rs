@@ -1,4 +1,5 @@
-//! Saves the keys of a prefix at one revision, in the form of `etcdctl get --prefix -w json`.
+//! Exports the keys under a prefix at one revision, in the format of `etcdctl get --prefix -w
+//! json`.
 
 use coracle_api::console::{Data, Export};
 use serde::Serialize;
@@ -8,16 +9,16 @@ use super::FILE_BYTES_MAX;
 use crate::api::{Api, Error};
 use crate::browser::Download;
 use crate::load::use_progress;
-use crate::parts;
-use crate::words::bulk as text;
+use crate::strings::bulk as text;
+use crate::widgets;
 
-/// How many bytes of the prefix are used for the file's name.
+/// The maximum number of bytes of the prefix that are used in the file name.
 const NAME_BYTES_MAX: usize = 80;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) prefix: Data,
-    /// 0 is the current one.
+    /// The revision to export, or 0 for the current one.
     pub(crate) revision: i64,
 }
 
@@ -46,7 +47,7 @@ async fn export(api: &Api, mut request: Export, report: &Callback<String>) -> Re
         for kv in page.kvs {
             let entry = Entry { key: kv.key, value: kv.value, leased: kv.lease != 0 };
             lines += if keys == 0 { "\n" } else { ",\n" };
-            lines += &serde_json::to_string(&entry).expect("texts and a flag are valid JSON");
+            lines += &serde_json::to_string(&entry).expect("strings and a flag always serialize");
             keys += 1;
         }
         bytes += lines.len();
@@ -54,7 +55,7 @@ async fn export(api: &Api, mut request: Export, report: &Callback<String>) -> Re
             return Err(Error::ClientSide(text::TOO_LARGE.into()));
         }
         file.append(&lines)?;
-        report.emit(text::read(keys));
+        report.emit(text::read_progress(keys));
         request.revision = page.revision;
         request.from = page.next;
         if request.from.is_none() {
@@ -66,13 +67,16 @@ async fn export(api: &Api, mut request: Export, report: &Callback<String>) -> Re
     file.append("\n]}\n")?;
     file.offer(&file_name(&request.prefix, revision))?;
     Ok(html! {
-        <>{ parts::status(&text::exported(keys, revision)) }{ parts::faint(text::HAS_SECRETS) }</>
+        <>
+            { widgets::status(&text::exported(keys, revision)) }
+            { widgets::faint(text::HAS_SECRETS) }
+        </>
     })
 }
 
 fn file_name(prefix: &[u8], revision: i64) -> String {
     let start = String::from_utf8_lossy(&prefix[..prefix.len().min(NAME_BYTES_MAX)]);
-    let words = start.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let words = start.split(|ch: char| !ch.is_ascii_alphanumeric() && ch != '_');
     let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
     format!("{}-{revision}.json", if name.is_empty() { "keys" } else { &name })
 }

@@ -18,8 +18,8 @@ use super::preview::Preview;
 use crate::api::{Api, Error};
 use crate::browser;
 use crate::load::use_progress;
-use crate::parts::{self, faint};
-use crate::words::bulk as text;
+use crate::strings::bulk as text;
+use crate::widgets::{self, faint};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -36,19 +36,19 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
     if file.size() > FILE_BYTES_MAX as f64 {
         return Err(Error::ClientSide(text::TOO_LARGE.into()));
     }
-    let entries = parse(&browser::read(file).await?)
-        .map_err(|reason| Error::ClientSide(text::no_export(&file.name(), &reason)))?;
+    let entries = parse(&browser::read_file(file).await?)
+        .map_err(|reason| Error::ClientSide(text::invalid_export(&file.name(), &reason)))?;
     let count = entries.len();
-    let most = api.call(&GetSession {}).await?.max_put_bytes.unwrap_or(u64::MAX);
+    let max_bytes = api.call(&GetSession {}).await?.max_put_bytes.unwrap_or(u64::MAX);
     let (entries, too_large): (Vec<_>, Vec<_>) =
-        entries.into_iter().partition(|it| (it.key.len() + it.value.len()) as u64 <= most);
+        entries.into_iter().partition(|it| (it.key.len() + it.value.len()) as u64 <= max_bytes);
     report.emit(text::comparing_file(count));
     let mut compared = Vec::new();
     for batch in batches(&entries, |it| it.key.len() + it.value.len()) {
         let pairs = batch.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
         compared.extend(api.call(&CompareKeys { pairs }).await?);
     }
-    // etcdctl omits an empty value, so such a file may also be a complete export.
+    // etcdctl omits empty values, so a file without values may still be a complete export.
     let has_only_keys = entries.iter().all(|it| it.value.is_empty());
     let mut steps = Vec::new();
     let mut leased = 0;
@@ -59,18 +59,23 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
             _ => Effect::Change,
         };
         leased += usize::from(entry.is_leased && effect == Effect::Create);
-        steps.push(Step { key: entry.key, value: entry.value, seen: stored.mod_revision, effect });
+        steps.push(Step {
+            key: entry.key,
+            value: entry.value,
+            mod_revision: stored.mod_revision,
+            effect,
+        });
     }
     let changed = steps.len();
     Ok(html! {
         <Preview plan={Rc::new(Plan { source: Source::File, steps })} can_write=true>
-            { faint(&text::about_file(&file.name(), count, count - changed - too_large.len())) }
+            { faint(&text::file_summary(&file.name(), count, count - changed - too_large.len())) }
             if !too_large.is_empty() {
-                { parts::problem(Some(&text::too_large(too_large.len(), most))) }
-                { parts::first_keys(too_large.iter().map(|entry| parts::key(&entry.key))) }
+                { widgets::error_message(Some(&text::too_large(too_large.len(), max_bytes))) }
+                { widgets::truncated_key_list(too_large.iter().map(|it| widgets::key(&it.key))) }
             }
-            if has_only_keys && changed > 0 { { faint(text::ONLY_KEYS) } }
-            if leased > 0 { { faint(&text::lose_leases(leased)) } }
+            if has_only_keys && changed > 0 { { faint(text::KEYS_ONLY_HINT) } }
+            if leased > 0 { { faint(&text::leases_dropped(leased)) } }
         </Preview>
     })
 }
@@ -84,52 +89,53 @@ struct Entry {
 
 #[derive(Deserialize)]
 #[serde(expecting = "an object with a list \"kvs\"")]
-struct Written {
+struct ExportFile {
     header: Option<IgnoredAny>,
     /// etcdctl omits an empty list.
-    kvs: Option<Vec<WrittenEntry>>,
-    /// Whether a limit has left keys out.
+    kvs: Option<Vec<ExportEntry>>,
+    /// Whether `--limit` truncated the output.
     #[serde(default)]
     more: bool,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, expecting = "an object with a key and a value")]
-struct WrittenEntry {
+struct ExportEntry {
     key: String,
     value: String,
-    /// A number from etcdctl, or a text from the JSON gateway.
+    /// A number from etcdctl, or a string from the JSON gateway.
     lease: Value,
-    /// The console writes this instead.
+    /// The console's exports have this flag instead of `lease`.
     leased: bool,
 }
 
-/// An error is the reason for the user.
+/// Parses an exported file. The error is a message for the user.
 fn parse(json: &str) -> Result<Vec<Entry>, String> {
-    // The parser would quote a text in full, and accept a list in place of the object.
+    // serde would quote a whole string in its error, and would accept an array in place of the
+    // object.
     if json.trim_start().starts_with(['"', '[']) {
-        return Err(text::NO_LIST.into());
+        return Err(text::NO_KVS_LIST.into());
     }
-    let Written { header, kvs, more } =
+    let ExportFile { header, kvs, more } =
         serde_json::from_str(json).map_err(|error| error.to_string())?;
     if more {
-        return Err(text::IS_CUT.into());
+        return Err(text::TRUNCATED.into());
     }
-    let kvs = kvs.or(header.map(|_| Vec::new())).ok_or(text::NO_LIST)?;
+    let kvs = kvs.or(header.map(|_| Vec::new())).ok_or(text::NO_KVS_LIST)?;
     let mut keys = HashSet::new();
     let mut entries = Vec::new();
-    for (written, number) in kvs.into_iter().zip(1..) {
-        let key = BASE64_STANDARD.decode(&written.key).ok().filter(|key| !key.is_empty());
-        let value = BASE64_STANDARD.decode(&written.value).ok();
+    for (raw, number) in kvs.into_iter().zip(1..) {
+        let key = BASE64_STANDARD.decode(&raw.key).ok().filter(|key| !key.is_empty());
+        let value = BASE64_STANDARD.decode(&raw.value).ok();
         let (key, value) = key.zip(value).ok_or_else(|| text::not_base64(number))?;
-        if !keys.insert(written.key) {
+        if !keys.insert(raw.key) {
             return Err(text::repeated_key(number));
         }
-        let has_lease = !written.lease.is_null() && written.lease != 0 && written.lease != "0";
+        let has_lease = !raw.lease.is_null() && raw.lease != 0 && raw.lease != "0";
         entries.push(Entry {
             key: Data(key),
             value: Data(value),
-            is_leased: has_lease || written.leased,
+            is_leased: has_lease || raw.leased,
         });
     }
     Ok(entries)
@@ -140,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_etcdctl_the_gateway_and_the_console_are_read() {
+    fn exports_from_etcdctl_the_gateway_and_the_console_are_parsed() {
         let json = r#"{"kvs":[{"key":"YQ==","lease":7587869753155676165},{"key":"Yg==","lease":"7"},
             {"key":"Yw==","leased":true},{"key":"ZA==","lease":"0"},{"key":"ZQ=="}]}"#;
         let leased: Vec<_> = parse(json).unwrap().iter().map(|it| it.is_leased).collect();
@@ -149,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_refused_with_a_reason() {
+    fn invalid_files_are_rejected_with_a_reason() {
         for (json, reason) in [
             ("{}", "no \"kvs\" list"),
             (r#"{"kvs":[{"key":"YQ=="}],"more":true,"count":2}"#, "--limit"),

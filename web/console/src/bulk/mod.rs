@@ -1,18 +1,18 @@
-//! Work on many keys: export, import and undo.
+//! Bulk operations: export, import and undo.
 //!
-//! Each component begins its work when it appears, and stops it when it is removed. An import and
-//! an undo first make a [`plan`], which [`preview`] shows and [`writing`] carries out.
+//! Each component starts its work when it is mounted, and cancels it when it is unmounted. Import
+//! and undo first build a [`plan`], which [`preview`] shows and [`apply`] executes.
 
+mod apply;
 mod export;
 mod import;
 mod plan;
 mod preview;
 mod undo;
-mod writing;
 
 pub(crate) use self::export::Exporter;
 pub(crate) use self::import::Importer;
-pub(crate) use self::undo::Undoer;
+pub(crate) use self::undo::UndoPreview;
 
-/// The size of the largest file. The browser holds it in memory.
+/// The maximum file size. The browser holds the whole file in memory.
 const FILE_BYTES_MAX: usize = 256 << 20;

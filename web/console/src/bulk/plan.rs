@@ -1,10 +1,10 @@
-//! What an import or an undo would change, and the requests that carry it out.
+//! The changes that an import or an undo would make, and the requests that apply them.
 
 use coracle_api::console::{Data, Edit, EditKeys, Undo};
 
 use crate::api::{Api, Error};
 
-/// The keys and the bytes in one request. In base64, these bytes take 256 KiB.
+/// The maximum numbers of keys and bytes per request. In base64, these bytes take 256 KiB.
 const BATCH_KEYS_MAX: usize = 128;
 const BATCH_BYTES_MAX: usize = 192 << 10;
 
@@ -24,10 +24,10 @@ pub(super) enum Source {
 #[derive(PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) key: Data,
-    /// The value from a file. In an undo it is empty, because the member reads it itself.
+    /// The value to import. It is empty in an undo, because the member reads the old value itself.
     pub(super) value: Data,
-    /// The key's `mod_revision` in the preview. The member skips a key that has another one.
-    pub(super) seen: i64,
+    /// The key's `mod_revision` at preview time. The member skips the key if it has changed since.
+    pub(super) mod_revision: i64,
     pub(super) effect: Effect,
 }
 
@@ -45,26 +45,26 @@ impl Effect {
 }
 
 impl Source {
-    /// Returns the keys that the member has skipped.
+    /// Writes one batch. Returns the keys that the member skipped.
     pub(super) async fn write(self, api: &Api, batch: &[&Step]) -> Result<Vec<Data>, Error> {
         match self {
             Source::File => {
                 let edits = batch.iter().map(|step| Edit {
                     key: step.key.clone(),
                     value: Some(step.value.clone()),
-                    mod_revision: step.seen,
+                    mod_revision: step.mod_revision,
                 });
                 api.call(&EditKeys { edits: edits.collect() }).await
             }
             Source::Revision(revision) => {
-                let keys = batch.iter().map(|step| (step.key.clone(), step.seen)).collect();
+                let keys = batch.iter().map(|step| (step.key.clone(), step.mod_revision)).collect();
                 api.call(&Undo { revision, keys }).await
             }
         }
     }
 }
 
-/// Divides items among requests. An item that exceeds the limit by itself gets its own request.
+/// Splits items into batches, one per request. An item over the byte limit gets its own batch.
 pub(super) fn batches<T>(mut rest: &[T], size: fn(&T) -> usize) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_limited_in_keys_and_in_bytes() {
+    fn batches_are_limited_by_key_count_and_bytes() {
         let lengths =
             |sizes: &[usize]| batches(sizes, |it| *it).map(<[_]>::len).collect::<Vec<_>>();
         assert_eq!(lengths(&[1; 300]), [128, 128, 44]);

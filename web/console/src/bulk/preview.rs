@@ -1,43 +1,43 @@
-//! Shows a plan, and lets the user choose which of its effects are carried out.
+//! Previews a plan, and lets the user select which kinds of changes to apply.
 
 use std::rc::Rc;
 
 use yew::prelude::*;
 
+use super::apply::ApplyPlan;
 use super::plan::{Effect, Plan, Source, Step};
-use super::writing::Writing;
-use crate::controls::{Details, tick};
-use crate::values::{Difference, Side};
-use crate::words::bulk as text;
-use crate::{escapes, parts};
+use crate::controls::{Details, checkbox};
+use crate::strings::bulk as text;
+use crate::values::{Diff, DiffSide};
+use crate::{escapes, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) plan: Rc<Plan>,
     pub(super) can_write: bool,
-    /// Notes below the plan.
+    /// Notes shown below the plan.
     pub(super) children: Html,
 }
 
 enum Stage {
-    Choosing,
-    Writing,
+    Selecting,
+    Applying,
     Cancelled,
 }
 
 #[component]
 pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
-    let stage = use_state(|| Stage::Choosing);
-    let wanted = use_state(|| Effect::ALL.to_vec());
+    let stage = use_state(|| Stage::Selecting);
+    let selected = use_state(|| Effect::ALL.to_vec());
     match *stage {
         Stage::Cancelled => return Html::default(),
-        Stage::Writing => return html! { <Writing {plan} wanted={wanted.to_vec()} /> },
-        Stage::Choosing if plan.steps.is_empty() => {
-            return html! { <>{ parts::status(text::NO_CHANGE) }{ children.clone() }</> };
+        Stage::Applying => return html! { <ApplyPlan {plan} selected={selected.to_vec()} /> },
+        Stage::Selecting if plan.steps.is_empty() => {
+            return html! { <>{ widgets::status(text::NO_CHANGE) }{ children.clone() }</> };
         }
-        Stage::Choosing => {}
+        Stage::Selecting => {}
     }
-    let mut chosen = Vec::new();
+    let mut selected_labels = Vec::new();
     let mut groups = Vec::new();
     for effect in Effect::ALL {
         let steps: Vec<_> = plan.steps.iter().filter(|step| step.effect == effect).collect();
@@ -45,36 +45,36 @@ pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
             continue;
         }
         let label = text::effect(verb(effect), steps.len());
-        let is_wanted = wanted.contains(&effect);
-        let wanted = wanted.clone();
-        let choose = move |is_wanted: bool| {
-            let others = wanted.iter().copied().filter(|other| *other != effect);
-            wanted.set(others.chain(is_wanted.then_some(effect)).collect());
+        let is_selected = selected.contains(&effect);
+        let selected = selected.clone();
+        let choose = move |is_selected: bool| {
+            let others = selected.iter().copied().filter(|other| *other != effect);
+            selected.set(others.chain(is_selected.then_some(effect)).collect());
         };
         groups.push(html! {
             <div class="stack">
-                { tick(&label, is_wanted, choose) }
-                { parts::first_keys(steps.iter().map(|step| item(plan.source, step))) }
+                { checkbox(&label, is_selected, choose) }
+                { widgets::truncated_key_list(steps.iter().map(|step| item(plan.source, step))) }
             </div>
         });
-        chosen.extend(is_wanted.then_some(label));
+        selected_labels.extend(is_selected.then_some(label));
     }
     let label = if plan.source == Source::File { text::IMPORT } else { text::BRING_BACK };
     let setter = stage.setter();
-    let onclick = move |_| setter.set(Stage::Writing);
+    let onclick = move |_| setter.set(Stage::Applying);
     let cancel = move || stage.set(Stage::Cancelled);
     html! {
         <div class="stack plan" data-testid="plan">
-            { parts::status(&text::would(&chosen)) }
+            { widgets::status(&text::plan_summary(&selected_labels)) }
             if *can_write {
                 <div class="actions">
                     <button type="button" class="primary" data-testid="apply" {onclick}>
                         { label }
                     </button>
-                    { parts::button("cancel-plan", text::CANCEL, cancel) }
+                    { widgets::button("cancel-plan", text::CANCEL, cancel) }
                 </div>
             } else {
-                { parts::faint(text::READ_ONLY) }
+                { widgets::faint(text::READ_ONLY) }
             }
             { for groups }
             { children.clone() }
@@ -93,13 +93,13 @@ fn verb(effect: Effect) -> &'static str {
 
 fn item(source: Source, step: &Step) -> Html {
     let to = match source {
-        Source::File => Side::Given(step.value.clone()),
-        Source::Revision(revision) => Side::AtRevision(revision),
+        Source::File => DiffSide::Value(step.value.clone()),
+        Source::Revision(revision) => DiffSide::AtRevision(revision),
     };
     html! {
-        // The user must see exactly which key is written, however long its name is.
-        <Details summary={html! { <span class="bytes">{ escapes::line(&step.key) }</span> }}>
-            <Difference name={step.key.clone()} from={Side::Current} {to} />
+        // Show the full key, however long, so that the user sees exactly which one is written.
+        <Details summary={html! { <span class="bytes">{ escapes::single_line(&step.key) }</span> }}>
+            <Diff name={step.key.clone()} from={DiffSide::Current} {to} />
         </Details>
     }
 }

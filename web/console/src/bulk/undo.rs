@@ -9,10 +9,11 @@ use super::plan::{Effect, Plan, Source, Step};
 use super::preview::Preview;
 use crate::api::{Api, Error};
 use crate::load::use_progress;
-use crate::parts;
-use crate::words::bulk as text;
+use crate::strings::bulk as text;
+use crate::widgets;
 
-/// The keys and the bytes of their names in a preview, which the page holds in memory.
+/// The maximum number of keys in a preview, and of bytes in their names. Previews are held in
+/// memory.
 const KEYS_MAX: usize = 200_000;
 const NAME_BYTES_MAX: usize = 64 << 20;
 
@@ -23,7 +24,7 @@ pub(crate) struct Props {
 }
 
 #[component]
-pub(crate) fn Undoer(props: &Props) -> Html {
+pub(crate) fn UndoPreview(props: &Props) -> Html {
     let Props { target, can_write } = props.clone();
     use_progress(async move |api, report| {
         let source = Source::Revision(target.revision);
@@ -37,27 +38,27 @@ async fn compare(
     report: &Callback<String>,
 ) -> Result<Vec<UndoStep>, Error> {
     report.emit(text::COMPARING.into());
-    let mut all = Vec::new();
+    let mut undo_steps = Vec::new();
     let mut bytes = 0;
     loop {
         let page = api.call(&request).await?;
         bytes += page.steps.iter().map(|step| step.key.len()).sum::<usize>();
-        all.extend(page.steps);
-        if all.len() > KEYS_MAX || bytes > NAME_BYTES_MAX {
-            return Err(Error::ClientSide(text::TOO_MANY.into()));
+        undo_steps.extend(page.steps);
+        if undo_steps.len() > KEYS_MAX || bytes > NAME_BYTES_MAX {
+            return Err(Error::ClientSide(text::TOO_MANY_KEYS.into()));
         }
-        report.emit(text::differences(all.len()));
+        report.emit(text::compare_progress(undo_steps.len()));
         request.from = page.next;
         if request.from.is_none() {
-            return Ok(all);
+            return Ok(undo_steps);
         }
     }
 }
 
-fn preview(source: Source, all: Vec<UndoStep>, can_write: bool) -> Html {
+fn preview(source: Source, undo_steps: Vec<UndoStep>, can_write: bool) -> Html {
     let mut steps = Vec::new();
     let mut skipped = Vec::new();
-    for step in all {
+    for step in undo_steps {
         let effect = match step.action {
             UndoAction::Create => Effect::Create,
             UndoAction::Change => Effect::Change,
@@ -67,17 +68,17 @@ fn preview(source: Source, all: Vec<UndoStep>, can_write: bool) -> Html {
                 continue;
             }
         };
-        steps.push(Step { key: step.key, value: Data::default(), seen: step.seen, effect });
+        steps.push(Step { key: step.key, value: Data::default(), mod_revision: step.seen, effect });
     }
-    let why = |step: &UndoStep| {
+    let skip_reason = |step: &UndoStep| {
         let reason = step.reason.as_deref().unwrap_or_default();
-        html! { <span>{ parts::key(&step.key) }{ ": " }{ reason }</span> }
+        html! { <span>{ widgets::key(&step.key) }{ ": " }{ reason }</span> }
     };
     html! {
         <Preview plan={Rc::new(Plan { source, steps })} {can_write}>
             if !skipped.is_empty() {
-                { parts::faint(&text::effect(text::SKIP, skipped.len())) }
-                { parts::first_keys(skipped.iter().map(why)) }
+                { widgets::faint(&text::effect(text::SKIP, skipped.len())) }
+                { widgets::truncated_key_list(skipped.iter().map(skip_reason)) }
             }
         </Preview>
     }

@@ -1,4 +1,4 @@
-//! The latest changes of the keys with a prefix.
+//! The view "Changes": a live feed of the changes to the keys under a prefix.
 
 use std::collections::VecDeque;
 
@@ -9,15 +9,15 @@ use yew::prelude::*;
 use super::prefix::{PrefixField, Props};
 use crate::api::Error;
 use crate::poll::use_poller;
-use crate::words::keys as text;
-use crate::{escapes, parts};
+use crate::strings::keys as text;
+use crate::{escapes, widgets};
 
 const ROWS_MAX: usize = 200;
-const PAUSE_MS: u32 = 500;
+const POLL_INTERVAL_MS: u32 = 500;
 
 #[derive(Default)]
 struct Feed {
-    /// The newest first, each with its number. `None` is a gap.
+    /// Newest first, each with its sequence number. `None` marks a gap.
     rows: VecDeque<(u64, Option<Event>)>,
     /// The revision up to which changes are known.
     revision: Option<i64>,
@@ -25,8 +25,8 @@ struct Feed {
 }
 
 impl Feed {
-    fn absorb(&mut self, changes: Changes) {
-        // The demo may ask a member that is behind the previous one.
+    fn append(&mut self, changes: Changes) {
+        // The demo may route a request to a member that lags behind the previous one.
         self.revision = self.revision.max(Some(changes.revision));
         let follows_gap = matches!(self.rows.front(), Some((_, None)));
         let gap = (changes.has_gap && !follows_gap).then_some(None);
@@ -49,9 +49,12 @@ pub(crate) fn ChangeList(Props { prefix, onprefix }: &Props) -> Html {
         <section class="box" aria-label={text::CHANGES}>
             <div class="tools">
                 <PrefixField prefix={prefix.clone()} {onprefix} />
-                { parts::button("pause-changes", label, toggle) }
+                { widgets::button("pause-changes", label, toggle) }
             </div>
-            <><Rows key={escapes::line(prefix)} prefix={prefix.clone()} is_paused={*is_paused} /></>
+            <>
+                <Rows key={escapes::single_line(prefix)} prefix={prefix.clone()}
+                    is_paused={*is_paused} />
+            </>
         </section>
     }
 }
@@ -72,26 +75,28 @@ fn Rows(props: &RowsProps) -> Html {
         }
         loop {
             let request = GetChanges { prefix: prefix.clone(), after: shared.borrow().revision };
-            let Some(result) = poller.ask(&request).await else { return };
-            let error = result.map(|changes| shared.borrow_mut().absorb(changes)).err();
+            let Some(result) = poller.call(&request).await else { return };
+            let error = result.map(|changes| shared.borrow_mut().append(changes)).err();
             shared.borrow_mut().error = error;
             update.force_update();
-            dom::sleep(PAUSE_MS).await;
+            dom::sleep(POLL_INTERVAL_MS).await;
         }
     });
     let feed = feed.borrow();
     if feed.revision.is_none() {
-        return parts::loading(feed.error.as_ref());
+        return widgets::loading(feed.error.as_ref());
     }
     html! {
         <>
-            { parts::failure(feed.error.as_ref()) }
+            { widgets::poll_error(feed.error.as_ref()) }
             if feed.rows.is_empty() {
                 <p class="faint" data-testid="no-changes">{ text::NO_CHANGES }</p>
             } else {
-                { parts::table("changes", &text::CHANGE_COLUMNS, feed.rows.iter().map(row)) }
+                { widgets::table("changes", &text::CHANGE_COLUMNS, feed.rows.iter().map(row)) }
             }
-            if feed.rows.len() == ROWS_MAX { <p class="faint">{ text::kept_changes(ROWS_MAX) }</p> }
+            if feed.rows.len() == ROWS_MAX {
+                <p class="faint">{ text::change_limit_note(ROWS_MAX) }</p>
+            }
         </>
     }
 }
@@ -102,7 +107,7 @@ fn row((number, event): &(u64, Option<Event>)) -> Html {
             if let Some(Event { is_deletion, kv }) = event {
                 <td>{ kv.mod_revision }</td>
                 <td>{ if *is_deletion { text::DELETED } else { text::PUT } }</td>
-                <td>{ parts::key_link(&kv.key) }</td>
+                <td>{ widgets::key_link(&kv.key) }</td>
                 <td class="bytes preview">{ escapes::preview(&kv.value) }</td>
             } else {
                 <td colspan="4" class="gap" data-testid="gap">{ text::GAP }</td>
@@ -119,7 +124,7 @@ mod tests {
     fn the_list_is_bounded_and_shows_its_gaps() {
         let mut feed = Feed::default();
         for revision in [100, 300, 200] {
-            feed.absorb(Changes { revision, events: vec![Event::default(); 100], has_gap: true });
+            feed.append(Changes { revision, events: vec![Event::default(); 100], has_gap: true });
         }
         assert_eq!((feed.rows.len(), feed.revision), (ROWS_MAX, Some(300)));
         assert_eq!(feed.rows.iter().position(|(_, event)| event.is_none()), Some(100));

@@ -1,16 +1,16 @@
-//! The revisions of a key, and the difference between two of them.
+//! The revisions of a key, and the diff between two of them.
 
 use std::rc::Rc;
 
 use coracle_api::console::{Data, GetHistory, KeyHistory, Version};
 use yew::prelude::*;
 
-use crate::browser::local_time;
-use crate::parts;
-use crate::place::Place;
-use crate::poll::{once, use_poll};
-use crate::values::{Difference, Side};
-use crate::words::keys::{self as text, HISTORY_COLUMNS as COLUMNS};
+use crate::browser::format_local_time;
+use crate::location::Location;
+use crate::poll::{until_success, use_poll};
+use crate::strings::keys::{self as text, HISTORY_COLUMNS as COLUMNS};
+use crate::values::{Diff, DiffSide};
+use crate::widgets;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -20,25 +20,31 @@ pub(super) struct Props {
 }
 
 #[component]
-pub(super) fn HistoryView(Props { name, latest }: &Props) -> Html {
-    let starts = use_state(Vec::new);
-    let chosen = use_state(|| None::<[End; 2]>);
-    let older = use_poll(GetHistory { key: name.clone(), before: starts.last().copied() }, 0, once);
-    let page = if starts.is_empty() { Some(latest.clone()) } else { older.value };
+pub(super) fn KeyHistoryView(Props { name, latest }: &Props) -> Html {
+    let cursors = use_state(Vec::new);
+    let selected = use_state(|| None::<[Endpoint; 2]>);
+    let older = use_poll(
+        GetHistory { key: name.clone(), before: cursors.last().copied() },
+        0,
+        until_success,
+    );
+    let page = if cursors.is_empty() { Some(latest.clone()) } else { older.value };
     let compacted = latest.compact_revision;
-    let end = |revision: i64| End { revision, read_at: revision.max(compacted) };
-    let listed = |place: usize| latest.versions.get(place).map(|version| end(version.revision));
-    // Until the user chooses, the latest change is shown.
-    let ends = chosen.or(listed(1).zip(listed(0)).map(<[End; 2]>::from));
+    let endpoint = |revision: i64| Endpoint { revision, read_at: revision.max(compacted) };
+    let listed =
+        |index: usize| latest.versions.get(index).map(|version| endpoint(version.revision));
+    // Until the user selects revisions, show the diff of the latest change.
+    let endpoints = selected.or(listed(1).zip(listed(0)).map(<[Endpoint; 2]>::from));
     let radio = |side: usize, revision: i64| {
-        let (chosen, mut next) = (chosen.setter(), ends.unwrap_or([end(revision); 2]));
-        next[side] = end(revision);
+        let (selected, mut next) =
+            (selected.setter(), endpoints.unwrap_or([endpoint(revision); 2]));
+        next[side] = endpoint(revision);
         let column = COLUMNS[side + 1];
         html! {
             <td>
-                <input type="radio" name={column} aria-label={text::choice(column, revision)}
-                    checked={ends.is_some_and(|ends| ends[side].revision == revision)}
-                    onchange={Callback::from(move |_| chosen.set(Some(next)))} />
+                <input type="radio" name={column} aria-label={text::radio_label(column, revision)}
+                    checked={endpoints.is_some_and(|it| it[side].revision == revision)}
+                    onchange={Callback::from(move |_| selected.set(Some(next)))} />
             </td>
         }
     };
@@ -47,7 +53,7 @@ pub(super) fn HistoryView(Props { name, latest }: &Props) -> Html {
             <tr key={revision}>
                 <th scope="row">
                     { revision }if is_deletion { { " " }<i>{ text::DELETED }</i> }
-                    if let Some(time) = time { <small>{ local_time(time) }</small> }
+                    if let Some(time) = time { <small>{ format_local_time(time) }</small> }
                 </th>
                 { radio(0, revision) }{ radio(1, revision) }
             </tr>
@@ -60,36 +66,38 @@ pub(super) fn HistoryView(Props { name, latest }: &Props) -> Html {
                 <h3>{ text::HISTORY }</h3>
                 if let Some(page) = &page {
                     <div class="versions">
-                        { parts::table("history", &COLUMNS, page.versions.iter().map(row)) }
+                        { widgets::table("history", &COLUMNS, page.versions.iter().map(row)) }
                     </div>
                 } else {
-                    { parts::loading(older.error.as_ref()) }
+                    { widgets::loading(older.error.as_ref()) }
                 }
-                { parts::pager(&starts, next.map(|version| version.revision)) }
+                { widgets::pager(&cursors, next.map(|version| version.revision)) }
                 if compacted > 0 { <p class="faint">{ text::compacted(compacted) }</p> }
             </div>
-            if let Some(ends) = ends { { difference(name, ends) } }
+            if let Some(endpoints) = endpoints { { revision_diff(name, endpoints) } }
         </div>
     }
 }
 
-/// One side of a difference.
+/// One side of a diff.
 #[derive(Clone, Copy, PartialEq)]
-struct End {
+struct Endpoint {
     revision: i64,
-    /// The last change before a compaction can be read only at the revision of that compaction.
+    /// The revision to read at. The last change before a compaction can be read only at the
+    /// compaction's revision.
     read_at: i64,
 }
 
-fn difference(key: &Data, [from, to]: [End; 2]) -> Html {
-    let undo = Place::undo_key(key, from.read_at);
+fn revision_diff(key: &Data, [from, to]: [Endpoint; 2]) -> Html {
+    let undo = Location::undo_key(key, from.read_at);
     html! {
         <div class="region">
             <div class="stack" data-testid="difference">
-                <Difference name={key.clone()} title={text::between(from.revision, to.revision)}
-                    from={Side::AtRevision(from.read_at)} to={Side::AtRevision(to.read_at)} />
+                <Diff name={key.clone()} title={text::diff_title(from.revision, to.revision)}
+                    from={DiffSide::AtRevision(from.read_at)}
+                    to={DiffSide::AtRevision(to.read_at)} />
             </div>
-            <div class="actions">{ parts::link(&undo, text::bring_back(from.revision)) }</div>
+            <div class="actions">{ widgets::link(&undo, text::undo_label(from.revision)) }</div>
         </div>
     }
 }

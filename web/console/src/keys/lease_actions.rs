@@ -4,22 +4,22 @@ use coracle_api::console::AdminRequest;
 use yew::prelude::*;
 
 use crate::controls::{Button, Field, Form, job};
-use crate::words::keys as text;
-use crate::{browser, escapes, parts};
+use crate::strings::keys as text;
+use crate::{browser, escapes, widgets};
 
-/// The time to live that the form suggests, in seconds.
-const USUAL_TTL: &str = "600";
+/// The form's default TTL, in seconds.
+const DEFAULT_TTL: &str = "600";
 
 #[component]
 pub(super) fn NewLease() -> Html {
     let ttl = use_node_ref();
     let granted = use_state(|| None::<String>);
-    use_effect_with(ttl.clone(), |ttl| browser::set_text(ttl, USUAL_TTL));
+    use_effect_with(ttl.clone(), |ttl| browser::set_text(ttl, DEFAULT_TTL));
     let job = {
         let ttl = ttl.clone();
         let granted = granted.setter();
         job(async move |api| {
-            let ttl = browser::number_of(&ttl).unwrap_or_default();
+            let ttl = browser::input_number(&ttl).unwrap_or_default();
             granted.set(api.call(&AdminRequest::GrantLease { ttl }).await?);
             Ok(())
         })
@@ -32,7 +32,7 @@ pub(super) fn NewLease() -> Html {
                         ref={ttl} />
                 </label>
             </Form>
-            if let Some(lease) = &*granted { { parts::status(&text::granted(lease)) } }
+            if let Some(lease) = &*granted { { widgets::status(&text::granted(lease)) } }
         </div>
     }
 }
@@ -63,7 +63,7 @@ pub(super) fn LeaseActions(Props { lease, keys }: &Props) -> Html {
         let input = input.clone();
         let is_attaching = is_attaching.setter();
         job(async move |api| {
-            let key = escapes::typed(&browser::text_of(&input));
+            let key = escapes::parse_lenient(&browser::input_text(&input));
             api.call(&AdminRequest::AttachKey { lease: lease.clone(), key }).await?;
             is_attaching.set(false);
             Ok(())
@@ -82,11 +82,11 @@ pub(super) fn LeaseActions(Props { lease, keys }: &Props) -> Html {
         <div class="region">
             <div class="actions switches">
                 <Button id="renew-lease" label={text::RENEW} job={renew} />
-                { parts::button("choose-key", text::ATTACH_KEY, open) }
+                { widgets::button("choose-key", text::ATTACH_KEY, open) }
                 <Button id="revoke-lease" label={text::REVOKE} job={revoke} />
             </div>
             if *is_attaching {
-                <Form id="attach-key" label={text::ATTACH} job={attach} takes_focus=true>
+                <Form id="attach-key" label={text::ATTACH} job={attach} autofocus=true>
                     <Field label={text::ATTACHED_KEY} class="bytes" {input} />
                 </Form>
             }

@@ -4,11 +4,11 @@ use coracle_api::console::{Contender, Data, ListLocks, Lock};
 use coracle_web::strings::and_more;
 use yew::prelude::*;
 
-use crate::controls::{Typed, use_typed};
-use crate::place::{Place, View};
-use crate::poll::{RETRY_MS, pause_of, use_poll};
-use crate::words::{self, callers as text};
-use crate::{escapes, parts};
+use crate::controls::{BytesInput, use_bytes_input};
+use crate::location::{Location, View};
+use crate::poll::{RETRY_MS, refresh_delay, use_poll};
+use crate::strings::{self, callers as text};
+use crate::{escapes, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -19,9 +19,9 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn LockList(Props { prefix, onprefix }: &Props) -> Html {
     let polled = use_poll(ListLocks { prefix: prefix.clone() }, 0, |_, found| {
-        Some(found.map_or(RETRY_MS, |found| pause_of(found.refresh_after_ms)))
+        Some(found.map_or(RETRY_MS, |found| refresh_delay(found.refresh_after_ms)))
     });
-    let Typed { value, oninput } = use_typed(prefix, onprefix);
+    let BytesInput { value, oninput } = use_bytes_input(prefix, onprefix);
     let content = html! {
         <>
             <div class="actions">
@@ -29,30 +29,30 @@ pub(crate) fn LockList(Props { prefix, onprefix }: &Props) -> Html {
                     {value} {oninput} autocapitalize="off" autocomplete="off" spellcheck="false" />
             </div>
             if let Some(found) = &polled.value {
-                { parts::failure(polled.error.as_ref()) }
+                { widgets::poll_error(polled.error.as_ref()) }
                 if found.locks.is_empty() {
-                    { parts::faint(words::NONE) }
+                    { widgets::faint(strings::NONE) }
                 } else {
-                    { parts::table("locks", &text::LOCK_COLUMNS, found.locks.iter().map(row)) }
+                    { widgets::table("locks", &text::LOCK_COLUMNS, found.locks.iter().map(row)) }
                 }
-                if found.has_more { { parts::faint(text::MORE_LOCKS) } }
+                if found.has_more { { widgets::faint(text::MORE_LOCKS) } }
             } else {
-                { parts::loading(polled.error.as_ref()) }
+                { widgets::loading(polled.error.as_ref()) }
             }
         </>
     };
-    parts::section("lock-list", text::LOCKS, content)
+    widgets::section("lock-list", text::LOCKS, content)
 }
 
 fn row(lock: &Lock) -> Html {
-    let keys = Place::new(View::Keys, &[&lock.name[..], b"/"].concat());
+    let keys = Location::new(View::Keys, &[&lock.name[..], b"/"].concat());
     let more = (lock.waiter_count as usize).saturating_sub(lock.waiters.len());
     html! {
         <tr>
-            <th scope="row">{ parts::link(&keys, parts::key(&lock.name)) }</th>
+            <th scope="row">{ widgets::link(&keys, widgets::key(&lock.name)) }</th>
             <td>{ contender(&lock.holder) }</td>
             <td>
-                if lock.waiters.is_empty() { { parts::faint(words::NONE) } }
+                if lock.waiters.is_empty() { { widgets::faint(strings::NONE) } }
                 { for lock.waiters.iter().map(contender) }
                 if more > 0 { <small>{ and_more(more) }</small> }
             </td>
@@ -63,10 +63,10 @@ fn row(lock: &Lock) -> Html {
 fn contender(contender: &Contender) -> Html {
     let caller = match &contender.who {
         Some(who) => {
-            let requests = Place { who: who.clone(), ..Place::new(View::Clients, b"") };
-            parts::link(&requests, words::format_caller(who))
+            let requests = Location { who: who.clone(), ..Location::new(View::Clients, b"") };
+            widgets::link(&requests, strings::format_caller(who))
         }
-        None if contender.lease.is_none() => parts::key_link(&contender.key),
+        None if contender.lease.is_none() => widgets::key_link(&contender.key),
         None => text::UNKNOWN_CALLER.into(),
     };
     html! {

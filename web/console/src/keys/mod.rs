@@ -2,32 +2,33 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`browser`] | the keys of a prefix |
-//! | [`prefix`] | the field for a prefix |
-//! | [`tools`], [`found`] | the search, and the buttons for export and import |
+//! | [`browser`] | the keys under a prefix |
+//! | [`prefix`] | the prefix input |
+//! | [`toolbar`], [`search_results`] | the search, and the buttons for export and import |
 //! | [`key`], [`history`] | one key |
 //! | [`editor`], [`unsaved`] | creating and changing a key |
 //! | [`changes`] | the latest changes |
 //! | [`leases`], [`lease_actions`] | the leases with their keys |
+//! | [`locks`] | the locks and elections |
 
 mod browser;
 mod changes;
 mod editor;
-mod found;
 mod history;
 mod key;
 mod lease_actions;
 mod leases;
 mod locks;
 mod prefix;
-mod tools;
+mod search_results;
+mod toolbar;
 pub(super) mod unsaved;
 
-pub(super) use self::browser::Browser;
+pub(super) use self::browser::KeyBrowser;
 pub(super) use self::changes::ChangeList;
-pub(super) use self::found::Found;
 pub(super) use self::leases::Leases;
 pub(crate) use self::locks::LockList;
+pub(super) use self::search_results::SearchResults;
 
-/// The pause between two requests for a list.
-const REFRESH_MS: u32 = 1_000;
+/// The poll interval of lists.
+const POLL_INTERVAL_MS: u32 = 1_000;

@@ -3,8 +3,8 @@
 use coracle_api::console::Data;
 use yew::prelude::*;
 
-use crate::controls::{Typed, use_typed};
-use crate::words::keys as text;
+use crate::controls::{BytesInput, use_bytes_input};
+use crate::strings::keys as text;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -14,7 +14,7 @@ pub(crate) struct Props {
 
 #[component]
 pub(super) fn PrefixField(props: &Props) -> Html {
-    let Typed { value, oninput } = use_typed(&props.prefix, &props.onprefix);
+    let BytesInput { value, oninput } = use_bytes_input(&props.prefix, &props.onprefix);
     html! {
         <input class="prefix-field bytes" data-testid="prefix" aria-label={text::PREFIX} {value}
             placeholder={text::PREFIX_HINT} autocapitalize="off" spellcheck="false" {oninput} />

@@ -1,6 +1,6 @@
-//! Keeps the edit that is not saved, and asks before it is lost.
+//! Stores the unsaved edit, and asks for confirmation before discarding it.
 //!
-//! It is outside of the components, because the page replaces them all when a token expires.
+//! It is stored outside the components, because they are all remounted when a token expires.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -9,11 +9,11 @@ use coracle_api::console::KeyValue;
 
 use super::editor::Draft;
 use crate::browser;
-use crate::words::keys as text;
+use crate::strings::keys as text;
 
 #[derive(Clone)]
 pub(super) struct Unsaved {
-    /// The value that is edited. A new key has none.
+    /// The key-value pair being edited, or `None` for a new key.
     pub(super) base: Option<Rc<KeyValue>>,
     pub(super) draft: Rc<RefCell<Draft>>,
 }
@@ -35,16 +35,17 @@ pub(crate) fn exists() -> bool {
     get().is_some()
 }
 
-/// Discards the edit if the user agrees. Returns whether none remains.
-pub(crate) fn may_leave() -> bool {
-    if exists() && browser::confirm(text::DISCARD) {
+/// Discards the unsaved edit if the user confirms. Returns `true` if no unsaved edit remains.
+pub(crate) fn confirm_discard() -> bool {
+    if exists() && browser::confirm(text::CONFIRM_DISCARD) {
         set(None);
     }
     !exists()
 }
 
-/// Discards the edit of another user, which may contain a value that this one must not read.
-pub(crate) fn note_user(user: &str) {
+/// Records the current user. Discards another user's edit, which may contain a value that this user
+/// must not read.
+pub(crate) fn set_current_user(user: &str) {
     if USER.replace(Some(user.to_owned())).is_some_and(|earlier| earlier != user) {
         set(None);
     }

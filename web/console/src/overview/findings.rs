@@ -1,4 +1,4 @@
-//! The sentence about the cluster's health, and the findings in groups of one kind.
+//! The cluster's health summary, and the findings grouped by kind.
 
 use coracle_ctl::Invocation;
 use coracle_ctl::findings::observation::Observation;
@@ -8,15 +8,15 @@ use coracle_web::icon::{Icon, icon};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use crate::parts;
-use crate::place::{Place, Show, Tab, View};
-use crate::words::health::Health;
-use crate::words::warnings::{AdviceLayout, DetailsView, Severity, Warning, warnings};
-use crate::words::{overview as text, rights};
+use crate::location::{HistoryTab, Location, Tab, View};
+use crate::strings::health::Health;
+use crate::strings::warnings::{AdviceLayout, DetailsView, Severity, Warning, warnings};
+use crate::strings::{overview as text, permissions};
+use crate::widgets;
 
-/// All findings. Their commands name `coracle`, because etcd's names may not be installed.
-pub(crate) fn all_findings(seen: &Observation) -> Vec<Warning> {
-    let mut all = warnings(seen);
+/// All findings. Their commands use `coracle`, because `etcdctl` and the like may not be installed.
+pub(crate) fn all_findings(observation: &Observation) -> Vec<Warning> {
+    let mut all = warnings(observation);
     for line in all.iter_mut().flat_map(|finding| &mut finding.commands) {
         *line = Invocation::Coracle.rewrite_command(line);
     }
@@ -24,52 +24,52 @@ pub(crate) fn all_findings(seen: &Observation) -> Vec<Warning> {
 }
 
 /// The findings of one kind.
-pub(crate) struct Group<'a> {
-    /// The most severe one.
+pub(crate) struct FindingGroup<'a> {
+    /// The most severe finding.
     pub(crate) first: &'a Warning,
     pub(crate) others: Vec<&'a Warning>,
 }
 
-/// Which findings the first screen shows at once, and which after a click.
-pub(crate) struct Sorted<'a> {
-    /// The worst group. Its `others` also have the critical findings of other kinds.
-    pub(crate) shown: Option<Group<'a>>,
-    pub(crate) folded: Vec<Group<'a>>,
+/// The findings that the overview always shows, and those that are collapsed until clicked.
+pub(crate) struct GroupedFindings<'a> {
+    /// The most severe group. Its `others` also includes the critical findings of other kinds.
+    pub(crate) shown: Option<FindingGroup<'a>>,
+    pub(crate) collapsed: Vec<FindingGroup<'a>>,
 }
 
-/// `all` begins with the most severe findings.
-pub(crate) fn sorted(all: &[Warning]) -> Sorted<'_> {
+/// Groups the findings by kind. `all` must be sorted by severity, most severe first.
+pub(crate) fn group_findings(all: &[Warning]) -> GroupedFindings<'_> {
     let worst = all.first().filter(|first| first.severity != Severity::Note);
-    let mut shown = worst.map(|first| Group { first, others: Vec::new() });
-    let mut folded = Vec::<Group>::new();
+    let mut shown = worst.map(|first| FindingGroup { first, others: Vec::new() });
+    let mut collapsed = Vec::<FindingGroup>::new();
     for finding in &all[usize::from(shown.is_some())..] {
-        let is_alike = |group: &Group| group.first.kind == finding.kind;
+        let is_same_kind = |group: &FindingGroup| group.first.kind == finding.kind;
         let worst =
-            shown.as_mut().filter(|it| is_alike(it) || finding.severity == Severity::Critical);
-        match worst.or_else(|| folded.iter_mut().find(|group| is_alike(group))) {
+            shown.as_mut().filter(|it| is_same_kind(it) || finding.severity == Severity::Critical);
+        match worst.or_else(|| collapsed.iter_mut().find(|group| is_same_kind(group))) {
             Some(group) => group.others.push(finding),
-            None => folded.push(Group { first: finding, others: Vec::new() }),
+            None => collapsed.push(FindingGroup { first: finding, others: Vec::new() }),
         }
     }
-    Sorted { shown, folded }
+    GroupedFindings { shown, collapsed }
 }
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) health: Health,
     pub(super) all: Vec<Warning>,
-    /// Whether the server has stopped answering.
-    pub(super) is_old: bool,
+    /// Whether the server has stopped responding.
+    pub(super) is_unreachable: bool,
     pub(super) is_restricted: bool,
 }
 
 #[component]
-pub(super) fn Findings(Props { health, all, is_old, is_restricted }: &Props) -> Html {
+pub(super) fn Findings(Props { health, all, is_unreachable, is_restricted }: &Props) -> Html {
     let control = use_view_control();
     let is_open = use_state(|| false);
-    let Sorted { shown, folded } = sorted(all);
-    let notes = folded.iter().filter(|group| group.first.severity == Severity::Note).count();
-    let warnings = folded.len() - notes;
+    let GroupedFindings { shown, collapsed } = group_findings(all);
+    let notes = collapsed.iter().filter(|group| group.first.severity == Severity::Note).count();
+    let warnings = collapsed.len() - notes;
     let onclick = {
         let is_open = is_open.clone();
         move |_| is_open.set(!*is_open)
@@ -80,27 +80,27 @@ pub(super) fn Findings(Props { health, all, is_old, is_restricted }: &Props) -> 
                 <p data-testid="situation" aria-live="polite">
                     <b>{ &health.verdict }</b>{ " " }{ &health.reason }
                 </p>
-                if shown.is_none() && !is_old {
+                if shown.is_none() && !is_unreachable {
                     <span class="all-well" data-testid="no-warnings">{ text::NO_WARNINGS }</span>
                 }
-                if !folded.is_empty() {
+                if !collapsed.is_empty() {
                     <button class={classes!("onward", (warnings > 0).then_some("is-bad"))} {onclick}
                         data-testid="more-findings" aria-expanded={is_open.to_string()}>
-                        { text::folded(warnings, notes) }
+                        { text::expand_label(warnings, notes) }
                         { icon(if *is_open { Icon::Up } else { Icon::Down }) }
                     </button>
                 }
             </div>
-            if *is_restricted { { parts::withheld(rights::FINDINGS) } }
+            if *is_restricted { { widgets::permission_notice(permissions::FINDINGS) } }
             if let Some(group) = &shown { { card(&control, group, true) } }
-            if *is_open { <>{ for folded.iter().map(|group| card(&control, group, false)) }</> }
+            if *is_open { <>{ for collapsed.iter().map(|group| card(&control, group, false)) }</> }
         </section>
     }
 }
 
 fn test_id(finding: &Warning) -> String {
-    let sort = if finding.severity == Severity::Note { "note" } else { "warning" };
-    format!("{sort}-{}", finding.kind)
+    let category = if finding.severity == Severity::Note { "note" } else { "warning" };
+    format!("{category}-{}", finding.kind)
 }
 
 fn severity_class(finding: &Warning) -> &'static str {
@@ -111,15 +111,19 @@ fn severity_class(finding: &Warning) -> &'static str {
     }
 }
 
-/// The first finding with its remedy, and the titles of the others, which open to theirs.
-fn card(control: &ViewControl, Group { first, others }: &Group, is_worst: bool) -> Html {
+/// Renders a group: the first finding with its advice, and the others as expandable titles.
+fn card(
+    control: &ViewControl,
+    FindingGroup { first, others }: &FindingGroup,
+    is_worst: bool,
+) -> Html {
     let other = |finding: &&Warning| {
         html! {
             <details class={severity_class(finding)} data-testid={test_id(finding)}>
                 <summary>{ &finding.title }{ icon(Icon::Down) }</summary>
                 { advice(finding) }
                 { commands(control, finding) }
-                { details(finding, "onward") }
+                { details_link(finding, "onward") }
             </details>
         }
     };
@@ -134,7 +138,7 @@ fn card(control: &ViewControl, Group { first, others }: &Group, is_worst: bool) 
                 { advice(first) }
                 { commands(control, first) }
             </div>
-            { details(first, if is_worst { "button primary" } else { "button" }) }
+            { details_link(first, if is_worst { "button primary" } else { "button" }) }
             if !others.is_empty() {
                 <div class="finding-others">{ for others.iter().map(other) }</div>
             }
@@ -142,58 +146,59 @@ fn card(control: &ViewControl, Group { first, others }: &Group, is_worst: bool) 
     }
 }
 
-/// An error that it quotes begins a line of its own.
+/// Renders a finding's advice. A quoted error starts a new paragraph.
 fn advice(finding: &Warning) -> Html {
     match &finding.layout {
-        AdviceLayout::Whole => html! { <p>{ with_flags(&finding.advice) }</p> },
-        AdviceLayout::Brief(remedy) => html! { <p>{ with_flags(remedy) }</p> },
+        AdviceLayout::Whole => html! { <p>{ highlight_flags(&finding.advice) }</p> },
+        AdviceLayout::Brief(remedy) => html! { <p>{ highlight_flags(remedy) }</p> },
         AdviceLayout::Quote { before, label, error, after } => html! {
             <>
-                <p>{ with_flags(before) }</p>
-                <p>{ label }<samp>{ error }</samp>{ " " }{ with_flags(after) }</p>
+                <p>{ highlight_flags(before) }</p>
+                <p>{ label }<samp>{ error }</samp>{ " " }{ highlight_flags(after) }</p>
             </>
         },
     }
 }
 
-/// Sets flags as code.
-fn with_flags(sentences: &str) -> Html {
+/// Renders text with its command-line flags wrapped in `<code>`.
+fn highlight_flags(text: &str) -> Html {
     let mut parts = Vec::new();
-    let mut rest = sentences;
+    let mut rest = text;
     while let Some(space) = rest.find(" --") {
         let (before, from_flag) = rest.split_at(space + 1);
-        let is_in_flag = |letter: char| letter.is_ascii_alphanumeric() || "-=".contains(letter);
-        let end = from_flag.find(|letter| !is_in_flag(letter)).unwrap_or(from_flag.len());
+        let is_in_flag = |ch: char| ch.is_ascii_alphanumeric() || "-=".contains(ch);
+        let end = from_flag.find(|ch| !is_in_flag(ch)).unwrap_or(from_flag.len());
         parts.push(html! { <>{ before }<code>{ &from_flag[..end] }</code></> });
         rest = &from_flag[end..];
     }
     html! { <><>{ for parts }</>{ rest }</> }
 }
 
-/// The link to the view with the details.
-fn details(finding: &Warning, class: &'static str) -> Html {
-    // Notes are about the last hour.
+/// The link to the view that has a finding's details.
+fn details_link(finding: &Warning, class: &'static str) -> Html {
+    // Notes cover the last hour.
     let seconds = (finding.severity == Severity::Note).then_some(3_600);
-    let recent = |view| Place { seconds, ..Place::new(view, b"") };
+    let recent = |view| Location { seconds, ..Location::new(view, b"") };
     let tab = match finding.kind {
         "slow-link" | "uneven-link" => Tab::Network,
-        "busy-processor" => Tab::Processor,
+        "busy-processor" => Tab::Cpu,
         "deletion" => Tab::Store,
         _ => Tab::Overview,
     };
-    let (place, label) = match &finding.details {
+    let (location, label) = match &finding.details {
         None => return Html::default(),
-        Some(DetailsView::Charts) => (Place { tab, ..recent(View::Charts) }, text::SEE_CHARTS),
+        Some(DetailsView::Charts) => (Location { tab, ..recent(View::Charts) }, text::SEE_CHARTS),
         Some(DetailsView::Clients) => (recent(View::Clients), text::SEE_CLIENTS),
         Some(DetailsView::Undo(prefix, revision)) => {
-            (Place::at_revision(prefix, *revision, Show::Undo), text::SEE_UNDO)
+            (Location::at_revision(prefix, *revision, HistoryTab::Undo), text::SEE_UNDO)
         }
     };
-    html! { <a {class} href={place.fragment()}>{ label }{ icon(Icon::Forward) }</a> }
+    html! { <a {class} href={location.fragment()}>{ label }{ icon(Icon::Forward) }</a> }
 }
 
 fn commands(control: &ViewControl, finding: &Warning) -> Html {
-    let item = |(at, line): (_, &String)| command(control, line, finding.irreversible == Some(at));
+    let item =
+        |(index, line): (_, &String)| command(control, line, finding.irreversible == Some(index));
     html! {
         if !finding.commands.is_empty() {
             <ol class="remedies">{ for finding.commands.iter().enumerate().map(item) }</ol>
@@ -201,7 +206,8 @@ fn commands(control: &ViewControl, finding: &Warning) -> Html {
     }
 }
 
-/// A command with a button that copies it. One with a revision can change too often to be selected.
+/// A command with a copy button. A command that contains a revision may change too often for the
+/// user to select its text.
 fn command(control: &ViewControl, line: &str, is_irreversible: bool) -> Html {
     let control = control.clone();
     let copied = line.to_owned();
@@ -217,7 +223,7 @@ fn command(control: &ViewControl, line: &str, is_irreversible: bool) -> Html {
         <li>
             if is_irreversible { <strong>{ text::IRREVERSIBLE }</strong> }
             <pre>{ line }</pre>
-            { parts::button("copy", text::COPY, copy) }
+            { widgets::button("copy", text::COPY, copy) }
         </li>
     }
 }

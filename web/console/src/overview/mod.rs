@@ -1,19 +1,19 @@
-//! The console's first screen, and the lists below it.
+//! The overview: the console's start page, and the lists at its bottom.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`findings`] | the sentence about the health, and the findings |
-//! | [`figures`], [`trends`] | the four figures, and their cards with charts |
+//! | [`findings`] | the health summary and the findings |
+//! | [`stats`], [`trends`] | the four statistics, and their cards with charts |
 //! | [`members`], [`panels`] | the ring and the table, and the popover of a member or a link |
 //! | [`recent`] | the latest events |
-//! | [`journal`], [`usage`] | slow requests and repairs, and the largest prefixes |
+//! | [`diagnostics`], [`usage`] | slow requests and self-healing events; the largest prefixes |
 
-pub(crate) mod figures;
+mod diagnostics;
 pub(crate) mod findings;
-mod journal;
 mod members;
 mod panels;
 mod recent;
+pub(crate) mod stats;
 mod trends;
 mod usage;
 
@@ -23,69 +23,72 @@ use coracle_api::console::{GetTimeline, MemberResponses, Session, Timeline};
 use coracle_ctl::findings::observation::Observation;
 use coracle_web::cluster_view::components::log_table::LogTable;
 use coracle_web::cluster_view::components::popover::{Popover, PopoverPlacer};
-use coracle_web::cluster_view::{PopoverMode as Extent, use_actions, use_view, use_view_control};
+use coracle_web::cluster_view::{PopoverMode as Scope, use_actions, use_view, use_view_control};
 use coracle_web::dom;
 use yew::prelude::*;
 
 use self::findings::Findings;
-pub(crate) use self::trends::Lags;
-use self::trends::Past;
+pub(crate) use self::trends::BackupLagHistory;
+use self::trends::HistoryCharts;
 use self::usage::Prefixes;
-use crate::activity::{Archive, DAY};
+use crate::activity::{DAY, TimelineCache};
 use crate::api::Error;
-use crate::parts;
-use crate::past::DeletedKeys;
+use crate::history::DeletedKeys;
 use crate::poll::use_poll;
-use crate::words::health::Health;
-use crate::words::{self, overview as text};
+use crate::strings::health::Health;
+use crate::strings::{self, overview as text};
+use crate::widgets;
 
-/// The pauses between two requests for the last hour, and for the last day.
-const HOUR_PAUSE_MS: u32 = 5_000;
-const DAY_PAUSE_MS: u32 = 600_000;
+/// The poll intervals for the timelines of the last hour and of the last day.
+const HOUR_POLL_MS: u32 = 5_000;
+const DAY_POLL_MS: u32 = 600_000;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
-    pub(super) seen: Rc<Observation>,
+    pub(super) observation: Rc<Observation>,
     pub(super) health: Health,
-    pub(super) lags: Rc<Lags>,
-    pub(super) archive: Archive,
-    /// Whether the server has stopped answering.
-    pub(super) is_old: bool,
+    pub(super) backup_lag: Rc<BackupLagHistory>,
+    pub(super) cache: TimelineCache,
+    /// Whether the server has stopped responding.
+    pub(super) is_unreachable: bool,
     pub(super) session: Rc<Session>,
 }
 
 #[component]
-pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &Props) -> Html {
+pub(super) fn Overview(
+    Props { observation, health, backup_lag, cache, is_unreachable, session }: &Props,
+) -> Html {
     let actions = use_actions();
-    let slowest = figures::slowest(seen).map(|(member, _)| words::member_name(member));
-    let recorded = use_recorded(archive, quota(seen), slowest);
+    let slowest = stats::slowest(observation).map(|(member, _)| strings::member_name(member));
+    let activity = use_activity_panels(cache, quota(observation), slowest);
     use_popover();
     let content = {
-        let seen = seen.clone();
+        let observation = observation.clone();
         let can_write = session.can_write;
-        Callback::from(move |selection| panels::panel(&seen, &selection, can_write))
+        Callback::from(move |selection| panels::panel(&observation, &selection, can_write))
     };
     html! {
         <div class="overview">
             <div class="first-screen" data-testid="first-screen">
-                <Findings health={health.clone()} all={findings::all_findings(seen)} {is_old}
-                    is_restricted={seen.cluster.is_restricted} />
-                { trends::cards(seen, &recorded.past, lags) }
+                <Findings health={health.clone()} all={findings::all_findings(observation)}
+                    {is_unreachable}
+                    is_restricted={observation.cluster.is_restricted} />
+                { trends::cards(observation, &activity.charts, backup_lag) }
                 <div class="present">
-                    { members::members(seen, &actions) }
+                    { members::members(observation, &actions) }
                     <div id="panel-inspect" tabindex="-1"><Popover {content} /></div>
-                    { recent::card(recorded.events.clone()) }
+                    { recent::card(activity.events.clone()) }
                 </div>
             </div>
             <div class="columns">
                 <div class="column">
-                    { journal::slow_requests(seen) }
+                    { diagnostics::slow_requests(observation) }
                     <DeletedKeys />
-                    { journal::self_healing(seen) }
+                    { diagnostics::self_healing(observation) }
                 </div>
                 <div class="column">
                     <Prefixes />
-                    { parts::section("logs", text::LOGS, html! { <LogTable /> }) }
+                    { widgets::section("logs", text::LOGS, html! { <LogTable /> }) }
                 </div>
             </div>
         </div>
@@ -93,54 +96,61 @@ pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &
 }
 
 /// The smallest of the members' quotas.
-pub(crate) fn quota(seen: &Observation) -> Option<u64> {
-    seen.reports().filter_map(|(_, report)| report.disk.quota).min()
+pub(crate) fn quota(observation: &Observation) -> Option<u64> {
+    observation.reports().filter_map(|(_, report)| report.disk.quota).min()
 }
 
-/// What the first screen draws from the members' records.
-struct Recorded {
-    past: Past,
+/// The parts of the overview that are rendered from the members' activity history.
+struct ActivityPanels {
+    charts: HistoryCharts,
     events: Html,
 }
 
-/// A response that is compared by its address, because it is large.
-struct Fetched(Option<Rc<MemberResponses<Timeline>>>);
+/// A response that is compared by pointer, because it is large.
+struct TimelineRef(Option<Rc<MemberResponses<Timeline>>>);
 
-impl PartialEq for Fetched {
-    fn eq(&self, other: &Fetched) -> bool {
+impl PartialEq for TimelineRef {
+    fn eq(&self, other: &TimelineRef) -> bool {
         self.0.as_ref().map(Rc::as_ptr) == other.0.as_ref().map(Rc::as_ptr)
     }
 }
 
 #[hook]
-fn use_recorded(archive: &Archive, quota: Option<u64>, slowest: Option<String>) -> Rc<Recorded> {
+fn use_activity_panels(
+    cache: &TimelineCache,
+    quota: Option<u64>,
+    slowest: Option<String>,
+) -> Rc<ActivityPanels> {
     let last = |seconds| GetTimeline { seconds, until_ms: None };
-    let hour = use_poll(last(trends::SECONDS), 0, |_, _| Some(HOUR_PAUSE_MS));
-    let day =
-        use_poll(last(DAY), 0, |_, found| Some(found.map_or(HOUR_PAUSE_MS, |_| DAY_PAUSE_MS)));
-    let inputs = (Fetched(hour.value), Fetched(day.value), hour.error, quota, slowest);
-    use_memo(inputs, |(Fetched(hour), Fetched(day), error, quota, slowest)| match hour {
+    let hour = use_poll(last(trends::SECONDS), 0, |_, _| Some(HOUR_POLL_MS));
+    let day = use_poll(last(DAY), 0, |_, found| Some(found.map_or(HOUR_POLL_MS, |_| DAY_POLL_MS)));
+    let inputs = (TimelineRef(hour.value), TimelineRef(day.value), hour.error, quota, slowest);
+    use_memo(inputs, |(TimelineRef(hour), TimelineRef(day), error, quota, slowest)| match hour {
         Some(hour) => {
-            let hour = archive.complete(&last(trends::SECONDS), hour);
-            let day = day.as_ref().map(|day| archive.complete(&last(DAY), day));
-            let past = Past::new(&hour, *quota, slowest.as_deref());
-            Recorded { past, events: recent::list(&hour, day.as_ref()) }
+            let hour = cache.merge(&last(trends::SECONDS), hour);
+            let day = day.as_ref().map(|day| cache.merge(&last(DAY), day));
+            let charts = HistoryCharts::new(&hour, *quota, slowest.as_deref());
+            ActivityPanels { charts, events: recent::list(&hour, day.as_ref()) }
         }
         None => {
-            let instead = error.as_ref().map_or_else(|| words::LOADING.to_owned(), Error::message);
-            Recorded { past: Past::absent(&instead), events: parts::faint(&instead) }
+            let message =
+                error.as_ref().map_or_else(|| strings::LOADING.to_owned(), Error::message);
+            ActivityPanels {
+                charts: HistoryCharts::placeholder(&message),
+                events: widgets::faint(&message),
+            }
         }
     })
 }
 
-/// Passes keys to the ring, and keeps its popover in place.
+/// Forwards key presses to the ring, and keeps its popover positioned.
 #[hook]
 fn use_popover() {
     let (control, actions) = (use_view_control(), use_actions());
-    let has_popover = use_view((), |state, ()| state.popover != Extent::Closed);
+    let has_popover = use_view((), |state, ()| state.popover != Scope::Closed);
     use_effect_with(control.clone(), |control| {
-        let (keyed, control) = (control.clone(), control.clone());
-        let keys = dom::on_key(move |key| keyed.handle_live_key(key, &actions));
+        let (key_control, control) = (control.clone(), control.clone());
+        let keys = dom::on_key(move |key| key_control.handle_live_key(key, &actions));
         move || {
             drop(keys);
             control.select(None);
@@ -148,7 +158,7 @@ fn use_popover() {
     });
     use_effect_with((has_popover, control), |(has_popover, control)| {
         let (control, mut placer) = (control.clone(), PopoverPlacer::default());
-        // Nothing else in the console moves, so it needs no animation frames without a popover.
+        // Nothing else in the console is animated, so request frames only while a popover is open.
         let frames =
             has_popover.then(|| dom::FrameLoop::new(move || placer.update(&control.read(), None)));
         move || drop(frames)

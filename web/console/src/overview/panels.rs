@@ -13,38 +13,40 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use crate::poll::use_api;
-use crate::words::{self, overview as text};
+use crate::strings::{self, overview as text};
 
-pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) -> Html {
-    let member = |node: NodeNumber| seen.cluster.members.get(usize::from(node).checked_sub(1)?);
+pub(super) fn panel(observation: &Observation, selection: &Selection, can_write: bool) -> Html {
+    let member =
+        |node: NodeNumber| observation.cluster.members.get(usize::from(node).checked_sub(1)?);
     match *selection {
         Selection::Node(node) if let Some(member) = member(node) => html! {
             <>
                 if member.process.is_some() { <NodeActions {node} /> }
                 <div class="inspect" data-testid="member-panel">
                     if member.process.is_some() && can_write {
-                        <><TryWrite key={node} {node} name={words::member_name(member)} /></>
+                        <><TryWrite key={node} {node} name={strings::member_name(member)} /></>
                     }
-                    <h2>{ words::member_name(member) }</h2>
-                    { facts(member) }
+                    <h2>{ strings::member_name(member) }</h2>
+                    { properties(member) }
                 </div>
             </>
         },
-        Selection::Link(a, b) if seen.is_demo() => html! { <LinkPanel {a} {b} /> },
+        Selection::Link(a, b) if observation.is_demo() => html! { <LinkPanel {a} {b} /> },
         Selection::Link(a, b) if let Some((one, other)) = member(a).zip(member(b)) => {
-            let ways = [(one, other), (other, one)].into_iter();
-            let missing: Vec<_> = ways
-                .filter(|(from, to)| cannot_reach(&seen.cluster, from, to))
+            let directions = [(one, other), (other, one)].into_iter();
+            let missing: Vec<_> = directions
+                .filter(|(from, to)| cannot_reach(&observation.cluster, from, to))
                 .map(|(from, to)| {
-                    text::no_connection(&words::member_name(from), &words::member_name(to))
+                    text::no_connection(&strings::member_name(from), &strings::member_name(to))
                 })
                 .collect();
+            let ends = panels::both_ends(&strings::member_name(one), &strings::member_name(other));
             html! {
                 <div class="inspect" data-testid="link-panel">
-                    <h2>{ panels::link(&panels::both_ends(&words::member_name(one), &words::member_name(other))) }</h2>
+                    <h2>{ panels::link(&ends) }</h2>
                     <p>if missing.is_empty() { { text::CONNECTED } }{ missing.join(" ") }</p>
-                    if let Some(trip) = seen.round_trip(one, other) {
-                        <p>{ text::round_trip(trip.median_ms) }</p>
+                    if let Some(rtt) = observation.round_trip(one, other) {
+                        <p>{ text::round_trip(rtt.median_ms) }</p>
                     }
                 </div>
             }
@@ -53,24 +55,24 @@ pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) 
     }
 }
 
-fn facts(member: &Member) -> Html {
+fn properties(member: &Member) -> Html {
     let report = member.report.as_ref();
-    let facts = [
+    let properties = [
         (text::ID, Some(format!("{:x}", member.id))),
         (text::PROCESS, member.process.as_ref().and_then(text::process_id)),
         (text::CLIENT_URLS, Some(member.client_urls.join(" "))),
         (text::PEER_URLS, Some(member.peer_urls.join(" "))),
         (text::RELEASE, report.map(|it| it.release.clone())),
         (text::LOG, report.map(|it| text::log(it.last_index, it.committed))),
-        (text::APPLIED, report.map(|it| words::format_count(it.applied))),
-        (text::QUOTA, report.and_then(|it| it.disk.quota).map(words::format_size)),
-        (text::IN_USE, report.map(|it| words::format_size(it.disk.size_in_use))),
-        (text::LEADER_CHANGES, report.map(|it| words::format_count(it.leader_changes))),
+        (text::APPLIED, report.map(|it| strings::format_count(it.applied))),
+        (text::QUOTA, report.and_then(|it| it.disk.quota).map(strings::format_size)),
+        (text::IN_USE, report.map(|it| strings::format_size(it.disk.size_in_use))),
+        (text::LEADER_CHANGES, report.map(|it| strings::format_count(it.leader_changes))),
     ];
-    let fact = |(name, value): (&str, Option<String>)| {
+    let property = |(name, value): (&str, Option<String>)| {
         Some(html! { <><dt>{ name }</dt><dd data-fact={name.to_owned()}>{ value? }</dd></> })
     };
-    html! { <dl class="facts">{ for facts.into_iter().filter_map(fact) }</dl> }
+    html! { <dl class="facts">{ for properties.into_iter().filter_map(property) }</dl> }
 }
 
 #[derive(Properties, PartialEq)]
@@ -79,14 +81,14 @@ struct TryWriteProps {
     name: String,
 }
 
-/// Writes a new key through one of the demo's members.
+/// A button that writes a new key through one of the demo's members.
 #[component]
 fn TryWrite(props: &TryWriteProps) -> Html {
     let (api, node) = (use_api(), props.node);
-    // The name of the outcome, for style sheets and tests, and its sentence.
+    // The outcome's name, for style sheets and tests, and its message.
     let outcome = use_state(|| ("none", String::new()));
     let onclick = {
-        let (outcome, value) = (outcome.clone(), text::written_through(&props.name));
+        let (outcome, value) = (outcome.clone(), text::test_write_value(&props.name));
         Callback::from(move |_| {
             if outcome.0 == "waiting" {
                 return;
@@ -95,18 +97,18 @@ fn TryWrite(props: &TryWriteProps) -> Html {
             let (api, outcome) = (api.clone(), outcome.setter());
             let value = Some(Data(value.clone().into_bytes()));
             spawn_local(async move {
-                let (key, began) = (format!("/demo/{}", dom::random_seed()), dom::now());
+                let (key, started) = (format!("/demo/{}", dom::random_seed()), dom::now());
                 let edit = Edit { key: key.as_bytes().into(), value, mod_revision: 0 };
                 let result = api.call_member(Some(node), &edit).await;
-                let took_ms = dom::now() - began;
+                let took_ms = dom::now() - started;
                 outcome.set(match result {
                     Ok(EditResult::Done { revision }) => {
-                        ("done", text::written(&key, revision, took_ms))
+                        ("done", text::write_succeeded(&key, revision, took_ms))
                     }
                     Ok(EditResult::Conflict(_)) => {
-                        ("failed", text::not_written(text::EXISTS, took_ms))
+                        ("failed", text::write_failed(text::KEY_EXISTS, took_ms))
                     }
-                    Err(error) => ("failed", text::not_written(&error.message(), took_ms)),
+                    Err(error) => ("failed", text::write_failed(&error.message(), took_ms)),
                 });
             });
         })

@@ -1,37 +1,39 @@
-//! The latest events, beside the members.
+//! The overview's list of recent events, next to the members.
 
 use coracle_api::console::{MemberResponses, Timeline, TimelineEvent};
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
 use super::trends;
-use crate::activity::{DAY, answers, events};
-use crate::place::{Place, Show, View};
-use crate::words::charts::{NO_DELETIONS, headline};
-use crate::words::overview as text;
-use crate::words::past::{BRING_BACK, SHOW_THEM};
-use crate::{browser, parts};
+use crate::activity::{DAY, events, responses};
+use crate::location::{HistoryTab, Location, View};
+use crate::strings::charts::{DELETIONS_HIDDEN, headline};
+use crate::strings::history::{BRING_BACK, SHOW_DELETED};
+use crate::strings::overview as text;
+use crate::{browser, widgets};
 
-/// The style sheet hides those for which there is no room.
+/// The maximum number of events. The style sheet hides those that do not fit.
 const LISTED_MAX: usize = 6;
 
-/// `day` is older than `hour`, and adds the events before it.
+/// Lists the latest events. `day` is refreshed less often than `hour`, so it supplies only the
+/// events older than an hour.
 pub(super) fn list(
     hour: &MemberResponses<Timeline>,
     day: Option<&MemberResponses<Timeline>>,
 ) -> Html {
-    let mut all = events::merged(hour);
+    let mut all = events::merge_events(hour);
     let start_ms = hour.now_ms.saturating_sub(trends::SECONDS * 1_000);
-    all.extend(day.into_iter().flat_map(events::merged).filter(|it| it.at_ms < start_ms));
+    all.extend(day.into_iter().flat_map(events::merge_events).filter(|it| it.at_ms < start_ms));
+    let no_events = if day.is_some() { text::NO_EVENTS_IN_DAY } else { text::NO_EVENTS_IN_HOUR };
     html! {
         <>
-            if answers(hour).next().is_none() {
-                { parts::faint(text::NO_HISTORY) }
+            if responses(hour).next().is_none() {
+                { widgets::faint(text::NO_HISTORY) }
             } else if all.is_empty() {
-                { parts::faint(if day.is_some() { text::NO_EVENTS } else { text::NO_NEW_EVENTS }) }
+                { widgets::faint(no_events) }
             }
             <ol>{ for all.iter().take(LISTED_MAX).map(item) }</ol>
-            if hour.is_restricted { { parts::withheld(NO_DELETIONS) } }
+            if hour.is_restricted { { widgets::permission_notice(DELETIONS_HIDDEN) } }
         </>
     }
 }
@@ -40,15 +42,20 @@ fn item(event: &TimelineEvent) -> Html {
     let heading = headline(event);
     let link = event.deletion.as_ref().map(|deletion| {
         let before = events::before(deletion);
-        // Without a shared prefix, an undo would take back every later change in the store.
+        // Without a common prefix, an undo would revert every later change in the store.
         match before.revision.is_some() && !matches!(&*deletion.prefix, b"" | b"/") {
-            true => parts::link(&Place { show: Show::Undo, ..before }, BRING_BACK),
-            false => parts::link(&Place { show: Show::Changes, ..before }, SHOW_THEM),
+            true => {
+                widgets::link(&Location { history_tab: HistoryTab::Undo, ..before }, BRING_BACK)
+            }
+            false => widgets::link(
+                &Location { history_tab: HistoryTab::Changes, ..before },
+                SHOW_DELETED,
+            ),
         }
     });
     html! {
         <li>
-            <time>{ browser::local_minute(event.at_ms) }</time>
+            <time>{ browser::format_hour_minute(event.at_ms) }</time>
             <div>
                 <b>{ heading.title }</b>{ " " }
                 <small title={heading.detail.clone()}>{ heading.detail }</small>
@@ -59,14 +66,16 @@ fn item(event: &TimelineEvent) -> Html {
 }
 
 pub(super) fn card(list: Html) -> Html {
-    let all = Place { seconds: Some(DAY), ..Place::new(View::Charts, b"") };
+    let all = Location { seconds: Some(DAY), ..Location::new(View::Charts, b"") };
     let below = |id: &'static str, label: &'static str| {
-        let onclick = move |_| browser::show_section(id);
+        let onclick = move |_| browser::scroll_to_section(id);
         html! { <button class="onward" {onclick}>{ label }{ icon(Icon::Down) }</button> }
     };
     html! {
         <section class="box recent" aria-label={text::EVENTS} data-testid="recent">
-            <header><h2>{ text::EVENTS }</h2>{ parts::onward(&all, text::ALL_EVENTS) }</header>
+            <header>
+                <h2>{ text::EVENTS }</h2>{ widgets::arrow_link(&all, text::ALL_EVENTS) }
+            </header>
             { list }
             <footer>
                 { below("slow-requests", text::SLOW_REQUESTS) }

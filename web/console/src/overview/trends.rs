@@ -1,4 +1,4 @@
-//! The cards of the four figures, each with the chart of its recent past.
+//! The cards of the overview's four statistics, each with a chart of its recent history.
 
 use std::collections::BTreeMap;
 
@@ -6,131 +6,135 @@ use coracle_api::console::{MemberResponses, Timeline};
 use coracle_ctl::findings::observation::Observation;
 use yew::prelude::*;
 
-use super::figures::{self, Figure};
-use crate::activity::answers;
+use super::stats::{self, Stat};
 use crate::activity::axis::Axis;
 use crate::activity::plot::{Chart, Size};
+use crate::activity::responses;
 use crate::activity::scale::Unit;
-use crate::activity::series::{self, Limit, Measure, Plot, Series};
-use crate::browser::local_minute;
-use crate::parts;
-use crate::place::{Place, Tab, View};
-use crate::words::overview as text;
-use crate::words::warnings::newest_backup;
+use crate::activity::series::{self, Limit, Metric, Plot, Series};
+use crate::browser::format_hour_minute;
+use crate::location::{Location, Tab, View};
+use crate::strings::overview as text;
+use crate::strings::warnings::newest_backup;
+use crate::widgets;
 
-/// The period of the charts. It is shorter for a cluster that has recorded less.
+/// The period that the charts cover. It is shorter if the cluster has less history.
 pub(super) const SECONDS: u64 = 3_600;
-const SHORTEST_MS: u64 = 120_000;
-/// The step and the longest period of the backup's chart.
+const PERIOD_MIN_MS: u64 = 120_000;
+/// The step and the maximum period of the backup lag chart.
 const LAG_STEP_MS: u64 = 3_000;
-const LAGS_MS: u64 = 900_000;
-/// A line joins two reports of the lag that are at most this far apart.
-const JOINED_MS: u64 = 30_000;
+const LAG_WINDOW_MS: u64 = 900_000;
+/// Lag samples that are at most this far apart are connected by a line.
+const INTERPOLATE_MAX_MS: u64 = 30_000;
 
-/// The backup's lag since the page was opened. Members do not record it.
+/// The history of the backup lag since the page was opened. Members do not record it.
 #[derive(Clone, Default, PartialEq)]
-pub(crate) struct Lags {
+pub(crate) struct BackupLagHistory {
     opened_ms: u64,
-    /// The largest one in each step, by its beginning.
+    /// The maximum lag in each step, keyed by the start of the step.
     values: BTreeMap<u64, f64>,
 }
 
-impl Lags {
-    pub(crate) fn note(&mut self, seen: &Observation) {
-        let Some(backup) = newest_backup(seen) else { return };
-        let step = seen.cluster.now_ms / LAG_STEP_MS * LAG_STEP_MS;
-        self.values.retain(|time, _| step.abs_diff(*time) < LAGS_MS);
+impl BackupLagHistory {
+    pub(crate) fn note(&mut self, observation: &Observation) {
+        let Some(backup) = newest_backup(observation) else { return };
+        let step = observation.cluster.now_ms / LAG_STEP_MS * LAG_STEP_MS;
+        self.values.retain(|time, _| step.abs_diff(*time) < LAG_WINDOW_MS);
         if self.opened_ms == 0 {
             self.opened_ms = step;
         }
         self.add(step, backup.lag_ms as f64);
     }
 
-    /// A busy page misses steps, which would break the line into dots.
+    /// Adds a sample, and interpolates the steps since the previous one. A busy page misses steps,
+    /// which would otherwise break the line into dots.
     fn add(&mut self, step: u64, lag: f64) {
         if let Some((&last, &before)) = self.values.last_key_value()
-            && (last..=last + JOINED_MS).contains(&step)
+            && (last..=last + INTERPOLATE_MAX_MS).contains(&step)
         {
             for time in (last + LAG_STEP_MS..step).step_by(LAG_STEP_MS as usize) {
-                let part = (time - last) as f64 / (step - last) as f64;
-                self.values.insert(time, before + (lag - before) * part);
+                let fraction = (time - last) as f64 / (step - last) as f64;
+                self.values.insert(time, before + (lag - before) * fraction);
             }
         }
         let largest = self.values.entry(step).or_default();
         *largest = largest.max(lag);
     }
 
-    fn chart(&self, seen: &Observation) -> Html {
+    fn chart(&self, observation: &Observation) -> Html {
         let first = self.values.first_key_value().map(|(time, _)| *time);
-        let Some((backup, from)) = newest_backup(seen).zip(first) else {
+        let Some((backup, from)) = newest_backup(observation).zip(first) else {
             return empty(html! { <>{ text::BACKUP_HINT }<code>{ "--backup-to" }</code></> });
         };
-        let until = seen.cluster.now_ms.max(from + 2 * LAG_STEP_MS);
+        let until = observation.cluster.now_ms.max(from + 2 * LAG_STEP_MS);
         let plot = Plot {
             unit: Unit::Millis,
             lines: vec![Series { values: self.values.clone(), ..Series::default() }],
-            limit: Some(Limit { value: backup.max_lag_ms as f64, label: text::ALLOWED.into() }),
-            without: Vec::new(),
+            limit: Some(Limit {
+                value: backup.max_lag_ms as f64,
+                label: text::MAX_LAG_LABEL.into(),
+            }),
+            missing_members: Vec::new(),
         };
         let start =
-            local_minute(from) + if from == self.opened_ms { text::PAGE_OPENED } else { "" };
+            format_hour_minute(from) + if from == self.opened_ms { text::PAGE_OPENED } else { "" };
         let end = match until - from {
-            length @ ..60_000 => text::later(length / 1_000),
-            _ => local_minute(until),
+            length @ ..60_000 => text::seconds_later(length / 1_000),
+            _ => format_hour_minute(until),
         };
         let axis = Axis { from: from + LAG_STEP_MS / 2, until, step: LAG_STEP_MS };
         chart(plot, axis, &[start, end])
     }
 }
 
-/// The charts from the members' records. They change less often than the figures.
-pub(super) struct Past {
+/// The charts of the members' activity history. They are updated less often than the statistics.
+pub(super) struct HistoryCharts {
     requests: Html,
     time: Html,
     size: Html,
 }
 
-impl Past {
-    /// `instead` is shown in place of each chart.
-    pub(super) fn absent(instead: &str) -> Past {
-        let chart = empty(instead.into());
-        Past { requests: chart.clone(), time: chart.clone(), size: chart }
+impl HistoryCharts {
+    /// Shows `message` in place of each chart.
+    pub(super) fn placeholder(message: &str) -> HistoryCharts {
+        let chart = empty(message.into());
+        HistoryCharts { requests: chart.clone(), time: chart.clone(), size: chart }
     }
 
     pub(super) fn new(
         all: &MemberResponses<Timeline>,
         quota: Option<u64>,
         slowest: Option<&str>,
-    ) -> Past {
-        let Some(step) = answers(all).map(|it| it.step_ms).max().filter(|step| *step > 0) else {
-            return Past::absent(text::NO_HISTORY);
+    ) -> HistoryCharts {
+        let Some(step) = responses(all).map(|it| it.step_ms).max().filter(|step| *step > 0) else {
+            return HistoryCharts::placeholder(text::NO_HISTORY);
         };
         let until = all.now_ms.max(SECONDS * 1_000);
         let first = all.members.iter().flat_map(series::samples).map(|it| it.at_ms).min();
-        let from = first.unwrap_or(until).clamp(until - SECONDS * 1_000, until - SHORTEST_MS);
-        let times = [from, from.midpoint(until), until].map(local_minute);
-        let plot = |measure| series::plot(measure, &all.members, quota);
-        let draw = |plot| chart(plot, Axis { from, until, step }, &times);
-        let mut time = plot(Measure::P99);
-        let legend = single_out(&mut time.lines, slowest);
-        Past {
-            requests: draw(plot(Measure::AllRequests)),
-            time: html! { <>{ legend }{ draw(time) }</> },
-            size: draw(plot(Measure::LargestSize)),
+        let from = first.unwrap_or(until).clamp(until - SECONDS * 1_000, until - PERIOD_MIN_MS);
+        let times = [from, from.midpoint(until), until].map(format_hour_minute);
+        let plot = |metric| series::plot(metric, &all.members, quota);
+        let render = |plot| chart(plot, Axis { from, until, step }, &times);
+        let mut time = plot(Metric::P99Latency);
+        let legend = highlight_slowest(&mut time.lines, slowest);
+        HistoryCharts {
+            requests: render(plot(Metric::AllRequests)),
+            time: html! { <>{ legend }{ render(time) }</> },
+            size: render(plot(Metric::LargestSize)),
         }
     }
 }
 
-/// Moves the line of the `slowest` member, or else the highest one, to the end, where the style
-/// sheet draws it strongly. Returns the legend.
-fn single_out(lines: &mut Vec<Series>, slowest: Option<&str>) -> Html {
+/// Moves the series of the `slowest` member, or else the one with the highest peak, to the end,
+/// where the style sheet highlights it. Returns the legend.
+fn highlight_slowest(lines: &mut Vec<Series>, slowest: Option<&str>) -> Html {
     lines.retain(|line| !line.values.is_empty());
-    lines.sort_by(|one, other| one.most().total_cmp(&other.most()));
+    lines.sort_by(|one, other| one.max_value().total_cmp(&other.max_value()));
     lines.sort_by_key(|line| Some(line.name.as_str()) == slowest);
     html! {
-        if let Some((strong, others)) = lines.split_last() {
+        if let Some((highlighted, others)) = lines.split_last() {
             <p class="figure-legend" aria-hidden="true">
-                <b>{ &strong.name }</b>
+                <b>{ &highlighted.name }</b>
                 if !others.is_empty() { <span>{ text::OTHERS }</span> }
             </p>
         }
@@ -140,7 +144,7 @@ fn single_out(lines: &mut Vec<Series>, slowest: Option<&str>) -> Html {
 fn chart(plot: Plot, axis: Axis, times: &[String]) -> Html {
     html! {
         <>
-            { Chart::new(plot, axis, Size::Small).draw(None) }
+            { Chart::new(plot, axis, Size::Small).render(None) }
             <p class="figure-times" aria-hidden="true">
                 { for times.iter().map(|time| html! { <span>{ time }</span> }) }
             </p>
@@ -148,25 +152,31 @@ fn chart(plot: Plot, axis: Axis, times: &[String]) -> Html {
     }
 }
 
-fn empty(sentence: Html) -> Html {
-    html! { <div class="figure-empty"><p>{ sentence }</p></div> }
+fn empty(message: Html) -> Html {
+    html! { <div class="figure-empty"><p>{ message }</p></div> }
 }
 
-pub(super) fn cards(seen: &Observation, past: &Past, lags: &Lags) -> Html {
-    let link = |tab, title| parts::link(&Place { tab, ..Place::new(View::Charts, b"") }, title);
+pub(super) fn cards(
+    observation: &Observation,
+    charts: &HistoryCharts,
+    backup_lag: &BackupLagHistory,
+) -> Html {
+    let link =
+        |tab, title| widgets::link(&Location { tab, ..Location::new(View::Charts, b"") }, title);
     let requests = link(Tab::Requests, text::REQUESTS);
-    let time = link(Tab::Overview, text::REQUEST_TIME);
+    let time = link(Tab::Overview, text::REQUEST_LATENCY);
+    let lag_chart = backup_lag.chart(observation);
     html! {
         <div class="figure-cards">
-            { card("requests", requests, figures::requests(seen), &past.requests) }
-            { card("time", time, figures::request_time(seen), &past.time) }
-            { card("size", link(Tab::Store, text::SIZE), figures::size(seen), &past.size) }
-            { card("backup", text::BACKUP.into(), figures::backup(seen), &lags.chart(seen)) }
+            { card("requests", requests, stats::requests(observation), &charts.requests) }
+            { card("time", time, stats::request_latency(observation), &charts.time) }
+            { card("size", link(Tab::Store, text::SIZE), stats::size(observation), &charts.size) }
+            { card("backup", text::BACKUP.into(), stats::backup(observation), &lag_chart) }
         </div>
     }
 }
 
-fn card(id: &str, title: Html, Figure { value, note, is_bad }: Figure, chart: &Html) -> Html {
+fn card(id: &str, title: Html, Stat { value, note, is_bad }: Stat, chart: &Html) -> Html {
     html! {
         <div class="box figure" data-testid={format!("figure-{id}")}>
             <h2>{ title }</h2>
@@ -188,12 +198,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn close_reports_of_the_lag_are_joined_and_a_long_pause_is_a_gap() {
-        let mut lags = Lags::default();
+    fn close_lag_samples_are_interpolated_and_a_long_pause_leaves_a_gap() {
+        let mut backup_lag = BackupLagHistory::default();
         for (step, lag) in [(0, 2.0), (6_000, 4.0), (60_000, 1.0)] {
-            lags.add(step, lag);
+            backup_lag.add(step, lag);
         }
-        let wanted = [(0, 2.0), (3_000, 3.0), (6_000, 4.0), (60_000, 1.0)];
-        assert_eq!(lags.values, BTreeMap::from(wanted));
+        let expected = [(0, 2.0), (3_000, 3.0), (6_000, 4.0), (60_000, 1.0)];
+        assert_eq!(backup_lag.values, BTreeMap::from(expected));
     }
 }

@@ -17,23 +17,23 @@ extern "C" {
 extern "C" {
     /// The class `Value` of `www/values/value.js`.
     pub(super) type Decoded;
-    /// An iterator that formats each [`Line`] when it is asked for.
+    /// An iterator that formats each [`Line`] lazily.
     pub(super) type Lines;
 
-    /// The name of the format, for the user.
+    /// The display name of the format.
     #[wasm_bindgen(method, getter)]
     pub(super) fn format(this: &Decoded) -> String;
-    /// The comments, tags and anchors of YAML.
-    #[wasm_bindgen(method, getter)]
-    pub(super) fn remarks(this: &Decoded) -> String;
+    /// The comments, tags and anchors of a YAML value.
+    #[wasm_bindgen(method, getter = remarks)]
+    pub(super) fn annotations(this: &Decoded) -> String;
     #[wasm_bindgen(method, getter = isEmpty)]
     pub(super) fn is_empty(this: &Decoded) -> bool;
-    /// Whether it is a text that needs no escapes.
+    /// Whether the value is text that needs no escaping.
     #[wasm_bindgen(method, getter = isPlain)]
     pub(super) fn is_plain(this: &Decoded) -> bool;
     #[wasm_bindgen(method, getter = isEncrypted)]
     pub(super) fn is_encrypted(this: &Decoded) -> bool;
-    /// Whether a decoder has found fields in it.
+    /// Whether a decoder has parsed the value into a tree of fields.
     #[wasm_bindgen(method, getter = hasTree)]
     pub(super) fn has_tree(this: &Decoded) -> bool;
     #[wasm_bindgen(method, getter = hasSecrets)]
@@ -41,31 +41,31 @@ extern "C" {
     #[wasm_bindgen(method, getter = hasManagedFields)]
     pub(super) fn has_managed_fields(this: &Decoded) -> bool;
 
-    /// Needs a tree. `revision` becomes the `resourceVersion` of an object of Kubernetes.
+    /// Requires `has_tree`. `revision` becomes the `resourceVersion` of a Kubernetes object.
     #[wasm_bindgen(method)]
     pub(super) fn formatted(
         this: &Decoded,
-        reveals: bool,
-        has_managed: bool,
+        shows_secrets: bool,
+        shows_managed: bool,
         revision: i64,
     ) -> Lines;
-    /// The stored bytes, secrets included. They have escapes unless `is_plain` is set.
+    /// The stored bytes, including secrets. They are escaped unless `is_plain` is set.
     #[wasm_bindgen(method)]
     pub(super) fn text(this: &Decoded, is_plain: bool) -> String;
-    /// Each side must have a tree or be empty. Returns `None` if the trees are equal.
+    /// Diffs the fields. Each side must have a tree or be empty. Returns `None` if they are equal.
     #[wasm_bindgen(method, catch, js_name = changedFields)]
     pub(super) fn changed_fields(
         this: &Decoded,
         now: &Decoded,
-        reveals: bool,
-        has_managed: bool,
+        shows_secrets: bool,
+        shows_managed: bool,
     ) -> Result<Option<Lines>, JsValue>;
-    /// Compares the stored bytes, secrets included.
+    /// Diffs the stored bytes line by line, including secrets.
     #[wasm_bindgen(method, catch, js_name = changedLines)]
     pub(super) fn changed_lines(this: &Decoded, now: &Decoded) -> Result<Lines, JsValue>;
 }
 
-/// Accepts any bytes. Fails if the scripts cannot be loaded.
+/// Decodes a value. Accepts any bytes, and fails if the scripts cannot be loaded.
 pub(super) async fn decode(key: &[u8], value: &[u8]) -> Result<Decoded, Error> {
     let key = BASE64_STANDARD.encode(key);
     let value = BASE64_STANDARD.encode(value);
@@ -73,7 +73,7 @@ pub(super) async fn decode(key: &[u8], value: &[u8]) -> Result<Decoded, Error> {
 }
 
 impl Lines {
-    /// If the script fails, a line says so.
+    /// Iterates over the lines. If the script throws, the error message becomes a line.
     pub(super) fn read(self) -> impl Iterator<Item = Line> {
         self.unchecked_into::<js_sys::Iterator>().into_iter().map(|line| {
             let line = line.and_then(|line| Ok(serde_wasm_bindgen::from_value(line)?));

@@ -1,15 +1,15 @@
-//! Cuts the lines of a value into pages, so that a large value does not stop the browser.
+//! Splits a value's lines into pages, so that a large value does not freeze the browser.
 
 use std::iter::Peekable;
 use std::rc::Rc;
 
 use serde::Deserialize;
 
-/// How much is drawn at first, and after each click.
-const FIRST: Budget = Budget { tokens: 10_000, bytes: 50_000 };
-const FURTHER: Budget = Budget { tokens: 60_000, bytes: 2_000_000 };
-/// The bytes of a long line that are kept on each side of its changed part.
-const CONTEXT: usize = 200;
+/// How much is rendered initially, and after each click on "Show more".
+const FIRST_PAGE: Budget = Budget { tokens: 10_000, bytes: 50_000 };
+const NEXT_PAGE: Budget = Budget { tokens: 60_000, bytes: 2_000_000 };
+/// The bytes of context kept on each side of the changed part of a long line.
+const CONTEXT_BYTES: usize = 200;
 
 struct Budget {
     tokens: usize,
@@ -31,23 +31,25 @@ pub(super) enum Change {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "(Kind, String)")]
+#[serde(from = "(TokenKind, String)")]
 pub(super) struct Token {
-    pub(super) kind: Kind,
+    pub(super) kind: TokenKind,
     pub(super) text: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Kind {
+pub(super) enum TokenKind {
+    /// A field name.
     Name,
     String,
     Number,
+    /// A keyword such as `true` or `null`.
     Word,
     Comment,
-    /// Stands for equal parts that a difference leaves out.
+    /// A placeholder for unchanged parts that a diff omits.
     Gap,
-    /// Stands for a secret.
+    /// A placeholder for a masked secret.
     Secret,
     /// The changed part of a line.
     Mark,
@@ -55,30 +57,32 @@ pub(super) enum Kind {
     Plain,
 }
 
-impl From<(Kind, String)> for Token {
-    fn from((kind, text): (Kind, String)) -> Token {
+impl From<(TokenKind, String)> for Token {
+    fn from((kind, text): (TokenKind, String)) -> Token {
         Token { kind, text }
     }
 }
 
 impl Line {
     pub(super) fn plain(text: String) -> Line {
-        Line { tokens: vec![Token { kind: Kind::Plain, text }], change: None }
+        Line { tokens: vec![Token { kind: TokenKind::Plain, text }], change: None }
     }
 
-    /// Shortens a long line so that its changed part is in sight.
-    fn shorten_around_mark(&mut self) {
-        let Some(mark) = self.tokens.iter().position(|it| it.kind == Kind::Mark) else { return };
-        let is_long = |token: &&mut Token| token.text.len() > 2 * CONTEXT;
+    /// Trims a long line so that its changed part is visible.
+    fn trim_around_change(&mut self) {
+        let Some(mark) = self.tokens.iter().position(|it| it.kind == TokenKind::Mark) else {
+            return;
+        };
+        let is_long = |token: &&mut Token| token.text.len() > 2 * CONTEXT_BYTES;
         if let Some(Token { text, .. }) = self.tokens[..mark].last_mut().filter(is_long) {
-            text.replace_range(..text.floor_char_boundary(text.len() - CONTEXT), "… ");
+            text.replace_range(..text.floor_char_boundary(text.len() - CONTEXT_BYTES), "… ");
         }
         if let Some(Token { text, .. }) = self.tokens.get_mut(mark + 1).filter(is_long) {
-            text.replace_range(text.ceil_char_boundary(CONTEXT).., " …");
+            text.replace_range(text.ceil_char_boundary(CONTEXT_BYTES).., " …");
         }
     }
 
-    fn push(&mut self, kind: Kind, text: &str) {
+    fn push(&mut self, kind: TokenKind, text: &str) {
         match self.tokens.last_mut() {
             _ if text.is_empty() => {}
             Some(last) if last.kind == kind => last.text.push_str(text),
@@ -88,9 +92,9 @@ impl Line {
 }
 
 pub(super) struct Pages {
-    /// The lines that were read, with their line feeds.
+    /// The pages that have been read. Their lines include the line feeds.
     pub(super) shown: Vec<Rc<Vec<Line>>>,
-    /// The tokens that the last of them still lacks, in reverse order.
+    /// The remaining tokens of the last line, in reverse order.
     unfinished: Vec<Token>,
     source: Peekable<Box<dyn Iterator<Item = Line>>>,
 }
@@ -109,8 +113,8 @@ impl Pages {
     }
 
     pub(super) fn read_page(&mut self) {
-        let mut left = if self.shown.is_empty() { FIRST } else { FURTHER };
-        // A line is one element, so an unfinished one moves to the new page.
+        let mut left = if self.shown.is_empty() { FIRST_PAGE } else { NEXT_PAGE };
+        // Each line is a single DOM element, so an unfinished line moves to the new page.
         let previous = self.shown.last_mut().filter(|_| !self.unfinished.is_empty());
         let mut page = Vec::from_iter(previous.and_then(|page| Rc::make_mut(page).pop()));
         while left.tokens > 0 && left.bytes > 0 {
@@ -123,9 +127,9 @@ impl Pages {
                     self.unfinished.push(Token { kind, text: rest.to_owned() });
                 }
             } else if let Some(mut line) = self.source.next() {
-                line.shorten_around_mark();
+                line.trim_around_change();
                 if line.change.is_some() || self.source.peek().is_some() {
-                    line.push(Kind::Plain, "\n");
+                    line.push(TokenKind::Plain, "\n");
                 }
                 self.unfinished.extend(line.tokens.drain(..).rev());
                 page.push(line);
@@ -147,11 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_is_cut_between_letters_and_continued() {
-        let long = "€".repeat(FIRST.bytes);
+    fn a_long_line_is_split_at_a_char_boundary_and_continues_on_the_next_page() {
+        let long = "€".repeat(FIRST_PAGE.bytes);
         let mut pages =
             Pages::new(Box::new([long.clone(), "end".into()].map(Line::plain).into_iter()));
-        assert_eq!(texts(&pages), ["€".repeat(FIRST.bytes.div_ceil(3))]);
+        assert_eq!(texts(&pages), ["€".repeat(FIRST_PAGE.bytes.div_ceil(3))]);
         assert!(pages.has_more());
         pages.read_page();
         assert_eq!(texts(&pages), [long + "\n", "end".into()]);
@@ -161,15 +165,15 @@ mod tests {
     #[test]
     fn only_the_first_of_many_lines_are_read() {
         let pages = Pages::new(Box::new(std::iter::repeat(Line::plain(String::new()))));
-        assert_eq!(texts(&pages).len(), FIRST.tokens / 2);
+        assert_eq!(texts(&pages).len(), FIRST_PAGE.tokens / 2);
     }
 
     #[test]
-    fn the_changed_part_of_a_long_line_is_in_sight() {
-        let equal = Token { kind: Kind::String, text: "a".repeat(FIRST.bytes) };
-        let tokens = vec![equal.clone(), Token { kind: Kind::Mark, text: "!".into() }, equal];
+    fn the_changed_part_of_a_long_line_is_on_the_first_page() {
+        let equal = Token { kind: TokenKind::String, text: "a".repeat(FIRST_PAGE.bytes) };
+        let tokens = vec![equal.clone(), Token { kind: TokenKind::Mark, text: "!".into() }, equal];
         let pages =
             Pages::new(Box::new([Line { tokens, change: Some(Change::Inserted) }].into_iter()));
-        assert_eq!(texts(&pages), [format!("… {0}!{0} …\n", "a".repeat(CONTEXT))]);
+        assert_eq!(texts(&pages), [format!("… {0}!{0} …\n", "a".repeat(CONTEXT_BYTES))]);
     }
 }

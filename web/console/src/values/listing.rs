@@ -1,28 +1,28 @@
-//! Draws the first lines of a value or a difference, with a button for further ones.
+//! Renders the first lines of a value or a diff, with a "Show more" button.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use yew::prelude::*;
 
-use super::lines::{Change, Kind, Line, Pages, Token};
-use crate::words::values as text;
-use crate::{browser, parts};
+use super::lines::{Change, Line, Pages, Token, TokenKind};
+use crate::strings::values as text;
+use crate::{browser, widgets};
 
 #[derive(Clone, Copy)]
-pub(super) enum Frame {
+pub(super) enum ListingKind {
     Value,
-    Difference,
+    Diff,
 }
 
-/// Each call begins at the first page again, so callers keep the result in a memo.
-pub(super) fn listing(frame: Frame, lines: impl Iterator<Item = Line> + 'static) -> Html {
+/// Each call restarts at the first page, so callers memoize the result.
+pub(super) fn listing(frame: ListingKind, lines: impl Iterator<Item = Line> + 'static) -> Html {
     html! { <Listing {frame} pages={Rc::new(RefCell::new(Pages::new(Box::new(lines))))} /> }
 }
 
 #[derive(Properties)]
 struct Props {
-    frame: Frame,
+    frame: ListingKind,
     pages: Rc<RefCell<Pages>>,
 }
 
@@ -48,17 +48,18 @@ fn Listing(props: &Props) -> Html {
         }
     };
     let mut pages = props.pages.borrow_mut();
-    let drawn = pages.shown.iter().enumerate().map(|(key, lines)| html! { <Page {key} {lines} /> });
+    let rendered =
+        pages.shown.iter().enumerate().map(|(key, lines)| html! { <Page {key} {lines} /> });
     let frame = match props.frame {
-        Frame::Value => html! {
+        ListingKind::Value => html! {
             <pre class="key-value" data-testid="value" tabindex="0" ref={element}>
-                { for drawn }
+                { for rendered }
             </pre>
         },
-        Frame::Difference => html! {
-            <div class="key-value difference" role="group" aria-label={text::DIFFERENCE}
+        ListingKind::Diff => html! {
+            <div class="key-value difference" role="group" aria-label={text::DIFF}
                 tabindex="0" ref={element}>
-                { for drawn }
+                { for rendered }
             </div>
         },
     };
@@ -67,8 +68,8 @@ fn Listing(props: &Props) -> Html {
             { frame }
             if pages.has_more() {
                 <div class="actions">
-                    <span class="faint">{ text::ONLY_BEGINNING }</span>
-                    { parts::button("show-all", text::SHOW_MORE, show_more) }
+                    <span class="faint">{ text::TRUNCATED }</span>
+                    { widgets::button("show-all", text::SHOW_MORE, show_more) }
                 </div>
             }
         </div>
@@ -80,7 +81,7 @@ struct PageProps {
     lines: Rc<Vec<Line>>,
 }
 
-/// A component, so that a further page does not draw the earlier ones again.
+/// A separate component, so that adding a page does not re-render the earlier ones.
 #[component]
 fn Page(props: &PageProps) -> Html {
     props.lines.iter().map(line).collect()
@@ -97,14 +98,14 @@ fn line(line: &Line) -> Html {
 
 fn token(Token { kind, text }: &Token) -> Html {
     match kind {
-        Kind::Plain => html! { { text } },
-        Kind::Mark => html! { <mark>{ text }</mark> },
-        Kind::Name => html! { <span class="t-name">{ text }</span> },
-        Kind::String => html! { <span class="t-string">{ text }</span> },
-        Kind::Number => html! { <span class="t-number">{ text }</span> },
-        Kind::Word => html! { <span class="t-word">{ text }</span> },
-        Kind::Comment => html! { <span class="t-comment">{ text }</span> },
-        Kind::Gap => html! { <span class="t-gap">{ text }</span> },
-        Kind::Secret => html! { <span class="t-secret">{ text }</span> },
+        TokenKind::Plain => html! { { text } },
+        TokenKind::Mark => html! { <mark>{ text }</mark> },
+        TokenKind::Name => html! { <span class="t-name">{ text }</span> },
+        TokenKind::String => html! { <span class="t-string">{ text }</span> },
+        TokenKind::Number => html! { <span class="t-number">{ text }</span> },
+        TokenKind::Word => html! { <span class="t-word">{ text }</span> },
+        TokenKind::Comment => html! { <span class="t-comment">{ text }</span> },
+        TokenKind::Gap => html! { <span class="t-gap">{ text }</span> },
+        TokenKind::Secret => html! { <span class="t-secret">{ text }</span> },
     }
 }

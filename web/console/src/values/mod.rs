@@ -1,18 +1,18 @@
-//! Shows values and their differences. Secrets stay out of the page until the user asks for them.
+//! Shows values and their diffs. Secrets are kept out of the DOM until the user reveals them.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`value`], [`difference`] | the components |
-//! | [`switches`] | the user's choice of what they show |
-//! | [`decoder`] | the calls of the scripts in `www/values` |
-//! | [`lines`], [`listing`] | cutting a long text into pages, and drawing them |
+//! | [`value`], [`diff`] | the components |
+//! | [`toggles`] | their display options |
+//! | [`decoder`] | the bindings to the scripts in `www/values` |
+//! | [`lines`], [`listing`] | splitting long text into pages, and rendering them |
 
 mod decoder;
-mod difference;
+mod diff;
 mod lines;
 mod listing;
-mod switches;
+mod toggles;
 mod value;
 
-pub(crate) use self::difference::{Difference, Side};
+pub(crate) use self::diff::{Diff, DiffSide};
 pub(crate) use self::value::Value;

@@ -1,4 +1,4 @@
-//! Converts the state of a real cluster to the laboratory's, so that the same components draw it.
+//! Converts a real cluster's state to the laboratory's, so that the same components can render it.
 
 use coracle_api::console::{Cluster, Entry, Member, ProcessState, Report};
 use coracle_core::trace::{Change, Role};
@@ -10,35 +10,44 @@ use coracle_lab::protocol::{
 };
 use coracle_web::cluster_view::live::{LiveCluster, MemberLabel};
 
-use crate::activity::names::shortened;
-use crate::words;
-use crate::words::warnings::{has_slow_syncs, is_nearly_full};
+use crate::activity::names::shorten_names;
+use crate::strings;
+use crate::strings::warnings::{has_slow_syncs, is_nearly_full};
 
 /// The number of characters of a name that fit beside a node.
 const NAME_MAX: usize = 9;
 const NO_DELAY: Network = Network { delay_us: 0, jitter_us: 0, loss_ppm: 0, duplicate_ppm: 0 };
 
-pub(crate) fn picture(seen: &Observation) -> (Lab, LiveCluster) {
-    let cluster = &seen.cluster;
-    let nodes = seen.members().zip(1..=NodeNumber::MAX).map(|(it, id)| node(seen, id, it));
+pub(crate) fn to_lab_state(observation: &Observation) -> (Lab, LiveCluster) {
+    let cluster = &observation.cluster;
+    let nodes =
+        observation.members().zip(1..=NodeNumber::MAX).map(|(it, id)| node(observation, id, it));
     let lab = Lab {
         nodes: nodes.collect(),
-        links: links(seen),
+        links: links(observation),
         network: NO_DELAY,
         heartbeat_ms: cluster.heartbeat_ms,
         election_ms: cluster.election_ms,
         ..Lab::default()
     };
-    let names: Vec<_> = seen.members().map(|(member, _)| words::member_name(member)).collect();
-    let labels = seen.members().zip(shortened(&names, NAME_MAX));
+    let names: Vec<_> =
+        observation.members().map(|(member, _)| strings::member_name(member)).collect();
+    let labels = observation.members().zip(shorten_names(&names, NAME_MAX));
     let labels = labels.map(|((member, trend), short)| label(member, trend, short)).collect();
-    (lab, LiveCluster { is_demo: seen.is_demo(), labels, round_trips: round_trips(seen) })
+    (
+        lab,
+        LiveCluster {
+            is_demo: observation.is_demo(),
+            labels,
+            round_trips: round_trips(observation),
+        },
+    )
 }
 
 fn label(member: &Member, trend: Trend, short_name: String) -> MemberLabel {
-    let (status, is_unhealthy) = words::status(member, trend);
+    let (status, is_unhealthy) = strings::status(member, trend);
     MemberLabel {
-        name: words::member_name(member),
+        name: strings::member_name(member),
         short_name,
         status,
         is_unhealthy,
@@ -56,17 +65,17 @@ fn condition(member: &Member) -> Condition {
         Some(ProcessState::Paused(_)) => Condition::Paused,
         Some(ProcessState::Stopped(reason)) => Condition::Stopped(reason.clone()),
         _ if member.report.is_some() => Condition::Up,
-        // Such a node is drawn without a role and a term. Its label says why they are unknown.
+        // A starting node is drawn without a role or a term. Its label says why they are unknown.
         _ => Condition::Starting,
     }
 }
 
-fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -> NodeView {
-    let (cluster, unknown) = (&seen.cluster, Report::default());
+fn node(observation: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -> NodeView {
+    let (cluster, unknown) = (&observation.cluster, Report::default());
     let report = member.report.as_ref().unwrap_or(&unknown);
     let refusal = match () {
-        () if seen.has_alarm("CORRUPT") => Some(PutRejection::Corrupt),
-        () => seen.has_alarm("NOSPACE").then_some(PutRejection::NoSpace),
+        () if observation.has_alarm("CORRUPT") => Some(PutRejection::Corrupt),
+        () => observation.has_alarm("NOSPACE").then_some(PutRejection::NoSpace),
     };
     NodeView {
         id,
@@ -74,7 +83,7 @@ fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -
         condition: condition(member),
         role: if member.is_learner { Role::Learner } else { report.role },
         term: report.term,
-        leader: report.leader.and_then(|leader| number(cluster, leader)),
+        leader: report.leader.and_then(|leader| node_number(cluster, leader)),
         voters: cluster.members.iter().filter(|it| it.is_voter()).map(|it| it.id).collect(),
         last_index: report.last_index,
         commit: report.committed,
@@ -97,33 +106,36 @@ fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -
 fn entry(entry: &Entry) -> String {
     match &entry.first_write {
         Some(write) => format!("txn {}", entry_label(write)),
-        // The backup and the comparison of members put their marks on an empty checkpoint.
-        None if entry.change == (Change::LeaseCheckpoint { leases: 0 }) => words::MARK.to_owned(),
+        // Backups and divergence detection write their marks as empty lease checkpoints.
+        None if entry.change == (Change::LeaseCheckpoint { leases: 0 }) => {
+            strings::PROGRESS_MARK.to_owned()
+        }
         None => entry_label(&entry.change),
     }
 }
 
-fn round_trips(seen: &Observation) -> Vec<((NodeNumber, NodeNumber), (String, bool))> {
-    let members = || seen.cluster.members.iter().zip(1..=NodeNumber::MAX);
+fn round_trips(observation: &Observation) -> Vec<((NodeNumber, NodeNumber), (String, bool))> {
+    let members = || observation.cluster.members.iter().zip(1..=NodeNumber::MAX);
     let mut all = Vec::new();
     for (one, a) in members() {
         for (other, b) in members().filter(|(_, b)| a < *b) {
-            let trip = seen.round_trip(one, other);
-            all.extend(
-                trip.map(|it| ((a, b), (words::format_millis(it.median_ms), seen.is_slow(it)))),
-            );
+            let rtt = observation.round_trip(one, other);
+            all.extend(rtt.map(|it| {
+                ((a, b), (strings::format_millis(it.median_ms), observation.is_slow(it)))
+            }));
         }
     }
     all
 }
 
-fn number(cluster: &Cluster, id: u64) -> Option<NodeNumber> {
+fn node_number(cluster: &Cluster, id: u64) -> Option<NodeNumber> {
     cluster.members.iter().zip(1..=NodeNumber::MAX).find(|it| it.0.id == id).map(|it| it.1)
 }
 
-/// The faults of the demo's relays, or else the connections that members miss.
-fn links(seen: &Observation) -> Vec<LinkView> {
-    let cluster = &seen.cluster;
+/// The faults injected into the demo's links or, in a real cluster, the peer connections that
+/// members report as down.
+fn links(observation: &Observation) -> Vec<LinkView> {
+    let cluster = &observation.cluster;
     let mut links = Vec::new();
     let mut add = |a, b, cut, own| {
         links.extend([(a, b), (b, a)].map(|(from, to)| LinkView { from, to, cut, own }));
@@ -138,7 +150,7 @@ fn links(seen: &Observation) -> Vec<LinkView> {
         );
     }
     let members = || cluster.members.iter().zip(1..=NodeNumber::MAX);
-    for (one, a) in members().filter(|_| !seen.is_demo()) {
+    for (one, a) in members().filter(|_| !observation.is_demo()) {
         for (other, b) in members().filter(|(_, b)| a < *b) {
             if cannot_reach(cluster, one, other) || cannot_reach(cluster, other, one) {
                 add(a, b, true, None);

@@ -1,4 +1,4 @@
-//! The labels of the console's keys, changes and leases.
+//! The strings of the views "Keys", "Changes" and "Leases".
 
 use coracle_api::console::{KeyValue, Lease};
 
@@ -9,15 +9,15 @@ pub(crate) const KEY: &str = "Key";
 pub(crate) const VALUE: &str = "Value";
 pub(crate) const PREFIX: &str = "Prefix";
 pub(crate) const PREFIX_HINT: &str = "Type a key prefix";
-pub(crate) const FOLDERS: &str = "Path of the prefix";
+pub(crate) const BREADCRUMBS: &str = "Path of the prefix";
 pub(crate) const ALL: &str = "All keys";
 pub(crate) const NO_KEYS: &str = "No keys that you can read have this prefix.";
 pub(crate) const PREVIOUS: &str = "Previous page";
 pub(crate) const NEXT: &str = "Next page";
 pub(crate) const FOLLOW: &str = "Follow changes";
-pub(crate) const PAST: &str = "Past changes";
-pub(crate) const DISCARD: &str = "Your edit is not saved. Discard it?";
-pub(crate) const CHOOSE: &str = "Choose a key to see its value and its history.";
+pub(crate) const PAST_CHANGES: &str = "Past changes";
+pub(crate) const CONFIRM_DISCARD: &str = "Your edit is not saved. Discard it?";
+pub(crate) const SELECT_KEY_HINT: &str = "Choose a key to see its value and its history.";
 pub(crate) const READ_ONLY: &str =
     "This console is read-only. Start it with --console-write to allow edits.";
 pub(crate) const BACK: &str = "Back to the list";
@@ -25,7 +25,7 @@ pub(crate) const NO_KEY: &str = "This key does not currently exist.";
 pub(crate) const ESCAPED: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, and \\\\ \
                                   a backslash.";
 pub(crate) const BAD_ESCAPE: &str = "A backslash must start one of \\\\, \\r or \\xNN.";
-pub(crate) const NEEDS_KEY: &str = "The key must not be empty.";
+pub(crate) const EMPTY_KEY: &str = "The key must not be empty.";
 pub(crate) const NEW: &str = "New key";
 pub(crate) const EDIT: &str = "Edit";
 pub(crate) const SAVE: &str = "Save";
@@ -70,8 +70,8 @@ pub(crate) fn more_keys(number: u64) -> String {
     format!("and {}", counted(number, "more key"))
 }
 
-/// `page` is `None` if there is only one.
-pub(crate) fn found(number: u64, page: Option<usize>) -> String {
+/// The number of search results. `page` is `None` if there is only one page.
+pub(crate) fn result_count(number: u64, page: Option<usize>) -> String {
     match page {
         Some(page) => format!("{} on page {page}.", keys(number)),
         None => format!("{} found.", keys(number)),
@@ -90,15 +90,15 @@ pub(crate) fn confirm_revocation(lease: &str, number: u64) -> String {
     format!("Revoke lease {lease}? This deletes its {}.", keys(number))
 }
 
-pub(crate) fn between(from: i64, to: i64) -> String {
+pub(crate) fn diff_title(from: i64, to: i64) -> String {
     format!("From revision {from} to revision {to}")
 }
 
-pub(crate) fn bring_back(revision: i64) -> String {
+pub(crate) fn undo_label(revision: i64) -> String {
     format!("Bring back revision {revision}…")
 }
 
-pub(crate) fn about_key(kv: &KeyValue) -> String {
+pub(crate) fn key_metadata(kv: &KeyValue) -> String {
     let KeyValue { version, mod_revision, create_revision, lease, .. } = kv;
     let lease = if *lease == 0 { String::new() } else { format!(" · lease {lease:016x}") };
     format!(
@@ -108,7 +108,7 @@ pub(crate) fn about_key(kv: &KeyValue) -> String {
     )
 }
 
-pub(crate) fn broken_json(reason: &str) -> String {
+pub(crate) fn confirm_invalid_json(reason: &str) -> String {
     format!("The stored value is valid JSON, but your text is not: {reason}. Save it anyway?")
 }
 
@@ -129,11 +129,11 @@ pub(crate) fn compacted(revision: i64) -> String {
     format!("The history before revision {revision} is compacted.")
 }
 
-pub(crate) fn choice(column: &str, revision: i64) -> String {
+pub(crate) fn radio_label(column: &str, revision: i64) -> String {
     format!("{column} revision {revision}")
 }
 
-pub(crate) fn kept_changes(number: usize) -> String {
+pub(crate) fn change_limit_note(number: usize) -> String {
     format!("The list keeps the latest {number} changes.")
 }
 

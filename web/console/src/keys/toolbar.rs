@@ -1,15 +1,15 @@
-//! The tools above the list of keys: search in names, export and import.
+//! The toolbar above the key list: search by key name, export and import.
 
 use coracle_api::console::{Data, Search};
 use coracle_web::dom;
 use web_sys::File;
 use yew::prelude::*;
 
-use super::Found;
+use super::SearchResults;
 use crate::bulk::{Exporter, Importer};
-use crate::place::{Place, View};
-use crate::words::keys as text;
-use crate::{browser, escapes, parts};
+use crate::location::{Location, View};
+use crate::strings::keys as text;
+use crate::{browser, escapes, widgets};
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -23,10 +23,10 @@ enum Transfer {
 }
 
 #[component]
-pub(super) fn Tools(Props { prefix, can_write }: &Props) -> Html {
-    let sought = use_state_eq(Data::default);
+pub(super) fn Toolbar(Props { prefix, can_write }: &Props) -> Html {
+    let query = use_state_eq(Data::default);
     let transfer = use_state(|| None);
-    // Each transfer has another key, so that it ends the previous one.
+    // Each transfer gets a new Yew key, which unmounts and so cancels the previous one.
     let transfers = use_state(|| 0_u32);
     let file_field = use_node_ref();
     let key = *transfers;
@@ -46,11 +46,12 @@ pub(super) fn Tools(Props { prefix, can_write }: &Props) -> Html {
         move || browser::click(&file_field)
     };
     let item = use_callback(prefix.clone(), |key: Data, prefix| {
-        let name = parts::key(&key);
-        parts::link(&Place { key, ..Place::new(View::Keys, prefix) }, name)
+        let name = widgets::key(&key);
+        widgets::link(&Location { key, ..Location::new(View::Keys, prefix) }, name)
     });
-    let search = Search { prefix: prefix.clone(), text: Data::clone(&sought), ..Search::default() };
-    let oninput = move |event: InputEvent| sought.set(escapes::typed(&dom::input_value(&event)));
+    let search = Search { prefix: prefix.clone(), text: Data::clone(&query), ..Search::default() };
+    let oninput =
+        move |event: InputEvent| query.set(escapes::parse_lenient(&dom::input_value(&event)));
     let label = if prefix.is_empty() { text::SEARCH_ALL } else { text::SEARCH_PREFIX };
     html! {
         <div class="region">
@@ -58,16 +59,16 @@ pub(super) fn Tools(Props { prefix, can_write }: &Props) -> Html {
                 <input type="search" data-testid="search" aria-label={label} {oninput}
                     placeholder={text::SEARCH} autocapitalize="off" autocomplete="off"
                     spellcheck="false" />
-                { parts::button("export", text::EXPORT, export) }
+                { widgets::button("export", text::EXPORT, export) }
                 if *can_write {
-                    { parts::button("import", text::IMPORT, choose_file) }
+                    { widgets::button("import", text::IMPORT, choose_file) }
                     <input type="file" hidden=true data-testid="import-file" ref={file_field}
                         {onchange} />
                 }
             </div>
             <div class="stack">{ work }</div>
             if !search.text.is_empty() {
-                <div class="stack is-searching"><Found {search} {item} /></div>
+                <div class="stack is-searching"><SearchResults {search} {item} /></div>
             }
         </div>
     }

@@ -1,4 +1,4 @@
-//! Keeps the samples and events that the page has fetched, because a member that stops responding
+//! Caches the samples and events that the page has fetched, because a member that stops responding
 //! can no longer serve its own history.
 
 use std::cell::RefCell;
@@ -7,36 +7,36 @@ use std::rc::Rc;
 
 use coracle_api::console::{GetTimeline, MemberResponses, Sample, Timeline, TimelineEvent};
 
-use super::{DAY, answers};
+use super::{DAY, responses};
 
-/// Clones share their content.
+/// The cached timelines, by member ID. Clones share the cache.
 #[derive(Clone, Default)]
-pub(crate) struct Archive(Rc<RefCell<BTreeMap<String, Past>>>);
+pub(crate) struct TimelineCache(Rc<RefCell<BTreeMap<String, MemberHistory>>>);
 
-impl PartialEq for Archive {
-    fn eq(&self, other: &Archive) -> bool {
+impl PartialEq for TimelineCache {
+    fn eq(&self, other: &TimelineCache) -> bool {
         Rc::ptr_eq(&self.0, &other.0)
     }
 }
 
-/// The last day of one member, as far as it was fetched.
+/// The parts of one member's last day that have been fetched.
 #[derive(Default)]
-struct Past {
-    /// By the length of their steps, and then by their beginnings.
+struct MemberHistory {
+    /// Keyed by step length, and then by start time.
     samples: BTreeMap<u64, BTreeMap<u64, Sample>>,
     events: Vec<TimelineEvent>,
 }
 
-impl Archive {
-    /// Stores what the members have sent, and fills in the past of those that did not respond. They
-    /// keep their `error`.
-    pub(crate) fn complete(
+impl TimelineCache {
+    /// Caches the members' timelines, and fills in those of unresponsive members from the cache.
+    /// These members keep their `error`.
+    pub(crate) fn merge(
         &self,
         request: &GetTimeline,
         response: &MemberResponses<Timeline>,
     ) -> MemberResponses<Timeline> {
         let mut all = response.clone();
-        let Some(step_ms) = answers(response).map(|it| it.step_ms).max().filter(|it| *it > 0)
+        let Some(step_ms) = responses(response).map(|it| it.step_ms).max().filter(|it| *it > 0)
         else {
             return all;
         };
@@ -45,11 +45,11 @@ impl Archive {
         let mut members = self.0.borrow_mut();
         members.retain(|id, _| all.members.iter().any(|member| member.id == *id));
         for member in &mut all.members {
-            let past = members.entry(member.id.clone()).or_default();
+            let history = members.entry(member.id.clone()).or_default();
             match &member.answer {
-                Some(timeline) => past.keep(timeline, all.now_ms.saturating_sub(DAY * 1_000)),
+                Some(timeline) => history.insert(timeline, all.now_ms.saturating_sub(DAY * 1_000)),
                 None if member.error.is_some() => {
-                    member.answer = past.timeline(from, until, step_ms)
+                    member.answer = history.timeline(from, until, step_ms)
                 }
                 None => {}
             }
@@ -58,8 +58,8 @@ impl Archive {
     }
 }
 
-impl Past {
-    fn keep(&mut self, timeline: &Timeline, oldest_ms: u64) {
+impl MemberHistory {
+    fn insert(&mut self, timeline: &Timeline, oldest_ms: u64) {
         let samples = self.samples.entry(timeline.step_ms.max(1)).or_default();
         samples.extend(timeline.samples.iter().map(|sample| (sample.at_ms, sample.clone())));
         for samples in self.samples.values_mut() {
@@ -69,7 +69,7 @@ impl Past {
         self.events.extend(timeline.events.iter().cloned());
     }
 
-    /// `None` if nothing was kept of this period.
+    /// Builds a timeline from the cache. Returns `None` if no samples are cached for the period.
     fn timeline(&self, from_ms: u64, until_ms: u64, step_ms: u64) -> Option<Timeline> {
         let starts = (from_ms / step_ms * step_ms..=until_ms).step_by(step_ms as usize);
         let samples: Vec<_> = starts.filter_map(|at_ms| self.sample(at_ms, step_ms)).collect();
@@ -81,16 +81,16 @@ impl Past {
         })
     }
 
-    /// One step, from the finest samples that were kept for it.
+    /// Aggregates the sample for one step from the finest resolution that is cached for it.
     fn sample(&self, at_ms: u64, step_ms: u64) -> Option<Sample> {
         let end_ms = at_ms + step_ms;
         self.samples.iter().find_map(|(length_ms, samples)| {
-            // A longer sample stands in for each step in which the member was still measuring.
+            // A coarser sample is reused for each step that its measured duration overlaps.
             let earlier = samples.range(..at_ms).next_back().filter(|_| *length_ms > step_ms);
             let covering = earlier.filter(|(start, it)| *start + it.millis.min(*length_ms) > at_ms);
             let mut parts = samples.range(at_ms..end_ms).chain(covering).map(|(_, sample)| sample);
             let mut sum = Sample { at_ms, ..parts.next()?.clone() };
-            parts.for_each(|part| sum.add(part));
+            parts.for_each(|member_response| sum.add(member_response));
             Some(sum)
         })
     }
@@ -102,22 +102,27 @@ mod tests {
 
     use super::*;
 
-    /// Member `a` always responds. Member `b` responds if it is given samples, of 5 s each.
-    fn fetch(archive: &Archive, step_ms: u64, of_b: Option<&[u64]>) -> MemberResponse<Timeline> {
+    /// Member `a` always responds. Member `b` responds if `b_starts` has the start times of its
+    /// samples, which are 5 s long.
+    fn fetch(
+        cache: &TimelineCache,
+        step_ms: u64,
+        b_starts: Option<&[u64]>,
+    ) -> MemberResponse<Timeline> {
         let timeline = |starts: &[u64]| {
             let sample =
                 |&at_ms: &u64| Sample { at_ms, millis: 5_000, others: 1, ..Sample::default() };
             Timeline { step_ms, samples: starts.iter().map(sample).collect(), events: Vec::new() }
         };
-        let part = |id: &str, starts: Option<&[u64]>| MemberResponse {
+        let member_response = |id: &str, starts: Option<&[u64]>| MemberResponse {
             id: id.into(),
             answer: starts.map(timeline),
             error: starts.is_none().then(|| "timed out".into()),
             ..MemberResponse::default()
         };
-        let members = vec![part("a", Some(&[])), part("b", of_b)];
+        let members = vec![member_response("a", Some(&[])), member_response("b", b_starts)];
         let response = MemberResponses { now_ms: 60_000, is_restricted: false, members };
-        archive.complete(&GetTimeline { seconds: 60, until_ms: None }, &response).members.remove(1)
+        cache.merge(&GetTimeline { seconds: 60, until_ms: None }, &response).members.remove(1)
     }
 
     fn counts(member: MemberResponse<Timeline>) -> Vec<(u64, u64)> {
@@ -125,16 +130,16 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_member_keeps_its_past_in_periods_with_any_step() {
-        let archive = Archive::default();
-        assert_eq!(fetch(&archive, 5_000, None).answer, None, "nothing was fetched yet");
-        fetch(&archive, 5_000, Some(&[0, 5_000]));
-        fetch(&archive, 5_000, Some(&[5_000, 10_000]));
-        let silent = fetch(&archive, 5_000, None);
-        assert!(silent.error.is_some());
-        assert_eq!(counts(silent), [(0, 1), (5_000, 1), (10_000, 1)]);
-        assert_eq!(counts(fetch(&archive, 10_000, None)), [(0, 2), (10_000, 1)]);
-        let finer = counts(fetch(&archive, 2_500, None));
+    fn the_history_of_an_unresponsive_member_is_served_from_the_cache_at_any_step() {
+        let cache = TimelineCache::default();
+        assert_eq!(fetch(&cache, 5_000, None).answer, None, "nothing was fetched yet");
+        fetch(&cache, 5_000, Some(&[0, 5_000]));
+        fetch(&cache, 5_000, Some(&[5_000, 10_000]));
+        let unresponsive = fetch(&cache, 5_000, None);
+        assert!(unresponsive.error.is_some());
+        assert_eq!(counts(unresponsive), [(0, 1), (5_000, 1), (10_000, 1)]);
+        assert_eq!(counts(fetch(&cache, 10_000, None)), [(0, 2), (10_000, 1)]);
+        let finer = counts(fetch(&cache, 2_500, None));
         assert_eq!((finer.len(), finer.last()), (6, Some(&(12_500, 1))));
     }
 }

@@ -1,11 +1,11 @@
-//! The texts of the view "History".
+//! The strings of the view "History".
 
 use coracle_api::console::{PastChange, PastChanges, PlanUndo};
 use yew::{Html, html};
 
 use super::keys::keys;
-use crate::browser::local_time;
-use crate::parts::key;
+use crate::browser::format_local_time;
+use crate::widgets::key;
 
 pub(crate) const HISTORY: &str = "History";
 pub(crate) const PREFIX: &str = "Prefix";
@@ -16,10 +16,10 @@ pub(crate) const COMPACTED: &str = "That point in time has been compacted. If th
                                     backup, run: coracle ctl undo --prefix PREFIX --time=TIME \
                                     --from-backup=DIRECTORY";
 pub(crate) const CHANGES: &str = "Changes";
-pub(crate) const EARLIER_KEYS: &str = "Keys as they were";
+pub(crate) const KEYS_AT_REVISION: &str = "Keys as they were";
 pub(crate) const BRING_BACK: &str = "Bring back…";
-pub(crate) const OLDEST: &str = "These are the oldest changes that the cluster keeps.";
-pub(crate) const CHOOSE: &str = "Choose the time or the revision to go back to.";
+pub(crate) const OLDEST_CHANGES: &str = "These are the oldest changes that the cluster keeps.";
+pub(crate) const SELECT_TIME_HINT: &str = "Choose the time or the revision to go back to.";
 pub(crate) const EXPORT: &str = "Export";
 pub(crate) const UNDO_VALUE: &str = "Bring back this value…";
 pub(crate) const LATER: &str = "Later changes";
@@ -32,51 +32,54 @@ pub(crate) const UNDO_KEY: &str = "Bring back its previous state…";
 pub(crate) const KEYS_BEFORE: &str = "Show the previous keys";
 pub(crate) const UNDO_KEYS: &str = "Bring back the previous state…";
 pub(crate) const DELETED_KEYS: &str = "Deleted keys";
-pub(crate) const SHOW_THEM: &str = "Show them";
+pub(crate) const SHOW_DELETED: &str = "Show them";
 
-pub(crate) fn time_in(zone: &str) -> String {
+pub(crate) fn time_label(zone: &str) -> String {
     format!("Time ({zone})")
 }
 
-pub(crate) fn not_yet(asked: i64, newest: i64) -> String {
+pub(crate) fn future_revision(asked: i64, newest: i64) -> String {
     format!("This member has not reached revision {asked} yet. Its latest is {newest}.")
 }
 
-pub(crate) fn moment(PastChanges { revision, time, .. }: &PastChanges) -> String {
+pub(crate) fn point_in_time(PastChanges { revision, time, .. }: &PastChanges) -> String {
     match time {
-        Some(time) => format!("revision {revision} ({})", local_time(*time)),
+        Some(time) => format!("revision {revision} ({})", format_local_time(*time)),
         None => format!("revision {revision}"),
     }
 }
 
-pub(crate) fn chosen(moment: &str) -> String {
-    format!("Selected: {moment}")
+pub(crate) fn selected_label(point_in_time: &str) -> String {
+    format!("Selected: {point_in_time}")
 }
 
-pub(crate) fn keys_at(moment: &str) -> String {
-    format!("The keys at {moment}.")
+pub(crate) fn keys_at(point_in_time: &str) -> String {
+    format!("The keys at {point_in_time}.")
 }
 
 pub(crate) fn compacted_up_to(revision: i64) -> String {
     format!("Changes up to revision {revision} are compacted.")
 }
 
-pub(crate) fn undo(target: &PlanUndo, moment: &str) -> Html {
+pub(crate) fn undo(target: &PlanUndo, point_in_time: &str) -> Html {
     let what = match target.is_key {
         true => "the key ",
         false if target.prefix.is_empty() => ALL_KEYS,
         false => "the prefix ",
     };
-    html! { <>{ "Bring " }{ what }{ key(&target.prefix) }{ format!(" back to {moment}.") }</> }
+    html! {
+        <>{ "Bring " }{ what }{ key(&target.prefix) }{ format!(" back to {point_in_time}.") }</>
+    }
 }
 
-pub(crate) fn when(change: &PastChange) -> String {
-    let time = change.time.map_or_else(|| "time unknown".into(), local_time);
+pub(crate) fn time_and_revision(change: &PastChange) -> String {
+    let time = change.time.map_or_else(|| "time unknown".into(), format_local_time);
     format!("{time} · revision {} ", change.revision)
 }
 
-/// What a revision has done. The name of a single key follows in place of the number.
-pub(crate) fn what(change: &PastChange, is_single: bool) -> String {
+/// Summarizes a revision's changes. Omits the count for a single key, whose name the caller
+/// appends.
+pub(crate) fn change_summary(change: &PastChange, is_single: bool) -> String {
     match (change.puts, change.deletions) {
         (_, 0) if is_single => "put".into(),
         (0, _) if is_single => "deleted".into(),
@@ -96,8 +99,10 @@ pub(crate) fn deleted(change: &PastChange) -> Html {
     }
 }
 
-pub(crate) fn period(PastChange { revision, last_revision, time, .. }: &PastChange) -> String {
-    let time = time.map(|time| local_time(time) + ", ").unwrap_or_default();
+pub(crate) fn revision_range(
+    PastChange { revision, last_revision, time, .. }: &PastChange,
+) -> String {
+    let time = time.map(|time| format_local_time(time) + ", ").unwrap_or_default();
     match revision == last_revision {
         true => format!("{time}revision {revision}"),
         false => format!("{time}revisions {revision}–{last_revision}"),

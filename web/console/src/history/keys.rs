@@ -7,38 +7,40 @@ use yew::prelude::*;
 
 use crate::bulk::Exporter;
 use crate::controls::Details;
-use crate::keys::Found;
+use crate::keys::SearchResults;
 use crate::load::use_load;
-use crate::parts;
-use crate::place::Place;
+use crate::location::Location;
+use crate::strings::history as text;
 use crate::values::Value;
-use crate::words::past as text;
+use crate::widgets;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) prefix: Data,
     pub(super) revision: i64,
-    /// The revision and its time, in words.
-    pub(super) moment: String,
+    /// The revision and its time, formatted for display.
+    pub(super) point_in_time: String,
 }
 
 #[component]
-pub(super) fn EarlierKeys(Props { prefix, revision, moment }: &Props) -> Html {
+pub(super) fn KeysAtRevision(Props { prefix, revision, point_in_time }: &Props) -> Html {
     let exports = use_state(|| 0_u32);
     let count = *exports;
     let item = use_callback(*revision, |key: Data, &revision| {
-        let summary = parts::key(&key);
-        html! { <Details {summary}><EarlierValue request={GetKey { key, revision }} /></Details> }
+        let summary = widgets::key(&key);
+        html! {
+            <Details {summary}><ValueAtRevision request={GetKey { key, revision }} /></Details>
+        }
     });
     let search = Search { prefix: prefix.clone(), revision: *revision, ..Search::default() };
     html! {
         <>
             <div class="actions">
-                { text::keys_at(moment) }
-                { parts::button("export", text::EXPORT, move || exports.set(count + 1)) }
+                { text::keys_at(point_in_time) }
+                { widgets::button("export", text::EXPORT, move || exports.set(count + 1)) }
             </div>
             if count > 0 { <Exporter key={count} prefix={prefix.clone()} {revision} /> }
-            <Found {search} {item} />
+            <SearchResults {search} {item} />
         </>
     }
 }
@@ -49,14 +51,14 @@ struct ValueProps {
 }
 
 #[component]
-fn EarlierValue(ValueProps { request }: &ValueProps) -> Html {
+fn ValueAtRevision(ValueProps { request }: &ValueProps) -> Html {
     let loaded = use_load(request.clone(), async |api, it| Ok(api.call(it).await?.map(Rc::new)));
-    let undo = Place::undo_key(&request.key, request.revision);
-    loaded.draw(|kv| {
+    let undo = Location::undo_key(&request.key, request.revision);
+    loaded.render(|kv| {
         html! {
             if let Some(kv) = kv {
                 <Value {kv} />
-                <div class="actions">{ parts::link(&undo, text::UNDO_VALUE) }</div>
+                <div class="actions">{ widgets::link(&undo, text::UNDO_VALUE) }</div>
             }
         }
     })

@@ -1,4 +1,4 @@
-//! The texts about connected callers, and about locks.
+//! The strings about connected callers and locks.
 
 use coracle_api::console::{CallerId, Callers, Contender, MemberResponse};
 pub(crate) use coracle_ctl::findings::display::{describe_disconnect, describe_limit};
@@ -7,7 +7,7 @@ use coracle_ctl::findings::display::{describe_missing, format_tenure, responder_
 use super::{counted, format_caller, format_count};
 
 pub(crate) const CONNECTED: &str = "What callers currently hold";
-pub(crate) const FIGURES: [&str; 4] = ["Connections", "Watchers", "Leases", "Waiting calls"];
+pub(crate) const COUNT_COLUMNS: [&str; 4] = ["Connections", "Watchers", "Leases", "Waiting calls"];
 pub(crate) const ACTION: &str = "Action";
 pub(crate) const DISCONNECT: &str = "Disconnect";
 pub(crate) const LOCKS: &str = "Locks and elections";
@@ -16,11 +16,11 @@ pub(crate) const LOCK_PREFIX: &str = "Name prefix";
 pub(crate) const MORE_LOCKS: &str = "There are more. Type a name prefix to see them.";
 pub(crate) const UNKNOWN_CALLER: &str = "unknown caller";
 
-/// How many connections a member has.
-pub(crate) fn places(part: &MemberResponse<Callers>) -> String {
-    let Some(list) = &part.answer else { return format!("{}.", describe_missing(part)) };
+/// Describes a member's open connections and its connection limit.
+pub(crate) fn connection_usage(member: &MemberResponse<Callers>) -> String {
+    let Some(list) = &member.answer else { return format!("{}.", describe_missing(member)) };
     let [open, places] = [list.connections, list.connection_places].map(format_count);
-    format!("{} has {open} of {places} possible connections.", responder_name(part))
+    format!("{} has {open} of {places} possible connections.", responder_name(member))
 }
 
 pub(crate) fn omitted(number: u64) -> String {
@@ -32,7 +32,7 @@ pub(crate) fn disconnect(who: &CallerId) -> String {
 }
 
 pub(crate) fn confirm_disconnect(who: &CallerId) -> String {
-    // The names that a caller lacks match every caller.
+    // An empty name in the filter matches every caller.
     let all = if who.user.is_empty() { ", for all of its users" } else { "" };
     format!(
         "Close the connections and watches of {} on all members{all}? It keeps its leases and can \

@@ -1,22 +1,22 @@
-//! The texts of the view "Users".
+//! The strings of the view "Users".
 
 use coracle_api::console::Grant;
 use coracle_ctl::prefix_range;
 use yew::{Html, html};
 
 use super::escape_hidden;
-use crate::parts;
+use crate::widgets;
 
-/// By the numbers of [`Grant::access`].
-pub(crate) const ACCESSES: [&str; 3] = ["read", "write", "read and write"];
-pub(crate) const OWN_RIGHTS: &str =
+/// Indexed by [`Grant::access`].
+pub(crate) const ACCESS_LEVELS: [&str; 3] = ["read", "write", "read and write"];
+pub(crate) const OWN_PERMISSIONS: &str =
     "These are your own permissions. Only the root role can see and change everyone's.";
 pub(crate) const READ_ONLY: &str =
     "This console is read-only. Start it with --console-write to allow changes.";
 pub(crate) const HAS_MORE: &str = "Only the first 100 names are listed. Search to find others.";
 pub(crate) const USERS: &str = "Users";
 pub(crate) const ROLES: &str = "Roles";
-pub(crate) const AUTH_IS_OFF: &str = "Authentication is disabled, so every client has full \
+pub(crate) const AUTH_DISABLED: &str = "Authentication is disabled, so every client has full \
     access. To enable it, add a root user with the root role and run: coracle ctl auth enable";
 pub(crate) const SEARCH: &str = "Search users and roles";
 pub(crate) const DELETE: &str = "Delete";
@@ -25,7 +25,7 @@ pub(crate) const GRANT_ROLE: &str = "Grant a role";
 pub(crate) const CHANGE_PASSWORD: &str = "Change password";
 pub(crate) const NO_ROLE: &str = "has no roles";
 pub(crate) const NAME: &str = "Name";
-pub(crate) const NO_PASSWORD: &str =
+pub(crate) const CONFIRM_NO_PASSWORD: &str =
     "Without a password, this user needs a client certificate. Add it?";
 pub(crate) const ADD_USER: &str = "Add user";
 pub(crate) const ROLE: &str = "Role";
@@ -35,7 +35,7 @@ pub(crate) const NEW_PASSWORD: &str = "New password";
 pub(crate) const PASSWORD_IS_SET: &str = "Password set.";
 pub(crate) const SET: &str = "Set";
 pub(crate) const GRANT_PERMISSION: &str = "Grant a permission";
-pub(crate) const EVERYTHING: &str = "has full access";
+pub(crate) const FULL_ACCESS: &str = "has full access";
 pub(crate) const NO_PERMISSION: &str = "has no permissions";
 pub(crate) const ADD_ROLE: &str = "Add role";
 pub(crate) const THE_PREFIX: &str = "the prefix";
@@ -54,7 +54,7 @@ pub(crate) fn role(role: &str) -> String {
     escape_hidden(&format!("the role {role}"))
 }
 
-pub(crate) fn role_of(role: &str, user: &str) -> String {
+pub(crate) fn role_of_user(role: &str, user: &str) -> String {
     escape_hidden(&format!("the role {role} of {user}"))
 }
 
@@ -74,21 +74,21 @@ pub(crate) fn revoked(what: &str) -> String {
     format!("Revoked {what}.")
 }
 
-pub(crate) fn right_of(role: &str, grant: &Grant) -> String {
+pub(crate) fn permission_of_role(role: &str, grant: &Grant) -> String {
     escape_hidden(&format!(
         "the permission of {role} to {}",
-        right(grant, parts::key_name).concat()
+        describe_grant(grant, widgets::format_key).concat()
     ))
 }
 
-pub(crate) fn may(grant: &Grant) -> Html {
-    html! { <>{ "may " }{ for right(grant, parts::key) }</> }
+pub(crate) fn permission(grant: &Grant) -> Html {
+    html! { <>{ "may " }{ for describe_grant(grant, widgets::key) }</> }
 }
 
-/// The pieces of a text such as `read the prefix /app/`. `name` makes the piece for a key.
-fn right<T: From<&'static str>>(grant: &Grant, name: fn(&[u8]) -> T) -> Vec<T> {
+/// The pieces of a description such as `read the prefix /app/`. `name` formats a key.
+fn describe_grant<T: From<&'static str>>(grant: &Grant, name: fn(&[u8]) -> T) -> Vec<T> {
     let key = &*grant.key;
-    let access = ACCESSES.get(grant.access as usize).copied().unwrap_or("use").into();
+    let access = ACCESS_LEVELS.get(grant.access as usize).copied().unwrap_or("use").into();
     match &*grant.range_end {
         [] => vec![access, " the key ".into(), name(key)],
         [0] if matches!(key, [] | [0]) => vec![access, " all keys".into()],

@@ -1,17 +1,17 @@
-//! The texts of the view "Clients", and those that it shares with "Charts".
+//! The strings of the view "Clients", including those that it shares with "Charts".
 
 use coracle_api::console::{CallerId, Grouping};
 
 use super::{counted, format_caller, format_count, format_size};
 use crate::activity::Column;
-use crate::browser::{local_time, unix_seconds};
+use crate::browser::{format_local_time, unix_seconds};
 
 pub(crate) const PERIOD: &str = "Period";
 pub(crate) const NOW: &str = "Now";
 pub(crate) const CLIENTS: &str = "Clients";
 pub(crate) const PREFIX: &str = "Prefix";
 pub(crate) const LEASE_ID: &str = "Lease ID";
-pub(crate) const COUNTED: &str = "What is counted";
+pub(crate) const FILTERS: &str = "What is counted";
 pub(crate) const ALL_CALLERS: &str = "All callers";
 pub(crate) const RESTRICTED: &str =
     " You see only your own requests; the root role sees everyone's.";
@@ -36,23 +36,25 @@ pub(crate) const LEASES: &str = "Current leases";
 pub(crate) const INCOMPLETE: &str =
     "This list is incomplete. Choose a caller or a prefix to see others.";
 
-/// A rate or a count in a chart. Below 10 it has its tenths, if there are any.
-pub(crate) fn number(value: f64) -> String {
+/// Formats a rate or a count for a chart. Values below 10 get one decimal place, unless it is zero.
+pub(crate) fn format_number(value: f64) -> String {
     match value < 10.0 {
         true => format!("{value:.1}").trim_end_matches(".0").to_owned(),
         false => format_count(value.round() as u64),
     }
 }
 
-pub(crate) fn bytes(value: f64) -> String {
+pub(crate) fn format_bytes(value: f64) -> String {
     format_size(value.round() as u64)
 }
 
-/// A time in the browser's time zone, with its date unless that is today.
-pub(crate) fn clock(at_ms: u64) -> String {
-    let whole = local_time((at_ms / 1_000) as i64);
+/// Formats a time in the browser's time zone, including the date unless it is today.
+pub(crate) fn format_time(at_ms: u64) -> String {
+    let whole = format_local_time((at_ms / 1_000) as i64);
     match whole.split_once(' ') {
-        Some((date, time)) if local_time(unix_seconds()).starts_with(date) => time.to_owned(),
+        Some((date, time)) if format_local_time(unix_seconds()).starts_with(date) => {
+            time.to_owned()
+        }
         _ => whole,
     }
 }
@@ -65,27 +67,27 @@ pub(crate) fn period(seconds: u64) -> String {
     }
 }
 
-pub(crate) fn silent(member: &str) -> String {
+pub(crate) fn not_responding(member: &str) -> String {
     format!("{member} is not responding, so its figures are missing.")
 }
 
-pub(crate) fn kept(member: &str) -> String {
+pub(crate) fn not_responding_cached(member: &str) -> String {
     format!("{member} is not responding. Its past stays in the charts until you reload the page.")
 }
 
-pub(crate) fn records_nothing(member: &str) -> String {
+pub(crate) fn history_disabled(member: &str) -> String {
     format!("{member} records nothing: it runs an older release, or with --activity-history=false.")
 }
 
-pub(crate) fn only(who: &CallerId) -> String {
+pub(crate) fn caller_filter(who: &CallerId) -> String {
     format!("Only {}", format_caller(who))
 }
 
 pub(crate) fn counted_period(from_ms: u64, until_ms: u64) -> String {
     format!(
         "Requests from {} to {}. A member's counts reset when it restarts.",
-        clock(from_ms),
-        clock(until_ms)
+        format_time(from_ms),
+        format_time(until_ms)
     )
 }
 
@@ -133,6 +135,6 @@ pub(crate) fn behind(seconds: u64) -> String {
     format!("behind for {} s", format_count(seconds))
 }
 
-pub(crate) fn through(port: u16, member: &str) -> String {
+pub(crate) fn via_member(port: u16, member: &str) -> String {
     if port == 0 { format!("via {member}") } else { format!("port {port}, via {member}") }
 }

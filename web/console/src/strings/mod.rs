@@ -1,15 +1,15 @@
-//! The texts of the console.
+//! The console's UI strings.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`health`] | the sentence that says whether writes work |
-//! | [`overview`] | the labels of the first screen |
-//! | [`charts`] | the texts of charts and events |
-//! | [`rights`] | what a user without the role `root` is told |
+//! | [`health`] | the summary that says whether writes work |
+//! | [`overview`] | the labels of the overview |
+//! | [`charts`] | the strings of charts and events |
+//! | [`permissions`] | the messages for users who lack a permission |
 //! | [`keys`] | the labels of keys, changes and leases |
 //! | [`callers`] | the labels of connected callers, and of locks |
-//! | [`accounts`], [`activity`], [`bulk`], [`past`], [`values`] | the texts of these modules |
-//! | this file | the texts around all views |
+//! | [`accounts`], [`activity`], [`bulk`], [`history`], [`values`] | those modules' strings |
+//! | this file | the strings shared by all views |
 
 pub(crate) mod accounts;
 pub(crate) mod activity;
@@ -17,10 +17,10 @@ pub(crate) mod bulk;
 pub(crate) mod callers;
 pub(crate) mod charts;
 pub(crate) mod health;
+pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod overview;
-pub(crate) mod past;
-pub(crate) mod rights;
+pub(crate) mod permissions;
 pub(crate) mod values;
 
 use coracle_api::console::{Member, ProcessState};
@@ -34,19 +34,19 @@ use coracle_ctl::findings::observation::Trend;
 pub(crate) use coracle_ctl::findings::warnings;
 use coracle_web::strings::role;
 
-use crate::place::View;
+use crate::location::View;
 
-pub(crate) const WAYS: &str = "Other pages of the demo";
+pub(crate) const OTHER_PAGES: &str = "Other pages of the demo";
 pub(crate) const VIEWS: &str = "Views of the console";
 pub(crate) const CLUSTER: &str = "Cluster ";
 pub(crate) const LOADING: &str = "Loading…";
-pub(crate) const MARK: &str = "progress mark";
+pub(crate) const PROGRESS_MARK: &str = "progress mark";
 pub(crate) const NONE: &str = "None.";
 pub(crate) const NO_SERVER: &str = "The console's server is not responding.";
-pub(crate) const RETRIES: &str = "The page keeps trying.";
+pub(crate) const RETRYING: &str = "The page keeps trying.";
 pub(crate) const LOG_IN: &str = "Log in";
 pub(crate) const LOG_OUT: &str = "Log out";
-pub(crate) const ABOUT_LOGIN: &str =
+pub(crate) const LOGIN_HINT: &str =
     "This cluster has authentication enabled. The console shows what your user may read.";
 pub(crate) const LOGIN_NEEDS_LEADER: &str = "As in etcd, logging in requires a leader. Check that \
     a majority of the members are running and connected.";
@@ -68,7 +68,7 @@ pub(crate) fn view(view: View) -> &'static str {
     }
 }
 
-/// Such as `1 key` and `1,200 keys`.
+/// Formats a count with its noun, such as `1 key` or `1,200 keys`.
 pub(crate) fn counted(number: u64, noun: &str) -> String {
     format!("{} {noun}{}", format_count(number), if number == 1 { "" } else { "s" })
 }
@@ -77,14 +77,14 @@ pub(crate) fn browser_failed(reason: &str) -> String {
     format!("This failed in the browser: {reason}")
 }
 
-pub(crate) fn unexpected(status: u16) -> String {
+pub(crate) fn unexpected_response(status: u16) -> String {
     format!(
         "This address does not respond like this release's console (status {status}). Reload the \
          page, or open the address of `coracle demo` or of --listen-console-urls."
     )
 }
 
-pub(crate) fn old(seconds: u64) -> String {
+pub(crate) fn data_age(seconds: u64) -> String {
     format!("What you see is from {} ago.", format_seconds(seconds))
 }
 

@@ -1,4 +1,4 @@
-//! Carries out a plan, and shows how far that has come.
+//! Applies a plan, and shows its progress.
 
 use std::rc::Rc;
 
@@ -8,13 +8,13 @@ use yew::prelude::*;
 use super::plan::{Effect, Plan, batches};
 use crate::api::Error;
 use crate::load::use_task;
-use crate::words::bulk as text;
-use crate::{browser, parts};
+use crate::strings::bulk as text;
+use crate::{browser, widgets};
 
 #[derive(Clone, Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) plan: Rc<Plan>,
-    pub(super) wanted: Vec<Effect>,
+    pub(super) selected: Vec<Effect>,
 }
 
 #[derive(Default)]
@@ -24,17 +24,17 @@ struct Outcome {
 }
 
 #[component]
-pub(super) fn Writing(props: &Props) -> Html {
-    let sentence = use_state(|| text::WRITING.to_owned());
+pub(super) fn ApplyPlan(props: &Props) -> Html {
+    let message = use_state(|| text::WRITING.to_owned());
     let outcome = use_state(|| None::<Outcome>);
-    // The button that had the focus is gone.
+    // The focused button has been removed, so move the focus to the status.
     let status = use_node_ref();
     use_effect_with(status.clone(), browser::focus);
-    let Props { plan, wanted } = props.clone();
-    let report = sentence.setter();
+    let Props { plan, selected } = props.clone();
+    let report = message.setter();
     let finish = outcome.setter();
     use_task((), async move |api| {
-        let steps: Vec<_> = plan.steps.iter().filter(|it| wanted.contains(&it.effect)).collect();
+        let steps: Vec<_> = plan.steps.iter().filter(|it| selected.contains(&it.effect)).collect();
         let mut outcome = Outcome::default();
         let mut done = 0;
         for batch in batches(&steps, |it| it.key.len() + it.value.len()) {
@@ -46,7 +46,7 @@ pub(super) fn Writing(props: &Props) -> Html {
                 }
             }
             done += batch.len();
-            report.set(text::writing(done, steps.len()));
+            report.set(text::write_progress(done, steps.len()));
         }
         report.set(match outcome.error {
             Some(_) => text::stopped(done),
@@ -56,15 +56,15 @@ pub(super) fn Writing(props: &Props) -> Html {
     });
     html! {
         <>
-            <p role="status" data-testid="status" tabindex="-1" ref={status}>{ &*sentence }</p>
+            <p role="status" data-testid="status" tabindex="-1" ref={status}>{ &*message }</p>
             if let Some(Outcome { skipped, error }) = &*outcome {
-                if let Some(error) = error { { parts::error(error) } }
+                if let Some(error) = error { { widgets::error(error) } }
                 if !skipped.is_empty() {
-                    { parts::faint(&text::skipped(skipped.len())) }
-                    { parts::first_keys(skipped.iter().map(|key| parts::key(key))) }
+                    { widgets::faint(&text::skipped(skipped.len())) }
+                    { widgets::truncated_key_list(skipped.iter().map(|key| widgets::key(key))) }
                 }
             } else {
-                { parts::faint(text::STAY) }
+                { widgets::faint(text::LEAVING_CANCELS) }
             }
         </>
     }

@@ -1,4 +1,4 @@
-//! The labels of the console's first screen.
+//! The strings of the overview.
 
 use coracle_api::console::{Disk, ProcessState, Usage};
 use coracle_ctl::findings::observation::Trend;
@@ -16,11 +16,11 @@ pub(crate) const COPY: &str = "Copy";
 pub(crate) const COPIED: &str = "Copied.";
 pub(crate) const NOT_COPIED: &str = "Your browser blocked copying. Select the text instead.";
 pub(crate) const REQUESTS: &str = "Requests per second";
-pub(crate) const REQUEST_TIME: &str = "Request latency, p99";
+pub(crate) const REQUEST_LATENCY: &str = "Request latency, p99";
 pub(crate) const OTHERS: &str = "others";
 pub(crate) const SIZE: &str = "Database size";
 pub(crate) const BACKUP: &str = "Oldest write not backed up";
-pub(crate) const NOT_YET: &str = "Not measured yet";
+pub(crate) const NOT_MEASURED_YET: &str = "Not measured yet";
 pub(crate) const NOT_RECORDED: &str = "Not recorded";
 pub(crate) const NO_REPORTS: &str = "No member is reporting";
 pub(crate) const NO_REQUESTS: &str = "No requests in 10 s";
@@ -28,21 +28,21 @@ pub(crate) const LAST_SECONDS: &str = "in the last 10 s";
 pub(crate) const NO_BACKUP: &str = "No backup";
 pub(crate) const NO_KNOWN_BACKUP: &str = "No backup reported";
 pub(crate) const BACKUP_HINT: &str = "Members keep a continuous backup if they run with ";
-pub(crate) const ALLOWED: &str = "allowed";
+pub(crate) const MAX_LAG_LABEL: &str = "allowed";
 pub(crate) const PAGE_OPENED: &str = ", page opened";
 pub(crate) const NO_HISTORY: &str = "No responding member keeps an activity history.";
 pub(crate) const EVENTS: &str = "Recent events";
 pub(crate) const ALL_EVENTS: &str = "All";
-pub(crate) const NO_EVENTS: &str = "None in the last day.";
-pub(crate) const NO_NEW_EVENTS: &str = "None in the last hour.";
+pub(crate) const NO_EVENTS_IN_DAY: &str = "None in the last day.";
+pub(crate) const NO_EVENTS_IN_HOUR: &str = "None in the last hour.";
 pub(crate) const MEMBERS: &str = "Members";
 pub(crate) const MEMBER_COLUMNS: [&str; 8] =
     ["Member", "Log", "Requests/s", "p99", "Disk sync", "Size", "Free disk", "Release"];
 pub(crate) const UP_TO_DATE: &str = "up to date";
-pub(crate) const DIFFERS: &str = "diverged";
+pub(crate) const DIVERGED: &str = "diverged";
 pub(crate) const IDLE: &str = "idle";
 pub(crate) const UNKNOWN: &str = "unknown";
-pub(crate) const NO_FIGURES: &str = "Its figures are unknown.";
+pub(crate) const NO_STATS: &str = "Its figures are unknown.";
 pub(crate) const KEY: &str = "key";
 pub(crate) const REVISION: &str = "Revision ";
 pub(crate) const LEASE: &str = "lease";
@@ -60,14 +60,14 @@ pub(crate) const MOST_WRITES: &str = "Most writes";
 pub(crate) const NO_PREFIX: &str = "(no prefix)";
 pub(crate) const NO_KEYS: &str = "There are no keys that you can read.";
 pub(crate) const COUNT_EXACTLY: &str = "Count exactly";
-pub(crate) const COUNTED: &str = "This exact count is not updated.";
-pub(crate) const FOLLOW_AGAIN: &str = "Resume updates";
+pub(crate) const EXACT_COUNT_NOTE: &str = "This exact count is not updated.";
+pub(crate) const RESUME_UPDATES: &str = "Resume updates";
 pub(crate) const HEAL_HINT: &str = "Repairs all links, and resumes or restarts all members";
 pub(crate) const DEMO_HINT: &str =
     "Three real processes on this machine. Click a member or a link to break it.";
 pub(crate) const TRY_WRITE: &str = "Try a write here";
 pub(crate) const WRITING: &str = "Writing…";
-pub(crate) const EXISTS: &str = "its random key already exists";
+pub(crate) const KEY_EXISTS: &str = "its random key already exists";
 pub(crate) const CONNECTED: &str = "Neither member reports a missing connection.";
 pub(crate) const ID: &str = "ID";
 pub(crate) const PROCESS: &str = "process";
@@ -80,8 +80,8 @@ pub(crate) const QUOTA: &str = "quota";
 pub(crate) const IN_USE: &str = "in use";
 pub(crate) const LEADER_CHANGES: &str = "leader changes";
 
-/// The label of the button that unfolds these numbers of groups of findings.
-pub(crate) fn folded(warnings: usize, notes: usize) -> String {
+/// The label of the button that expands the collapsed groups of warnings and notes.
+pub(crate) fn expand_label(warnings: usize, notes: usize) -> String {
     let notes_text = counted(notes as u64, "note");
     match (warnings as u64, notes) {
         (0, _) => notes_text,
@@ -90,16 +90,16 @@ pub(crate) fn folded(warnings: usize, notes: usize) -> String {
     }
 }
 
-pub(crate) fn partial(counted: usize, all: usize) -> String {
+pub(crate) fn partial_note(counted: usize, all: usize) -> String {
     format!("only {counted} of {all} members")
 }
 
-/// Follows a sum that lacks some members.
-pub(crate) fn on_some(counted: usize, all: usize) -> String {
+/// The suffix for a total that covers only some members.
+pub(crate) fn partial_suffix(counted: usize, all: usize) -> String {
     format!(" on {counted} of {all} members")
 }
 
-pub(crate) fn later(seconds: u64) -> String {
+pub(crate) fn seconds_later(seconds: u64) -> String {
     format!("{seconds} s later")
 }
 
@@ -115,7 +115,7 @@ pub(crate) fn slowest(member: &str) -> String {
 }
 
 /// The age of the oldest write that is not backed up.
-pub(crate) fn age(lag_ms: u64) -> String {
+pub(crate) fn backup_lag(lag_ms: u64) -> String {
     match lag_ms {
         0 => "None".into(),
         1..10_000 => format!("{:.1} s", lag_ms.max(100) as f64 / 1e3),
@@ -142,8 +142,8 @@ pub(crate) fn behind(entries: u64) -> String {
     format!("{} behind", format_count(entries))
 }
 
-/// The duration of a sync, and the period for which it holds.
-pub(crate) fn sync(disk: &Disk, trend: Trend) -> (String, &'static str) {
+/// The disk sync latency, and the period that it covers.
+pub(crate) fn sync_latency(disk: &Disk, trend: Trend) -> (String, &'static str) {
     match disk.syncs {
         _ if disk.stalled_ms >= super::warnings::STALLED_MS => {
             (format_millis(disk.stalled_ms as f64), "still waiting")
@@ -154,7 +154,7 @@ pub(crate) fn sync(disk: &Disk, trend: Trend) -> (String, &'static str) {
     }
 }
 
-pub(crate) fn of_quota(percent: Option<u64>) -> String {
+pub(crate) fn quota_usage(percent: Option<u64>) -> String {
     match percent {
         Some(0) => "under 1 % of the quota".into(),
         Some(percent) => format!("{percent} % of the quota"),
@@ -162,7 +162,7 @@ pub(crate) fn of_quota(percent: Option<u64>) -> String {
     }
 }
 
-/// From the time until the first certificate expires.
+/// Describes certificate expiry, given the seconds until the first certificate expires.
 pub(crate) fn expiry(seconds: Option<i64>) -> String {
     match seconds {
         None => "No certificates".into(),
@@ -175,7 +175,7 @@ pub(crate) fn ago(millis: u64) -> String {
     format!("{} ago", format_seconds(millis / 1_000))
 }
 
-pub(crate) fn about_usage(usage: &Usage) -> String {
+pub(crate) fn usage_note(usage: &Usage) -> String {
     let bytes = if usage.is_estimate { "Bytes are estimated from a sample, and" } else { "Bytes" };
     let writes = match usage.revisions.unsigned_abs() {
         0 => "Writes are counted since the last compaction".to_owned(),
@@ -204,15 +204,15 @@ pub(crate) fn no_connection(from: &str, to: &str) -> String {
     format!("{from} cannot reach {to}.")
 }
 
-/// The value of a trial write.
-pub(crate) fn written_through(member: &str) -> String {
+/// The value that "Try a write here" stores.
+pub(crate) fn test_write_value(member: &str) -> String {
     format!("through {member}")
 }
 
-pub(crate) fn written(key: &str, revision: i64, took_ms: f64) -> String {
+pub(crate) fn write_succeeded(key: &str, revision: i64, took_ms: f64) -> String {
     format!("Wrote {key} in {}, as revision {revision}.", format_millis(took_ms))
 }
 
-pub(crate) fn not_written(reason: &str, took_ms: f64) -> String {
+pub(crate) fn write_failed(reason: &str, took_ms: f64) -> String {
     format!("The write failed after {}: {reason}", format_millis(took_ms))
 }

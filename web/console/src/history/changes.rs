@@ -1,4 +1,4 @@
-//! Lists the revisions around a moment. Each opens to the differences of its keys.
+//! Lists the revisions around a point in time. Each expands to the diffs of its keys.
 
 use coracle_api::console::{Data, GetPastChanges, PastChange};
 use yew::prelude::*;
@@ -6,26 +6,26 @@ use yew::prelude::*;
 use crate::api::{Api, Error};
 use crate::controls::Details;
 use crate::load::use_load;
-use crate::place::{Place, Show, View};
-use crate::values::{Difference, Side};
-use crate::words::keys::more_keys;
-use crate::words::past as text;
-use crate::{browser, parts};
+use crate::location::{HistoryTab, Location, View};
+use crate::strings::history as text;
+use crate::strings::keys::more_keys;
+use crate::values::{Diff, DiffSide};
+use crate::{browser, widgets};
 
-/// The revisions on a page, and how many of the first page are after the moment.
-const PAGE: usize = 30;
-const AFTER: usize = 10;
+/// The number of revisions per page, and how many on the first page are after the selected one.
+const PAGE_SIZE: usize = 30;
+const FIRST_PAGE_LATER: usize = 10;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) prefix: Data,
     pub(super) revision: i64,
-    /// Marks the moment in the list.
+    /// The label that marks the selected point in time in the list.
     #[prop_or_default]
     pub(super) label: Option<String>,
 }
 
-/// A page has `later` changes after `revision`, and is filled with the changes up to it.
+/// Identifies a page: it has `later` changes after `revision`, and the rest at or before it.
 #[derive(Clone, Copy, PartialEq)]
 struct Position {
     revision: i64,
@@ -34,7 +34,7 @@ struct Position {
 
 struct Page {
     revision: i64,
-    /// The changes after that revision, and those up to it, each with the newest first.
+    /// The changes after `revision`, and those at or before it, both newest first.
     after: Vec<PastChange>,
     before: Vec<PastChange>,
     later_page: Option<Position>,
@@ -44,8 +44,8 @@ struct Page {
 
 async fn load(api: &Api, prefix: &Data, position: Position) -> Result<Page, Error> {
     let Position { revision, later } = position;
-    let earlier = PAGE - later;
-    // One more on each side tells whether there are further pages.
+    let earlier = PAGE_SIZE - later;
+    // Fetch one extra change on each side to find out whether there are more pages.
     let request = GetPastChanges {
         prefix: prefix.clone(),
         revision: Some(revision),
@@ -61,7 +61,7 @@ async fn load(api: &Api, prefix: &Data, position: Position) -> Result<Page, Erro
     let later_page = (after.len() > later).then(|| {
         after.remove(0);
         let newest = after.first().or(before.first());
-        Position { revision: newest.map_or(revision, |it| it.revision), later: PAGE }
+        Position { revision: newest.map_or(revision, |it| it.revision), later: PAGE_SIZE }
     });
     let compact_revision = past.compact_revision;
     Ok(Page { revision, after, before, later_page, earlier_page, compact_revision })
@@ -69,38 +69,43 @@ async fn load(api: &Api, prefix: &Data, position: Position) -> Result<Page, Erro
 
 #[component]
 pub(super) fn ChangesAround(Props { prefix, revision, label }: &Props) -> Html {
-    let turned = use_state(|| None);
+    let selected_page = use_state(|| None);
     let list = use_node_ref();
-    let position = turned.unwrap_or(Position { revision: *revision, later: AFTER });
+    let position =
+        selected_page.unwrap_or(Position { revision: *revision, later: FIRST_PAGE_LATER });
     let loaded = use_load((prefix.clone(), position), async |api, (prefix, position)| {
         load(api, prefix, *position).await
     });
-    let focused = turned.is_some().then(|| list.clone());
+    let focused = selected_page.is_some().then(|| list.clone());
     use_effect_with(loaded.count, move |_| {
         focused.iter().for_each(|list| browser::focus_within(list, "summary"));
     });
-    let turn = |id, label, position: Position| {
-        let turned = turned.setter();
-        let button = parts::button(id, label, move || turned.set(Some(position)));
+    let page_button = |id, label, position: Position| {
+        let selected_page = selected_page.setter();
+        let button = widgets::button(id, label, move || selected_page.set(Some(position)));
         html! { <div class="actions">{ button }</div> }
     };
-    loaded.draw(|page| {
+    loaded.render(|page| {
         let label = label.as_ref().filter(|_| page.revision == *revision);
         html! {
             <>
-                if let Some(later) = page.later_page { { turn("later", text::LATER, later) } }
+                if let Some(later) = page.later_page {
+                    { page_button("later", text::LATER, later) }
+                }
                 if page.after.is_empty() && page.before.is_empty() {
-                    { parts::faint(text::NO_CHANGES) }
+                    { widgets::faint(text::NO_CHANGES) }
                 }
                 <ul key={loaded.count} class="past" data-testid="past-changes" ref={list}>
                     { for page.after.iter().map(entry) }
-                    if let Some(label) = label { <li class="chosen">{ text::chosen(label) }</li> }
+                    if let Some(label) = label {
+                        <li class="chosen">{ text::selected_label(label) }</li>
+                    }
                     { for page.before.iter().map(entry) }
                 </ul>
                 if let Some(earlier) = page.earlier_page {
-                    { turn("earlier", text::EARLIER, earlier) }
+                    { page_button("earlier", text::EARLIER, earlier) }
                 } else if page.compact_revision > 0 {
-                    { parts::faint(&text::compacted_up_to(page.compact_revision)) }
+                    { widgets::faint(&text::compacted_up_to(page.compact_revision)) }
                 }
             </>
         }
@@ -111,12 +116,12 @@ fn entry(change: &PastChange) -> Html {
     let only = change.keys.first().filter(|_| change.puts + change.deletions == 1);
     let summary = html! {
         <>
-            <span class="faint">{ text::when(change) }</span>
+            <span class="faint">{ text::time_and_revision(change) }</span>
             <span class={classes!((change.deletions > 0).then_some("is-deletion"))}>
-                { text::what(change, only.is_some()) }
+                { text::change_summary(change, only.is_some()) }
             </span>
             { if only.is_some() || change.prefix.is_empty() { " " } else { text::WITH_PREFIX } }
-            { parts::key(&change.prefix) }
+            { widgets::key(&change.prefix) }
         </>
     };
     let content = only.map_or_else(|| several_keys(change), |key| one_key(key, change.revision));
@@ -124,33 +129,34 @@ fn entry(change: &PastChange) -> Html {
 }
 
 fn one_key(key: &Data, revision: i64) -> Html {
-    let current = Place { key: key.clone(), ..Place::new(View::Keys, b"") };
+    let current = Location { key: key.clone(), ..Location::new(View::Keys, b"") };
     html! {
         <>
-            <Difference name={key.clone()} from={Side::AtRevision(revision - 1)}
-                to={Side::AtRevision(revision)} />
+            <Diff name={key.clone()} from={DiffSide::AtRevision(revision - 1)}
+                to={DiffSide::AtRevision(revision)} />
             <div class="actions">
-                { parts::link(&current, text::OPEN_KEY) }
-                { parts::link(&Place::undo_key(key, revision - 1), text::UNDO_KEY) }
+                { widgets::link(&current, text::OPEN_KEY) }
+                { widgets::link(&Location::undo_key(key, revision - 1), text::UNDO_KEY) }
             </div>
         </>
     }
 }
 
 fn several_keys(change: &PastChange) -> Html {
-    let before = |show| Place::at_revision(&change.prefix, change.revision - 1, show);
+    let before =
+        |history_tab| Location::at_revision(&change.prefix, change.revision - 1, history_tab);
     let more = (change.puts + change.deletions).saturating_sub(change.keys.len() as u64);
     let item = |key: &Data| {
-        html! { <Details summary={parts::key(key)}>{ one_key(key, change.revision) }</Details> }
+        html! { <Details summary={widgets::key(key)}>{ one_key(key, change.revision) }</Details> }
     };
     html! {
         <>
             <div class="actions">
-                { parts::link(&before(Show::Keys), text::KEYS_BEFORE) }
-                { parts::link(&before(Show::Undo), text::UNDO_KEYS) }
+                { widgets::link(&before(HistoryTab::Keys), text::KEYS_BEFORE) }
+                { widgets::link(&before(HistoryTab::Undo), text::UNDO_KEYS) }
             </div>
             <div>{ for change.keys.iter().map(item) }</div>
-            if more > 0 { { parts::faint(&more_keys(more)) } }
+            if more > 0 { { widgets::faint(&more_keys(more)) } }
         </>
     }
 }

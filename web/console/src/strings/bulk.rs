@@ -1,4 +1,4 @@
-//! The texts of export, import and undo.
+//! The strings of export, import and undo.
 
 use super::{counted, format_count, format_size};
 
@@ -6,9 +6,9 @@ pub(crate) const READING: &str = "Reading the keys…";
 pub(crate) const TOO_LARGE: &str =
     "A file can hold at most 256 MiB. Use a longer prefix, or take a snapshot.";
 pub(crate) const HAS_SECRETS: &str = "The file contains all their values, including secrets.";
-pub(crate) const ONLY_KEYS: &str = "The file has no values. Was it made with --keys-only?";
-pub(crate) const NO_LIST: &str = "it has no \"kvs\" list";
-pub(crate) const IS_CUT: &str = "it was truncated by --limit (\"more\" is true)";
+pub(crate) const KEYS_ONLY_HINT: &str = "The file has no values. Was it made with --keys-only?";
+pub(crate) const NO_KVS_LIST: &str = "it has no \"kvs\" list";
+pub(crate) const TRUNCATED: &str = "it was truncated by --limit (\"more\" is true)";
 pub(crate) const NO_CHANGE: &str = "There is nothing to change.";
 pub(crate) const IMPORT: &str = "Import";
 pub(crate) const BRING_BACK: &str = "Bring back";
@@ -20,9 +20,9 @@ pub(crate) const CHANGE: &str = "Change";
 pub(crate) const EMPTY: &str = "Empty";
 pub(crate) const DELETE: &str = "Delete";
 pub(crate) const WRITING: &str = "Writing…";
-pub(crate) const STAY: &str = "Leaving this view cancels the operation.";
+pub(crate) const LEAVING_CANCELS: &str = "Leaving this view cancels the operation.";
 pub(crate) const COMPARING: &str = "Comparing…";
-pub(crate) const TOO_MANY: &str =
+pub(crate) const TOO_MANY_KEYS: &str =
     "Too many keys differ. Choose a longer prefix, or use coracle ctl undo.";
 pub(crate) const SKIP: &str = "Skip";
 
@@ -30,7 +30,7 @@ fn keys(number: usize) -> String {
     counted(number as u64, "key")
 }
 
-pub(crate) fn read(number: usize) -> String {
+pub(crate) fn read_progress(number: usize) -> String {
     format!("Read {}…", keys(number))
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn exported(number: usize, revision: i64) -> String {
     format!("Exported {} as of revision {revision}.", keys(number))
 }
 
-pub(crate) fn no_export(file: &str, reason: &str) -> String {
+pub(crate) fn invalid_export(file: &str, reason: &str) -> String {
     format!("{file} is not an export: {reason}. Nothing was written.")
 }
 
@@ -54,19 +54,23 @@ pub(crate) fn comparing_file(number: usize) -> String {
     format!("Comparing {} with the store…", keys(number))
 }
 
-pub(crate) fn about_file(file: &str, all: usize, equal: usize) -> String {
+pub(crate) fn file_summary(file: &str, all: usize, equal: usize) -> String {
     format!("{file} has {}. Unchanged: {equal}.", keys(all))
 }
 
-pub(crate) fn too_large(number: usize, most: u64) -> String {
-    format!("This skips {} larger than --max-request-bytes ({}):", keys(number), format_size(most))
+pub(crate) fn too_large(number: usize, max_bytes: u64) -> String {
+    format!(
+        "This skips {} larger than --max-request-bytes ({}):",
+        keys(number),
+        format_size(max_bytes)
+    )
 }
 
-pub(crate) fn lose_leases(number: usize) -> String {
+pub(crate) fn leases_dropped(number: usize) -> String {
     format!("{} had a lease, and will be created without one.", keys(number))
 }
 
-pub(crate) fn differences(number: usize) -> String {
+pub(crate) fn compare_progress(number: usize) -> String {
     format!("Comparing: {} so far…", counted(number as u64, "difference"))
 }
 
@@ -74,13 +78,13 @@ pub(crate) fn effect(verb: &str, number: usize) -> String {
     format!("{verb} {}", keys(number))
 }
 
-/// Takes texts of [`effect`].
-pub(crate) fn would(effects: &[String]) -> String {
+/// Summarizes a plan. `effects` are results of [`effect`].
+pub(crate) fn plan_summary(effects: &[String]) -> String {
     let all = if effects.is_empty() { "change no keys".into() } else { effects.join(", ") };
     format!("This would {}. Nothing has been written yet.", all.to_ascii_lowercase())
 }
 
-pub(crate) fn writing(done: usize, all: usize) -> String {
+pub(crate) fn write_progress(done: usize, all: usize) -> String {
     format!("Writing: {} of {}…", format_count(done as u64), keys(all))
 }
 

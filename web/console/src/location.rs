@@ -1,4 +1,4 @@
-//! The part of the console that is shown, as the fragment of the page's address.
+//! The console's navigation state, and its encoding as a URL fragment.
 
 use std::fmt::Write;
 
@@ -54,7 +54,7 @@ pub(crate) enum Tab {
     Requests,
     Disks,
     Network,
-    Processor,
+    Cpu,
     Store,
     Connections,
 }
@@ -65,7 +65,7 @@ impl Tab {
         Tab::Requests,
         Tab::Disks,
         Tab::Network,
-        Tab::Processor,
+        Tab::Cpu,
         Tab::Store,
         Tab::Connections,
     ];
@@ -76,7 +76,7 @@ impl Tab {
             Tab::Requests => "requests",
             Tab::Disks => "disks",
             Tab::Network => "network",
-            Tab::Processor => "processor",
+            Tab::Cpu => "processor",
             Tab::Store => "store",
             Tab::Connections => "connections",
         }
@@ -85,21 +85,21 @@ impl Tab {
 
 /// The tabs of the view "History".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Show {
+pub(crate) enum HistoryTab {
     #[default]
     Changes,
     Keys,
     Undo,
 }
 
-impl Show {
-    const ALL: [Show; 3] = [Show::Changes, Show::Keys, Show::Undo];
+impl HistoryTab {
+    const ALL: [HistoryTab; 3] = [HistoryTab::Changes, HistoryTab::Keys, HistoryTab::Undo];
 
     fn id(self) -> &'static str {
         match self {
-            Show::Changes => "",
-            Show::Keys => "keys",
-            Show::Undo => "undo",
+            HistoryTab::Changes => "",
+            HistoryTab::Keys => "keys",
+            HistoryTab::Undo => "undo",
         }
     }
 }
@@ -117,65 +117,65 @@ fn grouping_id(group: Grouping) -> &'static str {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     pub(crate) view: View,
     pub(crate) prefix: Data,
-    /// The open key. It is empty if there is none.
+    /// The selected key, or empty if there is none.
     pub(crate) key: Data,
-    /// In "Charts" and "Clients": the length of the period, and its end unless that is now.
+    /// In "Charts" and "Clients": the length of the period, and its end (`None` means now).
     pub(crate) seconds: Option<u64>,
     pub(crate) until_ms: Option<u64>,
-    /// In "Charts": the tab, and the only kind of events that is shown.
+    /// In "Charts": the tab, and the event type filter.
     pub(crate) tab: Tab,
     pub(crate) kind: Option<TimelineEventKind>,
-    /// In "Clients": the filters, and the order of the tables.
+    /// In "Clients": the filters, the grouping and the sort column.
     pub(crate) who: CallerId,
     pub(crate) lease: Data,
     pub(crate) group: Grouping,
     pub(crate) sort: Option<Column>,
-    /// In "History": the moment, in seconds since 1970 or as a revision, and the tab.
+    /// In "History": the point in time, in Unix seconds or as a revision, and the tab.
     pub(crate) time: Option<i64>,
     pub(crate) revision: Option<i64>,
-    pub(crate) show: Show,
+    pub(crate) history_tab: HistoryTab,
 }
 
-impl Place {
-    pub(crate) fn new(view: View, prefix: &[u8]) -> Place {
-        Place { view, prefix: prefix.into(), ..Place::default() }
+impl Location {
+    pub(crate) fn new(view: View, prefix: &[u8]) -> Location {
+        Location { view, prefix: prefix.into(), ..Location::default() }
     }
 
-    /// A key among the others of its folder.
-    pub(crate) fn of_key(key: &[u8]) -> Place {
+    /// The view "Keys" with `key` selected in its parent folder.
+    pub(crate) fn for_key(key: &[u8]) -> Location {
         let end = key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
-        Place { key: key.into(), ..Place::new(View::Keys, &key[..end]) }
+        Location { key: key.into(), ..Location::new(View::Keys, &key[..end]) }
     }
 
-    /// The history of a prefix.
-    pub(crate) fn at_revision(prefix: &[u8], revision: i64, show: Show) -> Place {
-        Place { revision: Some(revision), show, ..Place::new(View::History, prefix) }
+    /// The view "History" for a prefix at a revision.
+    pub(crate) fn at_revision(prefix: &[u8], revision: i64, history_tab: HistoryTab) -> Location {
+        Location { revision: Some(revision), history_tab, ..Location::new(View::History, prefix) }
     }
 
-    /// The preview of bringing one key back to a revision.
-    pub(crate) fn undo_key(key: &[u8], revision: i64) -> Place {
-        Place { key: key.into(), ..Place::at_revision(b"", revision, Show::Undo) }
+    /// The preview of an undo that reverts one key to a revision.
+    pub(crate) fn undo_key(key: &[u8], revision: i64) -> Location {
+        Location { key: key.into(), ..Location::at_revision(b"", revision, HistoryTab::Undo) }
     }
 
     pub(crate) fn key_or_prefix(&self) -> &Data {
         if self.key.is_empty() { &self.prefix } else { &self.key }
     }
 
-    /// Ignores the parts that it does not understand.
-    pub(crate) fn parse(fragment: &str) -> Place {
-        let parts = || fragment.trim_start_matches('#').split('&');
+    /// Parses a URL fragment. Ignores unknown and invalid parameters.
+    pub(crate) fn parse(fragment: &str) -> Location {
+        let params = || fragment.trim_start_matches('#').split('&');
         let bytes = |name: &str| {
-            let value = parts().find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
-            // The browser's function would refuse bytes that are not UTF-8.
+            let value = params().find_map(|param| param.strip_prefix(name)?.strip_prefix('='));
+            // The browser's `decodeURIComponent` would reject bytes that are not UTF-8.
             unescape(value.unwrap_or_default(), b'%', hex_byte)
         };
         let text = |name| String::from_utf8(bytes(name).0).unwrap_or_default();
-        let view = View::ALL.into_iter().find(|view| parts().any(|part| part == view.id()));
+        let view = View::ALL.into_iter().find(|view| params().any(|param| param == view.id()));
         let group = GROUPINGS.into_iter().find(|group| grouping_id(*group) == text("group"));
-        Place {
+        Location {
             view: view.unwrap_or_default(),
             prefix: bytes("prefix"),
             key: bytes("key"),
@@ -193,11 +193,14 @@ impl Place {
             sort: Column::ALL.into_iter().find(|column| column.id() == text("sort")),
             time: text("time").parse().ok().filter(|time| *time > 0),
             revision: text("revision").parse().ok().filter(|revision| *revision > 0),
-            show: Show::ALL.into_iter().find(|show| show.id() == text("show")).unwrap_or_default(),
+            history_tab: HistoryTab::ALL
+                .into_iter()
+                .find(|history_tab| history_tab.id() == text("show"))
+                .unwrap_or_default(),
         }
     }
 
-    /// Empty parts are left out.
+    /// Encodes the location as a URL fragment, omitting empty parameters.
     pub(crate) fn fragment(&self) -> String {
         let mut text = format!("#{}", self.view.id());
         let mut add = |name: &str, bytes: &[u8]| {
@@ -213,8 +216,8 @@ impl Place {
         };
         add("prefix", &self.prefix);
         add("key", &self.key);
-        add("seconds", &digits(self.seconds));
-        add("until", &digits(self.until_ms));
+        add("seconds", &decimal_bytes(self.seconds));
+        add("until", &decimal_bytes(self.until_ms));
         add("tab", self.tab.id().as_bytes());
         add("kind", self.kind.as_ref().map_or("", TimelineEventKind::name).as_bytes());
         add("user", self.who.user.as_bytes());
@@ -223,14 +226,14 @@ impl Place {
         add("lease", &self.lease);
         add("group", grouping_id(self.group).as_bytes());
         add("sort", self.sort.map_or("", Column::id).as_bytes());
-        add("time", &digits(self.time));
-        add("revision", &digits(self.revision));
-        add("show", self.show.id().as_bytes());
+        add("time", &decimal_bytes(self.time));
+        add("revision", &decimal_bytes(self.revision));
+        add("show", self.history_tab.id().as_bytes());
         text
     }
 }
 
-fn digits(number: Option<impl ToString>) -> Vec<u8> {
+fn decimal_bytes(number: Option<impl ToString>) -> Vec<u8> {
     number.map(|number| number.to_string().into_bytes()).unwrap_or_default()
 }
 
@@ -239,28 +242,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_key_has_an_address() {
-        let place = Place::of_key(b"/a b/&leases#%\xff");
-        assert_eq!(place.fragment(), "#keys&prefix=/a%20b/&key=/a%20b/%26leases%23%25%FF");
-        assert_eq!(Place::parse(&place.fragment()), place);
-        assert_eq!(Place::parse("#other&seconds=-1&revision=x&show=y"), Place::default());
+    fn any_key_round_trips_through_the_url() {
+        let location = Location::for_key(b"/a b/&leases#%\xff");
+        assert_eq!(location.fragment(), "#keys&prefix=/a%20b/&key=/a%20b/%26leases%23%25%FF");
+        assert_eq!(Location::parse(&location.fragment()), location);
+        assert_eq!(Location::parse("#other&seconds=-1&revision=x&show=y"), Location::default());
     }
 
-    /// Without its prefix, the address of an undo would be about all keys.
+    /// If the malformed prefix were dropped, an undo URL would apply to all keys.
     #[test]
-    fn an_unfinished_escape_stands_for_itself() {
-        assert_eq!(Place::parse("#history&prefix=%f"), Place::new(View::History, b"%f"));
+    fn an_incomplete_percent_escape_is_taken_literally() {
+        assert_eq!(Location::parse("#history&prefix=%f"), Location::new(View::History, b"%f"));
     }
 
     #[test]
-    fn all_parts_of_an_address_are_kept() {
+    fn all_url_parameters_round_trip() {
         for fragment in [
             "#charts&seconds=180&until=1800000000000&kind=election",
             "#charts&tab=disks",
             "#clients&user=%C3%A4&certificate=b&address=c&lease=7f&group=user&sort=read_bytes",
             "#history&key=a&time=1800000000&revision=7&show=undo",
         ] {
-            assert_eq!(Place::parse(fragment).fragment(), fragment);
+            assert_eq!(Location::parse(fragment).fragment(), fragment);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a user without the role `root` may not see or do.
+//! The messages about what a user without the `root` role may not see or do.
 
 use coracle_api::console::{
     AdminRequest, CompareKeys, Disconnect, Edit, EditKeys, Export, GetChanges, GetHistory, GetKey,
@@ -10,7 +10,7 @@ pub(crate) const SLOW_REQUESTS: &str =
 pub(crate) const FINDINGS: &str = "Without the root role, you see no findings about other \
                                    callers, no deletions, and only the keys that you can read.";
 
-/// Stands in for etcd's "permission denied" in the answer to a route.
+/// The message that replaces etcd's "permission denied" in the response to a route.
 pub(crate) fn denied(route: &str) -> &'static str {
     match route {
         GetKey::NAME | GetHistory::NAME => {

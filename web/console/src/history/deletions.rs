@@ -1,0 +1,54 @@
+//! Lists bulk deletions, with links to the keys' previous state.
+
+use coracle_api::console::{Data, GetDeletions, PastChange};
+use yew::prelude::*;
+
+use crate::location::{HistoryTab, Location};
+use crate::poll::{refresh_delay, use_poll};
+use crate::strings::history as text;
+use crate::widgets;
+
+const RETRY_MS: u32 = 3_000;
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    #[prop_or_default]
+    pub(crate) prefix: Data,
+}
+
+/// The list of bulk deletions. It shows no errors, since the page's banner reports an unresponsive
+/// server.
+#[component]
+pub(crate) fn DeletedKeys(props: &Props) -> Html {
+    let polled = use_poll(GetDeletions { prefix: props.prefix.clone() }, 0, |_, found| {
+        Some(found.map_or(RETRY_MS, |found| refresh_delay(found.refresh_after_ms)))
+    });
+    let Some(found) = polled.value.filter(|it| !it.changes.is_empty()) else { return html! {} };
+    let list = html! { <ul class="deletions">{ for found.changes.iter().map(item) }</ul> };
+    html! { <div class="region">{ widgets::section("deletions", text::DELETED_KEYS, list) }</div> }
+}
+
+fn item(change: &PastChange) -> Html {
+    let before =
+        |history_tab| Location::at_revision(&change.prefix, change.revision - 1, history_tab);
+    // Without a common prefix, the previous keys would be the whole store, and an undo would revert
+    // every later change in it. Link to the list of changes, which names the deleted keys.
+    let has_prefix = !matches!(&*change.prefix, b"" | b"/");
+    html! {
+        <li key={before(HistoryTab::Undo).fragment()}>
+            <div class="actions">
+                <span>
+                    { text::deleted(change) }<small>{ text::revision_range(change) }</small>
+                </span>
+                <div class="actions">
+                    if has_prefix {
+                        { widgets::link(&before(HistoryTab::Keys), text::SHOW_DELETED) }
+                        { widgets::link(&before(HistoryTab::Undo), text::BRING_BACK) }
+                    } else {
+                        { widgets::link(&before(HistoryTab::Changes), text::SHOW_DELETED) }
+                    }
+                </div>
+            </div>
+        </li>
+    }
+}
