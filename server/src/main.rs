@@ -242,10 +242,11 @@ fn grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
     }
 }
 
-const REMOVED_MEMBER_FORCED_ERROR: &str = "--force-new-cluster cannot continue with a removed member. To \
-                                  create a new cluster from its data, run `coracle utl snapshot \
-                                  restore FILE --skip-hash-check --data-dir=NEW-DIRECTORY` with \
-                                  the member/snap/db-* file that does not end in .complete";
+const REMOVED_MEMBER_FORCED_ERROR: &str = "--force-new-cluster cannot continue with a removed \
+                                  member. To create a new cluster from its data, run `coracle utl \
+                                  snapshot restore FILE --skip-hash-check \
+                                  --data-dir=NEW-DIRECTORY` with the member/snap/db-* file that \
+                                  does not end in .complete";
 
 /// Runs the server until a signal arrives or the node stops.
 fn run(config: Config) -> Result<ExitCode> {
@@ -262,18 +263,20 @@ fn run(config: Config) -> Result<ExitCode> {
             // A member that is joining or repairing corruption may wait for its cluster; a signal
             // interrupts the wait.
             let server = tokio::select! {
-                            started = starting => started?,
-                            signal = first(&mut terminate, &mut interrupt) => {
-                                return Ok((None, ExitCause::Signal(signal)));
-                            }
+                started = starting => started?,
+                signal = first(&mut terminate, &mut interrupt) => {
+                    return Ok((None, ExitCause::Signal(signal)));
+                }
             };
             sd_notify::notify_ready();
             let exit_cause = tokio::select! {
-                            reason = server.stopped() => ExitCause::Node(reason),
-                            signal = first(&mut terminate, &mut interrupt) => ExitCause::Signal(signal),
+                reason = server.stopped() => ExitCause::Node(reason),
+                signal = first(&mut terminate, &mut interrupt) => ExitCause::Signal(signal),
             };
             match exit_cause {
-                ExitCause::Node(StopReason::Damaged(_)) => starting = server.restart().boxed_local(),
+                ExitCause::Node(StopReason::Damaged(_)) => {
+                    starting = server.restart().boxed_local();
+                }
                 exit_cause => return anyhow::Ok((Some(server), exit_cause)),
             }
         }

@@ -78,6 +78,7 @@ use crate::scheduling::BatchingRuntime;
 use crate::scheduling::wake_batching;
 use crate::secrets::Secrets;
 use crate::security::TlsSetup;
+use crate::security::expiry::CertificateExpiries;
 use crate::supervised;
 
 /// Time limit for transferring leadership and for the last flush.
@@ -172,6 +173,14 @@ struct RestartState {
     force: forced::ForceDecision,
 }
 
+impl RestartState {
+    /// Creates the reporter for one start of the member.
+    fn new_reporter(&self, expiries: CertificateExpiries) -> Arc<MemberReporter> {
+        let (limits, audit) = (self.limits.clone(), self.audit.clone());
+        Arc::new(MemberReporter::new(&self.config, &self.disk, expiries, limits, audit))
+    }
+}
+
 /// A member that serves its clients and peers.
 pub struct Server {
     member: Arc<Node>,
@@ -262,13 +271,7 @@ impl Server {
         let destination = backup::destination(&config).map_err(ServeError::Backup)?;
         let (clients, monitoring) = listen_for_clients(&config, &security)?;
         let listeners = listen_for_peers(&config, &security)?;
-        let reporter = Arc::new(MemberReporter::new(
-            &config,
-            &restart.disk,
-            security.expiries,
-            restart.limits.clone(),
-            restart.audit.clone(),
-        ));
+        let reporter = restart.new_reporter(security.expiries);
         let dial = security.peer_connector;
         let peers = PeerSetup { listeners, dial, reject_peers: is_new, reporter: reporter.clone() };
 

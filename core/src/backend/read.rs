@@ -121,14 +121,18 @@ impl Backend {
     }
 
     /// Merges the in-memory writes with the database's entries, which `convert` maps first.
-    fn scan_with<V: From<Bytes>>(
+    fn scan_with<V, F>(
         &self,
         bucket: Bucket,
         from: &[u8],
         limit: usize,
         bytes: usize,
-        mut convert: impl FnMut(&Database, Vec<(Bytes, StoredValue)>) -> Result<Vec<(Bytes, V)>, Fatal>,
-    ) -> Result<Vec<(Bytes, V)>, Fatal> {
+        mut convert: F,
+    ) -> Result<Vec<(Bytes, V)>, Fatal>
+    where
+        V: From<Bytes>,
+        F: FnMut(&Database, Vec<(Bytes, StoredValue)>) -> Result<Vec<(Bytes, V)>, Fatal>,
+    {
         let mut page = Vec::new();
         let mut from = Bytes::copy_from_slice(from);
         while page.len() < limit {

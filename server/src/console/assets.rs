@@ -16,10 +16,10 @@ pub(crate) const DIR_ENV_VAR: &str = "CORACLE_PAGE_DIR";
 const INDEX: &str = "/index.html";
 
 /// The message that explains how to get the web UI, for a binary built without it.
-pub(crate) const MISSING_UI_MESSAGE: &str = "This binary was built without the web UI. `cargo xtask install` \
-                                  and the packages of `cargo xtask dist` include it. Or run `cargo \
-                                  xtask www` in Coracle's source, and set CORACLE_PAGE_DIR to its \
-                                  www/dist directory.";
+pub(crate) const MISSING_UI_MESSAGE: &str = "This binary was built without the web UI. `cargo \
+                                  xtask install` and the packages of `cargo xtask dist` include \
+                                  it. Or run `cargo xtask www` in Coracle's source, and set \
+                                  CORACLE_PAGE_DIR to its www/dist directory.";
 
 /// The site's files, each with its checksum, keyed by a path that starts with a slash.
 pub(crate) struct WebAssets(HashMap<String, (Bytes, u32)>);

@@ -177,7 +177,9 @@ impl GatedListener {
             self.overflow.take_if(|_| !has_others);
             let admitted = tokio::select! {
                 biased;
-                permit = descriptors::acquire_slot(&CLIENT_SLOTS), if has_newcomers || has_others => {
+                permit = descriptors::acquire_slot(&CLIENT_SLOTS),
+                    if has_newcomers || has_others =>
+                {
                     let first = if has_newcomers { &mut self.newcomers } else { &mut self.others };
                     Some(AdmittedConnection::client(first.pop()?, permit))
                 }

@@ -185,7 +185,12 @@ impl Relay {
             // A client may half-close the connection and still read responses.
             tokio::select! {
                 never = requests.then(|_| std::future::pending()) => never,
-                ended = forward(member_halves.0, client_halves.1, self.link.subscribe(), ClientLink::delivery) => ended,
+                ended = forward(
+                    member_halves.0,
+                    client_halves.1,
+                    self.link.subscribe(),
+                    ClientLink::delivery,
+                ) => ended,
             }
         };
         tokio::select! {

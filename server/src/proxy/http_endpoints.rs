@@ -40,7 +40,8 @@ impl Proxy {
                 .await
             {
                 Err(_) => "context deadline exceeded".to_owned(),
-                // An authentication error counts as healthy, because the proxy has no user of its own.
+                // An authentication error counts as healthy, because the proxy has no user of its
+                // own.
                 Ok(Err(status))
                     if ![Error::UserEmpty, Error::PermissionDenied]
                         .map(Into::into)

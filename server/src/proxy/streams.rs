@@ -132,14 +132,17 @@ impl StreamRelay<'_> {
                         slot.send(self.state.on_request(request)?);
                     }
                     Ok(None) => (self.requests, queue) = (None, None),
-                    Err(status) if status.code == Code::Canceled => return Err(StreamAbort::ClientGone),
+                    Err(status) if status.code == Code::Canceled => {
+                        return Err(StreamAbort::ClientGone);
+                    }
                     Err(status) => return Err(status.into()),
                 },
                 message = self.responses.unless_client_gone(messages.try_next()) => {
                     let Some(message) = message?? else { return Ok(()) };
                     *has_responded = true;
                     if let Some(message) = self.state.on_response(message)? {
-                        self.responses.send_encoded(namespace.rewrite_response(name, message)?).await?;
+                        let message = namespace.rewrite_response(name, message)?;
+                        self.responses.send_encoded(message).await?;
                     }
                 }
             }

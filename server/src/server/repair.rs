@@ -11,8 +11,8 @@ use crate::platform::NativePlatform;
 use crate::scheduling::BatchingRuntime;
 use crate::secrets::Secrets;
 
-const REPAIRING_STATUS: &str = "fetching this member's data from another member, which needs a majority \
-                         without it. If this persists, start the other members";
+const REPAIRING_STATUS: &str = "fetching this member's data from another member, which needs a \
+                         majority without it. If this persists, start the other members";
 
 /// Repairs the member's files if `error` reports corruption. Returns whether the repair succeeded.
 pub(super) async fn run(error: &StartError, restart: &RestartState) -> Result<bool, ServeError> {

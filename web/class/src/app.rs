@@ -44,7 +44,9 @@ pub(crate) fn App() -> Html {
                 { nav_links("./", Some(if is_teacher { NavItem::Teach } else { NavItem::Learn })) }
                 if is_teacher {
                     <a class="button quiet" href="./#teach">{ strings::LECTURE_PLAN }</a>
-                    <a class="button quiet" href={QUIZ_FRAGMENT} title={decide::TITLE}>{ strings::QUIZ }</a>
+                    <a class="button quiet" href={QUIZ_FRAGMENT} title={decide::TITLE}>
+                        { strings::QUIZ }
+                    </a>
                 }
             </header>
             { content }

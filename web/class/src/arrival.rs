@@ -40,7 +40,9 @@ fn entry(term: Option<u64>, is_named: bool) -> Html {
 /// adds the resulting log.
 pub(crate) fn logs(situation: &Situation, answered: Option<&QuizCase>) -> Html {
     let row = |label: &str, cell: &dyn Fn(u64) -> Html| {
-        html! { <tr><th scope="row">{ label }</th>{ for situation.visible_indexes().map(cell) }</tr> }
+        html! {
+            <tr><th scope="row">{ label }</th>{ for situation.visible_indexes().map(cell) }</tr>
+        }
     };
     let sent = |label: &str, named: &Entry, entries: &[Entry]| {
         row(label, &|index| {

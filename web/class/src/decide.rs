@@ -63,7 +63,9 @@ pub(crate) fn Quiz(&Props { round }: &Props) -> Html {
         <>
             <div class="decide-head">
                 <h2>{ strings::TITLE }</h2>
-                <nav class="ways" aria-label={strings::QUESTIONS}>{ for Question::ALL.map(tab) }</nav>
+                <nav class="ways" aria-label={strings::QUESTIONS}>
+                    { for Question::ALL.map(tab) }
+                </nav>
                 if answered > 0 { <p data-testid="score">{ strings::score(right, answered) }</p> }
             </div>
             <QuizQuestion key={round_fragment(round)} {round} {on_answer} />
@@ -149,7 +151,10 @@ fn answer(question: Question, case: &QuizCase, chosen: Decision) -> Html {
             data-right={(chosen == case.decision).to_string()}>
             <h3>{ strings::verdict(question, case, chosen) }</h3>
             if follows_paper(case) {
-                <p><b>{ strings::paper_reference(situation.rule()) }</b>{ " " }{ strings::reason(situation) }</p>
+                <p>
+                    <b>{ strings::paper_reference(situation.rule()) }</b>{ " " }
+                    { strings::reason(situation) }
+                </p>
             } else {
                 <p>{ strings::DEVIATES_FROM_PAPER }</p>
             }

@@ -197,7 +197,8 @@ fn link_form(
     html! {
         <section class={classes!("card", "link-form", warning.map(|_| "is-needed"))}>
             if let Some(warning) = warning { <b>{ warning }</b> }
-            <TextForm label={strings::LINK} button={strings::USE_LINK} onsubmit={change.reform(open_link)} />
+            <TextForm label={strings::LINK} button={strings::USE_LINK}
+                onsubmit={change.reform(open_link)} />
             <p class="faint">{ strings::LINK_ABOUT }</p>
         </section>
     }

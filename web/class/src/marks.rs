@@ -38,7 +38,8 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &OnSelect) -> Ht
             <td>
                 <button data-mark={strings::mark(mark)}
                     onclick={select.reform(move |_| Some(selected))}>
-                    { mark_icon(mark) }<b class="hidden">{ strings::verdict_of(cell, outcomes) }</b>{ " " }
+                    { mark_icon(mark) }
+                    <b class="hidden">{ strings::verdict_of(cell, outcomes) }</b>{ " " }
                     <span>
                         { summary }{ " " }
                         if let Some(flaw) = flaw {
@@ -87,7 +88,9 @@ fn name_cell(student: &Row, outcomes: &Outcomes) -> Html {
         <th scope="row">
             <bdi>{ &student.name }</bdi>
             if student.is_graded() {
-                <small>{ strings::solved(student.solved_count(outcomes), student.cells.len()) }</small>
+                <small>
+                    { strings::solved(student.solved_count(outcomes), student.cells.len()) }
+                </small>
             }
             if student.file != student.name && student.file != file_name(&student.name) {
                 <small class="file-name" title={student.file.clone()}>{ &student.file }</small>

@@ -64,7 +64,11 @@ pub(crate) fn TaskSheet(Props { homework }: &Props) -> Html {
                 }
             </p>
             if let Some(problem) = *problem { <p role="alert">{ problem }</p> }
-            <p><a href={format!("{GRADE_FRAGMENT}&{}", homework.to_fragment())}>{ strings::FOR_TEACHER }</a></p>
+            <p>
+                <a href={format!("{GRADE_FRAGMENT}&{}", homework.to_fragment())}>
+                    { strings::FOR_TEACHER }
+                </a>
+            </p>
         </>
     }
 }

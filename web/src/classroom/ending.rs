@@ -140,7 +140,9 @@ fn predictions(open: &OpenLesson, done: &[SolvedStep]) -> Html {
             </header>
             <table>
                 <thead>
-                    <tr>{ for strings::COLUMNS.map(|it| html! { <th scope="col">{ it }</th> }) }</tr>
+                    <tr>
+                        { for strings::COLUMNS.map(|it| html! { <th scope="col">{ it }</th> }) }
+                    </tr>
                 </thead>
                 <tbody>{ for rows }</tbody>
             </table>
@@ -188,7 +190,9 @@ fn steps(open: &OpenLesson, done: &[SolvedStep]) -> Html {
         html! {
             <li>
                 if step.task.is_solvable() {
-                    { progress::mark(if is_solved { StepProgress::Reached } else { StepProgress::Pending }) }
+                    { progress::mark(
+                        if is_solved { StepProgress::Reached } else { StepProgress::Pending }
+                    ) }
                 }
                 <a href={link(&open.name, &step.id)}>{ &step.title }</a>
             </li>

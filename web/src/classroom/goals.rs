@@ -87,7 +87,9 @@ fn stuck_notice(control: &ClassroomControl, open: &OpenLesson, stuck: StuckReaso
     html! {
         <p class="advice" data-testid="advice" data-stuck="true">
             <strong>{ strings::STUCK }</strong>{ reason }{ " " }
-            <button class="link-button" data-testid="go-back" {onclick}>{ strings::RESTART_STUCK_STEP }</button>
+            <button class="link-button" data-testid="go-back" {onclick}>
+                { strings::RESTART_STUCK_STEP }
+            </button>
         </p>
     }
 }

@@ -89,7 +89,9 @@ pub(super) fn Lesson(props: &Props) -> Html {
                 <div class="lesson-text">{ experiment_text }</div>
                 if is_shown { { moves::buttons(&control, open) } }
                 // The text of a step without explicit pictures may refer to this list of clients.
-                if open.cluster == ClusterStatus::Ready && open.task().show.is_empty() { <Clients /> }
+                if open.cluster == ClusterStatus::Ready && open.task().show.is_empty() {
+                    <Clients />
+                }
                 { end }
                 <SymbolLegend />
                 { terms.keyboard_hint() }
@@ -148,8 +150,14 @@ fn no_credit_notice(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let onclick = control.on_begin(open.step);
     html! {
         <p {class} data-testid="no-credit">
-            { if open.is_linked { teachers::RUN_FROM_LINK } else { teachers::SOLUTION_SHOWN } }{ " " }
-            <button class="link-button" data-testid="alone" {onclick}>{ teachers::TRY_UNAIDED }</button>
+            { if open.is_linked {
+                teachers::RUN_FROM_LINK
+            } else {
+                teachers::SOLUTION_SHOWN
+            } }{ " " }
+            <button class="link-button" data-testid="alone" {onclick}>
+                { teachers::TRY_UNAIDED }
+            </button>
         </p>
     }
 }
@@ -254,7 +262,9 @@ pub(super) fn StepFooter(props: &StepFooterProps) -> Html {
                 <button class="quiet help" data-testid="hint" onclick={hint}
                     title={(open.hints_shown == hints).then_some(teachers::NO_CREDIT)}>
                     { icon(if open.hints_shown < hints { Icon::Hint } else { Icon::Read }) }
-                    <span>{ if open.hints_shown < hints { strings::HINT } else { strings::SOLUTION } }</span>
+                    <span>
+                        { if open.hints_shown < hints { strings::HINT } else { strings::SOLUTION } }
+                    </span>
                 </button>
             }
             if (open.step > 0 || has_acted || is_done) && has_cluster {

@@ -99,7 +99,11 @@ pub(super) fn buttons(control: &ClassroomControl, open: &OpenLesson) -> Html {
         <>
             <ul class="moves">{ for rows.map(row) }</ul>
             <p class="faint" data-testid="moves-made">
-                { if made.is_empty() { strings::move_instructions(rules.turn_ms) } else { made.join(" → ") } }
+                { if made.is_empty() {
+                    strings::move_instructions(rules.turn_ms)
+                } else {
+                    made.join(" → ")
+                } }
             </p>
             if open.script_state.is_rule_enabled && open.script_state.phase == ScriptPhase::Stopped
                 && !open.is_done() {

@@ -23,7 +23,9 @@ pub(super) fn question(control: &ClassroomControl, open: &OpenLesson) -> Html {
     };
     html! {
         <fieldset class="prediction">
-            <legend><span class="label">{ strings::PREDICT }</span>{ texts(question, open) }</legend>
+            <legend>
+                <span class="label">{ strings::PREDICT }</span>{ texts(question, open) }
+            </legend>
             { for choices.iter().enumerate().map(choice) }
         </fieldset>
     }
@@ -50,7 +52,10 @@ pub(super) fn reminder(open: &OpenLesson) -> Html {
 pub(super) fn result(open: &OpenLesson, remark: Html) -> Html {
     match open.task().predict {
         Some(_) => html! {
-            <><h3>{ strings::WHAT_YOU_SAW }</h3>{ outcome(open) }{ remark }<h3>{ strings::WHY }</h3></>
+            <>
+                <h3>{ strings::WHAT_YOU_SAW }</h3>{ outcome(open) }{ remark }
+                <h3>{ strings::WHY }</h3>
+            </>
         },
         None => html! { <><h3>{ strings::WHAT_YOU_SAW_AND_WHY }</h3>{ remark }</> },
     }

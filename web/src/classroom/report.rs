@@ -97,7 +97,9 @@ pub(super) fn ProgressFilePanel() -> Html {
             } }
             <p class="actions">
                 if report.steps.is_ok() {
-                    <button onclick={adopt} data-testid="adopt">{ strings::ADD_TO_PROGRESS }</button>
+                    <button onclick={adopt} data-testid="adopt">
+                        { strings::ADD_TO_PROGRESS }
+                    </button>
                 }
                 <a class="button" href={format!("{CLASS_PAGE}#grade")}>{ strings::TO_GRADING }</a>
                 <button onclick={close} data-testid="close-report">{ strings::CLOSE }</button>

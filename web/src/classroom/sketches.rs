@@ -148,7 +148,9 @@ fn term(x: u32, class: &'static str, text: &'static str) -> Html {
 }
 
 fn bar(class: &'static str, x: u32, y: u32, width: u32) -> Html {
-    html! { <rect {class} transform={translate(x, y)} width={width.to_string()} height="12" rx="3" /> }
+    html! {
+        <rect {class} transform={translate(x, y)} width={width.to_string()} height="12" rx="3" />
+    }
 }
 
 /// Draws three logs. Each character is an entry: `3` and `0` select term colours, and `o` and `x`

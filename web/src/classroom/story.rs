@@ -66,7 +66,9 @@ pub(super) fn Story(props: &Props) -> Html {
                     <Scrubber is_disabled={is_awaited} />
                 } else {
                     <button class="square" data-testid="again" title={strings::REPLAY}
-                        aria-label={strings::REPLAY} onclick={again}>{ icon(Icon::Restart) }</button>
+                        aria-label={strings::REPLAY} onclick={again}>
+                        { icon(Icon::Restart) }
+                    </button>
                 }
                 <button data-testid="back" disabled={number == 1} onclick={turn(false)}>
                     { icon(Icon::Back) }{ classroom::BACK }
@@ -149,7 +151,8 @@ fn Scrubber(props: &ScrubberProps) -> Html {
         <>
             <div class="scrubber">
                 <span aria-hidden="true">{ strings::SLIDER }</span>
-                <input type="range" data-testid="scrubber" data-scrubs="" aria-label={strings::POSITION}
+                <input type="range" data-testid="scrubber" data-scrubs=""
+                    aria-label={strings::POSITION}
                     title={strings::POSITION} min="0" max={SLIDER_MAX.to_string()} {oninput}
                     value={position.to_string()} {onpointerup} disabled={props.is_disabled} />
             </div>

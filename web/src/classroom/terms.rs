@@ -30,7 +30,9 @@ impl GlossaryTerms {
     /// learner would have to tab through all of them to reach the step's buttons.
     pub(super) fn keyboard_hint(&self) -> Html {
         html! {
-            if !self.0.borrow().is_empty() { <p class="faint lesson-terms">{ strings::GLOSSARY_HINT }</p> }
+            if !self.0.borrow().is_empty() {
+                <p class="faint lesson-terms">{ strings::GLOSSARY_HINT }</p>
+            }
         }
     }
 }

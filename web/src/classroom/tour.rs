@@ -167,7 +167,9 @@ pub(super) fn TourPanel() -> Html {
                     { icon(Icon::Forward) }
                 </a>
                 <a class="button" href="#course" data-testid="to-course">
-                    <span><small>{ strings::above_course(lessons) }</small>{ strings::COURSE }</span>
+                    <span>
+                        <small>{ strings::above_course(lessons) }</small>{ strings::COURSE }
+                    </span>
                     { icon(Icon::Forward) }
                 </a>
             </div>

@@ -44,7 +44,8 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
     let role = html! {
         <>
             { for transfer.map(|onclick| button("transfer-away", text::TRANSFER_AWAY, onclick)) }
-            { for role_actions(&view, |id| is_full_panel || !in_menu.contains(&id)).into_iter().map(item) }
+            { for role_actions(&view, |id| is_full_panel || !in_menu.contains(&id))
+                .into_iter().map(item) }
             { button("remove", text::REMOVE, control.on_act(Action::RemoveNode(node))) }
         </>
     };

@@ -182,7 +182,8 @@ fn Prompt(props: &PromptProps) -> Html {
                 { if reader.is_some() { "input>" } else { "etcdctl" } }
             </span>
             // A `textarea`, because an `input` would replace pasted line breaks with spaces.
-            <textarea id={TERMINAL_INPUT} data-testid="terminal-input" value={(*line).clone()} {oninput}
+            <textarea id={TERMINAL_INPUT} data-testid="terminal-input" value={(*line).clone()}
+                {oninput}
                 rows="1" wrap="off" aria-multiline="false"
                 {onkeydown} autocomplete="off" autocapitalize="off" spellcheck="false"
                 aria-label={text::COMMAND_LINE} autocorrect="off" enterkeyhint="send"

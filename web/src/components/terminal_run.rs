@@ -47,7 +47,10 @@ pub(super) fn RunView(props: &Props) -> Html {
                     if let Some(node) = run.node {
                         <span class="run-node">{ text::at_node(node, run.revisions_behind) }</span>
                     }
-                    if is_running && is_present && CommandKind::classify(&run.line) == CommandKind::Other {
+                    if is_running
+                        && is_present
+                        && CommandKind::classify(&run.line) == CommandKind::Other
+                    {
                         <WaitReason command={id} />
                     }
                 } else {
@@ -64,7 +67,9 @@ pub(super) fn RunView(props: &Props) -> Html {
                 }
             </div>
             <pre><Output run={run.clone()} /></pre>
-            if let Some(IsolatedNode { node, isolation }) = run.failure_cause().filter(|_| !is_concealed) {
+            if let Some(IsolatedNode { node, isolation }) =
+                run.failure_cause().filter(|_| !is_concealed)
+            {
                 <p class="run-hint" data-testid="run-cause">{ steps::isolated(node, isolation) }</p>
             }
             { hint(&control, run) }

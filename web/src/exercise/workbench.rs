@@ -219,7 +219,8 @@ impl Workbench {
                     onclick={link.callback(|_| Message::Reset)}>
                     { icon(Icon::Restart) }<span>{ strings::RESET }</span>
                 </button>
-                <button {class} data-testid="exercise-run" onclick={toggle} title={strings::SHORTCUT}>
+                <button {class} data-testid="exercise-run" onclick={toggle}
+                    title={strings::SHORTCUT}>
                     { icon(if is_running { Icon::Close } else { Icon::Play }) }
                     { if is_running { strings::STOP } else { strings::TEST } }
                 </button>

@@ -67,7 +67,9 @@ fn Scenarios() -> Html {
         let is_playing = playing == Some(preset);
         html! {
             <button class="option" data-testid={format!("preset-{}", preset.id())} title={about}
-                onclick={control.on(move |it| it.cluster.play_preset((!is_playing).then_some(preset)))}
+                onclick={control.on(move |it| {
+                    it.cluster.play_preset((!is_playing).then_some(preset))
+                })}
                 aria-pressed={is_playing.to_string()}>
                 <span>{ name }</span>
                 if is_playing { { remark(scenarios::STOP) } }

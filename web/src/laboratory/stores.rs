@@ -148,7 +148,9 @@ fn key_cell(place: CellPosition, tab_stop: CellPosition, of: &KeyCell) -> Html {
             (class, content)
         }
     };
-    html! { <td key={place.1} {class}>{ cell(CELL_ID_PREFIX, place, place == tab_stop, content) }</td> }
+    html! {
+        <td key={place.1} {class}>{ cell(CELL_ID_PREFIX, place, place == tab_stop, content) }</td>
+    }
 }
 
 fn find(table: &KeyTable, (row, column): CellPosition) -> Option<(NodeNumber, &[u8], &KeyCell)> {

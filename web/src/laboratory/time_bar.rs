@@ -62,7 +62,12 @@ pub(crate) fn TimeBar() -> Html {
 }
 
 fn speed_label(speed: Speed) -> Html {
-    html! { <><span class="hidden">{ text::SPEED }{ " " }</span>{ dropdown_label(speed::label(speed)) }</> }
+    html! {
+        <>
+            <span class="hidden">{ text::SPEED }{ " " }</span>
+            { dropdown_label(speed::label(speed)) }
+        </>
+    }
 }
 
 #[component]
@@ -95,7 +100,8 @@ fn Clock() -> Html {
                 <Dropdown id="past" class="opens-up" button="link-button"
                     label={dropdown_label(past::PAST)}>
                     { option("to-now", past::NOW, html! {}, now) }
-                    { option("continue-here", past::CONTINUE, remark(past::DISCARDS), continue_here) }
+                    { option("continue-here", past::CONTINUE, remark(past::DISCARDS),
+                        continue_here) }
                 </Dropdown>
             }
         </div>

@@ -77,8 +77,11 @@ pub(super) fn Timeline() -> Html {
             <div id="timeline-window" />
             <div class="timeline-rail" />
             <Marks span={span * MILLISECOND} />
-            <div class="timeline-scale" aria-hidden="true">{ for (0..=TICK_INTERVALS).map(tick) }</div>
-            <input type="range" id={TIMELINE_SLIDER} data-testid={TIMELINE_SLIDER} aria-label={text::TITLE}
+            <div class="timeline-scale" aria-hidden="true">
+                { for (0..=TICK_INTERVALS).map(tick) }
+            </div>
+            <input type="range" id={TIMELINE_SLIDER} data-testid={TIMELINE_SLIDER}
+                aria-label={text::TITLE}
                 aria-valuetext={text::seconds(at)} min="0" max={end.to_string()}
                 step={step_for(end).to_string()} value={at.to_string()} {oninput}
                 {onpointerdown} onpointerup={release.clone()} onpointercancel={release} />

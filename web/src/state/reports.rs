@@ -36,8 +36,8 @@ impl State {
                     ReplayOutcome::ProbablySame => {
                         self.view.notice(moments::OLDER_RELEASE.to_owned(), true)
                     }
-                    // Keep this notice until it is closed: a replay can take long, and the visitor may
-                    // be away when it ends.
+                    // Keep this notice until it is closed: a replay can take long, and the visitor
+                    // may be away when it ends.
                     ReplayOutcome::Changed => {
                         self.view.notice(moments::replay_diverged(course.left_out), false)
                     }

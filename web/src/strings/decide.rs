@@ -20,8 +20,8 @@ pub const SENT: &str = "In the message";
 pub const NEXT: &str = "Another situation";
 pub const OPEN_IN_LABORATORY: &str = "Open this moment in the laboratory";
 pub const PAPER: &str = "The Raft paper";
-pub const DEVIATES_FROM_PAPER: &str = "Figure 2 gives a different answer here: the node applied one of \
-                           Coracle's additional rules. This situation does not count.";
+pub const DEVIATES_FROM_PAPER: &str = "Figure 2 gives a different answer here: the node applied \
+                           one of Coracle's additional rules. This situation does not count.";
 
 /// A variable of the node, or a field of the message.
 pub struct Field {

@@ -365,8 +365,8 @@ pub(crate) mod keys {
     pub(crate) const TITLE: &str = "Legend, glossary and shortcuts";
     pub(crate) const SHORTCUTS: &str = "Keyboard shortcuts";
     pub(crate) const GLOSSARY: &str = "Glossary";
-    pub(crate) const SHORTCUTS_NOTE: &str = "A node's shortcuts work once you have selected it with the \
-        keyboard. Otherwise, letters start a command in the terminal.";
+    pub(crate) const SHORTCUTS_NOTE: &str = "A node's shortcuts work once you have selected it \
+        with the keyboard. Otherwise, letters start a command in the terminal.";
     pub(crate) const NO_NODE: &str = "Select a node first: press its number.";
     pub(crate) const NO_MESSAGE: &str = "No message is in flight. Press . for the next event.";
 

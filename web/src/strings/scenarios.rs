@@ -5,8 +5,8 @@ pub(crate) const PRESETS: &str = "On your cluster";
 pub(crate) const STOP: &str = "Stop";
 pub(crate) const STOPS: &str = "Steps of the scenario";
 pub(crate) const PLAYING: &str = "Running to the next step…";
-pub(crate) const STOP_NOT_REACHED: &str = "The cluster did not reach the next step. You may have changed \
-     something that it needs: start the scenario again.";
+pub(crate) const STOP_NOT_REACHED: &str = "The cluster did not reach the next step. You may have \
+     changed something that it needs: start the scenario again.";
 pub(crate) const BACK: &str = "Back";
 pub(crate) const NEXT: &str = "Next";
 pub(crate) const AGAIN: &str = "Again";

@@ -2,10 +2,10 @@
 
 use coracle_lessons::homework::file::BadFile;
 
-pub(crate) const SOLUTION_SHOWN: &str = "The solution was shown, so this attempt does not count. To get \
-                                credit, restart the step and solve it on your own.";
-pub(crate) const RUN_FROM_LINK: &str = "This run comes from a link or a file, so it does not count. To \
-                                 get credit, restart the step and solve it on your own.";
+pub(crate) const SOLUTION_SHOWN: &str = "The solution was shown, so this attempt does not count. \
+                                To get credit, restart the step and solve it on your own.";
+pub(crate) const RUN_FROM_LINK: &str = "This run comes from a link or a file, so it does not \
+                                 count. To get credit, restart the step and solve it on your own.";
 pub(crate) const TRY_UNAIDED: &str = "Try it on your own";
 pub(crate) const NO_CREDIT: &str = "Shows the solution. This attempt will not count.";
 

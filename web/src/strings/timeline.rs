@@ -8,8 +8,8 @@ pub(crate) const NOW: &str = "Back to now";
 pub(crate) const CONTINUE: &str = "Continue from here";
 pub(crate) const DISCARDS: &str = "Discards the rest";
 /// The notice shown when a visitor tries to change the cluster while it is rewound.
-pub(crate) const PAST_IS_READ_ONLY: &str = "You cannot change the past. Open \"In the past\" below the clock, \
-     and choose \"Continue from here\" or \"Back to now\".";
+pub(crate) const PAST_IS_READ_ONLY: &str = "You cannot change the past. Open \"In the past\" below \
+     the clock, and choose \"Continue from here\" or \"Back to now\".";
 /// The timeline label of a write whose key is unknown.
 pub(crate) const WRITE: &str = "write";
 

@@ -52,8 +52,8 @@ use crate::sync::Mutex;
 pub const REPLACE_FILE: &str = "replace-data";
 /// The error message of a member that rejects clients because of a divergence. Its status reports
 /// the same message.
-pub const DIVERGENCE_MESSAGE: &str = "etcdserver: this member's data differs from another member's, and no \
-    majority agrees with it; use another member, and run `coracle ctl diagnose`";
+pub const DIVERGENCE_MESSAGE: &str = "etcdserver: this member's data differs from another \
+    member's, and no majority agrees with it; use another member, and run `coracle ctl diagnose`";
 /// A peer that is not in the member table counts as gone after this many election timeouts without
 /// a message.
 const SILENT_TIMEOUTS: u32 = 5;

@@ -225,13 +225,7 @@ impl PeerService {
             ),
             Request::Members(_) => Response::Members(self.members_response()),
             // Served even during the CORRUPT alarm: the hash is needed to find the corrupt member.
-            Request::HashKv(message) => {
-                let hash = Box::pin(self.corruption_checker.local_hash(message.revision)).await;
-                reply(
-                    hash.map(|hash| self.corruption_checker.hash_kv_response(hash)),
-                    Response::HashKv,
-                )
-            }
+            Request::HashKv(message) => Box::pin(self.hash_kv(message.revision)).await,
             Request::Ping(_) => Response::Ping(pb::Empty {}),
             Request::MeasureLinks(message) => {
                 let times = self.consensus.measure_links(from, message).await;
@@ -249,6 +243,12 @@ impl PeerService {
             Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
         }
+    }
+
+    /// Responds with the hash of this member's keys up to `revision`.
+    async fn hash_kv(&self, revision: i64) -> Response {
+        let hash = self.corruption_checker.local_hash(revision).await;
+        reply(hash.map(|hash| self.corruption_checker.hash_kv_response(hash)), Response::HashKv)
     }
 
     fn members_response(&self) -> pb::MembersResponse {

@@ -412,10 +412,10 @@ impl Cluster {
     }
 
     /// Replaces the [`RoutingHook`].
-    pub(crate) fn route(
-        &self,
-        routing: impl Fn(SentMessage<'_>, Option<&Response>) -> Option<Duration> + Send + Sync + 'static,
-    ) {
+    pub(crate) fn route<F>(&self, routing: F)
+    where
+        F: Fn(SentMessage<'_>, Option<&Response>) -> Option<Duration> + Send + Sync + 'static,
+    {
         *self.env.routing.lock() = Some(Arc::new(routing));
     }
 

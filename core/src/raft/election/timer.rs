@@ -197,7 +197,10 @@ impl ElectionTimer {
 
     /// Whether this member has recently voted for another member (rule 6).
     pub(super) fn has_voted(&self, now: Duration, timeouts: &Timeouts) -> bool {
-        matches!(self.supported, SupportedMember::Candidate { at, .. } if now < at + timeouts.election)
+        matches!(
+            self.supported,
+            SupportedMember::Candidate { at, .. } if now < at + timeouts.election
+        )
     }
 }
 

@@ -11,8 +11,8 @@
 //!   runs an older release, it rejects them. openraft would mistake that for a shorter log, so the
 //!   pipeline just ends, and the entries are resent.
 //! - A member stops if a message without entries refers to an entry that it lacks
-//!   (`node/append_entries.rs`). So such a message refers to the last acknowledged entry, not the
-//!   last one that was sent.
+//!   (`node/replication/append_receiver.rs`). So such a message refers to the last acknowledged
+//!   entry, not the last one that was sent.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

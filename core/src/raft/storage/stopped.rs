@@ -107,6 +107,19 @@ pub fn recover(
     Ok(raft)
 }
 
+/// A host for the log on `disk` that needs no running node: it works on the calling thread.
+fn inline_log_host(disk: Arc<dyn Disk>) -> LogHost {
+    LogHost {
+        reader: None,
+        disk,
+        worker: Arc::new(InlineWorker),
+        clock: Clock::stopped(),
+        // The failing call also returns the error.
+        on_fatal: Arc::new(|_| ()),
+        trace: Trace::default(),
+    }
+}
+
 /// Applies the committed entries of the log on `disk` to `backend`, as at startup.
 pub fn replay(
     disk: Arc<dyn Disk>,
@@ -115,15 +128,7 @@ pub fn replay(
 ) -> Result<ReplayedMember, Fatal> {
     let backend = &Arc::new(backend);
     let members = Arc::new(Members::open(backend.clone())?);
-    let host = LogHost {
-        reader: None,
-        disk,
-        worker: Arc::new(InlineWorker),
-        clock: Clock::stopped(),
-        // The failing call also returns the error.
-        on_fatal: Arc::new(|_| ()),
-        trace: Trace::default(),
-    };
+    let host = inline_log_host(disk);
     let owner = LogOwner { cluster_id: own.cluster_id, member_id: own.member_id };
     let options =
         LogOptions { owner, is_only_member: members.list().len() == 1, ..LogOptions::default() };

@@ -16,11 +16,13 @@ use crate::encoding::{Encoding, EncodingLayers};
 use crate::format::{EndMarker, FORK_MARKER, Generation, Position};
 use crate::succession::{EarlierGeneration, Relation, link_to_earlier};
 
-const FLAG_MISMATCH_ADVICE: &str = "give all members the same --backup-encrypt-to and --backup-compress; \
-                           to change them, run `coracle ctl backup end` afterwards";
+const FLAG_MISMATCH_ADVICE: &str = "give all members the same --backup-encrypt-to and \
+                           --backup-compress; to change them, run `coracle ctl backup end` \
+                           afterwards";
 
-const NO_KEY_MESSAGE: &str = "--backup-encrypt-to is given but names no key, so no backup is started; set \
-                      it to the output of `age-keygen -y`, or remove it for an unencrypted backup";
+const NO_KEY_MESSAGE: &str = "--backup-encrypt-to is given but names no key, so no backup is \
+                      started; set it to the output of `age-keygen -y`, or remove it for an \
+                      unencrypted backup";
 
 pub(super) struct Claimant {
     writer: Arc<Writer>,

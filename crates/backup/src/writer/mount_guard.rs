@@ -64,8 +64,8 @@ impl MountGuard {
         let is_same = is_steady && self.location.as_ref().is_some_and(|it| it.root == root);
         ensure!(
             has_files || is_same || !self.has_seen(destination, generation),
-            "{destination} is no longer the directory that holds the generation {generation}; mount \
-             that again, or start a new generation with `coracle ctl backup end`"
+            "{destination} is no longer the directory that holds the generation {generation}; \
+             mount that again, or start a new generation with `coracle ctl backup end`"
         );
         Ok(())
     }

@@ -113,13 +113,18 @@ fn errors_that_end_the_connection() {
             ProtocolError,
         ),
     ] {
-        let (mut pair, result) = send_frames(&frames);
-        assert_eq!(result, Err(reason), "{rule}");
-        let last = pair.frames().pop().unwrap();
-        assert_eq!((last.kind, &last.payload[4..]), (GOAWAY, &(reason as u32).to_be_bytes()[..]));
-        assert_eq!(pair.send(PING, 0, 0, &[0; 8]), Err(reason), "{rule}: it stays so");
-        assert!(pair.frames().is_empty(), "{rule}: the reason is the last frame");
+        assert_connection_ends(rule, &frames, reason);
     }
+}
+
+/// Asserts that `frames`, which break `rule`, end the connection for `reason`.
+fn assert_connection_ends(rule: &str, frames: &[RawFrame], reason: Reason) {
+    let (mut pair, result) = send_frames(frames);
+    assert_eq!(result, Err(reason), "{rule}");
+    let last = pair.frames().pop().unwrap();
+    assert_eq!((last.kind, &last.payload[4..]), (GOAWAY, &(reason as u32).to_be_bytes()[..]));
+    assert_eq!(pair.send(PING, 0, 0, &[0; 8]), Err(reason), "{rule}: it stays so");
+    assert!(pair.frames().is_empty(), "{rule}: the reason is the last frame");
 }
 
 #[test]
@@ -192,17 +197,22 @@ fn errors_that_end_one_stream() {
             ProtocolError,
         ),
     ] {
-        let (mut pair, result) = send_frames(&frames);
-        assert_eq!(result, Ok(()), "{rule}");
-        let reset = Frame::new(RST_STREAM, 0, 1, &(reason as u32).to_be_bytes());
-        assert!(pair.frames().contains(&reset), "{rule}");
-        assert_eq!(pair.server.open_streams(), 0, "{rule}");
-        while pair.server.accept().is_some() {}
-        // The connection is still usable.
-        let next = pair.request(3, NO_BODY_FLAGS);
-        pair.respond(next, b"data");
-        assert_eq!(pair.frames().len(), 3, "{rule}");
+        assert_stream_ends(rule, &frames, reason);
     }
+}
+
+/// Asserts that `frames`, which break `rule`, end only stream 1, for `reason`.
+fn assert_stream_ends(rule: &str, frames: &[RawFrame], reason: Reason) {
+    let (mut pair, result) = send_frames(frames);
+    assert_eq!(result, Ok(()), "{rule}");
+    let reset = Frame::new(RST_STREAM, 0, 1, &(reason as u32).to_be_bytes());
+    assert!(pair.frames().contains(&reset), "{rule}");
+    assert_eq!(pair.server.open_streams(), 0, "{rule}");
+    while pair.server.accept().is_some() {}
+    // The connection is still usable.
+    let next = pair.request(3, NO_BODY_FLAGS);
+    pair.respond(next, b"data");
+    assert_eq!(pair.frames().len(), 3, "{rule}");
 }
 
 #[test]

@@ -118,11 +118,7 @@ impl Conductor {
             Action::SlowDisk(node, millis) => self.slow_disk(node, millis),
             Action::SkewClock(node, rate) => self.set_clock(node, (rate * 1000.0).round() as u32),
             Action::Elect(node) => self.queue_input(node, Input::Elect),
-            Action::Transfer(to) => {
-                if let Some(leader) = self.leader() {
-                    self.queue_input(leader, Input::Transfer { to });
-                }
-            }
+            Action::Transfer(to) => self.transfer_leadership(to),
             Action::Cut(one, other) => {
                 self.links.cut(one, other);
                 self.links.cut(other, one);
@@ -156,12 +152,7 @@ impl Conductor {
             Action::DelayMessage(id, millis) => {
                 self.delay_message(id, (millis * MILLISECOND as f64) as Nanos);
             }
-            Action::Exec { id, line, node, input } => {
-                if !self.run_tool(id, &line) {
-                    let nodes = self.endpoints_for(node);
-                    self.client.exec(id, &line, nodes, input);
-                }
-            }
+            Action::Exec { id, line, node, input } => self.run_command(id, &line, node, input),
             Action::Burst(actions) => {
                 for action in actions {
                     self.execute(action)?;
@@ -225,6 +216,27 @@ impl Conductor {
             *at = now;
         }
         state.next_timer = state.next_timer.map(|at| at.max(now));
+    }
+
+    /// Runs `line` as a tool if it names one, and otherwise passes it to the client.
+    fn run_command(
+        &mut self,
+        id: u64,
+        line: &str,
+        node: Option<NodeNumber>,
+        input: Option<Vec<String>>,
+    ) {
+        if !self.run_tool(id, line) {
+            let nodes = self.endpoints_for(node);
+            self.client.exec(id, line, nodes, input);
+        }
+    }
+
+    /// Asks the leader, if there is one, to transfer its leadership.
+    fn transfer_leadership(&mut self, to: NodeNumber) {
+        if let Some(leader) = self.leader() {
+            self.queue_input(leader, Input::Transfer { to });
+        }
     }
 
     fn partition(&mut self, groups: &[Vec<NodeNumber>]) {

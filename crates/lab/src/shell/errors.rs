@@ -16,8 +16,9 @@ pub(super) const SUBSTITUTION: &str = "a $(…) or `…` is not closed, or conta
 pub(super) const NESTED: &str = "$(…) is nested too deeply. Use variables.";
 pub(super) const OLD_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not available. \
                                   Use the v3 commands, such as put and get.";
-pub(super) const TRUNCATED_TXN: &str = "the transaction ends after its comparisons. Paste it together \
-                                  with its requests, or type txn alone and then its lines.";
+pub(super) const TRUNCATED_TXN: &str = "the transaction ends after its comparisons. Paste it \
+                                  together with its requests, or type txn alone and then its \
+                                  lines.";
 pub(super) const TOO_LONG: &str = "this text is too long for the terminal. Paste it in parts.";
 
 pub(super) fn too_many_commands() -> String {

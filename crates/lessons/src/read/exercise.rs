@@ -9,8 +9,8 @@ use crate::exercise::{CODE_BYTES_MAX, Checker, Exercise, Fault};
 const EXAMPLE: &str = "{checker: counter, faults: [lost_answers]}";
 const LOCK_FAULTS_ERROR: &str = "only the faults client_crashes and lost_answers with the checker \
                            `lock`: others can make a live holder's lease expire, so use `fencing`";
-const CONFLICTS_ERROR: &str = "the fault conflicts only with the checkers `counter` and `transfer`, or \
-                         with `fencing` and the fault pauses";
+const CONFLICTS_ERROR: &str = "the fault conflicts only with the checkers `counter` and \
+                         `transfer`, or with `fencing` and the fault pauses";
 const RESTARTS_ERROR: &str = "the fault restarts only with the checker `registration`";
 
 #[derive(Deserialize)]

@@ -38,8 +38,8 @@ use crate::sketch::Sketch;
 /// The maximum size of a lesson. Lessons have only a few pages.
 const LESSON_BYTES_MAX: usize = 256 * 1024;
 const MINUTES_MAX: u64 = 240;
-const MISSING_FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: one \
-                            sentence`, `---`, each on its own line";
+const MISSING_FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: \
+                            one sentence`, `---`, each on its own line";
 const MISSING_STEP_ID: &str =
     "this heading gives no name for links: add a ```coracle block with `#| step: …`";
 

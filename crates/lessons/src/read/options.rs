@@ -6,8 +6,8 @@ use yaml_serde::{Mapping, Value};
 use super::Problem;
 
 /// The hint appended to YAML syntax errors, which are often caused by missing quotes.
-const QUOTING_HINT: &str = "quote a string if it contains `: ` or ` #`, or starts with one of `` ` `` \
-                      `{` `[` `*` `&` `%` `@` `-`";
+const QUOTING_HINT: &str = "quote a string if it contains `: ` or ` #`, or starts with one of `` ` \
+                      `` `{` `[` `*` `&` `%` `@` `-`";
 
 /// The options that were not read yet.
 pub(super) struct Options {

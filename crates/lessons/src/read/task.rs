@@ -16,9 +16,9 @@ use crate::script::{Instruction, runs_until_interrupted};
 use crate::symbol::{Focus, Symbol};
 
 const OPTION_PREFIX: &str = "#|";
-const KNOWN_OPTIONS: &str = "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, \
-                     solution, mistake, play, expect, outputs, challenge, exercise, discover, \
-                     symbols, focus";
+const KNOWN_OPTIONS: &str = "step, setup, incident, do, show, predict, goal, advice, stuck, wait, \
+                     hint, solution, mistake, play, expect, outputs, challenge, exercise, \
+                     discover, symbols, focus";
 /// The options that only a step with a goal can have.
 const GOAL_OPTIONS: &[&str] =
     &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];

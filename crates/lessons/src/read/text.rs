@@ -13,8 +13,8 @@ use crate::script::{Command, Instruction, NODE_NAMES};
 const DEPTH_MAX: usize = 24;
 const ACTION_USAGE: &str = "a label and an action, for example `Crash the leader: {crash: leader}`";
 const INVALID_LINK: &str = "a link leads to https://…, or within the page: #lesson=NAME&step=NAME";
-const INVALID_IMAGE_URL: &str = "the address of an image is https://…, a path relative to the lesson such as \
-                      images/log.png, or data:image/png;base64,…";
+const INVALID_IMAGE_URL: &str = "the address of an image is https://…, a path relative to the \
+                      lesson such as images/log.png, or data:image/png;base64,…";
 const MISSING_ALT_TEXT: &str =
     "an image needs alt text for readers who cannot see it: ![what it shows](…)";
 

@@ -70,7 +70,8 @@ async fn exchange(
         Ok(response) = query_tcp(&question, server) => parse_records(&response, kind),
         Some(found) = async {
             let response = query_udp(&question, true, server).await.ok()?;
-            parse_records(&response, kind).ok().filter(|it| !it.is_empty() && response[2] & TRUNCATED == 0)
+            let found = parse_records(&response, kind).ok();
+            found.filter(|it| !it.is_empty() && response[2] & TRUNCATED == 0)
         }, if !only_tcp => Ok(found),
         else => Err(io::Error::other("no response over TCP")),
     }

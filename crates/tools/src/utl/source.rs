@@ -180,8 +180,8 @@ fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     }
     if !dir.has_own_database()? {
         return Err(Failure::error(format!(
-            "{} has no complete database. If it has a db-* or {CORRUPT_FILE_PREFIX}db-* file, pass that \
-             to `snapshot status` or `coracle utl diff`",
+            "{} has no complete database. If it has a db-* or {CORRUPT_FILE_PREFIX}db-* file, pass \
+             that to `snapshot status` or `coracle utl diff`",
             dir.snap.display()
         )));
     }

@@ -297,12 +297,7 @@ impl ModelRun {
                 | BlockedReason::NoMember(_)
                 | BlockedReason::UrlHangs(_),
                 _,
-            ) => {
-                let urls = &mut world.machines[machine].flags.join_urls;
-                let before =
-                    std::mem::replace(urls, (0..TESTED_MACHINES).map(client_url).collect());
-                return *urls != before;
-            }
+            ) => return self.join_through_all_machines(machine),
             // The operator corrects `--join`. If it was already correct, the member is made to join
             // this cluster.
             (BlockedReason::UnrelatedCluster(_), _) => {
@@ -331,6 +326,13 @@ impl ModelRun {
             _ => return false,
         }
         true
+    }
+
+    /// Lists all tested machines in the `--join` of `machine`. Returns whether that changed it.
+    fn join_through_all_machines(&mut self, machine: usize) -> bool {
+        let urls = &mut self.world.machines[machine].flags.join_urls;
+        let before = std::mem::replace(urls, (0..TESTED_MACHINES).map(client_url).collect());
+        *urls != before
     }
 
     /// Lets an empty machine receive the fraction `share` of its probe results, and take one step.

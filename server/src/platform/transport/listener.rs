@@ -214,7 +214,9 @@ where
         let (mut diverted, mut open) = (None, None);
         loop {
             tokio::select! {
-                request = reader.next(&mut io, MAX_FRAME), if pending_responses.len() < MAX_IN_FLIGHT => {
+                request = reader.next(&mut io, MAX_FRAME),
+                    if pending_responses.len() < MAX_IN_FLIGHT =>
+                {
                     let request = request?;
                     if known.is_none() && (self.is_member)(from) {
                         traffic = self.traffic.peer(from);
@@ -225,14 +227,17 @@ where
                     }
                     traffic.received(request.payload.len());
                     if request.kind == FrameKind::Response {
-                        calls.complete(request.id, reject_removal_claim(frame::decode(request.payload)?)?);
+                        let response = reject_removal_claim(frame::decode(request.payload)?)?;
+                        calls.complete(request.id, response);
                         continue;
                     }
                     let message = frame::decode::<PeerRequest>(request.payload)?;
                     let response = (self.handle)(from, message);
                     pending_responses.push(async move { (request.id, response.await) });
                 }
-                Some((id, response)) = pending_responses.next(), if !pending_responses.is_empty() => {
+                Some((id, response)) = pending_responses.next(),
+                    if !pending_responses.is_empty() =>
+                {
                     // These waits cannot deadlock, because the dialling side always reads.
                     socket.wait_for_room().await?;
                     reply(socket, &traffic, id, &response)?;

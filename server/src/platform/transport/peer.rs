@@ -151,16 +151,7 @@ async fn run(
                 }
                 let conversation =
                     dialler.exchange_frames(socket, reader, first, &mut requests, &traffic);
-                let ended = tokio::select! {
-                    ended = conversation => ended,
-                    () = traffic.disconnect_signal.notified() => Ok(()),
-                };
-                if let Err(error) = ended {
-                    traffic.record_disconnect(&error);
-                    if is_peer {
-                        traffic.status.record_lost(ends, &error);
-                    }
-                }
+                run_until_disconnected(conversation, &traffic, ends, is_peer).await;
                 continue;
             }
             Err(failure) => failure,
@@ -175,6 +166,25 @@ async fn run(
             () = traffic.presence.all_closed(), if checks_exit => has_closed = true,
         }
         backoff = (backoff * 2).min(MAX_BACKOFF);
+    }
+}
+
+/// Runs `conversation` until it ends or a disconnect is requested, and records its error, if any.
+async fn run_until_disconnected(
+    conversation: impl Future<Output = io::Result<()>>,
+    traffic: &PeerTraffic,
+    ends: ConnectionEnds,
+    is_peer: bool,
+) {
+    let ended = tokio::select! {
+        ended = conversation => ended,
+        () = traffic.disconnect_signal.notified() => Ok(()),
+    };
+    if let Err(error) = ended {
+        traffic.record_disconnect(&error);
+        if is_peer {
+            traffic.status.record_lost(ends, &error);
+        }
     }
 }
 

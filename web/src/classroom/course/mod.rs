@@ -56,12 +56,14 @@ pub(super) fn Course() -> Html {
                         }
                         if let Some(lesson) = current {
                             <a href={lesson.link()} data-testid="continue">
-                                { strings::continue_with(&lesson.entry.title) }{ icon(Icon::Forward) }
+                                { strings::continue_with(&lesson.entry.title) }
+                                { icon(Icon::Forward) }
                             </a>
                         }
                     </p>
                 </div>
-                { for all.iter().find(|lesson| lesson.entry.id == FIRST_LESSON).map(first_lesson_card) }
+                { for all.iter().find(|lesson| lesson.entry.id == FIRST_LESSON)
+                    .map(first_lesson_card) }
             </div>
             { for parts(&course).into_iter().map(track) }
             { teach::teachers_section() }
@@ -117,7 +119,9 @@ fn track(name: &str, lessons: &[&LessonProgress], current: Option<&LessonProgres
             </div>
             <ol class="course">
                 { for lessons.iter().map(card) }
-                if known == Some(Track::Further) { { for strings::PRACTICE.iter().map(cards::link) } }
+                if known == Some(Track::Further) {
+                    { for strings::PRACTICE.iter().map(cards::link) }
+                }
             </ol>
         </section>
     }

@@ -17,7 +17,8 @@ pub(super) fn teachers_section() -> Html {
                 <a href="#teach">{ strings::GUIDE }{ icon(Icon::Forward) }</a>
             </div>
             <ul class="course">
-                { for [strings::LECTURE, strings::HOMEWORK, strings::GRADE].iter().map(cards::link) }
+                { for [strings::LECTURE, strings::HOMEWORK, strings::GRADE].iter()
+                    .map(cards::link) }
             </ul>
         </section>
     }
@@ -63,7 +64,8 @@ pub(crate) fn Teach() -> Html {
             </div>
             { section(strings::LECTURE.title, strings::ABOUT_PLAN, plan) }
             { section(strings::SHOW, strings::ABOUT_SHOW, links(&strings::DEMONSTRATIONS)) }
-            { section(strings::AFTER, strings::ABOUT_AFTER, links(&[strings::HOMEWORK, strings::GRADE])) }
+            { section(strings::AFTER, strings::ABOUT_AFTER,
+                links(&[strings::HOMEWORK, strings::GRADE])) }
         </div>
     }
 }

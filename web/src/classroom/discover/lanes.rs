@@ -47,7 +47,8 @@ pub(super) fn draw(election: &Election) -> Html {
         <>
             <header>
                 <h3>{ strings::run(election.seed) }</h3>
-                <a href={format!("./{}", election.link)} target="_blank" title={strings::REPLAY_ABOUT}
+                <a href={format!("./{}", election.link)} target="_blank"
+                    title={strings::REPLAY_ABOUT}
                     data-testid="replay">{ icon(Icon::Play) }{ strings::REPLAY }</a>
             </header>
             <p>{ strings::result(election) }</p>

@@ -112,7 +112,8 @@ fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
         let seat = |node: NodeNumber| {
             let is_in = puzzle.group(side).contains(&node);
             html! {
-                <button aria-pressed={is_in.to_string()} aria-label={strings::toggle_label(side, node)}
+                <button aria-pressed={is_in.to_string()}
+                    aria-label={strings::toggle_label(side, node)}
                     data-testid={format!("seat-{}{node}", strings::letter(side))}
                     onclick={on(PuzzleMsg::Toggle(side, node))}>
                     { icon(if is_in { Icon::Check } else { Icon::Plus }) }
@@ -150,7 +151,8 @@ fn findings(puzzle: &Puzzle) -> Html {
         let fewest = puzzle.fewest_shared.get(&size).copied();
         html! {
             <li class={classes!(fewest.is_none().then_some("is-absent"))}>
-                <b>{ strings::groups_of(size) }</b>{ " " }<span>{ strings::smallest_overlap(fewest) }</span>
+                <b>{ strings::groups_of(size) }</b>{ " " }
+                <span>{ strings::smallest_overlap(fewest) }</span>
             </li>
         }
     };

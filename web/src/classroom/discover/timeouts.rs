@@ -39,7 +39,8 @@ pub(super) fn Timeouts(props: &ExperimentProps) -> Html {
     let count = trials.current().len();
     html! {
         <div class="wide-scene timeouts">
-            <SpreadSlider spread_ms={trials.spread_ms} onchange={change.reform(TrialsMsg::Spread)} />
+            <SpreadSlider spread_ms={trials.spread_ms}
+                onchange={change.reform(TrialsMsg::Spread)} />
             <section class="card experiment-card" data-testid="elections"
                 data-count={count.to_string()}>
                 <h3>{ strings::heading(count, trials.spread_ms) }</h3>

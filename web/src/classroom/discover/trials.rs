@@ -109,7 +109,8 @@ impl Trials {
                 match serde_json::from_str::<Election>(&text) {
                     Ok(election) => {
                         let known = self.results.entry(spread_ms).or_default();
-                        // Ignore duplicate results: a cancelled worker can overlap with its successor.
+                        // Ignore duplicate results: a cancelled worker can overlap with its
+                        // successor.
                         if election.seed == known.len() as u64 + 1 {
                             known.push(election.into());
                         }

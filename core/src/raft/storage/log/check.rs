@@ -21,8 +21,8 @@ use crate::raft::types::LogId;
 use crate::wal::{self, WalOptions};
 
 /// The advice for the operator if there is no better copy of the log.
-const FALLBACK_ADVICE: &str = "If it is lost, remove the member from the cluster, delete its data and \
-                         add it again; a cluster's only member goes on with its database alone \
+const FALLBACK_ADVICE: &str = "If it is lost, remove the member from the cluster, delete its data \
+                         and add it again; a cluster's only member goes on with its database alone \
                          after one start with --force-new-cluster";
 
 /// How far a member's log is durable.
@@ -177,7 +177,8 @@ fn log_incomplete_error(disk: &dyn Disk, end: u64, known: u64) -> Fatal {
         log_dir(disk)
     );
     let advice = format!(
-        "Was the raft log corrupted, truncated, or lost? Put its newest copy back. {FALLBACK_ADVICE}"
+        "Was the raft log corrupted, truncated, or lost? Put its newest copy back. \
+         {FALLBACK_ADVICE}"
     );
     Fatal::Lost(Corruption::Log, Diagnosis::new(cause, advice))
 }

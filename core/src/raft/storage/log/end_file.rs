@@ -5,7 +5,7 @@
 //!
 //! The file is written after each sync of the log, so it never claims too much. It is itself synced
 //! only after a vote: following a power loss it can lag by the latest entries, which rule 8 and
-//! `node/append_entries.rs` still cover.
+//! `node/replication/append_receiver.rs` still cover.
 
 use std::io;
 use std::sync::Arc;

@@ -25,14 +25,14 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(run(context))),
 };
 
-const OLD_VERSION_NOTE: &str = "Coracle behaves like etcd 3.7. JSON errors lack the `error` field unless \
-                     --gateway-error-key is set, and some etcdctl output changes; see \"What to \
-                     check if you come from 3.5\" in differences.md";
+const OLD_VERSION_NOTE: &str = "Coracle behaves like etcd 3.7. JSON errors lack the `error` field \
+                     unless --gateway-error-key is set, and some etcdctl output changes; see \
+                     \"What to check if you come from 3.5\" in differences.md";
 const AUTH_NOTE: &str = "authentication is enabled: clients must log in to list members, read the \
                         status and use leases, and only root may compact. Patroni 4.0.7 fails; \
                         4.1.5 works";
-const GENERAL_NOTE: &str = "tools that open member/snap/db stop working, there are no go_* metrics, and \
-                      the peer port cannot be behind an HTTP proxy";
+const GENERAL_NOTE: &str = "tools that open member/snap/db stop working, there are no go_* \
+                      metrics, and the peer port cannot be behind an HTTP proxy";
 
 #[derive(Default)]
 struct Findings {

@@ -57,7 +57,8 @@ impl UndoCounts {
             count => format!(", changed again: {count}"),
         };
         format!(
-            "Keys reverted: {restored}, already reverted: {already_restored}, skipped: {skipped}{again}."
+            "Keys reverted: {restored}, already reverted: {already_restored}, \
+             skipped: {skipped}{again}."
         )
     }
 
@@ -75,8 +76,8 @@ impl UndoCounts {
         );
         ensure!(
             counteracted == 0,
-            "another program has reverted part of the undo (keys: {counteracted}); stop that program, \
-             for example the Kubernetes controller manager, and rerun this command"
+            "another program has reverted part of the undo (keys: {counteracted}); stop that \
+             program, for example the Kubernetes controller manager, and rerun this command"
         );
         ensure!(
             newer == 0 || may_skip_newer,

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::Backup;
 use crate::utl::{Failure, check_format, print};
 
-pub(super) const FORKED_NOTICE: &str = "this generation ended because a copy of the cluster also wrote to \
-                                 it; its last writes may come from either cluster";
+pub(super) const FORKED_NOTICE: &str = "this generation ended because a copy of the cluster also \
+                                 wrote to it; its last writes may come from either cluster";
 
 pub(in crate::utl) fn list(parsed: &ParsedArgs) -> Result<String, Failure> {
     check_format(parsed)?;

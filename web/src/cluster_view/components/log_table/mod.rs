@@ -75,8 +75,8 @@ pub fn LogTable(Props { commands, onexplore, onexplain }: &Props) -> Html {
             { header(&sheet, has_note) }
             <div id={AREA} class="log-area" {onpointerdown}>
                 if sheet.is_selectable {
-                    <CellTable name={selection::CELL_ID_PREFIX} class="logs" {style} label={text::TABLE_LABEL} {onpick}
-                        {beside}>{ content }</CellTable>
+                    <CellTable name={selection::CELL_ID_PREFIX} class="logs" {style}
+                        label={text::TABLE_LABEL} {onpick} {beside}>{ content }</CellTable>
                 } else {
                     <table class="logs" {style} aria-label={text::TABLE_LABEL}>{ content }</table>
                 }
@@ -161,7 +161,9 @@ fn content(table: &RowContext) -> Html {
             if sheet.has_indexes {
                 <thead><tr>
                     if columns.is_narrow { <td /> } else { <th scope="col">{ text::INDEX }</th> }
-                    if columns.has_bootstrap { <th scope="col">{ text::bootstrap_range(sheet.first_relevant) }</th> }
+                    if columns.has_bootstrap {
+                        <th scope="col">{ text::bootstrap_range(sheet.first_relevant) }</th>
+                    }
                     { for (0..columns.count).map(index) }
                     { for columns.variables.iter().map(variable) }
                 </tr></thead>
@@ -185,7 +187,11 @@ fn footer(table: &RowContext) -> Html {
                     { flag.clone() }
                 } else if let Some(entry) = pending.filter(|it| it.index > sheet.commit) {
                     <span class="log-count">
-                        { if columns.is_narrow { raft::replica_fraction(entry) } else { raft::replica_count(entry) } }
+                        { if columns.is_narrow {
+                            raft::replica_fraction(entry)
+                        } else {
+                            raft::replica_count(entry)
+                        } }
                     </span>
                 }
             </td>

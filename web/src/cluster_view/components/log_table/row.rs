@@ -134,9 +134,13 @@ impl RowContext<'_> {
     fn bootstrap_cell(&self, row: &LogRow) -> Html {
         let has_some = row.end.is_some_and(|end| end > 0);
         html! {
-            <td class={classes!("is-snapshot", (self.commit_line() == Some(0)).then_some("ends-commit"))}>
+            <td class={classes!(
+                "is-snapshot",
+                (self.commit_line() == Some(0)).then_some("ends-commit")
+            )}>
                 if has_some {
-                    <span class="entry is-internal" data-state="set-up" title={text::ABOUT_BOOTSTRAP}>
+                    <span class="entry is-internal" data-state="set-up"
+                        title={text::ABOUT_BOOTSTRAP}>
                         <span class="entry-label">{ raft::BOOTSTRAP }</span>
                     </span>
                 } else {
