@@ -1,8 +1,8 @@
 //! A table of what each RPC requires of its caller, and the callers that the tests use.
 //!
 //! There are five callers: one without a token, one with an invalid token, `mallory`, a user
-//! without permissions, `alice`, a user with some, and `root`. From what a row requires follows how
-//! the server answers each of them.
+//! without permissions, `alice`, a user with some, and `root`. A row's requirement determines the
+//! server's response to each of them.
 
 use crate::console::{Console, data};
 use crate::grpc::{
@@ -25,14 +25,15 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-/// A lease whose keys are `a/held` and `z/held`, one with `a/own`, one without keys.
-pub const SHARED: i64 = 101;
-pub const OWN: i64 = 102;
-pub const EMPTY: i64 = 103;
+/// The IDs of three leases: one with the keys `a/held` and `z/held`, one with `a/own`, and one
+/// without keys.
+pub const SHARED_LEASE: i64 = 101;
+pub const OWN_LEASE: i64 = 102;
+pub const EMPTY_LEASE: i64 = 103;
 
 /// What an RPC requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needs {
+pub enum Requirement {
     Nothing,
     /// A valid user.
     User,
@@ -40,37 +41,42 @@ pub enum Needs {
     Keys,
     /// A permission on keys that both alice and mallory lack.
     OtherKeys,
-    /// The role root.
+    /// The root role.
     Admin,
 }
 
-use Needs::{Admin, Keys, Nothing, OtherKeys, User};
+use Requirement::{Admin, Keys, Nothing, OtherKeys, User};
 
 /// The callers, in the order of the columns of [`expected`].
-pub const ASKERS: [&str; 5] = ["no token", "a bad token", "mallory", "alice", "root"];
+pub const CALLERS: [&str; 5] = ["no token", "a bad token", "mallory", "alice", "root"];
 
 pub type Token = Option<MetadataValue<Ascii>>;
-pub type Ask = Box<dyn Fn(Channel, Token) -> BoxFuture<'static, Result<(), Status>>>;
+pub type Call = Box<dyn Fn(Channel, Token) -> BoxFuture<'static, Result<(), Status>>>;
 
 pub struct Row {
     pub name: &'static str,
-    pub needs: Needs,
+    pub requires: Requirement,
     /// Whether etcd 3.5.1 has the same rule.
-    pub old: bool,
-    pub ask: Ask,
+    pub same_in_etcd35: bool,
+    pub call: Call,
 }
 
-/// Builds a row that the macro `rows!` cannot.
+/// Builds a row that the `rows!` macro cannot express.
 fn row<F>(
     name: &'static str,
-    needs: Needs,
-    old: bool,
-    ask: impl Fn(Channel, Token) -> F + 'static,
+    requires: Requirement,
+    same_in_etcd35: bool,
+    call: impl Fn(Channel, Token) -> F + 'static,
 ) -> Row
 where
     F: Future<Output = Result<(), Status>> + Send + 'static,
 {
-    Row { name, needs, old, ask: Box::new(move |channel, token| Box::pin(ask(channel, token))) }
+    Row {
+        name,
+        requires,
+        same_in_etcd35,
+        call: Box::new(move |channel, token| Box::pin(call(channel, token))),
+    }
 }
 
 pub fn with_token<T>(message: T, token: Token) -> Request<T> {
@@ -81,17 +87,18 @@ pub fn with_token<T>(message: T, token: Token) -> Request<T> {
     request
 }
 
-/// `needs [new] Client.method request`. `new` marks rows for which etcd 3.5.1 requires less, or
-/// fails with another text (its maintenance service says `auth: ...` with code Unknown).
+/// Each row is `requirement [new]: Client method request;`. `new` marks rows for which etcd 3.5.1
+/// requires less, or fails with a different message (its maintenance service returns `auth: ...`
+/// with code Unknown).
 macro_rules! rows {
-    (@old new) => { false };
-    (@old) => { true };
-    ($($needs:ident $($new:ident)? : $client:ident $method:ident $request:expr;)*) => {
+    (@same new) => { false };
+    (@same) => { true };
+    ($($requires:ident $($new:ident)? : $client:ident $method:ident $request:expr;)*) => {
         vec![$(Row {
             name: concat!(stringify!($client), ".", stringify!($method)),
-            needs: $needs,
-            old: rows!(@old $($new)?),
-            ask: Box::new(|channel, token| Box::pin(async move {
+            requires: $requires,
+            same_in_etcd35: rows!(@same $($new)?),
+            call: Box::new(|channel, token| Box::pin(async move {
                 let request = with_token($request, token);
                 $client::new(channel).$method(request).await.map(drop)
             })),
@@ -120,21 +127,21 @@ fn op(request: Op) -> RequestOp {
 }
 
 /// A transaction that compares `key` and has these branches.
-fn txn(key: &str, then: Vec<Op>, or: Vec<Op>) -> TxnRequest {
+fn txn(key: &str, then: Vec<Op>, otherwise: Vec<Op>) -> TxnRequest {
     TxnRequest {
         compare: vec![Compare { key: bytes(key), ..Default::default() }],
         success: then.into_iter().map(op).collect(),
-        failure: or.into_iter().map(op).collect(),
+        failure: otherwise.into_iter().map(op).collect(),
     }
 }
 
 /// A transaction with one operation.
-fn doing(then: Op) -> TxnRequest {
+fn txn_of(then: Op) -> TxnRequest {
     txn("a", vec![then], vec![])
 }
 
 fn nested(request: TxnRequest) -> TxnRequest {
-    doing(Op::RequestTxn(request))
+    txn_of(Op::RequestTxn(request))
 }
 
 fn read(key: &str, end: &str) -> Op {
@@ -149,15 +156,16 @@ fn write_prev(key: &str) -> Op {
     Op::RequestPut(PutRequest { prev_kv: true, ..put(key) })
 }
 
-fn write_on(lease: i64, key: &str) -> Op {
+fn write_leased(lease: i64, key: &str) -> Op {
     Op::RequestPut(PutRequest { lease, ..put(key) })
 }
 
-fn remove_prev(key: &str) -> Op {
+fn delete_prev(key: &str) -> Op {
     Op::RequestDeleteRange(DeleteRangeRequest { prev_kv: true, ..delete(key, "") })
 }
 
-/// Calls of KV. Alice may read and write the keys that begin with `a` and write the key `w`.
+/// The rows of the KV service. Alice may read and write keys with the prefix `a`, and write the key
+/// `w`.
 #[rustfmt::skip] // A table.
 fn kv_rows() -> Vec<Row> {
     rows! {
@@ -172,49 +180,49 @@ fn kv_rows() -> Vec<Row> {
         OtherKeys: KvClient put put("z");
         Keys: KvClient put PutRequest { prev_kv: true, ..put("a") };
         OtherKeys: KvClient put PutRequest { prev_kv: true, ..put("w") };
-        Keys: KvClient put PutRequest { lease: OWN, ..put("a/own") };
-        OtherKeys: KvClient put PutRequest { lease: SHARED, ..put("a") };
+        Keys: KvClient put PutRequest { lease: OWN_LEASE, ..put("a/own") };
+        OtherKeys: KvClient put PutRequest { lease: SHARED_LEASE, ..put("a") };
         Keys: KvClient delete_range delete("a/gone", "a/h");
         OtherKeys: KvClient delete_range delete("w", "x");
         OtherKeys: KvClient delete_range delete("zz", "\0");
         Keys: KvClient delete_range DeleteRangeRequest { prev_kv: true, ..delete("a/gone", "") };
         OtherKeys: KvClient delete_range DeleteRangeRequest { prev_kv: true, ..delete("w", "") };
-        Keys: KvClient txn doing(read("a", "b"));
+        Keys: KvClient txn txn_of(read("a", "b"));
         OtherKeys: KvClient txn txn("z", vec![read("a", "b")], vec![]);
-        OtherKeys: KvClient txn doing(read("z", ""));
+        OtherKeys: KvClient txn txn_of(read("z", ""));
         OtherKeys: KvClient txn txn("a", vec![], vec![read("z", "")]);
         Keys: KvClient txn txn("a", vec![write("a")], vec![write("w")]);
         OtherKeys: KvClient txn txn("a", vec![write("a")], vec![write("z")]);
-        OtherKeys: KvClient txn doing(write("z"));
-        OtherKeys: KvClient txn doing(Op::RequestDeleteRange(delete("w", "x")));
-        OtherKeys: KvClient txn doing(remove_prev("w"));
+        OtherKeys: KvClient txn txn_of(write("z"));
+        OtherKeys: KvClient txn txn_of(Op::RequestDeleteRange(delete("w", "x")));
+        OtherKeys: KvClient txn txn_of(delete_prev("w"));
         // GHSA-rfx7-8w68-q57q: operations of nested transactions are checked too.
-        Keys new: KvClient txn nested(doing(write("w")));
-        OtherKeys new: KvClient txn nested(doing(write("z")));
+        Keys new: KvClient txn nested(txn_of(write("w")));
+        OtherKeys new: KvClient txn nested(txn_of(write("z")));
         OtherKeys new: KvClient txn nested(txn("a", vec![], vec![read("z", "")]));
         OtherKeys new: KvClient txn nested(txn("z", vec![], vec![]));
-        OtherKeys new: KvClient txn nested(nested(doing(write("z"))));
+        OtherKeys new: KvClient txn nested(nested(txn_of(write("z"))));
         // GHSA-x35m-3gp4-4fh5: reading previous values and attaching leases is checked too.
-        OtherKeys new: KvClient txn doing(write_prev("w"));
-        OtherKeys new: KvClient txn doing(write_on(SHARED, "a"));
-        Keys new: KvClient txn doing(write_on(OWN, "a/own"));
+        OtherKeys new: KvClient txn txn_of(write_prev("w"));
+        OtherKeys new: KvClient txn txn_of(write_leased(SHARED_LEASE, "a"));
+        Keys new: KvClient txn txn_of(write_leased(OWN_LEASE, "a/own"));
         // GHSA-q8m4-xhhv-38mg, which also covers many of the following rows.
         Admin new: KvClient compact CompactionRequest { revision: 1, physical: false };
     }
 }
 
-pub fn time_left(id: i64, keys: bool) -> LeaseTimeToLiveRequest {
+pub fn ttl_request(id: i64, keys: bool) -> LeaseTimeToLiveRequest {
     LeaseTimeToLiveRequest { id, keys }
 }
 
 #[rustfmt::skip] // A table.
 fn lease_and_cluster_rows(peer_url: &str) -> Vec<Row> {
-    let taken = vec![peer_url.to_owned()];
+    let used_urls = vec![peer_url.to_owned()];
     let mut rows = rows! {
         User new: LeaseClient lease_grant LeaseGrantRequest { ttl: 600, id: 0 };
-        OtherKeys new: LeaseClient lease_time_to_live time_left(SHARED, true);
-        Keys new: LeaseClient lease_time_to_live time_left(OWN, true);
-        User new: LeaseClient lease_time_to_live time_left(SHARED, false);
+        OtherKeys new: LeaseClient lease_time_to_live ttl_request(SHARED_LEASE, true);
+        Keys new: LeaseClient lease_time_to_live ttl_request(OWN_LEASE, true);
+        User new: LeaseClient lease_time_to_live ttl_request(SHARED_LEASE, false);
         OtherKeys new: LeaseClient lease_leases LeaseLeasesRequest {};
         User new: ClusterClient member_list MemberListRequest { linearizable: true };
         Admin: ClusterClient member_remove MemberRemoveRequest { id: 1 };
@@ -228,7 +236,7 @@ fn lease_and_cluster_rows(peer_url: &str) -> Vec<Row> {
         Admin new: MaintenanceClient move_leader MoveLeaderRequest { target_id: 1 };
         Admin new: MaintenanceClient downgrade DowngradeRequest { action: 0, version: text("3.6") };
     };
-    let (add, update) = (taken.clone(), taken);
+    let (add, update) = (used_urls.clone(), used_urls);
     rows.push(row("ClusterClient.member_add", Admin, true, move |channel, token| {
         let request = MemberAddRequest { peer_ur_ls: add.clone(), is_learner: true };
         async move {
@@ -256,47 +264,52 @@ fn new_password(name: &str) -> AuthUserChangePasswordRequest {
     AuthUserChangePasswordRequest { name: text(name), password: text("q"), ..Default::default() }
 }
 
-pub fn granting(role: &str, kind: Type, key: &str, end: &str) -> AuthRoleGrantPermissionRequest {
+pub fn grant_permission(
+    role: &str,
+    kind: Type,
+    key: &str,
+    end: &str,
+) -> AuthRoleGrantPermissionRequest {
     let (key, range_end) = (bytes(key), bytes(end));
     let perm = Some(Permission { perm_type: kind as i32, key, range_end });
     AuthRoleGrantPermissionRequest { name: text(role), perm }
 }
 
-fn revoking(role: &str, key: &str) -> AuthRoleRevokePermissionRequest {
+fn revoke_permission(role: &str, key: &str) -> AuthRoleRevokePermissionRequest {
     let (key, range_end) = (bytes(key), Bytes::new());
     AuthRoleRevokePermissionRequest { role: text(role), key, range_end }
 }
 
 /// A user and a role that rows of the table create and delete.
-const EXTRA: &str = "extra";
-const MORE: &str = "more";
+const EXTRA_USER: &str = "extra";
+const EXTRA_ROLE: &str = "more";
 
 #[rustfmt::skip] // A table.
 fn auth_rows() -> Vec<Row> {
     rows! {
         Nothing new: AuthClient auth_status AuthStatusRequest {};
         Admin: AuthClient auth_enable AuthEnableRequest {};
-        Admin: AuthClient user_add new_user(EXTRA);
+        Admin: AuthClient user_add new_user(EXTRA_USER);
         Keys: AuthClient user_get AuthUserGetRequest { name: text("alice") };
-        Admin: AuthClient user_get AuthUserGetRequest { name: text(EXTRA) };
+        Admin: AuthClient user_get AuthUserGetRequest { name: text(EXTRA_USER) };
         Admin: AuthClient user_list AuthUserListRequest {};
-        Admin: AuthClient user_change_password new_password(EXTRA);
-        Admin: AuthClient role_add AuthRoleAddRequest { name: text(MORE) };
+        Admin: AuthClient user_change_password new_password(EXTRA_USER);
+        Admin: AuthClient role_add AuthRoleAddRequest { name: text(EXTRA_ROLE) };
         Keys: AuthClient role_get AuthRoleGetRequest { role: text("a") };
-        Admin: AuthClient role_get AuthRoleGetRequest { role: text(MORE) };
+        Admin: AuthClient role_get AuthRoleGetRequest { role: text(EXTRA_ROLE) };
         Admin: AuthClient role_list AuthRoleListRequest {};
-        Admin: AuthClient role_grant_permission granting(MORE, Type::Read, "x", "");
+        Admin: AuthClient role_grant_permission grant_permission(EXTRA_ROLE, Type::Read, "x", "");
         Admin: AuthClient user_grant_role AuthUserGrantRoleRequest {
-            user: text(EXTRA), role: text(MORE)
+            user: text(EXTRA_USER), role: text(EXTRA_ROLE)
         };
-        Admin: AuthClient role_revoke_permission revoking(MORE, "x");
+        Admin: AuthClient role_revoke_permission revoke_permission(EXTRA_ROLE, "x");
         Admin: AuthClient user_revoke_role AuthUserRevokeRoleRequest {
-            name: text(EXTRA), role: text(MORE)
+            name: text(EXTRA_USER), role: text(EXTRA_ROLE)
         };
-        Admin: AuthClient role_delete AuthRoleDeleteRequest { role: text(MORE) };
-        Admin: AuthClient user_delete AuthUserDeleteRequest { name: text(EXTRA) };
+        Admin: AuthClient role_delete AuthRoleDeleteRequest { role: text(EXTRA_ROLE) };
+        Admin: AuthClient user_delete AuthUserDeleteRequest { name: text(EXTRA_USER) };
         // This row is the last with a lease, because root's call deletes the lease and its keys.
-        OtherKeys: LeaseClient lease_revoke LeaseRevokeRequest { id: SHARED };
+        OtherKeys: LeaseClient lease_revoke LeaseRevokeRequest { id: SHARED_LEASE };
         Admin: AuthClient auth_disable AuthDisableRequest {};
     }
 }
@@ -312,16 +325,18 @@ fn stream_rows() -> Vec<Row> {
     vec![
         row("Watch of a key", Keys, false, |c, t| watch("a", "", c, t)),
         row("Watch of a range", OtherKeys, false, |c, t| watch("a", "bb", c, t)),
-        row("Watch of a key without the right", OtherKeys, false, |c, t| watch("w", "", c, t)),
+        row("Watch of a key without permission", OtherKeys, false, |c, t| watch("w", "", c, t)),
         // GHSA-xg4h-6gfc-h4m8: a watch from a key to the end of the key space needs more than a
         // permission on that key.
         row("Watch from a key on", OtherKeys, false, |c, t| watch("a", "\0", c, t)),
         row("Watch of everything", OtherKeys, false, |c, t| watch("", "\0", c, t)),
-        row("LeaseKeepAlive of another's", OtherKeys, false, |c, t| renew(SHARED, c, t)),
-        row("LeaseKeepAlive of one's own", Keys, false, |c, t| renew(OWN, c, t)),
-        row("LeaseKeepAlive without keys", User, false, |c, t| renew(EMPTY, c, t)),
+        row("LeaseKeepAlive of another user's keys", OtherKeys, false, |c, t| {
+            renew(SHARED_LEASE, c, t)
+        }),
+        row("LeaseKeepAlive of the caller's keys", Keys, false, |c, t| renew(OWN_LEASE, c, t)),
+        row("LeaseKeepAlive without keys", User, false, |c, t| renew(EMPTY_LEASE, c, t)),
         row("RangeStream", Keys, false, |c, t| range_stream("a", c, t)),
-        row("RangeStream of another's", OtherKeys, false, |c, t| range_stream("z", c, t)),
+        row("RangeStream of another user's keys", OtherKeys, false, |c, t| range_stream("z", c, t)),
         row("Snapshot", Admin, false, |channel, token| async move {
             let mut client = MaintenanceClient::new(channel);
             let blobs = client.snapshot(with_token(SnapshotRequest {}, token)).await?;
@@ -336,17 +351,17 @@ async fn range_stream(key: &str, channel: Channel, token: Token) -> Result<(), S
     chunks.into_inner().message().await.map(drop)
 }
 
-/// Calls of Lock and Election, whose keys begin with the given names. The server makes their
-/// requests through its own etcd client, which loses the errors' codes.
+/// The rows of the Lock and Election services, which use the given names as key prefixes. The
+/// server sends their requests through its own etcd client, which drops the error codes.
 #[rustfmt::skip] // A table.
 fn concurrency_rows() -> Vec<Row> {
     let mut rows = rows! {
-        Keys new: LockClient lock LockRequest { name: bytes("a/lock"), lease: OWN };
-        OtherKeys new: LockClient lock LockRequest { name: bytes("z/lock"), lease: OWN };
+        Keys new: LockClient lock LockRequest { name: bytes("a/lock"), lease: OWN_LEASE };
+        OtherKeys new: LockClient lock LockRequest { name: bytes("z/lock"), lease: OWN_LEASE };
         Keys new: LockClient unlock UnlockRequest { key: bytes("a/lock/66") };
         OtherKeys new: LockClient unlock UnlockRequest { key: bytes("z/lock/66") };
         Keys new: ElectionClient campaign CampaignRequest {
-            name: bytes("a/elect"), lease: OWN, value: bytes("v")
+            name: bytes("a/elect"), lease: OWN_LEASE, value: bytes("v")
         };
         Keys new: ElectionClient leader LeaderRequest { name: bytes("a/elect") };
         OtherKeys new: ElectionClient leader LeaderRequest { name: bytes("z/elect") };
@@ -356,21 +371,21 @@ fn concurrency_rows() -> Vec<Row> {
         Keys new: ElectionClient resign ResignRequest { leader: Some(leader_key()) };
     };
     for row in &mut rows {
-        let ask = std::mem::replace(&mut row.ask, Box::new(|_, _| unreachable!("replaced")));
-        row.ask = Box::new(move |channel, token| {
-            let answer = ask(channel, token);
-            Box::pin(async move { answer.await.map_err(|status| coded(&status)) })
+        let call = std::mem::replace(&mut row.call, Box::new(|_, _| unreachable!("replaced")));
+        row.call = Box::new(move |channel, token| {
+            let result = call(channel, token);
+            Box::pin(async move { result.await.map_err(|status| restore_code(&status)) })
         });
     }
     rows
 }
 
 fn leader_key() -> LeaderKey {
-    LeaderKey { name: bytes("a/elect"), key: bytes("a/elect/66"), rev: 1, lease: OWN }
+    LeaderKey { name: bytes("a/elect"), key: bytes("a/elect/66"), rev: 1, lease: OWN_LEASE }
 }
 
-/// Restores the code that belongs to the status's text.
-pub fn coded(status: &Status) -> Status {
+/// Restores the gRPC code that corresponds to the status's message.
+pub fn restore_code(status: &Status) -> Status {
     let mut known = [USER_EMPTY, BAD_TOKEN, DENIED].into_iter();
     known
         .find(|(_, text)| *text == status.message())
@@ -408,15 +423,19 @@ pub const DENIED: (Code, &str) = (Code::PermissionDenied, "etcdserver: permissio
 /// The rows of the console at `address`, whose routes require what their RPCs do. Routes that list
 /// keys need only a user, and leave out the keys that it may not read.
 pub fn console_rows(address: &str) -> Vec<Row> {
-    fn of<R: Route + Clone + Send + Sync + 'static>(address: &str, needs: Needs, asked: R) -> Row {
+    fn route<R: Route + Clone + Send + Sync + 'static>(
+        address: &str,
+        requires: Requirement,
+        request: R,
+    ) -> Row {
         let address = address.to_owned();
-        row(R::NAME, needs, false, move |_, token| {
+        row(R::NAME, requires, false, move |_, token| {
             let token = token.and_then(|token| Some(token.to_str().ok()?.to_owned()));
-            let (console, asked) = (Console::new(&address).with_token(token), asked.clone());
+            let (console, request) = (Console::new(&address).with_token(token), request.clone());
             async move {
-                let answer = console.try_ask(&asked).await;
-                let answer = answer.map_err(|error| Status::internal(error.to_string()))?;
-                answer.map(drop).map_err(|it| Status::new(Code::from(it.code as i32), it.message))
+                let result = console.try_call(&request).await;
+                let result = result.map_err(|error| Status::internal(error.to_string()))?;
+                result.map(drop).map_err(|it| Status::new(Code::from(it.code as i32), it.message))
             }
         })
     }
@@ -426,62 +445,63 @@ pub fn console_rows(address: &str) -> Vec<Row> {
     let undo = |key| console::Undo { revision: 1, keys: vec![(data(key), 0)] };
     let lease = |id: i64| format!("{id:x}");
     vec![
-        of(address, Nothing, console::GetSession {}),
-        of(address, Nothing, console::LogIn { name: text("alice"), password: text("secret") }),
-        of(address, User, console::GetCluster::default()),
-        of(address, User, console::GetTimeline::default()),
-        of(address, User, console::GetClients::default()),
-        of(address, User, console::GetCallers::default()),
-        of(
+        route(address, Nothing, console::GetSession {}),
+        route(address, Nothing, console::LogIn { name: text("alice"), password: text("secret") }),
+        route(address, User, console::GetCluster::default()),
+        route(address, User, console::GetTimeline::default()),
+        route(address, User, console::GetClients::default()),
+        route(address, User, console::GetCallers::default()),
+        route(
             address,
             Admin,
             console::Disconnect {
                 who: console::CallerId { user: text("absent"), ..Default::default() },
             },
         ),
-        of(address, User, console::GetUsage::default()),
-        of(address, User, console::ListKeys::default()),
-        of(address, User, console::GetChanges::default()),
-        of(address, Keys, console::GetKey { key: data("a/own"), revision: 0 }),
-        of(address, OtherKeys, console::GetKey { key: data("w"), revision: 0 }),
-        of(address, Keys, console::GetHistory { key: data("a/own"), before: None }),
-        of(address, OtherKeys, console::GetHistory { key: data("z/held"), before: None }),
-        of(address, OtherKeys, console::ListLeases::default()),
-        of(address, User, console::ListLocks::default()),
-        of(address, Keys, edit("a/new", Some(data("v")))),
-        of(address, OtherKeys, edit("z/new", Some(data("v")))),
-        of(address, OtherKeys, edit("z/new", None)),
-        // An edit compares the key's revision, which needs the right to read.
-        of(address, OtherKeys, edit("w", Some(data("v")))),
-        of(address, User, console::Search::default()),
-        of(address, User, console::Export::default()),
-        of(address, User, console::GetPastChanges::default()),
-        of(address, User, console::GetDeletions::default()),
-        of(address, User, console::PlanUndo::default()),
-        of(
+        route(address, User, console::GetUsage::default()),
+        route(address, User, console::ListKeys::default()),
+        route(address, User, console::GetChanges::default()),
+        route(address, Keys, console::GetKey { key: data("a/own"), revision: 0 }),
+        route(address, OtherKeys, console::GetKey { key: data("w"), revision: 0 }),
+        route(address, Keys, console::GetHistory { key: data("a/own"), before: None }),
+        route(address, OtherKeys, console::GetHistory { key: data("z/held"), before: None }),
+        route(address, OtherKeys, console::ListLeases::default()),
+        route(address, User, console::ListLocks::default()),
+        route(address, Keys, edit("a/new", Some(data("v")))),
+        route(address, OtherKeys, edit("z/new", Some(data("v")))),
+        route(address, OtherKeys, edit("z/new", None)),
+        // An edit compares the key's revision, which requires read permission.
+        route(address, OtherKeys, edit("w", Some(data("v")))),
+        route(address, User, console::Search::default()),
+        route(address, User, console::Export::default()),
+        route(address, User, console::GetPastChanges::default()),
+        route(address, User, console::GetDeletions::default()),
+        route(address, User, console::PlanUndo::default()),
+        route(
             address,
             OtherKeys,
             console::PlanUndo { prefix: data("z/held"), is_key: true, revision: 1, from: None },
         ),
-        of(address, Keys, undo("a/own")),
-        of(address, OtherKeys, undo("z/held")),
-        of(address, User, console::ListAccounts::default()),
-        of(address, Keys, compare("a/own")),
-        of(address, OtherKeys, compare("z/held")),
-        of(address, Keys, edits("a/imported")),
-        of(address, OtherKeys, edits("w")),
-        of(address, Admin, console::AdminRequest::AddRole { role: text("of-console") }),
-        of(address, Admin, console::AdminRequest::DeleteRole { role: text("of-console") }),
-        of(address, Keys, console::AdminRequest::RenewLease { lease: lease(OWN) }),
-        of(
+        route(address, Keys, undo("a/own")),
+        route(address, OtherKeys, undo("z/held")),
+        route(address, User, console::ListAccounts::default()),
+        route(address, Keys, compare("a/own")),
+        route(address, OtherKeys, compare("z/held")),
+        route(address, Keys, edits("a/imported")),
+        route(address, OtherKeys, edits("w")),
+        route(address, Admin, console::AdminRequest::AddRole { role: text("of-console") }),
+        route(address, Admin, console::AdminRequest::DeleteRole { role: text("of-console") }),
+        route(address, Keys, console::AdminRequest::RenewLease { lease: lease(OWN_LEASE) }),
+        route(
             address,
             OtherKeys,
-            console::AdminRequest::AttachKey { lease: lease(SHARED), key: data("z/held") },
+            console::AdminRequest::AttachKey { lease: lease(SHARED_LEASE), key: data("z/held") },
         ),
     ]
 }
 
-/// The rows of all RPCs. One adds a member with `peer_url`, which must be that of a member.
+/// The rows of all RPCs. `peer_url` is used to add and update a member, and must already belong to
+/// a member.
 pub fn table(peer_url: &str) -> Vec<Row> {
     let tables = [
         kv_rows(),
@@ -494,9 +514,9 @@ pub fn table(peer_url: &str) -> Vec<Row> {
 }
 
 /// The error that each caller gets; `None` where its permissions suffice.
-pub fn expected(needs: Needs) -> [Option<(Code, &'static str)>; 5] {
+pub fn expected(requires: Requirement) -> [Option<(Code, &'static str)>; 5] {
     let (missing, bad, denied) = (Some(USER_EMPTY), Some(BAD_TOKEN), Some(DENIED));
-    match needs {
+    match requires {
         Nothing => [None; 5],
         User => [missing, bad, None, None, None],
         Keys => [missing, bad, denied, None, None],
@@ -504,10 +524,10 @@ pub fn expected(needs: Needs) -> [Option<(Code, &'static str)>; 5] {
     }
 }
 
-/// Logs the user in and returns its token. Each call needs a new token, because a change of users
-/// by root invalidates all earlier ones.
-pub async fn token_of(asker: &str, channel: &Channel) -> Result<Token> {
-    Ok(match asker {
+/// Logs the user in and returns its token. Each call needs a new token, because root's changes to
+/// users invalidate all earlier tokens.
+pub async fn token_of(caller: &str, channel: &Channel) -> Result<Token> {
+    Ok(match caller {
         "no token" => None,
         "a bad token" => Some("nonsense.1".parse()?),
         name => {
@@ -522,10 +542,12 @@ pub async fn token_of(asker: &str, channel: &Channel) -> Result<Token> {
 /// Creates the table's users, roles, keys and leases, and then enables authentication.
 pub async fn prepare(channel: &Channel) -> Result<()> {
     let (mut kv, mut lease) = (KvClient::new(channel.clone()), LeaseClient::new(channel.clone()));
-    for id in [SHARED, OWN, EMPTY] {
+    for id in [SHARED_LEASE, OWN_LEASE, EMPTY_LEASE] {
         lease.lease_grant(LeaseGrantRequest { ttl: 600, id }).await?;
     }
-    for (key, lease) in [("a/held", SHARED), ("z/held", SHARED), ("a/own", OWN), ("w", 0)] {
+    for (key, lease) in
+        [("a/held", SHARED_LEASE), ("z/held", SHARED_LEASE), ("a/own", OWN_LEASE), ("w", 0)]
+    {
         kv.put(PutRequest { lease, ..put(key) }).await?;
     }
     let mut auth = AuthClient::new(channel.clone());
@@ -535,8 +557,8 @@ pub async fn prepare(channel: &Channel) -> Result<()> {
         auth.user_add(AuthUserAddRequest { password, options, ..new_user(name) }).await?;
     }
     auth.role_add(AuthRoleAddRequest { name: text("a") }).await?;
-    auth.role_grant_permission(granting("a", Type::Readwrite, "a", "b")).await?;
-    auth.role_grant_permission(granting("a", Type::Write, "w", "")).await?;
+    auth.role_grant_permission(grant_permission("a", Type::Readwrite, "a", "b")).await?;
+    auth.role_grant_permission(grant_permission("a", Type::Write, "w", "")).await?;
     for (user, role) in [("root", "root"), ("alice", "a")] {
         let (user, role) = (text(user), text(role));
         auth.user_grant_role(AuthUserGrantRoleRequest { user, role }).await?;

@@ -7,17 +7,17 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::{Cluster, Kind};
-use crate::member::DEFAULT_ELECTIONS;
+use crate::cluster::{Cluster, ServerKind};
+use crate::member::DEFAULT_ELECTION_TIMEOUT;
 
 /// Starts the member.
 pub fn start() -> Result<Cluster> {
     let kind = match env::var("CORACLE_SUBJECT").as_deref() {
-        Ok("etcd") => Kind::Etcd,
-        _ => Kind::Coracle,
+        Ok("etcd") => ServerKind::Etcd,
+        _ => ServerKind::Coracle,
     };
-    // The tests of clients expect the usual shortest TTL of a lease.
-    Cluster::start_with(kind, 1, &[DEFAULT_ELECTIONS])
+    // The clients' tests expect the default minimum lease TTL.
+    Cluster::start_with(kind, 1, &[DEFAULT_ELECTION_TIMEOUT])
 }
 
 /// Runs a client's test program, which must print `ok`.

@@ -1,11 +1,11 @@
-//! A client of the console of a member or of the demo.
+//! A client for the console API of a member or of the demo.
 
 use anyhow::{Result, anyhow};
 use coracle_api::console::{Cluster, Data, ErrorResponse, GetCluster, PATH, Route};
 use http::Method;
 
 use crate::http::{HttpClient, Reply};
-use crate::running::free_port;
+use crate::subprocess::free_port;
 use crate::wait::eventually_async;
 
 #[derive(Clone)]
@@ -21,10 +21,11 @@ pub fn data(text: &str) -> Data {
 impl Console {
     pub fn new(address: &str) -> Console {
         Console { address: address.to_owned(), headers: Vec::new() }
-            .with("content-type", "application/json")
+            .with_header("content-type", "application/json")
     }
 
-    /// Restarts a member with a console and further flags. No other member may be restarted later.
+    /// Restarts a member with the console enabled and with extra `flags`. No other member may be
+    /// restarted later.
     pub fn add_to(
         cluster: &mut crate::cluster::Cluster,
         index: usize,
@@ -39,8 +40,8 @@ impl Console {
         Ok(Console::new(&address))
     }
 
-    /// The same console, with this header in each request.
-    pub fn with(&self, name: &str, value: &str) -> Console {
+    /// A copy of this client that sends this header with every request.
+    pub fn with_header(&self, name: &str, value: &str) -> Console {
         let mut console = self.clone();
         console.headers.retain(|(other, _)| other != name);
         console.headers.push((name.to_owned(), value.to_owned()));
@@ -48,16 +49,16 @@ impl Console {
     }
 
     pub fn with_token(self, token: Option<String>) -> Console {
-        token.map_or(self.clone(), |token| self.with("authorization", &token))
+        token.map_or(self.clone(), |token| self.with_header("authorization", &token))
     }
 
     pub async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Reply> {
         let headers: Vec<_> = self.headers.iter().map(|(name, it)| (&name[..], &it[..])).collect();
-        HttpClient::new(&self.address).ask(method, path, &headers, body).await
+        HttpClient::new(&self.address).send(method, path, &headers, body).await
     }
 
-    /// The response, or the console's error.
-    pub async fn try_ask<R: Route>(
+    /// Sends `request`; returns the response, or the console's error.
+    pub async fn try_call<R: Route>(
         &self,
         request: &R,
     ) -> Result<Result<R::Response, ErrorResponse>> {
@@ -69,20 +70,20 @@ impl Console {
         })
     }
 
-    pub async fn ask<R: Route>(&self, request: &R) -> Result<R::Response> {
-        self.try_ask(request).await?.map_err(|failure| anyhow!("{}: {failure:?}", R::NAME))
+    pub async fn call<R: Route>(&self, request: &R) -> Result<R::Response> {
+        self.try_call(request).await?.map_err(|failure| anyhow!("{}: {failure:?}", R::NAME))
     }
 
-    /// The message of the error with which the request must fail.
-    pub async fn refusal<R: Route>(&self, request: &R) -> Result<String> {
-        let failure = self.try_ask(request).await?.err();
+    /// Sends a request that must fail; returns the error message.
+    pub async fn expect_error<R: Route>(&self, request: &R) -> Result<String> {
+        let failure = self.try_call(request).await?.err();
         failure.map(|failure| failure.message).ok_or_else(|| anyhow!("{} succeeds", R::NAME))
     }
 
-    /// Waits until the state of the cluster fulfils `condition`.
-    pub async fn cluster_when(&self, condition: impl Fn(&Cluster) -> bool) -> Result<Cluster> {
+    /// Waits until the cluster's state satisfies `condition`.
+    pub async fn wait_for_cluster(&self, condition: impl Fn(&Cluster) -> bool) -> Result<Cluster> {
         eventually_async("a state of the cluster", async || {
-            let cluster = self.ask(&GetCluster::default()).await?;
+            let cluster = self.call(&GetCluster::default()).await?;
             Ok(if condition(&cluster) { Ok(cluster) } else { Err(anyhow!("it is {cluster:#?}")) })
         })
         .await

@@ -1,7 +1,7 @@
-//! A store at the edge: Durable Objects, run by the real `workerd`.
+//! An edge store: Durable Objects that run in the real `workerd`.
 //!
-//! The step `edge` of `cargo xtask test` says where both are: `CORACLE_EDGE_APP` is the folder that
-//! is deployed, `CORACLE_WORKERD` the program.
+//! The `edge` step of `cargo xtask test` sets two variables: `CORACLE_EDGE_APP` is the directory to
+//! deploy, and `CORACLE_WORKERD` is the workerd binary.
 
 mod clock;
 mod heap;
@@ -19,71 +19,71 @@ use tempfile::TempDir;
 
 use crate::http::HttpClient;
 use crate::programs::from_environment;
-use crate::running::{Running, free_port};
+use crate::subprocess::{ChildGuard, free_port};
 use crate::wait::{eventually, eventually_async};
 
-/// The script that is run: the deployed one, with ways to end its objects.
+/// The entry script: the deployed Worker plus fault injection for its objects.
 const SCRIPT: &str = include_str!("edge/js/breakable.js");
-/// The limits that it enforces, and the words with which it reports that one was passed.
+/// The script that enforces the hosted limits, and the message that it logs when one is exceeded.
 const LIMITS: &str = include_str!("edge/js/hosted.js");
 const EXCEEDED: &str = "hosted limit exceeded";
 const CLOCK: &str = include_str!("edge/js/clock.js");
 const CONFIGURATION: &str = "wrangler.json";
 
-/// Puts into `folder` what is deployed from `app`, and the script around it.
-fn prepare(app: &Path, folder: &Path) -> Result<()> {
+/// Links the Worker from `app` into `dir`, and writes the test scripts that wrap it.
+fn prepare(app: &Path, dir: &Path) -> Result<()> {
     for name in ["worker.js", "coracle.wasm"] {
-        symlink(fs::canonicalize(app.join(name))?, folder.join(name))?;
+        symlink(fs::canonicalize(app.join(name))?, dir.join(name))?;
     }
-    fs::write(folder.join("breakable.js"), SCRIPT)?;
-    fs::write(folder.join("hosted.js"), LIMITS)?;
-    fs::write(folder.join("clock.js"), CLOCK)?;
+    fs::write(dir.join("breakable.js"), SCRIPT)?;
+    fs::write(dir.join("hosted.js"), LIMITS)?;
+    fs::write(dir.join("clock.js"), CLOCK)?;
     let text = fs::read_to_string(app.join(CONFIGURATION))?;
     let mut configuration: Value = serde_json::from_str(&text)?;
     configuration["main"] = "breakable.js".into();
     let flags = configuration["compatibility_flags"].as_array_mut().context("there are flags")?;
     flags.push("unsafe_module".into());
-    Ok(fs::write(folder.join(CONFIGURATION), configuration.to_string())?)
+    Ok(fs::write(dir.join(CONFIGURATION), configuration.to_string())?)
 }
 
-/// A store whose process may be killed and started again.
+/// A store whose process can be killed and restarted.
 pub struct EdgeStore {
     workerd: PathBuf,
-    /// What is deployed, its data, its variables, and what it says.
-    folder: TempDir,
+    /// Holds the deployed files, the data, the environment variables and the log.
+    dir: TempDir,
     port: u16,
     members: u8,
     secret: String,
-    /// Further variables, one in each line.
+    /// Additional environment variables, one per line.
     variables: String,
-    process: Option<Running>,
+    process: Option<ChildGuard>,
     is_in_real_time: bool,
-    /// The threads that watch the heap and move the clock run until these are dropped.
+    /// The threads that monitor the heap and advance the clock run until these are dropped.
     guards: Vec<Arc<()>>,
 }
 
 impl Drop for EdgeStore {
-    /// Fails the test if an object has passed a hosted limit, even if clients did not notice.
+    /// Fails the test if an object has exceeded a hosted limit, even if clients did not notice.
     fn drop(&mut self) {
-        let said = self.said();
-        let exceeded = said.lines().find(|line| line.contains(EXCEEDED));
+        let log_text = self.log_text();
+        let exceeded = log_text.lines().find(|line| line.contains(EXCEEDED));
         assert!(exceeded.is_none() || std::thread::panicking(), "{exceeded:?}");
     }
 }
 
 impl EdgeStore {
-    /// Starts a store of one member or three. Its clock nearly stops while it works.
+    /// Starts a store with one or three members. Its clock almost stops while the store is busy.
     ///
     /// # Errors
-    /// If it does not answer.
+    /// If the store does not become healthy.
     pub async fn start(members: u8, secret: &str) -> Result<EdgeStore> {
         let mut store = EdgeStore::new(members, secret)?;
         store.restart().await?;
         Ok(store)
     }
 
-    /// Like [`EdgeStore::start`] with the platform's clock, for tests of alarms, of clients that
-    /// measure time, and of elections under continuous load.
+    /// Like [`EdgeStore::start`] but with the real clock, for tests of Durable Object alarms, of
+    /// clients that measure time, and of elections under continuous load.
     pub async fn start_in_real_time(members: u8, secret: &str) -> Result<EdgeStore> {
         let mut store = EdgeStore::new(members, secret)?;
         store.is_in_real_time = true;
@@ -93,21 +93,21 @@ impl EdgeStore {
 
     /// A store without data that does not run until [`EdgeStore::restart`] is called.
     pub fn new(members: u8, secret: &str) -> Result<EdgeStore> {
-        EdgeStore::of_app(
+        EdgeStore::with_app(
             &from_environment("CORACLE_EDGE_APP", "the built store")?,
             members,
             secret,
         )
     }
 
-    /// Like [`EdgeStore::new`], with the Worker in the folder `app`.
-    pub fn of_app(app: &Path, members: u8, secret: &str) -> Result<EdgeStore> {
+    /// Like [`EdgeStore::new`], with the Worker in the directory `app`.
+    pub fn with_app(app: &Path, members: u8, secret: &str) -> Result<EdgeStore> {
         let workerd = from_environment("CORACLE_WORKERD", "workerd")?;
-        let folder = TempDir::new()?;
-        prepare(app, folder.path())?;
+        let dir = TempDir::new()?;
+        prepare(app, dir.path())?;
         Ok(EdgeStore {
             workerd,
-            folder,
+            dir,
             port: free_port()?,
             members,
             secret: secret.to_owned(),
@@ -127,22 +127,22 @@ impl EdgeStore {
         HttpClient::new(&self.address())
     }
 
-    /// What clients have to know from the next start on.
+    /// Sets the secret that clients must present. Takes effect at the next start.
     pub fn set_secret(&mut self, secret: &str) {
         secret.clone_into(&mut self.secret);
     }
 
-    /// How many members are deployed from the next start on.
+    /// Sets the number of members. Takes effect at the next start.
     pub fn set_members(&mut self, members: u8) {
         self.members = members;
     }
 
-    /// Sets a variable from the next start on.
+    /// Sets an environment variable. Takes effect at the next start.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.variables += &format!("{name}={value}\n");
     }
 
-    /// Ends the process as a power switch would, as far as a process can tell.
+    /// Kills the process without letting it shut down cleanly.
     pub fn kill(&mut self) {
         self.guards.clear();
         self.process = None;
@@ -151,7 +151,7 @@ impl EdgeStore {
     /// Like [`EdgeStore::restart`], but does not wait until the store is healthy.
     pub fn launch(&mut self) -> Result<()> {
         self.kill();
-        let variables = self.folder.path().join("variables");
+        let variables = self.dir.path().join("variables");
         let text = format!(
             "CORACLE_SECRET={}\nCORACLE_MEMBERS={}\nCORACLE_URL=http://{}\n",
             self.secret,
@@ -159,7 +159,7 @@ impl EdgeStore {
             self.address()
         );
         fs::write(&variables, text + &self.variables)?;
-        let log = fs::File::options().create(true).append(true).open(self.log())?;
+        let log = fs::File::options().create(true).append(true).open(self.log_path())?;
         let inspector = format!("127.0.0.1:{}", free_port()?);
         let mut command = Command::new(&self.workerd);
         command
@@ -170,15 +170,15 @@ impl EdgeStore {
             .arg("--data-dir")
             .arg(self.data_dir())
             .arg("--verbose")
-            .arg(self.folder.path().join(CONFIGURATION))
+            .arg(self.dir.path().join(CONFIGURATION))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log.try_clone()?);
-        self.process = Some(Running(command.spawn().context("workerd does not start")?));
+        self.process = Some(ChildGuard(command.spawn().context("workerd does not start")?));
         for address in [&self.address(), &inspector] {
             eventually("workerd's port", || Ok(TcpStream::connect(address).is_ok()))?;
         }
-        self.guards.push(heap::watch(inspector, self.address(), log)?);
+        self.guards.push(heap::monitor(inspector, self.address(), log)?);
         if !self.is_in_real_time {
             self.guards.push(clock::drive(self.address())?);
         }
@@ -191,44 +191,44 @@ impl EdgeStore {
     /// If the store does not become healthy.
     pub async fn restart(&mut self) -> Result<()> {
         self.launch()?;
-        // The first request starts the member; several have a leader to elect.
+        // The first request starts the member. With several members, a leader must be elected too.
         let mut client = self.client();
         let is_healthy = async || Ok(client.get("/health").await?.status.is_success());
-        eventually_async("a healthy store", is_healthy).await.with_context(|| self.said())
+        eventually_async("a healthy store", is_healthy).await.with_context(|| self.log_text())
     }
 
-    /// Applies an action from `tests/src/edge/js/breakable.js` to a member.
+    /// Injects a fault, one of the actions in `tests/src/edge/js/breakable.js`, into a member.
     ///
     /// # Errors
-    /// If the runtime does not do it.
-    pub async fn treat(&self, how: &str, member: u8) -> Result<()> {
-        let reply = self.client().get(&format!("/test/{how}/{member}")).await?;
-        ensure!(reply.text() == "ok", "{} {}: {}", reply.status, reply.text(), self.said());
+    /// If the runtime does not confirm the action.
+    pub async fn inject_fault(&self, action: &str, member: u8) -> Result<()> {
+        let reply = self.client().get(&format!("/test/{action}/{member}")).await?;
+        ensure!(reply.text() == "ok", "{} {}: {}", reply.status, reply.text(), self.log_text());
         Ok(())
     }
 
-    /// What a member's object has used since the process started; see
+    /// The resource usage of a member's object since the process started; see
     /// `tests/src/edge/js/breakable.js`.
     pub async fn usage(&self, member: u8) -> Result<Value> {
         Ok(self.client().get(&format!("/test/usage/{member}")).await?.json())
     }
 
-    /// The folder of everything that is this store's.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// The directory that holds all files of this store.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
-    /// The folder in which workerd stores the objects.
+    /// The directory in which workerd stores the objects.
     pub fn data_dir(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.dir.path().join("data")
     }
 
-    fn log(&self) -> PathBuf {
-        self.folder.path().join("log")
+    fn log_path(&self) -> PathBuf {
+        self.dir.path().join("log")
     }
 
-    /// What the store and its runtime have said so far.
-    pub fn said(&self) -> String {
-        fs::read_to_string(self.log()).unwrap_or_default()
+    /// The log output of the store and of workerd so far.
+    pub fn log_text(&self) -> String {
+        fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 }

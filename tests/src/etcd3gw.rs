@@ -1,4 +1,4 @@
-//! Runs the tests of the Python client `etcd3gw`, as its package contains them, against a gateway.
+//! Runs the test suite that ships with the Python client `etcd3gw` against a JSON gateway.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use crate::programs::from_environment;
 ///
 /// # Errors
 /// If a test fails, or the package is not installed.
-pub fn passes_its_own_tests(address: &str) -> Result<()> {
+pub fn run_test_suite(address: &str) -> Result<()> {
     let python = from_environment("CORACLE_PYTHON", "a Python that can import etcd3gw")?;
     let (_, port) = address.split_once(':').context("an address has a port")?;
     let output = Command::new(python)
@@ -18,9 +18,9 @@ pub fn passes_its_own_tests(address: &str) -> Result<()> {
         .env("TOOZ_TEST_ETCD_PORT", port)
         .env("TOOZ_TEST_HTTP_URL", format!("http://{address}"))
         .output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     // Without a server, the tests are skipped and end with "OK (skipped=…)".
-    let passed = output.status.success() && said.trim_end().ends_with("\nOK");
-    ensure!(passed, "{}\n{said}", output.status);
+    let passed = output.status.success() && stderr.trim_end().ends_with("\nOK");
+    ensure!(passed, "{}\n{stderr}", output.status);
     Ok(())
 }

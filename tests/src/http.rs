@@ -1,5 +1,5 @@
-//! A simple HTTP client with one connection at a time. It can read a response while it still sends
-//! the request's body.
+//! A simple HTTP client with one connection at a time. It can read a response while it is still
+//! sending the request body.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use crate::wait::DEADLINE;
 
 /// workerd closes a connection that is idle for five seconds, and a request that is sent at that
 /// moment is lost. So a connection is reused only within this time.
-const REUSE: Duration = Duration::from_secs(1);
+const REUSE_WINDOW: Duration = Duration::from_secs(1);
 
 type Body = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
@@ -29,9 +29,9 @@ pub struct HttpClient {
     address: String,
     connection: Option<SendRequest<Body>>,
     /// When the last request began.
-    used: Instant,
-    /// How many requests the server may answer before one of this client.
-    queue: u32,
+    last_used: Instant,
+    /// The number of requests that the server may handle before one from this client.
+    queued_ahead: u32,
 }
 
 /// A complete response.
@@ -61,19 +61,25 @@ impl Reply {
 impl HttpClient {
     /// A client for the server at `address` (`host:port`).
     pub fn new(address: &str) -> HttpClient {
-        HttpClient { address: address.to_owned(), connection: None, used: Instant::now(), queue: 0 }
+        HttpClient {
+            address: address.to_owned(),
+            connection: None,
+            last_used: Instant::now(),
+            queued_ahead: 0,
+        }
     }
 
-    /// The same client for a request that waits behind `queue` others, each with its own deadline.
-    pub fn behind(self, queue: u32) -> HttpClient {
-        HttpClient { queue, ..self }
+    /// Extends the timeout by one deadline for each of the `queued_ahead` requests that the server
+    /// may handle first.
+    pub fn queued_behind(self, queued_ahead: u32) -> HttpClient {
+        HttpClient { queued_ahead, ..self }
     }
 
     /// Sends a request and reads the complete response.
     ///
     /// # Errors
     /// If there is no response. A response with an error status is not an error.
-    pub async fn ask(
+    pub async fn send(
         &mut self,
         method: Method,
         path: &str,
@@ -82,38 +88,38 @@ impl HttpClient {
     ) -> Result<Reply> {
         let body = Full::new(body.into()).boxed_unsync();
         let request = self.request(method, path, headers, body)?;
-        let limit = DEADLINE * (1 + self.queue);
-        let answer = async {
+        let limit = DEADLINE * (1 + self.queued_ahead);
+        let response = async {
             let response = self.connection().await?.send_request(request).await?;
             let (head, body) = response.into_parts();
             let body = body.collect().await?.to_bytes();
             anyhow::Ok(Reply { status: head.status, headers: head.headers, body })
         };
-        let answer = timeout(limit, answer).await;
-        answer.with_context(|| format!("no answer of {path} in time"))?
+        let response = timeout(limit, response).await;
+        response.with_context(|| format!("no response from {path} in time"))?
     }
 
     pub async fn get(&mut self, path: &str) -> Result<Reply> {
-        self.ask(Method::GET, path, &[], Bytes::new()).await
+        self.send(Method::GET, path, &[], Bytes::new()).await
     }
 
-    /// Posts JSON, as text.
+    /// Posts a JSON string.
     pub async fn post(&mut self, path: &str, json: &str) -> Result<Reply> {
-        self.ask(Method::POST, path, &[], json.to_owned()).await
+        self.send(Method::POST, path, &[], json.to_owned()).await
     }
 
-    /// Posts a body that is sent in pieces later, on its own connection.
-    pub async fn post_stream(&mut self, path: &str) -> Result<Conversation> {
-        let (requests, pieces) = mpsc::channel(1);
-        let body = StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))).boxed_unsync();
+    /// Starts a POST on a new connection; the body is streamed in chunks later.
+    pub async fn post_stream(&mut self, path: &str) -> Result<StreamingCall> {
+        let (requests, chunks) = mpsc::channel(1);
+        let body = StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk)))).boxed_unsync();
         let request = self.request(Method::POST, path, &[], body)?;
         let mut connection = connect(&self.address).await?;
-        let answer = tokio::spawn(async move {
+        let response = tokio::spawn(async move {
             let response = connection.send_request(request).await;
             // The connection must live as long as the response is read.
             (response, connection)
         });
-        Ok(Conversation { requests: Some(requests), answer: Answer::Awaited(answer) })
+        Ok(StreamingCall { requests: Some(requests), response: ResponseState::Pending(response) })
     }
 
     fn request(
@@ -135,10 +141,12 @@ impl HttpClient {
 
     async fn connection(&mut self) -> Result<&mut SendRequest<Body>> {
         let ready = match &mut self.connection {
-            Some(connection) if self.used.elapsed() < REUSE => connection.ready().await.is_ok(),
+            Some(connection) if self.last_used.elapsed() < REUSE_WINDOW => {
+                connection.ready().await.is_ok()
+            }
             _ => false,
         };
-        self.used = Instant::now();
+        self.last_used = Instant::now();
         if !ready {
             self.connection = Some(connect(&self.address).await?);
         }
@@ -155,73 +163,73 @@ async fn connect(address: &str) -> Result<SendRequest<Body>> {
 }
 
 /// A streamed request and its response.
-pub struct Conversation {
+pub struct StreamingCall {
     requests: Option<mpsc::Sender<Bytes>>,
-    answer: Answer,
+    response: ResponseState,
 }
 
-type Awaited =
+type PendingResponse =
     tokio::task::JoinHandle<(hyper::Result<http::Response<Incoming>>, SendRequest<Body>)>;
 
-enum Answer {
-    Awaited(Awaited),
-    Begun { status: StatusCode, body: Incoming, read: Vec<u8>, _connection: SendRequest<Body> },
-    Moving,
+enum ResponseState {
+    Pending(PendingResponse),
+    Started { status: StatusCode, body: Incoming, buffer: Vec<u8>, _connection: SendRequest<Body> },
+    Taken,
 }
 
-impl Conversation {
-    /// Sends a piece of the request's body.
-    pub async fn say(&mut self, piece: &str) -> Result<()> {
+impl StreamingCall {
+    /// Sends a chunk of the request body.
+    pub async fn send(&mut self, chunk: &str) -> Result<()> {
         let requests = self.requests.as_mut().context("the request has ended")?;
-        Ok(requests.send(Bytes::from(piece.to_owned())).await?)
+        Ok(requests.send(Bytes::from(chunk.to_owned())).await?)
     }
 
-    /// Ends the request.
+    /// Closes the request body.
     pub fn end(&mut self) {
         self.requests = None;
     }
 
-    /// Waits for the beginning of the response; returns its status.
+    /// Waits for the response headers; returns the status.
     pub async fn status(&mut self) -> Result<StatusCode> {
-        self.begin().await?;
-        match &self.answer {
-            Answer::Begun { status, .. } => Ok(*status),
-            _ => bail!("the answer has not begun"),
+        self.await_headers().await?;
+        match &self.response {
+            ResponseState::Started { status, .. } => Ok(*status),
+            _ => bail!("the response has not started"),
         }
     }
 
     /// The next line of the response as JSON; `None` at its end.
     pub async fn line(&mut self) -> Result<Option<Value>> {
-        self.begin().await?;
-        let Answer::Begun { body, read, .. } = &mut self.answer else {
-            bail!("the answer has not begun");
+        self.await_headers().await?;
+        let ResponseState::Started { body, buffer, .. } = &mut self.response else {
+            bail!("the response has not started");
         };
         loop {
-            if let Some(end) = read.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = read.drain(..=end).collect();
+            if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = buffer.drain(..=end).collect();
                 return Ok(Some(serde_json::from_slice(&line)?));
             }
             match timeout(DEADLINE, body.frame()).await.context("no line in time")? {
-                Some(frame) => read.extend(frame?.into_data().unwrap_or_default()),
-                None if read.is_empty() => return Ok(None),
-                None => return Ok(Some(serde_json::from_slice(&std::mem::take(read))?)),
+                Some(frame) => buffer.extend(frame?.into_data().unwrap_or_default()),
+                None if buffer.is_empty() => return Ok(None),
+                None => return Ok(Some(serde_json::from_slice(&std::mem::take(buffer))?)),
             }
         }
     }
 
-    async fn begin(&mut self) -> Result<()> {
-        let awaited = match std::mem::replace(&mut self.answer, Answer::Moving) {
-            Answer::Awaited(awaited) => awaited,
-            begun => {
-                self.answer = begun;
+    async fn await_headers(&mut self) -> Result<()> {
+        let pending = match std::mem::replace(&mut self.response, ResponseState::Taken) {
+            ResponseState::Pending(pending) => pending,
+            started => {
+                self.response = started;
                 return Ok(());
             }
         };
         let (response, connection) =
-            timeout(DEADLINE, awaited).await.context("the answer does not begin")??;
+            timeout(DEADLINE, pending).await.context("no response headers in time")??;
         let (head, body) = response?.into_parts();
-        let (status, read) = (head.status, Vec::new());
-        self.answer = Answer::Begun { status, body, read, _connection: connection };
+        let (status, buffer) = (head.status, Vec::new());
+        self.response = ResponseState::Started { status, body, buffer, _connection: connection };
         Ok(())
     }
 }

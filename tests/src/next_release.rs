@@ -1,5 +1,5 @@
-//! Writes the data of a release that does not exist yet: a node in this process pretends to know a
-//! newer protocol.
+//! Writes the data of a release that does not exist yet: a node in this process pretends to support
+//! a newer protocol.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ pub fn run_with_protocol(disk: &MemoryDisk, protocol: u32) -> Result<()> {
     let single = NodeConfig::single("n1", "http://127.0.0.1:10001");
     let config = NodeConfig { newest_protocol: protocol, ..single };
     StepRuntime::new(1).block_on(async {
-        let node = coracle_step_node::start(config, Arc::new(Alone(disk.clone()))).await?;
+        let node =
+            coracle_step_node::start(config, Arc::new(SingleNodePlatform(disk.clone()))).await?;
         StepRuntime::sleep(Duration::from_secs(20)).await;
         let used = node.reporter().protocol();
         ensure!(used == protocol, "the member uses protocol {used}");
@@ -30,9 +31,9 @@ pub fn run_with_protocol(disk: &MemoryDisk, protocol: u32) -> Result<()> {
 
 /// The platform of a member without peers, in virtual time.
 #[derive(Clone)]
-struct Alone(MemoryDisk);
+struct SingleNodePlatform(MemoryDisk);
 
-impl Platform for Alone {
+impl Platform for SingleNodePlatform {
     fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(self.0.clone())
     }
@@ -58,7 +59,7 @@ impl Platform for Alone {
     }
 }
 
-impl Transport for Alone {
+impl Transport for SingleNodePlatform {
     fn call(
         &self,
         _: PeerTarget,

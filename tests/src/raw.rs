@@ -1,5 +1,5 @@
-//! Makes gRPC calls by path with messages as bytes, for tables of calls and for messages that the
-//! generated clients cannot send.
+//! Makes gRPC calls by path with raw bytes as messages, for table-driven tests and for messages
+//! that the generated clients cannot send.
 
 use anyhow::{Context, Result};
 use bytes::{Buf, BufMut, Bytes};
@@ -15,26 +15,26 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::grpc::MaintenanceClient;
 use crate::wait::{DEADLINE, eventually_async};
 
-/// A codec that passes bytes on unchanged.
+/// A codec that passes bytes through unchanged.
 #[derive(Clone, Copy, Default)]
-pub struct Plain;
+pub struct BytesCodec;
 
-impl Codec for Plain {
+impl Codec for BytesCodec {
     type Encode = Bytes;
     type Decode = Bytes;
-    type Encoder = Plain;
-    type Decoder = Plain;
+    type Encoder = BytesCodec;
+    type Decoder = BytesCodec;
 
-    fn encoder(&mut self) -> Plain {
-        Plain
+    fn encoder(&mut self) -> BytesCodec {
+        BytesCodec
     }
 
-    fn decoder(&mut self) -> Plain {
-        Plain
+    fn decoder(&mut self) -> BytesCodec {
+        BytesCodec
     }
 }
 
-impl Encoder for Plain {
+impl Encoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -44,7 +44,7 @@ impl Encoder for Plain {
     }
 }
 
-impl Decoder for Plain {
+impl Decoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -83,13 +83,12 @@ impl RawClient {
         message: Bytes,
         metadata: MetadataMap,
     ) -> Result<Bytes, Status> {
-        let mut answers = self.stream(path, vec![message], metadata).await?;
-        let first = answers.message().await?;
-        first.ok_or_else(|| Status::unknown("the answer has no message"))
+        let mut responses = self.stream(path, vec![message], metadata).await?;
+        let first = responses.message().await?;
+        first.ok_or_else(|| Status::unknown("the response has no message"))
     }
 
-    /// Calls `path` with `messages`. The stream of requests stays open until the responses are
-    /// dropped.
+    /// Calls `path` with `messages`. The request stream stays open until the responses are dropped.
     pub async fn stream(
         &self,
         path: &str,
@@ -101,15 +100,15 @@ impl RawClient {
         let path = PathAndQuery::try_from(path).map_err(|e| Status::internal(e.to_string()))?;
         let mut request = Request::new(tokio_stream::iter(messages));
         *request.metadata_mut() = metadata;
-        client.streaming(request, path, Plain).await.map(tonic::Response::into_inner)
+        client.streaming(request, path, BytesCodec).await.map(tonic::Response::into_inner)
     }
 
-    /// Calls `path` with `request` and expects an error; returns its code and text.
-    pub async fn refusal(&self, path: &str, request: &impl Message) -> (Code, String) {
-        let answer = self.call(path, request.encode_to_vec().into()).await;
-        match answer {
+    /// Calls `path` with `request` and expects an error; returns its code and message.
+    pub async fn expect_error(&self, path: &str, request: &impl Message) -> (Code, String) {
+        let response = self.call(path, request.encode_to_vec().into()).await;
+        match response {
             Err(status) => (status.code(), status.message().to_owned()),
-            Ok(answer) => (Code::Ok, format!("an answer of {} bytes", answer.len())),
+            Ok(response) => (Code::Ok, format!("a response of {} bytes", response.len())),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Sends the same requests to two servers over plain HTTP and makes their JSON responses
 //! comparable.
 //!
-//! For malformed requests only the status and the code are compared, because the texts come from
-//! different JSON parsers.
+//! For malformed requests only the status and the code are compared, because the error messages
+//! come from different JSON parsers.
 
 use anyhow::Result;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, Kind};
+use crate::cluster::{Cluster, ServerKind};
 use crate::http::{HttpClient, Reply};
 
 /// Flags of every member that these tests start.
@@ -33,14 +33,14 @@ const MASKED: &[&str] = &[
     "blob",
 ];
 /// Fields that etcd 3.5.1 lacks, and `error`, which only it has (GW-04).
-const LEFT_OUT: &[&str] =
+const OMITTED: &[&str] =
     &["hash_revision", "storageVersion", "dbSizeQuota", "downgradeInfo", "error"];
 
 /// Runs a test that mostly waits, for etcd and for Coracle at the same time.
-pub fn for_both_at_once(test: fn(Kind)) {
+pub fn for_both_at_once(test: fn(ServerKind)) {
     std::thread::scope(|scope| {
-        scope.spawn(|| test(Kind::Etcd));
-        test(Kind::Coracle);
+        scope.spawn(|| test(ServerKind::Etcd));
+        test(ServerKind::Coracle);
     });
 }
 
@@ -48,8 +48,8 @@ pub fn for_both_at_once(test: fn(Kind)) {
 pub fn start_both(flags: &[&str]) -> Result<(Cluster, Cluster)> {
     let flags = [&FLAGS, flags].concat();
     Ok((
-        Cluster::start_with(Kind::Etcd, 1, &flags)?,
-        Cluster::start_with(Kind::Coracle, 1, &flags)?,
+        Cluster::start_with(ServerKind::Etcd, 1, &flags)?,
+        Cluster::start_with(ServerKind::Coracle, 1, &flags)?,
     ))
 }
 
@@ -58,11 +58,11 @@ pub fn clients(clusters: &(Cluster, Cluster)) -> [HttpClient; 2] {
     [&clusters.0, &clusters.1].map(|cluster| HttpClient::new(&cluster.client_address(0)))
 }
 
-/// `value` without what may differ.
+/// `value` with the fields that may differ between servers masked or removed.
 pub fn comparable(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
-            let kept = fields.iter().filter(|(name, _)| !LEFT_OUT.contains(&name.as_str()));
+            let kept = fields.iter().filter(|(name, _)| !OMITTED.contains(&name.as_str()));
             let masked = kept.map(|(name, value)| {
                 let value = match MASKED.contains(&name.as_str()) {
                     // The type of a masked value is still compared.
@@ -73,7 +73,7 @@ pub fn comparable(value: &Value) -> Value {
                     false if name == "ID" && value.as_str().is_some_and(|id| id.len() > 6) => {
                         json!("masked")
                     }
-                    // The remaining time of a lease of 100 seconds.
+                    // The remaining TTL of a 100-second lease.
                     false if name == "TTL" && (value == "99" || value == "98") => json!("100"),
                     false => comparable(value),
                 };
@@ -88,17 +88,17 @@ pub fn comparable(value: &Value) -> Value {
 
 /// How much of a response is compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Compare {
+enum Comparison {
     /// The whole response.
     Whole,
     /// Only the status and the code.
     Code,
 }
-use Compare::{Code, Whole};
+use Comparison::{Code, Whole};
 
-/// Requests in order, because some depend on earlier ones.
+/// Unary requests. Their order matters, because some depend on earlier ones.
 #[rustfmt::skip] // A table.
-const UNARY: &[(Compare, &str, &str)] = &[
+const UNARY: &[(Comparison, &str, &str)] = &[
     (Whole, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#),
     (Whole, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmF6","prev_kv":true}"#),
     (Whole, "/v3/kv/put", r#"{"key":"Zm9v","ignoreValue":true,"prevKv":true}"#),
@@ -191,7 +191,8 @@ fn lines(reply: &Reply) -> Vec<Value> {
     lines.unwrap_or_else(|_| vec![reply.json()]).iter().map(comparable).collect()
 }
 
-/// Sends the requests of [`UNARY`] whose path is `wanted` to both servers; returns the differences.
+/// Sends the requests of [`UNARY`] whose path satisfies `wanted` to both servers; returns the
+/// differences.
 pub async fn differences(
     reference: &mut HttpClient,
     subject: &mut HttpClient,

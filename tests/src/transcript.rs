@@ -27,10 +27,10 @@
 //! | `restart 1` | stops member 1 with SIGTERM and starts it again |
 //! | `[etcdctl 3.4]` | the output of this release follows; without it, both print the same |
 //!
-//! `<client1>`, `<peer1>`, `<tmp>` and ids such as `<id1>` stand for what differs in every run, in
-//! outputs and in commands. `<leader>` is the client address of the leader, and `<follower>` the id
-//! of another member. The rules in [`masks`] hide what etcd and Coracle may print differently:
-//! terms, sizes, releases and times.
+//! `<client1>`, `<peer1>`, `<tmp>` and ids such as `<id1>` are placeholders for values that change
+//! from run to run, in outputs and in commands. `<leader>` is the client address of the leader, and
+//! `<follower>` the id of another member. The rules in [`masks`] hide what etcd and Coracle may
+//! print differently: terms, sizes, releases and times.
 
 mod edge;
 pub(crate) mod masks;
@@ -43,8 +43,8 @@ use std::fmt::Write as _;
 
 use anyhow::{Result, bail};
 
-use crate::cli::older;
-use crate::cluster::Kind;
+use crate::cli::v35_output;
+use crate::cluster::ServerKind;
 use crate::edge::EdgeStore;
 use crate::programs::EtcdctlRelease;
 pub use page::Page;
@@ -86,7 +86,7 @@ fn parse(text: &str) -> Result<Vec<Step>> {
             let Some(step) = steps.last_mut() else { bail!("input before a command: {line}") };
             step.input.push(input.strip_prefix(' ').unwrap_or(input).to_string());
         } else if line.is_empty() || line.starts_with([' ', '[']) {
-            // The line is an output of the recorded run.
+            // The line is recorded output.
         } else {
             let preamble = std::mem::take(&mut preamble);
             steps.push(Step { preamble, line: line.to_string(), input: Vec::new() });
@@ -100,7 +100,7 @@ fn parse(text: &str) -> Result<Vec<Step>> {
 ///
 /// # Errors
 /// If a program is missing, a cluster does not start, or a step is invalid.
-pub fn play(kind: Kind, releases: &[EtcdctlRelease], text: &str) -> Result<String> {
+pub fn play(kind: ServerKind, releases: &[EtcdctlRelease], text: &str) -> Result<String> {
     let steps = parse(text)?;
     let mut outputs = Vec::new();
     for &release in releases {
@@ -110,18 +110,18 @@ pub fn play(kind: Kind, releases: &[EtcdctlRelease], text: &str) -> Result<Strin
     Ok(write(&steps, &outputs))
 }
 
-/// The release with whose output that of Coracle's own commands is compared.
-const OURS: EtcdctlRelease = EtcdctlRelease::V35;
+/// The etcdctl release whose output `coracle ctl` is compared with.
+const CTL_RELEASE: EtcdctlRelease = EtcdctlRelease::V35;
 
-/// Runs the transcript `text` in the laboratory's page, whose commands are those of `coracle ctl`;
-/// returns it with the new outputs. [`expected_of_page`] gives the expected text.
+/// Runs the transcript `text` in the browser laboratory, whose commands are those of `coracle ctl`;
+/// returns it with the new outputs. [`expected_for_ctl`] gives the expected text.
 ///
 /// # Errors
 /// If the browser does not start, or a step is invalid.
 pub fn play_in_page(page: &mut Page, text: &str) -> Result<String> {
     let steps = parse(text)?;
     page.start(members(&steps)?)?;
-    play_ours(page, &steps)
+    play_with_ctl(page, &steps)
 }
 
 /// Runs the transcript `text` with `coracle ctl` against a new edge store; otherwise like
@@ -131,27 +131,28 @@ pub fn play_in_page(page: &mut Page, text: &str) -> Result<String> {
 /// If a step is invalid or takes too long.
 pub fn play_at_edge(store: EdgeStore, text: &str) -> Result<String> {
     let steps = parse(text)?;
-    play_ours(Processes::ours(store), &steps)
+    play_with_ctl(Processes::with_coracle_ctl(store), &steps)
 }
 
-/// Runs the steps with Coracle's commands; returns the transcript in the form of [`OURS`].
-fn play_ours(subject: impl Subject, steps: &[Step]) -> Result<String> {
-    let mut outputs = play_with(subject, steps, OURS)?;
+/// Runs the steps with `coracle ctl`; returns the transcript in the output format of
+/// [`CTL_RELEASE`].
+fn play_with_ctl(subject: impl Subject, steps: &[Step]) -> Result<String> {
+    let mut outputs = play_with(subject, steps, CTL_RELEASE)?;
     for lines in outputs.iter_mut().flatten() {
-        *lines = older::convert(lines, false);
+        *lines = v35_output::convert(lines, false);
     }
-    Ok(write(steps, &[(OURS, outputs)]))
+    Ok(write(steps, &[(CTL_RELEASE, outputs)]))
 }
 
-/// The transcript `text` with only the outputs of the release [`OURS`], to be compared with the
-/// results of [`play_in_page`] and [`play_at_edge`].
-pub fn expected_of_page(text: &str) -> String {
+/// The transcript `text` with only the outputs of the release [`CTL_RELEASE`], to be compared with
+/// the results of [`play_in_page`] and [`play_at_edge`].
+pub fn expected_for_ctl(text: &str) -> String {
     let mut expected = String::new();
     let mut applies = true;
-    for line in text.lines().filter(|line| line.trim_start() != older::ZERO_REVISION) {
+    for line in text.lines().filter(|line| line.trim_start() != v35_output::ZERO_REVISION) {
         let header = line.strip_prefix("[etcdctl ").and_then(|line| line.strip_suffix(']'));
         if let Some(release) = header {
-            applies = release == OURS.name();
+            applies = release == CTL_RELEASE.name();
             continue;
         }
         let output = line.is_empty() || line.starts_with(' ');
@@ -223,12 +224,12 @@ fn write(steps: &[Step], outputs: &[(EtcdctlRelease, Outputs)]) -> String {
             .iter()
             .filter_map(|(release, outputs)| Some((*release, outputs[index].as_ref()?)))
             .collect();
-        let alike = of_step.windows(2).all(|pair| pair[0].1 == pair[1].1);
+        let identical = of_step.windows(2).all(|pair| pair[0].1 == pair[1].1);
         for (position, (release, lines)) in of_step.into_iter().enumerate() {
-            if !alike {
+            if !identical {
                 let _ = writeln!(text, "[etcdctl {}]", release.name());
             }
-            if !alike || position == 0 {
+            if !identical || position == 0 {
                 write_lines(&mut text, lines);
             }
         }
@@ -242,12 +243,12 @@ fn write_lines(text: &mut String, lines: &[String]) {
     }
 }
 
-/// The lines in which two texts differ, as the message of a failing test: `-` for expected and `+`
-/// for actual lines. Each has its number and stands below the last step before it.
+/// A line diff for the message of a failing test: `-` marks expected and `+` actual lines. Each has
+/// its line number and is printed below the step that it belongs to.
 pub fn differences(expected: &str, actual: &str) -> String {
     let expected: Vec<&str> = expected.lines().collect();
     let actual: Vec<&str> = actual.lines().collect();
-    let common = common_lengths(&expected, &actual);
+    let common = lcs_lengths(&expected, &actual);
     let (mut one, mut other) = (0, 0);
     let mut text = String::new();
     let mut command = None;
@@ -278,7 +279,7 @@ pub fn differences(expected: &str, actual: &str) -> String {
 
 /// For each pair of suffixes, the length of their longest common subsequence. Transcripts are
 /// short, so a complete table is fast enough.
-fn common_lengths(one: &[&str], other: &[&str]) -> Vec<Vec<usize>> {
+fn lcs_lengths(one: &[&str], other: &[&str]) -> Vec<Vec<usize>> {
     let mut table = vec![vec![0; other.len() + 1]; one.len() + 1];
     for row in (0..one.len()).rev() {
         for column in (0..other.len()).rev() {

@@ -16,10 +16,11 @@ use super::recorder::{Recorder, was_never_sent};
 use crate::check::{Answer, Operation, Outcome, Request, Write};
 use crate::grpc::KvClient;
 
-/// After this time a client records the outcome as unknown, which the checker accepts.
-const GIVE_UP: Duration = Duration::from_secs(1);
+/// The call timeout. When it expires, the client records the outcome as unknown, which the checker
+/// accepts.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A channel that connects at its first use, and again after the connection broke.
+/// A channel that connects on first use and reconnects after a failure.
 pub(super) fn channel(endpoint: &str) -> Result<Channel, tonic::transport::Error> {
     Ok(Endpoint::from_shared(endpoint.to_owned())?.tcp_nodelay(true).connect_lazy())
 }
@@ -41,7 +42,7 @@ impl Client {
         Ok(Client { recorder, name, member, kv: KvClient::new(channel(endpoint)?) })
     }
 
-    /// Carries out `request`, records it, and returns its outcome.
+    /// Executes `request`, records it, and returns its outcome.
     pub(super) async fn call(&mut self, request: Request) -> Outcome {
         let process = self.recorder.process(self.member);
         let started = self.recorder.now();
@@ -51,11 +52,11 @@ impl Client {
         let outcome = match result {
             Ok((revision, answer)) => Outcome::Answered { revision, answer },
             Err(status) => {
-                self.recorder.failure(&status);
+                self.recorder.record_failure(&status);
                 if was_never_sent(&status) { Outcome::Refused } else { Outcome::Unknown }
             }
         };
-        self.recorder.operation(Operation {
+        self.recorder.record_operation(Operation {
             client: self.name.clone(),
             process: same_process.then_some(process),
             request,
@@ -71,7 +72,7 @@ impl Client {
             Request::Read { key, range_end, serializable } => {
                 self.read(range_request(key, range_end, 0, *serializable)).await
             }
-            Request::ReadPast { key, range_end, at } => {
+            Request::ReadAtRevision { key, range_end, at } => {
                 self.read(range_request(key, range_end, *at, false)).await
             }
             Request::Write { guard: None, writes } if writes.len() == 1 => {
@@ -118,7 +119,7 @@ impl Client {
 async fn within_deadline<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Status> {
-    match tokio::time::timeout(GIVE_UP, call).await {
+    match tokio::time::timeout(CALL_TIMEOUT, call).await {
         Ok(response) => Ok(response?.into_inner()),
         Err(_) => Err(Status::new(Code::DeadlineExceeded, "no answer in time")),
     }

@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::client::Client;
-use super::finals::final_of;
+use super::final_state::read_final_state;
 use super::recorder::{Recorder, Statistics};
 use super::watcher::{WatchPlan, Watcher};
 use crate::check::{Answer, Guard, History, Outcome, Request, Write};
-use crate::cluster::{Cluster, Kind};
+use crate::cluster::{Cluster, ServerKind};
 use crate::wait::{DEADLINE, eventually};
 
 /// The keys are `k0` to `k15`: few, so that several clients write the same ones.
@@ -40,15 +40,15 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
-    /// A load that two processor cores can carry, including the members.
-    pub fn new(seed: u64, kind: Kind) -> LoadOptions {
+    /// A load that two CPU cores can sustain, including the members' work.
+    pub fn new(seed: u64, kind: ServerKind) -> LoadOptions {
         LoadOptions {
             seed,
             clients_per_member: 4,
             max_pause: Duration::from_millis(10),
             // etcd before 3.5.8 reports progress beyond events that it has not yet sent (etcd issue
             // 15220). The checker finds this within a second.
-            request_progress: kind == Kind::Coracle,
+            request_progress: kind == ServerKind::Coracle,
         }
     }
 }
@@ -61,12 +61,12 @@ pub struct Load {
     stop: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
     watchers: Vec<JoinHandle<()>>,
-    /// Sends the watchers the last revision.
+    /// Tells the watchers the final revision.
     until: watch::Sender<i64>,
 }
 
 impl Load {
-    /// Starts clients for every member of `cluster`, and watchers that change between the members.
+    /// Starts clients for every member of `cluster`, and watchers that switch between members.
     ///
     /// # Errors
     /// If the runtime cannot be started.
@@ -92,7 +92,7 @@ impl Load {
     }
 
     fn start_clients(&mut self, options: LoadOptions) -> Result<()> {
-        let _inside = self.runtime.enter();
+        let _guard = self.runtime.enter();
         for member in 0..self.endpoints.len() {
             for number in 0..options.clients_per_member {
                 let name = format!("client {number} of member {member}");
@@ -112,7 +112,7 @@ impl Load {
     }
 
     fn client(&self, name: &str, member: usize) -> Result<Client> {
-        let _inside = self.runtime.enter();
+        let _guard = self.runtime.enter();
         let endpoint = &self.endpoints[member];
         Ok(Client::new(self.recorder.clone(), name.to_owned(), member, endpoint)?)
     }
@@ -169,11 +169,11 @@ impl Load {
         eventually("more operations", || Ok(self.recorder.operations_recorded() >= target))
     }
 
-    /// Ends the load, waits for the watchers, and reads each member's whole history. All members
+    /// Stops the load, waits for the watchers, and reads each member's whole history. All members
     /// must be running.
     ///
     /// # Errors
-    /// If no last write succeeds, or a member does not send its history.
+    /// If the final write does not succeed, or a member does not send its history.
     pub fn finish(mut self) -> Result<(History, Statistics)> {
         self.stop.store(true, Ordering::SeqCst);
         for client in std::mem::take(&mut self.clients) {
@@ -184,13 +184,14 @@ impl Load {
         for watcher in std::mem::take(&mut self.watchers) {
             self.block_on(watcher).context("a watcher failed")?;
         }
-        let mut finals = Vec::new();
+        let mut final_states = Vec::new();
         for (index, endpoint) in self.endpoints.iter().enumerate() {
-            finals.push(self.block_on(final_of(format!("member {index}"), endpoint))?);
+            final_states
+                .push(self.block_on(read_final_state(format!("member {index}"), endpoint))?);
         }
         let statistics = self.recorder.statistics();
         let (operations, watches) = self.recorder.take();
-        Ok((History { operations, watches, finals }, statistics))
+        Ok((History { operations, watches, final_states }, statistics))
     }
 
     /// Writes a key that every watcher watches; its revision tells each watcher when it has
@@ -229,7 +230,9 @@ impl Worker {
             number += 1;
             let request = self.request(number);
             match self.client.call(request.clone()).await {
-                Outcome::Answered { revision, answer } => self.learn(&request, revision, &answer),
+                Outcome::Answered { revision, answer } => {
+                    self.update_known(&request, revision, &answer)
+                }
                 Outcome::Unknown | Outcome::Refused => tokio::time::sleep(BACKOFF).await,
             }
             tokio::time::sleep(self.random.random_range(Duration::ZERO..self.max_pause)).await;
@@ -252,7 +255,7 @@ impl Worker {
                 Request::Write { guard: Some(Guard { key, mod_revision }), writes: vec![put] }
             }
             11..=12 => {
-                // Two keys in one revision, in the order of the keys or against it.
+                // Two keys in one revision, in ascending or descending key order.
                 let other = Bytes::from(format!("{} of a pair", self.random.random_range(0..KEYS)));
                 let second = Write::Put { key: other, value: Bytes::from(value + " too") };
                 Request::Write { guard: None, writes: vec![put, second] }
@@ -260,7 +263,7 @@ impl Worker {
             13 => Request::Read { key, range_end: Bytes::new(), serializable: false },
             14 => {
                 let at = self.known.values().copied().max().unwrap_or(0).max(1);
-                Request::ReadPast { key: everything.clone(), range_end: everything, at }
+                Request::ReadAtRevision { key: everything.clone(), range_end: everything, at }
             }
             15..=16 => {
                 let range_end = everything.clone();
@@ -278,7 +281,7 @@ impl Worker {
         Bytes::from(format!("k{}", self.random.random_range(0..KEYS)))
     }
 
-    fn learn(&mut self, request: &Request, revision: i64, answer: &Answer) {
+    fn update_known(&mut self, request: &Request, revision: i64, answer: &Answer) {
         match (request, answer) {
             (Request::Write { writes, .. }, Answer::Written { .. }) => {
                 for write in writes {

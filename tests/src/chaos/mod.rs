@@ -12,13 +12,13 @@
 //!
 //! Clients and watchers run on their own runtime, so that a scenario is plain blocking code: kill
 //! or pause members, wait until writes are acknowledged again, measure, repeat. Every client is
-//! bound to one member and has a deadline for each call. It never repeats a call: that would be a
+//! bound to one member and has a deadline for each call. It never retries a call: that would be a
 //! new operation, and the checker has to find out whether the first one happened.
 //!
 //! This module works the same for members that run etcd or Coracle.
 
 mod client;
-mod finals;
+mod final_state;
 mod load;
 mod messages;
 mod recorder;
@@ -34,18 +34,19 @@ use crate::cluster::Cluster;
 use crate::grpc::MaintenanceClient;
 use crate::wait::{DEADLINE, eventually};
 
-/// Returns the leader, as the running members' `Status` names it.
+/// Returns the index of the running member whose `Status` reports it as the leader.
 ///
 /// # Errors
-/// If no running member is named as the leader.
+/// If no running member reports that it is the leader.
 pub fn wait_for_leader(load: &Load, cluster: &Cluster) -> Result<usize> {
     eventually("a leader", || {
         let mut running = (0..cluster.size()).filter(|index| cluster.process_id(*index).is_some());
-        Ok(running.find(|index| load.block_on(leads(cluster.endpoint(*index))).unwrap_or(false)))
+        Ok(running
+            .find(|index| load.block_on(is_leader(cluster.endpoint(*index))).unwrap_or(false)))
     })
 }
 
-async fn leads(endpoint: String) -> Result<bool> {
+async fn is_leader(endpoint: String) -> Result<bool> {
     let status = async {
         let mut client = MaintenanceClient::connect(endpoint).await?;
         anyhow::Ok(client.status(StatusRequest {}).await?.into_inner())

@@ -35,28 +35,28 @@ impl Recorder {
         self.began.elapsed()
     }
 
-    /// A number for the current process of member `index`. A response came from this process if the
+    /// Identifies the current process of member `index`. A response came from this process if the
     /// number is the same before and after the call.
     pub(super) fn process(&self, index: usize) -> u64 {
         let restarts = self.restarts[index].load(Ordering::SeqCst);
         restarts * self.restarts.len() as u64 + index as u64
     }
 
-    /// Member `index` was killed and not yet started again.
+    /// Records that member `index` was killed. Call this before it is restarted.
     pub(super) fn process_ended(&self, index: usize) {
         self.restarts[index].fetch_add(1, Ordering::SeqCst);
     }
 
-    pub(super) fn operation(&self, operation: Operation) {
+    pub(super) fn record_operation(&self, operation: Operation) {
         self.operations.lock().push(operation);
     }
 
-    pub(super) fn watch(&self, log: WatchLog) {
+    pub(super) fn record_watch(&self, log: WatchLog) {
         self.watches.lock().push(log);
     }
 
-    /// Counts a failed call by its code and text, for the statistics.
-    pub(super) fn failure(&self, status: &Status) {
+    /// Counts a failed call by its code and message, for the statistics.
+    pub(super) fn record_failure(&self, status: &Status) {
         *self.failures.lock().entry(describe(status)).or_default() += 1;
     }
 
@@ -94,7 +94,8 @@ fn is_acknowledged_write(operation: &Operation) -> bool {
     matches!(operation.outcome, Outcome::Answered { answer: Answer::Written { .. }, .. })
 }
 
-/// The code and text of a status, without details that differ between equal failures.
+/// The code and message of a status, without the details that vary between occurrences of one
+/// failure.
 fn describe(status: &Status) -> String {
     let text = status.message().split(" (").next().unwrap_or_default();
     format!("{:?} {text}", status.code())
@@ -117,15 +118,15 @@ pub(super) fn was_never_sent(status: &Status) -> bool {
 pub struct Statistics {
     pub operations: usize,
     pub elapsed: Duration,
-    /// Failed calls by gRPC code and text.
+    /// Failed calls by gRPC code and message.
     pub failures: BTreeMap<String, usize>,
 }
 
 impl Statistics {
-    /// Failures that killing and pausing members does not explain: the server rejected a correct
+    /// Failures that killing and pausing members does not explain: the server rejected a valid
     /// request with a permanent error.
     pub fn unexpected(&self) -> Vec<&str> {
-        const WRONG: [Code; 7] = [
+        const PERMANENT: [Code; 7] = [
             Code::InvalidArgument,
             Code::NotFound,
             Code::PermissionDenied,
@@ -137,7 +138,7 @@ impl Statistics {
         self.failures
             .keys()
             .map(String::as_str)
-            .filter(|text| WRONG.iter().any(|code| text.starts_with(&format!("{code:?} "))))
+            .filter(|text| PERMANENT.iter().any(|code| text.starts_with(&format!("{code:?} "))))
             .collect()
     }
 }

@@ -1,9 +1,9 @@
 //! A watcher that follows a range over many connections, to one member after another. Each time, it
 //! resumes at the revision after its last event.
 //!
-//! It changes to another member when a stream breaks or falls silent, and sometimes without a
-//! reason, because the test is about resuming. It requests progress often, as Kubernetes does: so
-//! it notices a silent stream, and the checker can verify the progress notifications.
+//! It switches to another member when a stream fails or goes idle, and sometimes at random, because
+//! resuming is what is being tested. Like Kubernetes, it requests progress often. That lets it
+//! detect a stalled stream, and lets the checker verify the progress notifications.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,10 +27,10 @@ use crate::grpc::WatchClient;
 
 /// The interval between two progress requests.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-/// After this silence, a watcher changes to another member.
-const SILENCE: Duration = Duration::from_millis(1500);
-/// A watcher leaves a healthy stream after one in this many responses, on average.
-const RESPONSES_PER_CHANGE: u32 = 300;
+/// A watcher switches to another member after this long without a response.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// On average, a watcher abandons a healthy stream after this many responses.
+const RESPONSES_PER_SWITCH: u32 = 300;
 /// The pause before the next connection.
 const BACKOFF: Duration = Duration::from_millis(50);
 
@@ -88,30 +88,30 @@ impl Watcher {
         }
     }
 
-    /// Follows the range and then gives the log to the recorder. If the last revision was not
-    /// reached in time, the checker reports what is missing.
-    pub(super) async fn run(mut self, give_up: Duration) {
+    /// Watches the range and then hands the log to the recorder. If the final revision is not
+    /// reached within `grace_period` after the load stops, the checker reports the missing events.
+    pub(super) async fn run(mut self, grace_period: Duration) {
         let mut until = self.until.clone();
         let followed = tokio::select! {
             () = self.follow() => true,
-            // Ends the watch `give_up` after the end of the load.
+            // Cancels the watch `grace_period` after the load has stopped.
             () = async {
                 // A closed channel means that the load was dropped.
                 let _ = until.wait_for(|revision| *revision > 0).await;
-                tokio::time::sleep(give_up).await;
+                tokio::time::sleep(grace_period).await;
             } => false,
         };
         if !followed {
             eprintln!("watcher {} did not reach the end", self.log.name);
         }
         self.log.complete_through = *self.until.borrow();
-        self.recorder.watch(self.log);
+        self.recorder.record_watch(self.log);
     }
 
     async fn follow(&mut self) {
         while !self.is_done() {
             // Connections may end for any reason; the checker finds out whether events were missed.
-            let _ = self.connection().await;
+            let _ = self.watch_once().await;
             self.log.reconnects += 1;
             self.member = self.random.random_range(0..self.endpoints.len());
             tokio::time::sleep(BACKOFF).await;
@@ -123,28 +123,28 @@ impl Watcher {
         until > 0 && self.next_revision > until
     }
 
-    /// Watches through one stream of one member, until it breaks, falls silent, or is left.
-    async fn connection(&mut self) -> Result<()> {
+    /// Watches over one stream to one member, until the stream fails, goes idle or is abandoned.
+    async fn watch_once(&mut self) -> Result<()> {
         let mut client = WatchClient::new(channel(&self.endpoints[self.member])?);
         let (requests, outgoing) = mpsc::channel(4);
         requests.send(self.create_request()).await?;
         let call = client.watch(ReceiverStream::new(outgoing));
-        let mut responses = tokio::time::timeout(SILENCE, call).await??.into_inner();
+        let mut responses = tokio::time::timeout(IDLE_TIMEOUT, call).await??.into_inner();
         let mut progress = tokio::time::interval(PROGRESS_INTERVAL);
-        // Only a response moves the deadline; a progress request does not.
-        let mut deadline = Instant::now() + SILENCE;
+        // Only a response extends the deadline; a progress request does not.
+        let mut deadline = Instant::now() + IDLE_TIMEOUT;
         while !self.is_done() {
             tokio::select! {
                 response = tokio::time::timeout_at(deadline, responses.message()) => {
-                    self.response(response??.context("the stream ended")?)?;
-                    deadline = Instant::now() + SILENCE;
-                    if self.random.random_ratio(1, RESPONSES_PER_CHANGE) {
+                    self.handle_response(response??.context("the stream ended")?)?;
+                    deadline = Instant::now() + IDLE_TIMEOUT;
+                    if self.random.random_ratio(1, RESPONSES_PER_SWITCH) {
                         return Ok(());
                     }
                 }
                 _ = progress.tick(), if self.request_progress => {
-                    // If the queue is full, the member does not read; the watcher then leaves after
-                    // the silence.
+                    // A full queue means that the member is not reading; the idle timeout then
+                    // closes the stream.
                     let _ = requests.try_send(progress_request());
                 }
             }
@@ -163,7 +163,7 @@ impl Watcher {
         WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
     }
 
-    fn response(&mut self, response: WireResponse) -> Result<()> {
+    fn handle_response(&mut self, response: WireResponse) -> Result<()> {
         if response.canceled {
             bail!("the watch was cancelled: {response:?}");
         }
@@ -189,7 +189,7 @@ fn progress_request() -> WatchRequest {
 }
 
 /// A stream of all keys' events from `revision` on, with previous values.
-pub(super) async fn whole_history(
+pub(super) async fn watch_all(
     endpoint: &str,
     revision: i64,
 ) -> Result<(Streaming<WireResponse>, mpsc::Sender<WatchRequest>)> {

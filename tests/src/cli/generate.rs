@@ -9,32 +9,32 @@ use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::*;
 
 use super::{Capture, Line, Reply};
-use crate::conformance::auth::Ask;
-use crate::conformance::dice::Dice;
+use crate::conformance::auth::AuthCall;
 use crate::conformance::generate::Generator;
-use crate::conformance::leases::FIRST_NAME;
+use crate::conformance::leases::FIRST_ALIAS;
 use crate::conformance::model::Model;
-use crate::conformance::operation::{Answer, Operation};
+use crate::conformance::operation::{Operation, Outcome};
 use crate::conformance::ranges::prefix_end;
+use crate::conformance::rng::Rng;
 
 const FORMATS: [&str; 4] = ["simple", "fields", "json", "protobuf"];
 /// The formats that are compared as text, for commands without a protobuf reply.
 const READABLE_FORMATS: [&str; 3] = ["simple", "fields", "json"];
 
 /// More leases than any sequence grants.
-const MOST_LEASES: i64 = 1_000_000;
+const MAX_LEASES: i64 = 1_000_000;
 
 /// The longest argument in bytes.
-const LONGEST_WORD: usize = 8 * 1024;
+const MAX_ARGUMENT_BYTES: usize = 8 * 1024;
 
 /// Generates `count` lines from `seed`.
 pub fn lines(seed: u64, count: usize) -> Vec<Line> {
-    let mut writer = Writer::new(!seed);
+    let mut line_builder = LineBuilder::new(!seed);
     let mut generator = Generator::new(seed);
     let mut model = Model::new();
     let mut lines = Vec::with_capacity(count);
     while lines.len() < count {
-        if let Some((line, operation)) = writer.line(generator.next(&model)) {
+        if let Some((line, operation)) = line_builder.line(generator.next(&model)) {
             observe(&mut model, &operation);
             lines.push(line);
         }
@@ -42,31 +42,31 @@ pub fn lines(seed: u64, count: usize) -> Vec<Line> {
     lines
 }
 
-/// Tells the model what the operation probably changes. The model only serves to choose sensible
+/// Updates the model with the operation's likely effect. The model is only used to choose sensible
 /// operations, so it may be wrong.
 fn observe(model: &mut Model, operation: &Operation) {
     let writes =
         matches!(operation, Operation::Put(_) | Operation::DeleteRange(_) | Operation::Txn(_));
     let revision = model.revision + i64::from(writes);
     let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
-    model.observe(operation, &mut Answer::Put(PutResponse { header, prev_kv: None }));
+    model.observe(operation, &mut Outcome::Put(PutResponse { header, prev_kv: None }));
 }
 
 /// Turns operations into command lines.
-pub(crate) struct Writer {
-    dice: Dice,
+pub(crate) struct LineBuilder {
+    rng: Rng,
 }
 
-impl Writer {
-    /// A writer whose random choices follow from `seed`.
-    pub(crate) fn new(seed: u64) -> Writer {
-        Writer { dice: Dice::new(seed) }
+impl LineBuilder {
+    /// Creates a builder seeded with `seed`.
+    pub(crate) fn new(seed: u64) -> LineBuilder {
+        LineBuilder { rng: Rng::new(seed) }
     }
 
-    /// The command line for `operation`, and the operation that this line really requests. `None`
+    /// The command line for `operation`, and the operation that this line actually performs. `None`
     /// if there is no such line.
     pub(crate) fn line(&mut self, operation: Operation) -> Option<(Line, Operation)> {
-        let format = *self.dice.pick(&FORMATS);
+        let format = *self.rng.pick(&FORMATS);
         let mut line = match &operation {
             Operation::Range(request) => self.range(request)?,
             Operation::Put(request) => put(request)?,
@@ -103,23 +103,23 @@ impl Writer {
         Some((line, operation))
     }
 
-    /// The command line with which the user `asker` makes the call `ask`, with a right or wrong
-    /// password. `None` if there is no such line.
-    pub(crate) fn line_of(&mut self, asker: &str, ask: &Ask) -> Option<Line> {
-        let mut line = match ask {
-            Ask::Range(request) => self.range(request)?,
-            Ask::Put(request) if request.lease == 0 => put(request)?,
-            Ask::DeleteRange(request) => delete(request)?,
-            ask => managing(ask)?,
+    /// The command line that makes `call` as the user `caller`, with a correct or wrong password.
+    /// `None` if there is no such line.
+    pub(crate) fn auth_line(&mut self, caller: &str, call: &AuthCall) -> Option<Line> {
+        let mut line = match call {
+            AuthCall::Range(request) => self.range(request)?,
+            AuthCall::Put(request) if request.lease == 0 => put(request)?,
+            AuthCall::DeleteRange(request) => delete(request)?,
+            call => auth_command(call)?,
         };
         let formats = if line.reply.is_some() { &FORMATS[..] } else { &READABLE_FORMATS };
-        line.words.extend(Line::new(&format!("-w {}", self.dice.pick(formats))).words);
-        match asker {
+        line.words.extend(Line::new(&format!("-w {}", self.rng.pick(formats))).words);
+        match caller {
             "" => {}
             // A command line can contain a password but no token.
             "nonsense" => return None,
             user => {
-                let password = ["one", "two", ""][self.dice.weighted(&[80, 15, 5])];
+                let password = ["one", "two", ""][self.rng.weighted(&[80, 15, 5])];
                 line.words.push(format!("--user={user}:{password}").into_bytes());
             }
         }
@@ -127,7 +127,7 @@ impl Writer {
     }
 
     fn range(&mut self, request: &RangeRequest) -> Option<Line> {
-        let mut line = ranged("get", &request.key, &request.range_end)?;
+        let mut line = range_command("get", &request.key, &request.range_end)?;
         let mut flag = |text: String| line.words.push(text.into_bytes());
         if request.revision > 0 {
             flag(format!("--rev={}", request.revision));
@@ -151,14 +151,15 @@ impl Writer {
         if order != SortOrder::None && target == SortTarget::Key {
             flag(format!("--order={}", order.as_str_name()));
         }
-        if self.dice.percent(20) {
+        if self.rng.percent(20) {
             flag("--hex".to_owned());
         }
         Some(Line { reply: Some(Reply::Range), ..line })
     }
 }
 
-/// The server chooses the id. It is read from the output in the simple format.
+/// The `lease grant` line. The server chooses the id, which is parsed from the output in the simple
+/// format.
 fn grant(request: LeaseGrantRequest) -> (Line, Operation) {
     let line = Line::new(&format!("lease grant {}", request.ttl));
     let operation = Operation::LeaseGrant(LeaseGrantRequest { id: 0, ..request });
@@ -167,41 +168,41 @@ fn grant(request: LeaseGrantRequest) -> (Line, Operation) {
 
 /// The lease's placeholder if the server chose its id, otherwise the id.
 fn lease(id: i64) -> String {
-    match id.checked_sub(FIRST_NAME) {
-        Some(index @ 0..MOST_LEASES) => format!("<lease{}>", index + 1),
+    match id.checked_sub(FIRST_ALIAS) {
+        Some(index @ 0..MAX_LEASES) => format!("<lease{}>", index + 1),
         _ => format!("{:x}", id.unsigned_abs()),
     }
 }
 
-/// The commands for users and roles. Lines with empty names are left out, because etcdctl would ask
-/// for them.
-fn managing(ask: &Ask) -> Option<Line> {
-    let (command, names) = match ask {
-        Ask::UserGet(request) => ("user get", vec![&request.name]),
-        Ask::UserList => ("user list", vec![]),
-        Ask::UserDelete(request) => ("user delete", vec![&request.name]),
-        Ask::GrantRole(request) => ("user grant-role", vec![&request.user, &request.role]),
-        Ask::RevokeRole(request) => ("user revoke-role", vec![&request.name, &request.role]),
-        Ask::RoleAdd(request) => ("role add", vec![&request.name]),
-        Ask::RoleGet(request) => ("role get", vec![&request.role]),
-        Ask::RoleList => ("role list", vec![]),
-        Ask::RoleDelete(request) => ("role delete", vec![&request.role]),
-        Ask::UserAdd(request) if !request.password.is_empty() => {
+/// The commands for users and roles. Lines with empty names are left out, because etcdctl would
+/// prompt for them.
+fn auth_command(call: &AuthCall) -> Option<Line> {
+    let (command, names) = match call {
+        AuthCall::UserGet(request) => ("user get", vec![&request.name]),
+        AuthCall::UserList => ("user list", vec![]),
+        AuthCall::UserDelete(request) => ("user delete", vec![&request.name]),
+        AuthCall::GrantRole(request) => ("user grant-role", vec![&request.user, &request.role]),
+        AuthCall::RevokeRole(request) => ("user revoke-role", vec![&request.name, &request.role]),
+        AuthCall::RoleAdd(request) => ("role add", vec![&request.name]),
+        AuthCall::RoleGet(request) => ("role get", vec![&request.role]),
+        AuthCall::RoleList => ("role list", vec![]),
+        AuthCall::RoleDelete(request) => ("role delete", vec![&request.role]),
+        AuthCall::UserAdd(request) if !request.password.is_empty() => {
             let name = format!("user add {}:{}", request.name, request.password);
             return (!request.name.is_empty()).then(|| Line::new(&name));
         }
-        Ask::GrantPermission(request) => {
+        AuthCall::GrantPermission(request) => {
             let permission = request.perm.as_ref()?;
             let kind = ["read", "write", "readwrite"][permission.perm_type as usize];
-            return on_keys(
+            return with_key_range(
                 &format!("role grant-permission {} {kind}", request.name),
                 &permission.key,
                 &permission.range_end,
             );
         }
-        Ask::RevokePermission(request) => {
+        AuthCall::RevokePermission(request) => {
             let command = format!("role revoke-permission {}", request.role);
-            return on_keys(&command, &request.key, &request.range_end);
+            return with_key_range(&command, &request.key, &request.range_end);
         }
         _ => return None,
     };
@@ -210,7 +211,7 @@ fn managing(ask: &Ask) -> Option<Line> {
     names.iter().all(|name| !name.is_empty()).then_some(line)
 }
 
-fn on_keys(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
+fn with_key_range(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
     let mut line = Line::new(command);
     line.words.push(word(key)?);
     match range_end {
@@ -264,7 +265,7 @@ fn compare_line(compare: &Compare) -> Option<String> {
     if !compare.range_end.is_empty() {
         return None;
     }
-    let key = plain(&compare.key)?;
+    let key = unquoted(&compare.key)?;
     let sign = match CompareResult::try_from(compare.result).ok()? {
         CompareResult::Equal => "=",
         CompareResult::Greater => ">",
@@ -277,7 +278,7 @@ fn compare_line(compare: &Compare) -> Option<String> {
         (CompareTarget::Create, Some(TargetUnion::CreateRevision(n))) => ("create", n.to_string()),
         (CompareTarget::Mod, Some(TargetUnion::ModRevision(n))) => ("mod", n.to_string()),
         (CompareTarget::Value, Some(TargetUnion::Value(value))) => {
-            ("value", plain(value)?.to_owned())
+            ("value", unquoted(value)?.to_owned())
         }
         // Placeholders of leases are replaced only in arguments.
         _ => return None,
@@ -288,25 +289,25 @@ fn compare_line(compare: &Compare) -> Option<String> {
 fn operation_line(operation: &RequestOp) -> Option<String> {
     Some(match operation.request.as_ref()? {
         OpRequest::RequestPut(put) if put.lease == 0 => {
-            let value = if put.value.is_empty() { "\"\"" } else { plain(&put.value)? };
+            let value = if put.value.is_empty() { "\"\"" } else { unquoted(&put.value)? };
             let prev_kv = if put.prev_kv { " --prev-kv" } else { "" };
             if put.ignore_value || put.ignore_lease {
                 return None;
             }
-            format!("put {} {value}{prev_kv}", plain(&put.key)?)
+            format!("put {} {value}{prev_kv}", unquoted(&put.key)?)
         }
         OpRequest::RequestRange(range) if range.range_end.is_empty() => {
-            format!("get {}", plain(&range.key)?)
+            format!("get {}", unquoted(&range.key)?)
         }
         OpRequest::RequestDeleteRange(delete) if delete.range_end.is_empty() => {
-            format!("del {}", plain(&delete.key)?)
+            format!("del {}", unquoted(&delete.key)?)
         }
         _ => return None,
     })
 }
 
 fn delete(request: &DeleteRangeRequest) -> Option<Line> {
-    let mut line = ranged("del", &request.key, &request.range_end)?;
+    let mut line = range_command("del", &request.key, &request.range_end)?;
     if request.prev_kv {
         line.words.push(b"--prev-kv".to_vec());
     }
@@ -314,7 +315,7 @@ fn delete(request: &DeleteRangeRequest) -> Option<Line> {
 }
 
 /// A command with a key and the flags for its range.
-fn ranged(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
+fn range_command(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
     let mut line = Line::new(command);
     match (key, range_end) {
         ([0], [0]) => line.words.extend([Vec::new(), b"--prefix".to_vec()]),
@@ -330,13 +331,13 @@ fn ranged(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
 
 /// The bytes, if they can be an argument.
 fn word(bytes: &[u8]) -> Option<Vec<u8>> {
-    let fits = !bytes.contains(&0) && !bytes.starts_with(b"-") && bytes.len() <= LONGEST_WORD;
+    let fits = !bytes.contains(&0) && !bytes.starts_with(b"-") && bytes.len() <= MAX_ARGUMENT_BYTES;
     fits.then(|| bytes.to_vec())
 }
 
 /// The text, if it needs no quotes in the input of `txn`.
-fn plain(bytes: &[u8]) -> Option<&str> {
+fn unquoted(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?;
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '/';
-    (!text.is_empty() && text.chars().all(plain)).then_some(text)
+    let unquoted = |c: char| c.is_ascii_alphanumeric() || c == '/';
+    (!text.is_empty() && text.chars().all(unquoted)).then_some(text)
 }

@@ -1,4 +1,4 @@
-//! Every command in every format, from a table.
+//! A table of command lines that runs every command in every output format.
 
 use super::{Capture, Line, Reply};
 
@@ -126,12 +126,12 @@ pub fn lines() -> Vec<Line> {
         }
     }
     lines.extend(ONCE.map(Line::new));
-    lines.extend(changing_lines());
+    lines.extend(stateful_lines());
     lines
 }
 
 /// Lines that can run only once, or that change what a placeholder stands for.
-fn changing_lines() -> Vec<Line> {
+fn stateful_lines() -> Vec<Line> {
     let mut lines = Vec::new();
     for format in FORMATS {
         let grant = Line { captures: Some(Capture::Lease), ..Line::new("lease grant 1000") };

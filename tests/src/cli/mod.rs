@@ -1,5 +1,5 @@
 //! Compares `etcdctl` and `coracle ctl`: each runs the same command lines against a new etcd and a
-//! new Coracle, and the outputs must be equal. What differs in every run is masked first.
+//! new Coracle, and the outputs must be equal. Values that vary between runs are masked first.
 //!
 //! ```text
 //!                 etcd              Coracle
@@ -8,15 +8,15 @@
 //! ```
 //!
 //! The pairs of program and server run the same lines, the two mixed ones only in the long run.
-//! Every difference from the reference is reported, unless [`known`] lists it; known differences
-//! are removed before the comparison. [`crate::conformance`] also runs command lines on two
-//! servers, among its other operations.
+//! Every difference from the reference is reported, unless [`known_differences`] lists it; known
+//! differences are removed before the comparison. [`crate::conformance`] also runs command lines on
+//! two servers, among its other operations.
 
 pub mod generate;
-mod known;
+mod known_differences;
 pub mod matrix;
-pub(crate) mod older;
 mod protobuf;
+pub(crate) mod v35_output;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -27,10 +27,10 @@ use std::process::{Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::{Cluster, Kind, await_last_change};
+use crate::cluster::{Cluster, ServerKind, wait_for_membership_change};
 use crate::commands;
-use crate::extent::is_long;
 use crate::programs::{self, EtcdctlRelease};
+use crate::scale::is_long;
 use crate::transcript::masks::Masks;
 pub use protobuf::Reply;
 
@@ -86,7 +86,7 @@ impl Line {
     }
 
     /// The line approximately as a user would type it.
-    pub fn shown(&self) -> String {
+    pub fn display(&self) -> String {
         let words: Vec<_> = self.words.iter().map(|word| word.escape_ascii().to_string()).collect();
         let input = String::from_utf8_lossy(&self.input).replace('\n', "⏎");
         format!("{} < {input}", words.join(" "))
@@ -95,7 +95,7 @@ impl Line {
 
 /// Runs command lines against one server and masks their output.
 pub struct Shell {
-    folder: PathBuf,
+    dir: PathBuf,
     endpoint: String,
     masks: Masks,
     member: String,
@@ -107,29 +107,29 @@ impl Shell {
     /// A shell for the first member of `cluster`.
     pub fn new(cluster: &Cluster) -> Result<Shell> {
         let known = vec![
-            (cluster.folder().display().to_string(), "<tmp>".to_owned()),
+            (cluster.dir().display().to_string(), "<tmp>".to_owned()),
             (cluster.client_address(0), "<client>".to_owned()),
             (cluster.peer_address(0), "<peer>".to_owned()),
         ];
         let (member, added, leases) = (String::new(), String::new(), Vec::new());
-        let (folder, endpoint) = (cluster.folder().to_owned(), cluster.client_address(0));
+        let (dir, endpoint) = (cluster.dir().to_owned(), cluster.client_address(0));
         let masks = Masks::new(known)?;
-        let mut shell = Shell { folder, endpoint, masks, member, added, leases };
+        let mut shell = Shell { dir, endpoint, masks, member, added, leases };
         let listed = shell.output(Program::Etcdctl, &Line::new("member list"))?;
         let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
         shell.member = listed.split(',').next().context("a member")?.to_owned();
         Ok(shell)
     }
 
-    /// Runs a line; returns its masked output, its errors and its exit code.
+    /// Runs a line; returns its masked stdout, its stderr and its exit code.
     pub fn run(&mut self, program: Program, line: &Line) -> Result<Vec<String>> {
         if line.words.iter().any(|word| word == b"member") {
-            await_last_change(&self.endpoint)?;
+            wait_for_membership_change(&self.endpoint)?;
         }
         let output = self.output(program, line)?;
         match line.captures {
             Some(Capture::Lease) if output.status.success() => {
-                self.leases.push(second_word(&output.stdout)?);
+                self.leases.push(granted_lease_id(&output.stdout)?);
             }
             Some(Capture::AddedMember) => self.added = self.unstarted_member(program)?,
             _ => {}
@@ -137,18 +137,18 @@ impl Shell {
         let is_protobuf = line.words.iter().any(|word| word == b"protobuf");
         let mut lines = match line.reply {
             Some(reply) if is_protobuf && output.status.success() => reply.lines(&output.stdout),
-            _ => printed(&output.stdout),
+            _ => escaped_lines(&output.stdout),
         };
         // Log lines of etcdctl's client library are left out.
-        let complaints = printed(&output.stderr).into_iter();
-        lines.extend(complaints.filter(|line| !line.starts_with("{\"level\":")));
+        let stderr = escaped_lines(&output.stderr).into_iter();
+        lines.extend(stderr.filter(|line| !line.starts_with("{\"level\":")));
         lines.push(format!("exit {}", output.status.code().unwrap_or(-1)));
         let is_hex = line.words.iter().any(|word| word == b"--hex");
         match program {
-            Program::Etcdctl => lines.retain(|line| line != older::ZERO_REVISION),
-            Program::Coracle => lines = older::convert(&lines, is_hex),
+            Program::Etcdctl => lines.retain(|line| line != v35_output::ZERO_REVISION),
+            Program::Coracle => lines = v35_output::convert(&lines, is_hex),
         }
-        Ok(self.masks.apply(&known::evened(lines)))
+        Ok(self.masks.apply(&known_differences::normalise(lines)))
     }
 
     /// Adds a lease that another client granted, so that later lines can refer to it.
@@ -175,7 +175,7 @@ impl Shell {
             Program::Etcdctl => commands::isolated(programs::etcdctl(EtcdctlRelease::V35)?),
             Program::Coracle => {
                 let mut command = commands::isolated(programs::coracle()?);
-                // Only under this name is every text etcdctl's.
+                // All messages match etcdctl's only when the binary is invoked under this name.
                 command.arg0("etcdctl");
                 command
             }
@@ -186,7 +186,7 @@ impl Shell {
             .envs(commands::timeout_variables())
             .envs(line.variables.iter().copied())
             .args(line.words.iter().map(|word| self.resolved(word)))
-            .current_dir(&self.folder)
+            .current_dir(&self.dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -213,7 +213,7 @@ impl Shell {
 }
 
 /// The id in the output of `lease grant`.
-fn second_word(stdout: &[u8]) -> Result<String> {
+fn granted_lease_id(stdout: &[u8]) -> Result<String> {
     let text = String::from_utf8_lossy(stdout);
     let id = text.split_whitespace().nth(1).context("an id is the second word")?;
     ensure!(u64::from_str_radix(id, 16).is_ok(), "{text:?} has no id");
@@ -221,7 +221,7 @@ fn second_word(stdout: &[u8]) -> Result<String> {
 }
 
 /// Splits the output into lines and escapes all bytes but printable ASCII.
-fn printed(bytes: &[u8]) -> Vec<String> {
+fn escaped_lines(bytes: &[u8]) -> Vec<String> {
     let mut text = String::new();
     for byte in bytes {
         match byte {
@@ -239,11 +239,11 @@ fn printed(bytes: &[u8]) -> Vec<String> {
 }
 
 /// The four pairs of server and program; the first is the reference.
-const PAIRS: [(Kind, Program); 4] = [
-    (Kind::Etcd, Program::Etcdctl),
-    (Kind::Coracle, Program::Coracle),
-    (Kind::Etcd, Program::Coracle),
-    (Kind::Coracle, Program::Etcdctl),
+const PAIRS: [(ServerKind, Program); 4] = [
+    (ServerKind::Etcd, Program::Etcdctl),
+    (ServerKind::Coracle, Program::Coracle),
+    (ServerKind::Etcd, Program::Coracle),
+    (ServerKind::Coracle, Program::Etcdctl),
 ];
 
 /// Runs all lines on the first two pairs, or on all in the long run. The error lists every
@@ -257,7 +257,11 @@ pub fn compare(lines: &[Line]) -> Result<()> {
                 let mut shell = Shell::new(&cluster)?;
                 let run = |line: &Line| {
                     let context = || {
-                        format!("{kind:?}, {program:?}: {}\n{}", line.shown(), cluster.log_tails())
+                        format!(
+                            "{kind:?}, {program:?}: {}\n{}",
+                            line.display(),
+                            cluster.log_tails()
+                        )
                     };
                     shell.run(program, line).with_context(context)
                 };
@@ -272,9 +276,9 @@ pub fn compare(lines: &[Line]) -> Result<()> {
         for ((line, expected), actual) in lines.iter().zip(&reference).zip(output?) {
             // Where etcdctl itself crashes there is nothing to compare.
             if *expected != actual && !expected.iter().any(|line| line.starts_with("panic: ")) {
-                let shown = line.shown();
+                let display = line.display();
                 differences.push(format!(
-                    "{pair:?}: {shown}\n  - {}\n  + {}",
+                    "{pair:?}: {display}\n  - {}\n  + {}",
                     expected.join("\n  - "),
                     actual.join("\n  + ")
                 ));

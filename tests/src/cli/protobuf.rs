@@ -1,4 +1,5 @@
-//! Decodes what `-w protobuf` prints and writes it as text, without what differs in every run.
+//! Decodes what `-w protobuf` prints and writes it as text, without the values that vary between
+//! runs.
 
 use coracle_core::api::etcdserverpb::*;
 use prost::Message;
@@ -17,12 +18,12 @@ pub enum Reply {
     Alarm,
 }
 
-/// The decoded message in Rust's debug format; its header is left without ids and term.
-macro_rules! shown {
+/// The decoded message in Rust's debug format; the ids and the term in its header are zeroed.
+macro_rules! decoded {
     ($message:ident $bytes:ident $(by $key:ident)?) => {
         match $message::decode($bytes) {
             Ok(mut message) => {
-                even_header(message.header.as_mut());
+                normalise_header(message.header.as_mut());
                 // Members are listed in the order of their random ids.
                 $(message.members.sort_by(|one, other| one.$key.cmp(&other.$key));)?
                 format!("[{message:?}]")
@@ -39,24 +40,24 @@ impl Reply {
         vec![match self {
             Reply::Header => match ResponseHeader::decode(bytes) {
                 Ok(mut header) => {
-                    even_header(Some(&mut header));
+                    normalise_header(Some(&mut header));
                     format!("[{header:?}]")
                 }
                 Err(error) => format!("no header: {error}"),
             },
-            Reply::Put => shown!(PutResponse bytes),
-            Reply::Range => shown!(RangeResponse bytes),
-            Reply::DeleteRange => shown!(DeleteRangeResponse bytes),
-            Reply::Txn => shown!(TxnResponse bytes),
-            Reply::MemberList => shown!(MemberListResponse bytes by name),
-            Reply::MemberAdd => shown!(MemberAddResponse bytes by name),
-            Reply::MemberRemove => shown!(MemberRemoveResponse bytes by name),
-            Reply::Alarm => shown!(AlarmResponse bytes),
+            Reply::Put => decoded!(PutResponse bytes),
+            Reply::Range => decoded!(RangeResponse bytes),
+            Reply::DeleteRange => decoded!(DeleteRangeResponse bytes),
+            Reply::Txn => decoded!(TxnResponse bytes),
+            Reply::MemberList => decoded!(MemberListResponse bytes by name),
+            Reply::MemberAdd => decoded!(MemberAddResponse bytes by name),
+            Reply::MemberRemove => decoded!(MemberRemoveResponse bytes by name),
+            Reply::Alarm => decoded!(AlarmResponse bytes),
         }]
     }
 }
 
-fn even_header(header: Option<&mut ResponseHeader>) {
+fn normalise_header(header: Option<&mut ResponseHeader>) {
     if let Some(header) = header {
         (header.cluster_id, header.member_id, header.raft_term) = (0, 0, 0);
     }

@@ -1,12 +1,12 @@
-//! Random requests about users, roles and permissions, and on keys, by users with and without
-//! permissions, while authentication is enabled.
+//! Random requests for users, roles, permissions and keys, sent by callers with and without
+//! permissions while authentication is enabled.
 //!
 //! Root creates and changes users and roles; five users, some of whom are deleted and created
 //! again, read, write and watch. Each server issues its own tokens, so a request is sent with the
 //! token that this server issued to the user.
 //!
 //! Requests that newer releases reject and 3.5.1 does not are left out here. The table in
-//! `tests/auth.rs` tests them with Coracle alone (AUTH-06; DIFF-U1 to DIFF-U6 of
+//! `tests/src/auth_matrix.rs` tests them with Coracle alone (AUTH-06; DIFF-U1 to DIFF-U6 of
 //! `docs/differences.md`).
 
 use std::collections::BTreeMap;
@@ -21,9 +21,9 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use super::Protocol;
-use super::dice::Dice;
-use super::json::{JsonClient, Refusal};
-use super::operation::{Answer, Operation};
+use super::json::{ErrorResponse, JsonClient};
+use super::operation::{Operation, Outcome};
+use super::rng::Rng;
 use crate::cluster::Cluster;
 use crate::raw::{RawClient, metadata};
 
@@ -36,9 +36,9 @@ const PASSWORDS: [&str; 3] = ["one", "two", ""];
 const KEYS: [&str; 8] = ["a", "a\0", "b", "b/", "b/x", "c", "d", "\u{7f}"];
 const LEASE: i64 = 77;
 
-/// One request.
+/// One request of an auth session.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Ask {
+pub enum AuthCall {
     LogIn(AuthenticateRequest),
     Enable,
     Disable,
@@ -63,22 +63,21 @@ pub enum Ask {
     Watch(WatchCreateRequest),
 }
 
-/// The first requests, without which the server would reject almost all others.
-fn setting_up() -> Vec<Ask> {
-    let mut asks = vec![Ask::Enable];
+/// The setup requests, without which the server would reject almost all others.
+fn setup_calls() -> Vec<AuthCall> {
+    let mut calls = vec![AuthCall::Enable];
     for name in ["root"].into_iter().chain(USERS) {
-        asks.push(Ask::UserAdd(new_user(name, "one", false)));
+        calls.push(AuthCall::UserAdd(new_user(name, "one", false)));
     }
-    asks.push(Ask::Enable);
+    calls.push(AuthCall::Enable);
     let (user, role) = ("root".to_owned(), "root".to_owned());
-    asks.push(Ask::GrantRole(AuthUserGrantRoleRequest { user, role }));
-    asks.extend([Ask::Enable, Ask::Disable, Ask::Enable]);
-    // Later requests create users without a password too seldom for a log-in to such a user to
-    // occur.
-    asks.push(Ask::UserAdd(new_user(GUEST, "", true)));
+    calls.push(AuthCall::GrantRole(AuthUserGrantRoleRequest { user, role }));
+    calls.extend([AuthCall::Enable, AuthCall::Disable, AuthCall::Enable]);
+    // The random requests create users without a password too rarely to cover logging in as one.
+    calls.push(AuthCall::UserAdd(new_user(GUEST, "", true)));
     let (name, password) = (GUEST.to_owned(), "one".to_owned());
-    asks.push(Ask::LogIn(AuthenticateRequest { name, password }));
-    asks
+    calls.push(AuthCall::LogIn(AuthenticateRequest { name, password }));
+    calls
 }
 
 fn new_user(name: &str, password: &str, no_password: bool) -> AuthUserAddRequest {
@@ -92,64 +91,64 @@ fn new_user(name: &str, password: &str, no_password: bool) -> AuthUserAddRequest
 
 /// Chooses the requests and the users who make them.
 pub struct AuthGenerator {
-    dice: Dice,
+    rng: Rng,
 }
 
 impl AuthGenerator {
-    /// A source whose random choices follow from `seed`.
+    /// Creates a generator seeded with `seed`.
     pub fn new(seed: u64) -> AuthGenerator {
-        AuthGenerator { dice: Dice::new(seed) }
+        AuthGenerator { rng: Rng::new(seed) }
     }
 
     /// Sets up and enables authentication, makes `count` random requests, and disables it again.
     pub fn session(&mut self, count: usize) -> Vec<Operation> {
-        let by_root = |ask| Operation::Ask { asker: "root".to_owned(), ask };
-        let mut session: Vec<Operation> = setting_up().into_iter().map(by_root).collect();
+        let by_root = |call| Operation::Auth { caller: "root".to_owned(), call };
+        let mut session: Vec<Operation> = setup_calls().into_iter().map(by_root).collect();
         session.extend((0..count).map(|_| {
-            let (asker, ask) = self.next();
-            Operation::Ask { asker, ask }
+            let (caller, call) = self.next();
+            Operation::Auth { caller, call }
         }));
-        session.push(by_root(Ask::Disable));
+        session.push(by_root(AuthCall::Disable));
         session
     }
 
-    fn next(&mut self) -> (String, Ask) {
-        let asker = match self.dice.weighted(&[55, 37, 5, 3]) {
+    fn next(&mut self) -> (String, AuthCall) {
+        let caller = match self.rng.weighted(&[55, 37, 5, 3]) {
             0 => "root".to_owned(),
             1 => self.user(),
             2 => String::new(),
             _ => "nonsense".to_owned(),
         };
-        let ask = match self.dice.weighted(&[35, 65]) {
-            0 => self.manage(),
-            _ => self.use_keys(),
+        let call = match self.rng.weighted(&[35, 65]) {
+            0 => self.admin_call(),
+            _ => self.data_call(),
         };
-        let ask = match ask {
+        let call = match call {
             // DIFF-U2: for callers without a valid token, 3.5.1 reports a missing permission
             // instead.
-            Ask::Watch(watch) if asker.is_empty() || asker == "nonsense" => {
+            AuthCall::Watch(watch) if caller.is_empty() || caller == "nonsense" => {
                 let WatchCreateRequest { key, range_end, .. } = watch;
-                Ask::Range(RangeRequest { key, range_end, ..Default::default() })
+                AuthCall::Range(RangeRequest { key, range_end, ..Default::default() })
             }
-            // 3.5.1 takes a caller without a token for the user without a name, who may read its
-            // own entry.
-            Ask::UserGet(request) if request.name.is_empty() => Ask::UserList,
+            // 3.5.1 treats a caller without a token as the user with the empty name, who may read
+            // its own entry.
+            AuthCall::UserGet(request) if request.name.is_empty() => AuthCall::UserList,
             // DIFF-U1: 3.5.1 lets every caller revoke a lease without keys.
-            Ask::LeaseRevoke if asker != "root" => Ask::RoleList,
+            AuthCall::LeaseRevoke if caller != "root" => AuthCall::RoleList,
             // DIFF-U7: 3.5.1 does not list the permission of the role root for all keys.
-            Ask::RoleGet(request) if request.role == "root" => Ask::RoleList,
-            ask => ask,
+            AuthCall::RoleGet(request) if request.role == "root" => AuthCall::RoleList,
+            call => call,
         };
-        (asker, ask)
+        (caller, call)
     }
 
     fn user(&mut self) -> String {
-        (*self.dice.pick(&USERS)).to_owned()
+        (*self.rng.pick(&USERS)).to_owned()
     }
 
     /// The name of root, of one of the users, who may be deleted, or of no user.
     fn any_user(&mut self) -> String {
-        match self.dice.below(12) {
+        match self.rng.below(12) {
             0 => "root".to_owned(),
             1 => "nobody".to_owned(),
             2 => String::new(),
@@ -158,24 +157,24 @@ impl AuthGenerator {
     }
 
     fn role(&mut self) -> String {
-        match self.dice.below(15) {
+        match self.rng.below(15) {
             0 => "none".to_owned(),
             1 => String::new(),
-            _ => (*self.dice.pick(&ROLES)).to_owned(),
+            _ => (*self.rng.pick(&ROLES)).to_owned(),
         }
     }
 
     fn password(&mut self) -> String {
-        (*self.dice.pick(&PASSWORDS)).to_owned()
+        (*self.rng.pick(&PASSWORDS)).to_owned()
     }
 
     /// A range: a single key, an interval, or everything from a key on.
     fn range(&mut self) -> (Bytes, Bytes) {
-        let first = self.dice.below(KEYS.len());
-        let end = match self.dice.below(8) {
+        let first = self.rng.below(KEYS.len());
+        let end = match self.rng.below(8) {
             0 => "\0",
             1..=3 if first + 1 < KEYS.len() => {
-                KEYS[first + 1 + self.dice.below(KEYS.len() - first - 1)]
+                KEYS[first + 1 + self.rng.below(KEYS.len() - first - 1)]
             }
             _ => "",
         };
@@ -183,10 +182,10 @@ impl AuthGenerator {
     }
 
     /// Like [`AuthGenerator::range`], but always with the same end for a key. When a user has two
-    /// permissions whose ranges begin alike, 3.5.1 replaces only the first and then holds the other
-    /// one twice (DIFF-U6).
+    /// permissions whose ranges start at the same key, 3.5.1 replaces only the first and then holds
+    /// the other one twice (DIFF-U6).
     fn granted_range(&mut self) -> (Bytes, Bytes) {
-        let first = self.dice.below(KEYS.len());
+        let first = self.rng.below(KEYS.len());
         let end = match first % 4 {
             0 | 2 => "",
             1 => KEYS[(first + 3).min(KEYS.len() - 1)],
@@ -195,70 +194,73 @@ impl AuthGenerator {
         (KEYS[first].into(), end.into())
     }
 
-    fn manage(&mut self) -> Ask {
-        match self.dice.weighted(&[8, 8, 3, 6, 6, 14, 8, 8, 8, 3, 5, 30, 12, 3]) {
+    fn admin_call(&mut self) -> AuthCall {
+        match self.rng.weighted(&[8, 8, 3, 6, 6, 14, 8, 8, 8, 3, 5, 30, 12, 3]) {
             0 => {
                 let (name, password) = (self.any_user(), self.password());
-                Ask::UserAdd(new_user(&name, &password, self.dice.percent(35)))
+                AuthCall::UserAdd(new_user(&name, &password, self.rng.percent(35)))
             }
-            1 => Ask::UserGet(AuthUserGetRequest { name: self.any_user() }),
-            2 => Ask::UserList,
-            3 => Ask::UserDelete(AuthUserDeleteRequest { name: self.any_user() }),
-            4 => Ask::ChangePassword(AuthUserChangePasswordRequest {
+            1 => AuthCall::UserGet(AuthUserGetRequest { name: self.any_user() }),
+            2 => AuthCall::UserList,
+            3 => AuthCall::UserDelete(AuthUserDeleteRequest { name: self.any_user() }),
+            4 => AuthCall::ChangePassword(AuthUserChangePasswordRequest {
                 name: self.user(),
                 password: self.password(),
                 hashed_password: String::new(),
             }),
             5 => {
                 let (user, role) = (self.any_user(), self.role());
-                Ask::GrantRole(AuthUserGrantRoleRequest { user, role })
+                AuthCall::GrantRole(AuthUserGrantRoleRequest { user, role })
             }
             6 => {
                 let (name, role) = (self.any_user(), self.role());
-                Ask::RevokeRole(AuthUserRevokeRoleRequest { name, role })
+                AuthCall::RevokeRole(AuthUserRevokeRoleRequest { name, role })
             }
-            7 => Ask::RoleAdd(AuthRoleAddRequest { name: self.role() }),
-            8 => Ask::RoleGet(AuthRoleGetRequest { role: self.role() }),
-            9 => Ask::RoleList,
-            10 => Ask::RoleDelete(AuthRoleDeleteRequest { role: self.role() }),
+            7 => AuthCall::RoleAdd(AuthRoleAddRequest { name: self.role() }),
+            8 => AuthCall::RoleGet(AuthRoleGetRequest { role: self.role() }),
+            9 => AuthCall::RoleList,
+            10 => AuthCall::RoleDelete(AuthRoleDeleteRequest { role: self.role() }),
             11 => {
                 let (key, range_end) = self.granted_range();
-                let perm_type = self.dice.below(3) as i32;
+                let perm_type = self.rng.below(3) as i32;
                 let perm = Some(Permission { perm_type, key, range_end });
-                let perm = perm.filter(|_| !self.dice.percent(10));
-                Ask::GrantPermission(AuthRoleGrantPermissionRequest { name: self.role(), perm })
+                let perm = perm.filter(|_| !self.rng.percent(10));
+                AuthCall::GrantPermission(AuthRoleGrantPermissionRequest {
+                    name: self.role(),
+                    perm,
+                })
             }
             12 => {
                 let (key, range_end) = self.granted_range();
                 let role = self.role();
-                Ask::RevokePermission(AuthRoleRevokePermissionRequest { role, key, range_end })
+                AuthCall::RevokePermission(AuthRoleRevokePermissionRequest { role, key, range_end })
             }
-            _ => Ask::Enable,
+            _ => AuthCall::Enable,
         }
     }
 
-    fn use_keys(&mut self) -> Ask {
+    fn data_call(&mut self) -> AuthCall {
         let (key, range_end) = self.range();
         let range =
             RangeRequest { key: key.clone(), range_end: range_end.clone(), ..Default::default() };
         let put = PutRequest { key: key.clone(), value: "v".into(), ..Default::default() };
-        match self.dice.weighted(&[28, 22, 8, 20, 10, 3, 9]) {
-            0 => Ask::Range(RangeRequest { serializable: self.dice.percent(30), ..range }),
-            1 => Ask::Put(PutRequest {
-                prev_kv: self.dice.percent(25),
-                lease: if self.dice.percent(20) { LEASE } else { 0 },
+        match self.rng.weighted(&[28, 22, 8, 20, 10, 3, 9]) {
+            0 => AuthCall::Range(RangeRequest { serializable: self.rng.percent(30), ..range }),
+            1 => AuthCall::Put(PutRequest {
+                prev_kv: self.rng.percent(25),
+                lease: if self.rng.percent(20) { LEASE } else { 0 },
                 ..put
             }),
-            2 => Ask::DeleteRange(DeleteRangeRequest {
+            2 => AuthCall::DeleteRange(DeleteRangeRequest {
                 key,
                 range_end,
-                prev_kv: self.dice.percent(30),
+                prev_kv: self.rng.percent(30),
             }),
             3 => {
                 let compare = Compare { key, range_end, ..Default::default() };
                 let mut op = || {
                     let (key, range_end) = self.range();
-                    let request = match self.dice.below(3) {
+                    let request = match self.rng.below(3) {
                         0 => Op::RequestPut(PutRequest {
                             key,
                             value: "w".into(),
@@ -276,49 +278,53 @@ impl AuthGenerator {
                     RequestOp { request: Some(request) }
                 };
                 let (success, failure) = (vec![op()], vec![op()]);
-                Ask::Txn(TxnRequest { compare: vec![compare], success, failure })
+                AuthCall::Txn(TxnRequest { compare: vec![compare], success, failure })
             }
             4 => {
                 let (name, password) = (self.any_user(), self.password());
-                Ask::LogIn(AuthenticateRequest { name, password })
+                AuthCall::LogIn(AuthenticateRequest { name, password })
             }
-            5 => Ask::LeaseRevoke,
-            // 3.5.1 checks a watch "from the key on" like one of the single key
+            5 => AuthCall::LeaseRevoke,
+            // 3.5.1 checks a watch with an open-ended range like a watch of the single key
             // (GHSA-xg4h-6gfc-h4m8).
-            _ if range_end == "\0" => Ask::Range(range),
-            _ => Ask::Watch(WatchCreateRequest { key, range_end, ..Default::default() }),
+            _ if range_end == "\0" => AuthCall::Range(range),
+            _ => AuthCall::Watch(WatchCreateRequest { key, range_end, ..Default::default() }),
         }
     }
 }
 
-impl Ask {
+impl AuthCall {
     /// The gateway's path for the request, and the encoded message.
-    fn call(&self) -> (&'static str, Vec<u8>) {
+    fn encode(&self) -> (&'static str, Vec<u8>) {
         match self {
-            Ask::LogIn(request) => ("/v3/auth/authenticate", request.encode_to_vec()),
-            Ask::Enable => ("/v3/auth/enable", Vec::new()),
-            Ask::Disable => ("/v3/auth/disable", Vec::new()),
-            Ask::UserAdd(request) => ("/v3/auth/user/add", request.encode_to_vec()),
-            Ask::UserGet(request) => ("/v3/auth/user/get", request.encode_to_vec()),
-            Ask::UserList => ("/v3/auth/user/list", Vec::new()),
-            Ask::UserDelete(request) => ("/v3/auth/user/delete", request.encode_to_vec()),
-            Ask::ChangePassword(request) => ("/v3/auth/user/changepw", request.encode_to_vec()),
-            Ask::GrantRole(request) => ("/v3/auth/user/grant", request.encode_to_vec()),
-            Ask::RevokeRole(request) => ("/v3/auth/user/revoke", request.encode_to_vec()),
-            Ask::RoleAdd(request) => ("/v3/auth/role/add", request.encode_to_vec()),
-            Ask::RoleGet(request) => ("/v3/auth/role/get", request.encode_to_vec()),
-            Ask::RoleList => ("/v3/auth/role/list", Vec::new()),
-            Ask::RoleDelete(request) => ("/v3/auth/role/delete", request.encode_to_vec()),
-            Ask::GrantPermission(request) => ("/v3/auth/role/grant", request.encode_to_vec()),
-            Ask::RevokePermission(request) => ("/v3/auth/role/revoke", request.encode_to_vec()),
-            Ask::Range(request) => ("/v3/kv/range", request.encode_to_vec()),
-            Ask::Put(request) => ("/v3/kv/put", request.encode_to_vec()),
-            Ask::DeleteRange(request) => ("/v3/kv/deleterange", request.encode_to_vec()),
-            Ask::Txn(request) => ("/v3/kv/txn", request.encode_to_vec()),
-            Ask::LeaseRevoke => {
+            AuthCall::LogIn(request) => ("/v3/auth/authenticate", request.encode_to_vec()),
+            AuthCall::Enable => ("/v3/auth/enable", Vec::new()),
+            AuthCall::Disable => ("/v3/auth/disable", Vec::new()),
+            AuthCall::UserAdd(request) => ("/v3/auth/user/add", request.encode_to_vec()),
+            AuthCall::UserGet(request) => ("/v3/auth/user/get", request.encode_to_vec()),
+            AuthCall::UserList => ("/v3/auth/user/list", Vec::new()),
+            AuthCall::UserDelete(request) => ("/v3/auth/user/delete", request.encode_to_vec()),
+            AuthCall::ChangePassword(request) => {
+                ("/v3/auth/user/changepw", request.encode_to_vec())
+            }
+            AuthCall::GrantRole(request) => ("/v3/auth/user/grant", request.encode_to_vec()),
+            AuthCall::RevokeRole(request) => ("/v3/auth/user/revoke", request.encode_to_vec()),
+            AuthCall::RoleAdd(request) => ("/v3/auth/role/add", request.encode_to_vec()),
+            AuthCall::RoleGet(request) => ("/v3/auth/role/get", request.encode_to_vec()),
+            AuthCall::RoleList => ("/v3/auth/role/list", Vec::new()),
+            AuthCall::RoleDelete(request) => ("/v3/auth/role/delete", request.encode_to_vec()),
+            AuthCall::GrantPermission(request) => ("/v3/auth/role/grant", request.encode_to_vec()),
+            AuthCall::RevokePermission(request) => {
+                ("/v3/auth/role/revoke", request.encode_to_vec())
+            }
+            AuthCall::Range(request) => ("/v3/kv/range", request.encode_to_vec()),
+            AuthCall::Put(request) => ("/v3/kv/put", request.encode_to_vec()),
+            AuthCall::DeleteRange(request) => ("/v3/kv/deleterange", request.encode_to_vec()),
+            AuthCall::Txn(request) => ("/v3/kv/txn", request.encode_to_vec()),
+            AuthCall::LeaseRevoke => {
                 ("/v3/lease/revoke", LeaseRevokeRequest { id: LEASE }.encode_to_vec())
             }
-            Ask::Watch(request) => {
+            AuthCall::Watch(request) => {
                 let request_union = Some(RequestUnion::CreateRequest(request.clone()));
                 ("/v3/watch", WatchRequest { request_union }.encode_to_vec())
             }
@@ -334,94 +340,99 @@ impl Ask {
 }
 
 /// A connection to one server, with the tokens that this server has issued.
-pub struct TokenHolders {
+pub struct AuthSession {
     client: RawClient,
     json: JsonClient,
     tokens: BTreeMap<String, String>,
 }
 
-impl TokenHolders {
+impl AuthSession {
     /// Connects to the first member of `cluster`.
     ///
     /// # Errors
     /// If the member cannot be reached.
-    pub async fn new(cluster: &Cluster) -> Result<TokenHolders> {
+    pub async fn new(cluster: &Cluster) -> Result<AuthSession> {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
-        Ok(TokenHolders { client, json: JsonClient::new(cluster)?, tokens: BTreeMap::new() })
+        Ok(AuthSession { client, json: JsonClient::new(cluster)?, tokens: BTreeMap::new() })
     }
 
-    /// Makes the request `ask` as the user `asker` and returns the response.
+    /// Makes `call` as the user `caller` and returns the response.
     ///
     /// # Errors
     /// If the response violates the protocol. An error response is a normal result.
-    pub async fn answer(&mut self, protocol: Protocol, asker: &str, ask: &Ask) -> Result<Answer> {
+    pub async fn execute(
+        &mut self,
+        protocol: Protocol,
+        caller: &str,
+        call: &AuthCall,
+    ) -> Result<Outcome> {
         // A user without a token logs in first. All passwords are tried, because the right one
         // changes.
-        if !self.tokens.contains_key(asker) && (USERS.contains(&asker) || asker == "root") {
+        if !self.tokens.contains_key(caller) && (USERS.contains(&caller) || caller == "root") {
             for password in PASSWORDS {
-                let name = asker.to_owned();
+                let name = caller.to_owned();
                 let request = AuthenticateRequest { name, password: password.to_owned() };
-                self.call(protocol, asker, &Ask::LogIn(request)).await?;
+                self.call(protocol, caller, &AuthCall::LogIn(request)).await?;
             }
         }
-        let answer = self.call(protocol, asker, ask).await?;
-        if matches!(ask, Ask::LeaseRevoke) {
+        let outcome = self.call(protocol, caller, call).await?;
+        if matches!(call, AuthCall::LeaseRevoke) {
             // Grants the lease again, as root, because 3.5.1 lets every caller grant.
             let grant = LeaseGrantRequest { id: LEASE, ttl: 9_000 }.encode_to_vec();
             _ = self.send(Protocol::Grpc, "root", "/v3/lease/grant", grant).await?;
         }
         // DIFF-U5: 3.5.1 checks tokens even while authentication is disabled.
-        if matches!(ask, Ask::Disable) {
+        if matches!(call, AuthCall::Disable) {
             self.tokens.clear();
         }
         let has_bad_token = |message: &str| message.contains("invalid auth token");
-        if matches!(&answer, Answer::Error { message, .. } if has_bad_token(message)) {
-            self.tokens.remove(asker);
+        if matches!(&outcome, Outcome::Error { message, .. } if has_bad_token(message)) {
+            self.tokens.remove(caller);
         }
-        Ok(answer)
+        Ok(outcome)
     }
 
-    async fn call(&mut self, protocol: Protocol, asker: &str, ask: &Ask) -> Result<Answer> {
+    async fn call(&mut self, protocol: Protocol, caller: &str, call: &AuthCall) -> Result<Outcome> {
         // Only the first response of the watch matters here; other tests cover the gateway's
         // streams.
-        let protocol = if matches!(ask, Ask::Watch(_)) { Protocol::Grpc } else { protocol };
-        // A log-in is sent without a token, because etcd 3.5.1 would check it.
-        let carrier = if matches!(ask, Ask::LogIn(_)) { "" } else { asker };
-        let (path, request) = ask.call();
-        let mut reply = match self.send(protocol, carrier, path, request).await? {
+        let protocol = if matches!(call, AuthCall::Watch(_)) { Protocol::Grpc } else { protocol };
+        // A login is sent without a token, because etcd 3.5.1 would check it.
+        let token_owner = if matches!(call, AuthCall::LogIn(_)) { "" } else { caller };
+        let (path, request) = call.encode();
+        let mut reply = match self.send(protocol, token_owner, path, request).await? {
             Ok(reply) => reply,
-            Err(Refusal { code, message }) => return Ok(Answer::Error { code, message }),
+            Err(ErrorResponse { code, message }) => return Ok(Outcome::Error { code, message }),
         };
-        if let (Ask::LogIn(request), Some(token)) = (ask, reply["token"].as_str()) {
+        if let (AuthCall::LogIn(request), Some(token)) = (call, reply["token"].as_str()) {
             self.tokens.insert(request.name.clone(), token.to_owned());
             reply["token"] = json!("a token");
         }
         if let Some(header) = reply.get_mut("header") {
             *header = json!({ "revision": header["revision"] });
         }
-        if let (Ask::Watch(_), Some(reply)) = (ask, reply.as_object_mut()) {
+        if let (AuthCall::Watch(_), Some(reply)) = (call, reply.as_object_mut()) {
             // DIFF-U2: for a rejected watcher, 3.5.1 returns the watch id 0 and always the same
             // reason.
             reply.remove("watch_id");
             reply.remove("cancel_reason");
         }
-        Ok(Answer::Told(reply.to_string()))
+        Ok(Outcome::Text(reply.to_string()))
     }
 
     async fn send(
         &mut self,
         protocol: Protocol,
-        asker: &str,
+        caller: &str,
         path: &'static str,
         request: Vec<u8>,
-    ) -> Result<Result<Value, Refusal>> {
+    ) -> Result<Result<Value, ErrorResponse>> {
         let nonsense = "nonsense.1".to_owned();
-        let token = match asker {
+        let token = match caller {
             "nonsense" => Some(&nonsense),
-            asker => self.tokens.get(asker),
+            caller => self.tokens.get(caller),
         };
         if protocol == Protocol::Json {
-            return self.json.ask(path, &request, token.map(String::as_str)).await;
+            return self.json.post(path, &request, token.map(String::as_str)).await;
         }
         let metadata = match token {
             Some(token) => metadata("token", token.as_bytes())?,
@@ -430,8 +441,8 @@ impl TokenHolders {
         let method = self.json.method(path)?;
         let rpc = format!("/{}/{}", method.parent_service().full_name(), method.name());
         Ok(match self.client.call_with(&rpc, request.into(), metadata).await {
-            Ok(reply) => Ok(self.json.written(path, &reply)?),
-            Err(status) => Err(Refusal::from(status)),
+            Ok(reply) => Ok(self.json.to_json(path, &reply)?),
+            Err(status) => Err(ErrorResponse::from(status)),
         })
     }
 }

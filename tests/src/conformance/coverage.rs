@@ -5,10 +5,10 @@ use std::fmt;
 
 use coracle_core::api::etcdserverpb::*;
 
-use super::operation::{Answer, Operation};
+use super::operation::{Operation, Outcome};
 
-/// The lowest TTL that a server grants with the sequences' election timeout, in seconds.
-const LEAST_TTL: i64 = 8;
+/// The minimum TTL that a server grants with the sequences' election timeout, in seconds.
+const MIN_TTL: i64 = 8;
 /// Transactions with more operations test the limit; their options are not counted.
 const MANY_OPERATIONS: usize = 50;
 
@@ -25,7 +25,8 @@ pub struct Coverage {
     pub succeeded: u64,
     /// Events that watchers received.
     pub events: u64,
-    /// Responses to `HashKV` with the same hash as the reference, and with another one.
+    /// The number of `HashKV` responses whose hash matches the reference's, and the number that do
+    /// not.
     pub hashes: (u64, u64),
 }
 
@@ -59,19 +60,19 @@ impl Coverage {
     }
 
     /// Counts an operation and its response.
-    pub fn count(&mut self, operation: &Operation, answer: &Answer) {
+    pub fn count(&mut self, operation: &Operation, outcome: &Outcome) {
         let name = operation_name(operation);
         *self.operations.entry(name).or_default() += 1;
-        match answer {
-            Answer::Error { code, message } => self.error(format!("{code} {}", masked(message))),
-            Answer::Watch(reply) if reply.created && reply.canceled => {
+        match outcome {
+            Outcome::Error { code, message } => self.error(format!("{code} {}", masked(message))),
+            Outcome::Watch(reply) if reply.created && reply.canceled => {
                 self.error(format!("watch {}", reply.cancel_reason));
             }
-            Answer::Printed(lines) if !answer.is_ok() => {
+            Outcome::CommandOutput(lines) if !outcome.is_ok() => {
                 let exit = lines.last().map_or("", String::as_str);
                 self.error(format!("ctl {exit}"));
             }
-            Answer::Settled(received) => {
+            Outcome::Settled(received) => {
                 self.succeeded += 1;
                 for one in received {
                     self.events += one.events.len() as u64;
@@ -86,7 +87,7 @@ impl Coverage {
     }
 
     /// Counts an operation that was sent as JSON.
-    pub fn in_json(&mut self) {
+    pub fn count_json(&mut self) {
         self.option("in JSON", true);
     }
 
@@ -109,10 +110,10 @@ impl Coverage {
             Operation::LeaseGrant(request) => {
                 self.option("grant.id chosen by the server", request.id == 0);
                 self.option("grant.negative id", request.id < 0);
-                self.option("grant.TTL below the minimum", request.ttl < LEAST_TTL);
+                self.option("grant.TTL below the minimum", request.ttl < MIN_TTL);
             }
             Operation::LeaseTimeToLive(request) => self.option("timetolive.keys", request.keys),
-            Operation::WatchCreate { request, .. } | Operation::WatchInJson(request) => {
+            Operation::WatchCreate { request, .. } | Operation::JsonWatch(request) => {
                 self.watch(request);
             }
             _ => {}
@@ -120,11 +121,11 @@ impl Coverage {
     }
 
     fn bounds(&mut self, name: &str, key: &[u8], end: &[u8]) {
-        let from_here = end == b"\0";
+        let from_key = end == b"\0";
         self.option(&format!("{name}.single key"), end.is_empty());
-        self.option(&format!("{name}.from key"), from_here);
-        self.option(&format!("{name}.interval"), !end.is_empty() && !from_here && end > key);
-        self.option(&format!("{name}.reversed"), !end.is_empty() && !from_here && end <= key);
+        self.option(&format!("{name}.from key"), from_key);
+        self.option(&format!("{name}.interval"), !end.is_empty() && !from_key && end > key);
+        self.option(&format!("{name}.reversed"), !end.is_empty() && !from_key && end <= key);
     }
 
     fn range(&mut self, request: &RangeRequest) {
@@ -241,14 +242,15 @@ fn operation_name(operation: &Operation) -> String {
         Operation::WatchReset { .. } => "watch reset",
         Operation::Settle => "watch settle",
         Operation::AwaitAbsence(_) => "wait for expiry",
-        Operation::WatchInJson(_) => "watch in JSON",
+        Operation::JsonWatch(_) => "watch in JSON",
         Operation::Line { line, .. } => return format!("ctl {}", line.command()),
-        Operation::Ask { ask, .. } => return ask.name(),
+        Operation::Auth { call, .. } => return call.name(),
     };
     name.to_owned()
 }
 
-/// The text with every number masked, so that texts with different sizes count as one error.
+/// The text with every number masked, so that messages that differ only in a size count as one
+/// error.
 fn masked(text: &str) -> String {
     let mut masked = String::with_capacity(text.len());
     for character in text.chars() {

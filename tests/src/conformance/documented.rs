@@ -4,15 +4,15 @@
 
 use coracle_core::api::etcdserverpb::*;
 
-use super::operation::{Answer, Operation};
+use super::operation::{Operation, Outcome};
 
-/// The documented response to `operation` on a store at `revision`; `None` if etcd 3.5.1 can be
-/// asked.
+/// The documented response to `operation` on a store at `revision`; `None` if the operation can be
+/// sent to etcd 3.5.1.
 ///
 /// DIFF-S1: etcd 3.5.1 does not check sort options, and an unknown sort target crashes it. Newer
 /// releases check first whether the key is empty. DIFF-W3: etcd 3.5.1 accepts negative start
 /// revisions of watches.
-pub fn answer(operation: &Operation, revision: i64) -> Option<Answer> {
+pub fn response(operation: &Operation, revision: i64) -> Option<Outcome> {
     let message = match operation {
         Operation::Range(request) if unknown_sort(request) => match request.key.is_empty() {
             true => "etcdserver: key is not provided",
@@ -21,7 +21,7 @@ pub fn answer(operation: &Operation, revision: i64) -> Option<Answer> {
         Operation::Txn(request) if has_unknown_sort(request) => "etcdserver: invalid sort option",
         Operation::WatchCreate { request, .. } if request.start_revision < 0 => {
             let header = ResponseHeader { cluster_id: 1, member_id: 1, revision, raft_term: 1 };
-            return Some(Answer::Watch(WatchResponse {
+            return Some(Outcome::Watch(WatchResponse {
                 header: Some(header),
                 watch_id: -1,
                 created: true,
@@ -32,7 +32,7 @@ pub fn answer(operation: &Operation, revision: i64) -> Option<Answer> {
         }
         _ => return None,
     };
-    Some(Answer::Error { code: tonic::Code::InvalidArgument as i32, message: message.to_string() })
+    Some(Outcome::Error { code: tonic::Code::InvalidArgument as i32, message: message.to_string() })
 }
 
 fn unknown_sort(request: &RangeRequest) -> bool {

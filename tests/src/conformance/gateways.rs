@@ -6,41 +6,41 @@ use anyhow::{Context, Result, ensure};
 
 use super::generate::Generator;
 use super::json::JsonClient;
-use super::leases::LeaseNames;
+use super::leases::LeaseAliases;
 use super::model::Model;
 use super::normalise::normalise;
-use super::operation::{Answer, Operation};
+use super::operation::{Operation, Outcome};
 
 /// Leases with a shorter TTL, in seconds, might expire between two operations.
-const SHORTEST_TTL: i64 = 60;
+const MIN_TTL: i64 = 60;
 /// The lowest percentage of operations that must succeed.
-const LEAST_SUCCESS: usize = 50;
+const MIN_SUCCESS_PERCENT: usize = 50;
 
 struct Server {
     client: JsonClient,
-    leases: LeaseNames,
+    leases: LeaseAliases,
 }
 
 impl Server {
-    /// The response, with leases under their common names.
-    async fn answer(&mut self, operation: &Operation, next_lease: i64) -> Option<Result<Answer>> {
+    /// Executes `operation`; returns the response with lease ids replaced by their aliases.
+    async fn execute(&mut self, operation: &Operation, next_lease: i64) -> Option<Result<Outcome>> {
         let mut operation = operation.clone();
         self.leases.to_server(&mut operation);
-        let mut answer = self.client.call(&operation).await?;
-        if let (Operation::LeaseGrant(request), Ok(Answer::LeaseGrant(reply))) =
-            (&operation, &answer)
+        let mut outcome = self.client.call(&operation).await?;
+        if let (Operation::LeaseGrant(request), Ok(Outcome::LeaseGrant(reply))) =
+            (&operation, &outcome)
             && request.id == 0
         {
             self.leases.learn(next_lease, reply.id);
         }
-        if let Ok(answer) = &mut answer {
-            self.leases.from_server(answer);
+        if let Ok(outcome) = &mut outcome {
+            self.leases.from_server(outcome);
         }
-        Some(answer)
+        Some(outcome)
     }
 }
 
-/// Carries out `operations` operations that follow from `seed` at both addresses.
+/// Executes `operations` random operations, generated from `seed`, against both addresses.
 ///
 /// # Errors
 /// At the first difference between the responses, or if too few operations succeed.
@@ -48,25 +48,25 @@ pub async fn compare(addresses: [&str; 2], seed: u64, operations: usize) -> Resu
     let mut generator = Generator::new(seed);
     let mut model = Model::new();
     let server = |address| {
-        let client = JsonClient::at(address)?;
-        anyhow::Ok(Server { client, leases: LeaseNames::default() })
+        let client = JsonClient::with_address(address)?;
+        anyhow::Ok(Server { client, leases: LeaseAliases::default() })
     };
     let (mut reference, mut subject) = (server(addresses[0])?, server(addresses[1])?);
     let (mut compared, mut succeeded) = (0, 0);
     while compared < operations {
         let operation = generator.next(&model);
-        if matches!(&operation, Operation::LeaseGrant(request) if request.ttl < SHORTEST_TTL) {
+        if matches!(&operation, Operation::LeaseGrant(request) if request.ttl < MIN_TTL) {
             continue;
         }
-        let name = model.next_lease_name;
+        let name = model.next_lease_alias;
         let (expected, actual) =
-            tokio::join!(reference.answer(&operation, name), subject.answer(&operation, name));
+            tokio::join!(reference.execute(&operation, name), subject.execute(&operation, name));
         let Some(expected) = expected else { continue };
         let actual = actual.context("both have the same paths")?;
         let (mut expected, mut actual) = (expected?, actual?);
-        for answer in [&mut expected, &mut actual] {
-            normalise(&operation, answer);
-            if let Answer::MemberList(reply) = answer {
+        for outcome in [&mut expected, &mut actual] {
+            normalise(&operation, outcome);
+            if let Outcome::MemberList(reply) = outcome {
                 reply.members.iter_mut().for_each(|member| member.name.clear());
             }
         }
@@ -81,6 +81,6 @@ pub async fn compare(addresses: [&str; 2], seed: u64, operations: usize) -> Resu
     }
     let percent = succeeded * 100 / compared.max(1);
     println!("{compared} operations, {percent} % successful");
-    ensure!(percent >= LEAST_SUCCESS, "only {percent} % of the operations succeeded");
+    ensure!(percent >= MIN_SUCCESS_PERCENT, "only {percent} % of the operations succeeded");
     Ok(())
 }

@@ -14,20 +14,20 @@ use prost_reflect::{
 };
 use serde_json::Value;
 
-use super::operation::{Answer, Operation};
+use super::operation::{Operation, Outcome};
 use crate::cluster::Cluster;
 use crate::http::HttpClient;
 
 /// An error response.
 #[derive(Clone, Debug)]
-pub struct Refusal {
+pub struct ErrorResponse {
     pub code: i32,
     pub message: String,
 }
 
-impl From<tonic::Status> for Refusal {
-    fn from(status: tonic::Status) -> Refusal {
-        Refusal { code: status.code() as i32, message: status.message().to_owned() }
+impl From<tonic::Status> for ErrorResponse {
+    fn from(status: tonic::Status) -> ErrorResponse {
+        ErrorResponse { code: status.code() as i32, message: status.message().to_owned() }
     }
 }
 
@@ -35,91 +35,91 @@ impl From<tonic::Status> for Refusal {
 pub struct JsonClient {
     client: HttpClient,
     messages: DescriptorPool,
-    /// The number of requests so far. Every second one uses the other spelling of field names.
+    /// The number of requests so far. Every second one uses camelCase field names.
     requests: usize,
 }
 
 impl JsonClient {
     /// A client for the first member of `cluster`.
     pub fn new(cluster: &Cluster) -> Result<JsonClient> {
-        JsonClient::at(&cluster.client_address(0))
+        JsonClient::with_address(&cluster.client_address(0))
     }
 
     /// A client for the server at `address`.
-    pub fn at(address: &str) -> Result<JsonClient> {
+    pub fn with_address(address: &str) -> Result<JsonClient> {
         let messages = DescriptorPool::decode(coracle_gateway::DESCRIPTORS)?;
         let client = HttpClient::new(address);
         Ok(JsonClient { client, messages, requests: 0 })
     }
 
-    /// Carries out `operation` if the gateways of both servers have a path for it.
-    pub async fn call(&mut self, operation: &Operation) -> Option<Result<Answer>> {
+    /// Executes `operation` if the gateways of both servers have a path for it.
+    pub async fn call(&mut self, operation: &Operation) -> Option<Result<Outcome>> {
         use Operation as Op;
         Some(match operation {
-            Op::Range(request) => self.answer("/v3/kv/range", request, Answer::Range).await,
-            Op::Put(request) => self.answer("/v3/kv/put", request, Answer::Put).await,
+            Op::Range(request) => self.unary("/v3/kv/range", request, Outcome::Range).await,
+            Op::Put(request) => self.unary("/v3/kv/put", request, Outcome::Put).await,
             Op::DeleteRange(request) => {
-                self.answer("/v3/kv/deleterange", request, Answer::DeleteRange).await
+                self.unary("/v3/kv/deleterange", request, Outcome::DeleteRange).await
             }
-            Op::Txn(request) => self.answer("/v3/kv/txn", request, Answer::Txn).await,
+            Op::Txn(request) => self.unary("/v3/kv/txn", request, Outcome::Txn).await,
             Op::Compact(request) => {
-                self.answer("/v3/kv/compaction", request, Answer::Compact).await
+                self.unary("/v3/kv/compaction", request, Outcome::Compact).await
             }
             Op::LeaseGrant(request) => {
-                self.answer("/v3/lease/grant", request, Answer::LeaseGrant).await
+                self.unary("/v3/lease/grant", request, Outcome::LeaseGrant).await
             }
             Op::LeaseRevoke(request) => {
-                self.answer("/v3/lease/revoke", request, Answer::LeaseRevoke).await
+                self.unary("/v3/lease/revoke", request, Outcome::LeaseRevoke).await
             }
             Op::LeaseKeepAlive(request) => {
-                self.answer("/v3/lease/keepalive", request, Answer::LeaseKeepAlive).await
+                self.unary("/v3/lease/keepalive", request, Outcome::LeaseKeepAlive).await
             }
             Op::LeaseTimeToLive(request) => {
-                self.answer("/v3/lease/timetolive", request, Answer::LeaseTimeToLive).await
+                self.unary("/v3/lease/timetolive", request, Outcome::LeaseTimeToLive).await
             }
             Op::LeaseLeases => {
-                self.answer("/v3/lease/leases", &LeaseLeasesRequest {}, Answer::LeaseLeases).await
+                self.unary("/v3/lease/leases", &LeaseLeasesRequest {}, Outcome::LeaseLeases).await
             }
             Op::Status => {
-                self.answer("/v3/maintenance/status", &StatusRequest {}, Answer::Status).await
+                self.unary("/v3/maintenance/status", &StatusRequest {}, Outcome::Status).await
             }
             Op::MemberList(request) => {
-                self.answer("/v3/cluster/member/list", request, Answer::MemberList).await
+                self.unary("/v3/cluster/member/list", request, Outcome::MemberList).await
             }
             Op::MoveLeader(request) => {
                 let path = "/v3/maintenance/transfer-leadership";
-                self.answer(path, request, Answer::MoveLeader).await
+                self.unary(path, request, Outcome::MoveLeader).await
             }
             _ => return None,
         })
     }
 
-    async fn answer<A: Message + Default>(
+    async fn unary<A: Message + Default>(
         &mut self,
         path: &str,
         request: &impl Message,
-        wrap: impl FnOnce(A) -> Answer,
-    ) -> Result<Answer> {
-        let reply = match self.ask(path, &request.encode_to_vec(), None).await? {
+        wrap: impl FnOnce(A) -> Outcome,
+    ) -> Result<Outcome> {
+        let reply = match self.post(path, &request.encode_to_vec(), None).await? {
             Ok(reply) => reply,
-            Err(Refusal { code, message }) => return Ok(Answer::Error { code, message }),
+            Err(ErrorResponse { code, message }) => return Ok(Outcome::Error { code, message }),
         };
-        let message = read(self.method(path)?.output(), &reply)?;
+        let message = decode_checked(self.method(path)?.output(), &reply)?;
         Ok(wrap(A::decode(&message.encode_to_vec()[..])?))
     }
 
     /// Sends the encoded `request` to `path` with the caller's token; returns the response as JSON
     /// after checking its form.
-    pub async fn ask(
+    pub async fn post(
         &mut self,
         path: &str,
         request: &[u8],
         token: Option<&str>,
-    ) -> Result<Result<Value, Refusal>> {
+    ) -> Result<Result<Value, ErrorResponse>> {
         let method = self.method(path)?;
-        let json = self.spell(&method, request)?;
+        let json = self.encode_request(&method, request)?;
         let headers: Vec<_> = token.map(|token| ("authorization", token)).into_iter().collect();
-        let reply = self.client.ask(Method::POST, path, &headers, json.clone()).await?;
+        let reply = self.client.send(Method::POST, path, &headers, json.clone()).await?;
         let mut value: Value = serde_json::from_slice(&reply.body)
             .with_context(|| format!("{path} {json}: {}", reply.text()))?;
         if method.is_server_streaming() && reply.status.is_success() {
@@ -130,9 +130,9 @@ impl JsonClient {
             let expected = coracle_gateway::http_status(code);
             ensure!(reply.status.as_u16() == expected, "{path}: {code} with {}", reply.status);
             let message = value["message"].as_str().unwrap_or_default().to_owned();
-            return Ok(Err(Refusal { code: code as i32, message }));
+            return Ok(Err(ErrorResponse { code: code as i32, message }));
         }
-        read(method.output(), &value).with_context(|| format!("{path}: {value}"))?;
+        decode_checked(method.output(), &value).with_context(|| format!("{path}: {value}"))?;
         Ok(Ok(value))
     }
 
@@ -145,22 +145,22 @@ impl JsonClient {
         const PATH: &str = "/v3/watch";
         let method = self.method(PATH)?;
         let request_union = Some(watch_request::RequestUnion::CreateRequest(request));
-        let json = self.spell(&method, &WatchRequest { request_union }.encode_to_vec())?;
-        let mut conversation = self.client.post_stream(PATH).await?;
-        conversation.say(&json).await?;
+        let json = self.encode_request(&method, &WatchRequest { request_union }.encode_to_vec())?;
+        let mut stream = self.client.post_stream(PATH).await?;
+        stream.send(&json).await?;
         // Go's server sends the response only after it has read the whole request.
-        conversation.end();
+        stream.end();
         let mut responses = Vec::new();
         while !is_complete(&responses) {
-            let line = conversation.line().await.with_context(|| format!("watching {json}"))?;
+            let line = stream.line().await.with_context(|| format!("watching {json}"))?;
             let mut line = line.with_context(|| format!("the stream of {json} ended"))?;
-            let message = read(method.output(), &line["result"].take())?;
+            let message = decode_checked(method.output(), &line["result"].take())?;
             responses.push(WatchResponse::decode(&message.encode_to_vec()[..])?);
         }
         Ok(responses)
     }
 
-    /// The method that belongs to `path`.
+    /// The gRPC method that `path` maps to.
     pub fn method(&self, path: &str) -> Result<MethodDescriptor> {
         let method = coracle_gateway::find(path).context("a path of the gateway")?;
         let (service, rpc) = method.rpc()[1..].split_once('/').context("service and method")?;
@@ -169,13 +169,13 @@ impl JsonClient {
     }
 
     /// The encoded response of `path` as JSON in the gateway's form.
-    pub fn written(&self, path: &str, reply: &[u8]) -> Result<Value> {
+    pub fn to_json(&self, path: &str, reply: &[u8]) -> Result<Value> {
         let message = DynamicMessage::decode(self.method(path)?.output(), reply)?;
-        write(&message, &SerializeOptions::new().use_proto_field_name(true))
+        to_value(&message, &SerializeOptions::new().use_proto_field_name(true))
     }
 
-    /// The request in one of the two spellings that gateways accept.
-    fn spell(&mut self, method: &MethodDescriptor, request: &[u8]) -> Result<String> {
+    /// Encodes the request as JSON, alternating between the two notations that gateways accept.
+    fn encode_request(&mut self, method: &MethodDescriptor, request: &[u8]) -> Result<String> {
         self.requests += 1;
         let other = self.requests.is_multiple_of(2);
         let message = DynamicMessage::decode(method.input(), request)?;
@@ -184,20 +184,20 @@ impl JsonClient {
             .stringify_64_bit_integers(!other)
             .use_enum_numbers(other)
             .skip_default_fields(true);
-        Ok(write(&message, &options)?.to_string())
+        Ok(to_value(&message, &options)?.to_string())
     }
 }
 
 /// Decodes a response and checks that encoding it again results in the same JSON.
-fn read(kind: MessageDescriptor, value: &Value) -> Result<DynamicMessage> {
+fn decode_checked(kind: MessageDescriptor, value: &Value) -> Result<DynamicMessage> {
     let options = DeserializeOptions::new().deny_unknown_fields(true);
     let message = DynamicMessage::deserialize_with_options(kind, value, &options)?;
     let options = SerializeOptions::new().use_proto_field_name(true);
-    let again = write(&message, &options)?;
+    let again = to_value(&message, &options)?;
     ensure!(again == *value, "{} should be written as {again}", message.descriptor().name());
     Ok(message)
 }
 
-fn write(message: &DynamicMessage, options: &SerializeOptions) -> Result<Value> {
+fn to_value(message: &DynamicMessage, options: &SerializeOptions) -> Result<Value> {
     Ok(message.serialize_with_options(serde_json::value::Serializer, options)?)
 }

@@ -1,35 +1,35 @@
-//! Common names for leases whose ids differ between the servers.
+//! Server-independent aliases for leases whose ids differ between the servers.
 //!
-//! When the server chooses a lease's id, each server chooses another one. The sequence therefore
-//! uses its own name for the lease ([`FIRST_NAME`] and up). Names in requests are replaced by the
-//! server's ids, and ids in responses by the names before they are compared.
+//! When a lease is granted without an id, each server chooses a different one. The sequence
+//! therefore refers to the lease by an alias ([`FIRST_ALIAS`] and up). Aliases in requests are
+//! replaced with the server's ids, and ids in responses with aliases before the comparison.
 
 use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::{Event, KeyValue};
 
-use super::operation::{Answer, Operation};
+use super::operation::{Operation, Outcome};
 
-/// The name of the first lease whose id the servers chose. Like those ids, the names are greater
-/// than every id that the generator chooses, so that comparisons of leases have the same result.
-pub const FIRST_NAME: i64 = 0x0100_0000_0000_0000;
+/// The alias of the first lease with a server-chosen id. Like those ids, aliases are greater than
+/// every id that the generator chooses, so that lease comparisons have the same result.
+pub const FIRST_ALIAS: i64 = 0x0100_0000_0000_0000;
 
-/// The names and ids of one server's leases.
+/// The mapping between aliases and one server's lease ids.
 #[derive(Default)]
-pub struct LeaseNames {
+pub struct LeaseAliases {
     id_of: BTreeMap<i64, i64>,
-    name_of: BTreeMap<i64, i64>,
+    alias_of: BTreeMap<i64, i64>,
 }
 
-impl LeaseNames {
-    /// Stores that the server chose `id` for the lease `name`.
-    pub fn learn(&mut self, name: i64, id: i64) {
-        self.id_of.insert(name, id);
-        self.name_of.insert(id, name);
+impl LeaseAliases {
+    /// Records that the server chose `id` for the lease `alias`.
+    pub fn learn(&mut self, alias: i64, id: i64) {
+        self.id_of.insert(alias, id);
+        self.alias_of.insert(id, alias);
     }
 
-    /// Replaces names by this server's ids.
+    /// Replaces aliases with this server's ids.
     pub fn to_server(&self, operation: &mut Operation) {
         let mut translate = |lease: &mut i64| {
             if let Some(id) = self.id_of.get(lease) {
@@ -47,32 +47,32 @@ impl LeaseNames {
         }
     }
 
-    /// Replaces this server's ids by names.
-    pub fn from_server(&self, answer: &mut Answer) {
+    /// Replaces this server's ids with aliases.
+    pub fn from_server(&self, outcome: &mut Outcome) {
         let mut translate = |lease: &mut i64| {
-            if let Some(name) = self.name_of.get(lease) {
-                *lease = *name;
+            if let Some(alias) = self.alias_of.get(lease) {
+                *lease = *alias;
             }
         };
-        match answer {
-            Answer::Range(reply) => leases_of_kvs(&mut reply.kvs, &mut translate),
-            Answer::Put(reply) => leases_of_kvs(&mut reply.prev_kv, &mut translate),
-            Answer::DeleteRange(reply) => leases_of_kvs(&mut reply.prev_kvs, &mut translate),
-            Answer::Txn(reply) => leases_of_txn_reply(reply, &mut translate),
-            Answer::LeaseGrant(reply) => translate(&mut reply.id),
-            Answer::LeaseKeepAlive(reply) => translate(&mut reply.id),
-            Answer::LeaseTimeToLive(reply) => translate(&mut reply.id),
-            Answer::LeaseLeases(reply) => {
+        match outcome {
+            Outcome::Range(reply) => leases_of_kvs(&mut reply.kvs, &mut translate),
+            Outcome::Put(reply) => leases_of_kvs(&mut reply.prev_kv, &mut translate),
+            Outcome::DeleteRange(reply) => leases_of_kvs(&mut reply.prev_kvs, &mut translate),
+            Outcome::Txn(reply) => leases_of_txn_reply(reply, &mut translate),
+            Outcome::LeaseGrant(reply) => translate(&mut reply.id),
+            Outcome::LeaseKeepAlive(reply) => translate(&mut reply.id),
+            Outcome::LeaseTimeToLive(reply) => translate(&mut reply.id),
+            Outcome::LeaseLeases(reply) => {
                 for lease in &mut reply.leases {
                     translate(&mut lease.id);
                 }
             }
-            Answer::Told(text) if text.contains("\"lease\":") => {
-                for (id, name) in &self.name_of {
-                    *text = text.replace(&format!("\"{id}\""), &format!("\"{name}\""));
+            Outcome::Text(text) if text.contains("\"lease\":") => {
+                for (id, alias) in &self.alias_of {
+                    *text = text.replace(&format!("\"{id}\""), &format!("\"{alias}\""));
                 }
             }
-            Answer::Settled(received) => {
+            Outcome::Settled(received) => {
                 for event in received.iter_mut().flat_map(|one| &mut one.events) {
                     leases_of_event(event, &mut translate);
                 }

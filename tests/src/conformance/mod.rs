@@ -3,12 +3,12 @@
 //!
 //! A *sequence* is determined by its seed: two new servers with one member each, and a number of
 //! operations through gRPC, through the JSON gateway, and as command lines of `etcdctl` and
-//! `coracle ctl`; some sequences include sessions with authentication. [`everything`] combines the
-//! operations that [`generate`] and [`auth`] choose, [`server`] carries them out, and
-//! [`mod@normalise`] removes what may differ. The first difference ends the sequence with a report
-//! that contains the seed, the operation and both responses. Watch events are compared when the
-//! sequence *settles*: a *tape*, which is a watcher of all keys, shows how many events each other
-//! watcher must receive.
+//! `coracle ctl`; some sequences include sessions with authentication. [`mixed`] combines the
+//! operations that [`generate`] and [`auth`] choose, [`server`] executes them, and
+//! [`mod@normalise`] removes the permitted differences. The first difference ends the sequence with
+//! a report that contains the seed, the operation and both responses. Watch events are compared
+//! when the sequence *settles*, that is, waits for all watchers to catch up. The [`event_log`], a
+//! watcher of all keys, determines how many events each other watcher must receive.
 //!
 //! The reference is etcd 3.5.1. Where Coracle deliberately behaves like a newer release, the
 //! difference is listed in `docs/differences.md` and handled in [`mod@normalise`] or
@@ -16,20 +16,20 @@
 
 pub mod auth;
 pub mod coverage;
-pub mod dice;
 pub mod documented;
-pub mod everything;
+pub mod event_log;
 pub mod gateways;
 pub mod generate;
 pub mod json;
 pub mod leases;
+pub mod mixed;
 pub mod model;
 pub mod normalise;
 pub mod operation;
 pub mod ranges;
+pub mod rng;
 pub mod scenarios;
 pub mod server;
-pub mod tape;
 pub mod watch;
 
 use std::collections::VecDeque;
@@ -42,24 +42,24 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::time::sleep;
 
 use crate::cli::Program;
-use crate::cluster::{Cluster, Kind};
-use crate::member::LONG_ELECTIONS;
+use crate::cluster::{Cluster, ServerKind};
+use crate::member::LONG_ELECTION_TIMEOUT;
 use coverage::Coverage;
-use dice::Dice;
-use everything::Everything;
+use event_log::EventLog;
 use generate::{STREAMS, hashes_comparable};
+use mixed::MixedGenerator;
 use model::Model;
 use normalise::normalise;
-use operation::{Answer, Operation};
+use operation::{Operation, Outcome};
+use rng::Rng;
 use server::Server;
-use tape::Tape;
 
 /// Flags of the servers in a sequence. The long election timeout raises the minimum TTL of a lease
 /// to 8 s, so that no lease expires between two operations.
 const FLAGS: [&str; 5] = [
     "--unsafe-no-fsync",
     "--heartbeat-interval=100",
-    LONG_ELECTIONS,
+    LONG_ELECTION_TIMEOUT,
     "--log-level=error",
     "--max-txn-ops=128",
 ];
@@ -87,11 +87,12 @@ pub enum Protocol {
 /// Runs the sequence of `seed` against new servers; returns its statistics.
 ///
 /// # Errors
-/// At the first difference between etcd and `subject`, with everything that is needed to repeat it.
-pub fn run_sequence(subject: Kind, seed: u64, operations: usize) -> Result<Coverage> {
-    let mut generator = Everything::new(seed);
+/// At the first difference between etcd and `subject`, with everything that is needed to reproduce
+/// it.
+pub fn run_sequence(subject: ServerKind, seed: u64, operations: usize) -> Result<Coverage> {
+    let mut generator = MixedGenerator::new(seed);
     let mut left = operations;
-    let protocols = Some(Dice::new(seed.rotate_left(32)));
+    let protocols = Some(Rng::new(seed.rotate_left(32)));
     compare(subject, protocols, &format!("seed {seed}"), hashes_comparable(seed), |model| {
         if left == 0 && generator.may_end() {
             return None;
@@ -105,22 +106,26 @@ pub fn run_sequence(subject: Kind, seed: u64, operations: usize) -> Result<Cover
 ///
 /// # Errors
 /// Like [`run_sequence`].
-pub fn run_scenario(subject: Kind, name: &str, operations: Vec<Operation>) -> Result<Coverage> {
+pub fn run_scenario(
+    subject: ServerKind,
+    name: &str,
+    operations: Vec<Operation>,
+) -> Result<Coverage> {
     let mut operations = operations.into_iter();
     compare(subject, None, name, false, |_| operations.next())
 }
 
-/// Carries out the operations that `next` chooses on new servers. With `protocols`, some of them
-/// are sent as JSON.
+/// Executes the operations that `next` chooses on new servers. With `protocols`, some of them are
+/// sent as JSON.
 fn compare(
-    subject: Kind,
-    protocols: Option<Dice>,
+    subject: ServerKind,
+    protocols: Option<Rng>,
     name: &str,
     hashes_comparable: bool,
     mut next: impl FnMut(&Model) -> Option<Operation>,
 ) -> Result<Coverage> {
     let (reference, subject_cluster) = thread::scope(|scope| {
-        let reference = scope.spawn(|| Cluster::start_with(Kind::Etcd, 1, &FLAGS));
+        let reference = scope.spawn(|| Cluster::start_with(ServerKind::Etcd, 1, &FLAGS));
         let subject = Cluster::start_with(subject, 1, &FLAGS);
         (reference.join().expect("starting a cluster does not panic"), subject)
     });
@@ -132,7 +137,7 @@ fn compare(
             subject: Server::connect("the subject", &subject_cluster, STREAMS + 1).await?,
             subject_kind: subject,
             model: Model::new(),
-            tape: Tape::new(),
+            event_log: EventLog::new(),
             coverage: Coverage::default(),
             recent: VecDeque::new(),
             protocols,
@@ -150,14 +155,14 @@ fn compare(
 struct Comparison {
     reference: Server,
     subject: Server,
-    subject_kind: Kind,
+    subject_kind: ServerKind,
     model: Model,
-    tape: Tape,
+    event_log: EventLog,
     coverage: Coverage,
     /// The last operations, with the reference's responses.
-    recent: VecDeque<(usize, Operation, Answer)>,
+    recent: VecDeque<(usize, Operation, Outcome)>,
     /// Chooses between gRPC and JSON; `None` for gRPC only.
-    protocols: Option<Dice>,
+    protocols: Option<Rng>,
     hashes_comparable: bool,
     /// The number of differences that were printed without ending the sequence ([`KEEP_GOING`]).
     differences: usize,
@@ -169,7 +174,7 @@ impl Comparison {
         name: &str,
         next: &mut impl FnMut(&Model) -> Option<Operation>,
     ) -> Result<Coverage> {
-        self.tape.start(&mut self.reference, &mut self.subject).await?;
+        self.event_log.start(&mut self.reference, &mut self.subject).await?;
         let mut index = 0;
         while let Some(operation) = next(&self.model) {
             self.step(index, operation).await.with_context(|| self.report(name, index))?;
@@ -182,20 +187,20 @@ impl Comparison {
     }
 
     async fn step(&mut self, index: usize, operation: Operation) -> Result<()> {
-        let in_json = self.protocols.as_mut().is_some_and(|dice| dice.percent(JSON_PERCENT));
+        let in_json = self.protocols.as_mut().is_some_and(|rng| rng.percent(JSON_PERCENT));
         let protocol = if in_json { Protocol::Json } else { Protocol::Grpc };
-        let known = documented::answer(&operation, self.model.revision);
-        if known.is_some() && self.subject_kind == Kind::Etcd {
+        let known = documented::response(&operation, self.model.revision);
+        if known.is_some() && self.subject_kind == ServerKind::Etcd {
             return Ok(());
         }
         let (mut expected, mut actual) = match known {
             Some(known) => (known, self.subject.execute(&operation, protocol).await?),
-            None => self.both(&operation, protocol).await?,
+            None => self.execute_on_both(&operation, protocol).await?,
         };
         if protocol == Protocol::Json {
-            self.coverage.in_json();
+            self.coverage.count_json();
         }
-        self.name_lease(&mut expected, &mut actual, &operation);
+        self.alias_lease(&mut expected, &mut actual, &operation);
         if self.hashes_comparable && matches!(operation, Operation::HashKv(_)) {
             self.compare_hashes(index, &operation, &mut expected, &actual).await?;
         }
@@ -203,7 +208,7 @@ impl Comparison {
         normalise(&operation, &mut actual);
         if expected != actual {
             let [expected, actual] = around_difference(&expected, &actual);
-            let request = shortened(&format!("{operation:?}"));
+            let request = truncated(&format!("{operation:?}"));
             let difference =
                 format!("  etcd answers    {expected}\n  subject answers {actual}\n  to {request}");
             if env::var_os(KEEP_GOING).is_none() {
@@ -213,7 +218,7 @@ impl Comparison {
             self.differences += 1;
         }
         self.coverage.count(&operation, &expected);
-        self.tape.follow(&operation, &expected, &self.model);
+        self.event_log.track(&operation, &expected, &self.model);
         self.observe(&operation, &mut expected);
         self.recent.push_back((index, operation, expected));
         if self.recent.len() > CONTEXT {
@@ -229,11 +234,13 @@ impl Comparison {
         &mut self,
         index: usize,
         operation: &Operation,
-        expected: &mut Answer,
-        actual: &Answer,
+        expected: &mut Outcome,
+        actual: &Outcome,
     ) -> Result<()> {
         for attempt in 1..=HASH_ATTEMPTS {
-            let (Answer::HashKv(one), Answer::HashKv(other)) = (&*expected, actual) else { break };
+            let (Outcome::HashKv(one), Outcome::HashKv(other)) = (&*expected, actual) else {
+                break;
+            };
             if one.hash == other.hash {
                 self.coverage.hashes.0 += 1;
                 break;
@@ -250,46 +257,46 @@ impl Comparison {
     }
 
     /// The responses of both servers.
-    async fn both(
+    async fn execute_on_both(
         &mut self,
         operation: &Operation,
         protocol: Protocol,
-    ) -> Result<(Answer, Answer)> {
+    ) -> Result<(Outcome, Outcome)> {
         let (reference, subject) = (&mut self.reference, &mut self.subject);
         match operation {
-            Operation::Settle => self.tape.settle(reference, subject, &self.model).await,
-            Operation::WatchInJson(request) => {
-                let due = self.tape.due(request, &self.model);
+            Operation::Settle => self.event_log.settle(reference, subject, &self.model).await,
+            Operation::JsonWatch(request) => {
+                let expectation = self.event_log.expectation(request, &self.model);
                 let (one, other) = tokio::join!(
-                    reference.watch_in_json(request.clone(), due),
-                    subject.watch_in_json(request.clone(), due)
+                    reference.json_watch(request.clone(), expectation),
+                    subject.json_watch(request.clone(), expectation)
                 );
-                let told = |server: &Server, (created, received)| {
-                    let mut events = Answer::Settled(vec![received]);
+                let to_text = |server: &Server, (created, received)| {
+                    let mut events = Outcome::Settled(vec![received]);
                     server.leases.from_server(&mut events);
                     normalise(operation, &mut events);
-                    let mut created = Answer::Watch(created);
+                    let mut created = Outcome::Watch(created);
                     normalise(operation, &mut created);
-                    Answer::Told(format!("{created:?} {events:?}"))
+                    Outcome::Text(format!("{created:?} {events:?}"))
                 };
                 let mut one = one?;
-                self.tape.correct(request, &self.model, &mut one.1);
-                Ok((told(reference, one), told(subject, other?)))
+                self.event_log.fill_prev_kvs(request, &self.model, &mut one.1);
+                Ok((to_text(reference, one), to_text(subject, other?)))
             }
-            Operation::Line { line, programs, says } => {
-                let answers = thread::scope(|scope| {
-                    let expected = scope.spawn(|| reference.run(programs[0], line, says));
-                    let actual = subject.run(programs[1], line, says);
+            Operation::Line { line, programs, equivalent } => {
+                let outcomes = thread::scope(|scope| {
+                    let expected = scope.spawn(|| reference.run(programs[0], line, equivalent));
+                    let actual = subject.run(programs[1], line, equivalent);
                     (expected.join().expect("a line does not panic"), actual)
                 });
-                let answers = [answers.0?, answers.1?];
+                let outcomes = [outcomes.0?, outcomes.1?];
                 // Where etcdctl itself crashes there is nothing to compare.
-                let crashed = |(program, answer): (&Program, &Answer)| {
-                    *program == Program::Etcdctl && has_crashed(answer)
+                let crashed = |(program, outcome): (&Program, &Outcome)| {
+                    *program == Program::Etcdctl && has_crashed(outcome)
                 };
-                match programs.iter().zip(&answers).any(crashed) {
-                    true => Ok((Answer::Done, Answer::Done)),
-                    false => Ok(answers.into()),
+                match programs.iter().zip(&outcomes).any(crashed) {
+                    true => Ok((Outcome::Done, Outcome::Done)),
+                    false => Ok(outcomes.into()),
                 }
             }
             operation => {
@@ -305,25 +312,25 @@ impl Comparison {
         }
     }
 
-    /// Updates the model. From the output of commands it only learns whether they succeeded.
-    fn observe(&mut self, operation: &Operation, answer: &mut Answer) {
+    /// Updates the model. For a command line, only its success or failure is used.
+    fn observe(&mut self, operation: &Operation, outcome: &mut Outcome) {
         match operation {
-            Operation::Line { says, .. } if answer.is_ok() => {
-                self.model.observe(says, &mut Answer::Done);
+            Operation::Line { equivalent, .. } if outcome.is_ok() => {
+                self.model.observe(equivalent, &mut Outcome::Done);
             }
             Operation::Line { .. } => {}
-            operation => self.model.observe(operation, answer),
+            operation => self.model.observe(operation, outcome),
         }
     }
 
-    /// Names a lease whose id the servers have just chosen.
-    fn name_lease(&mut self, expected: &mut Answer, actual: &mut Answer, operation: &Operation) {
-        let name = self.model.next_lease_name;
+    /// Assigns an alias to a lease whose id the servers have just chosen.
+    fn alias_lease(&mut self, expected: &mut Outcome, actual: &mut Outcome, operation: &Operation) {
+        let name = self.model.next_lease_alias;
         match (operation, expected, actual) {
             (
                 Operation::LeaseGrant(request),
-                Answer::LeaseGrant(one),
-                Answer::LeaseGrant(other),
+                Outcome::LeaseGrant(one),
+                Outcome::LeaseGrant(other),
             ) if request.id == 0 => {
                 for (server, id) in [(&mut self.reference, one), (&mut self.subject, other)] {
                     server.leases.learn(name, id.id);
@@ -348,34 +355,35 @@ impl Comparison {
              before it:\n",
             self.model.revision, self.model.compacted
         );
-        for (index, operation, answer) in &self.recent {
-            let _ = writeln!(report, "  {index}: {}", shortened(&format!("{operation:?}")));
-            let _ = writeln!(report, "      → {}", shortened(&format!("{answer:?}")));
+        for (index, operation, outcome) in &self.recent {
+            let _ = writeln!(report, "  {index}: {}", truncated(&format!("{operation:?}")));
+            let _ = writeln!(report, "      → {}", truncated(&format!("{outcome:?}")));
         }
         report
     }
 }
 
 /// Whether a Go program printed a panic.
-fn has_crashed(answer: &Answer) -> bool {
-    matches!(answer, Answer::Printed(lines) if lines.iter().any(|line| line.starts_with("panic: ")))
+fn has_crashed(outcome: &Outcome) -> bool {
+    let Outcome::CommandOutput(lines) = outcome else { return false };
+    lines.iter().any(|line| line.starts_with("panic: "))
 }
 
-/// Shortens long texts; some values have several megabytes.
-fn shortened(text: &str) -> String {
-    const LONGEST: usize = 4_000;
-    match text.char_indices().nth(LONGEST) {
+/// Truncates long strings; some values are several megabytes long.
+fn truncated(text: &str) -> String {
+    const MAX_CHARS: usize = 4_000;
+    match text.char_indices().nth(MAX_CHARS) {
         Some((cut, _)) => format!("{}…", &text[..cut]),
         None => text.to_string(),
     }
 }
 
-/// Both answers as text. Long ones begin shortly before their first difference.
-fn around_difference(expected: &Answer, actual: &Answer) -> [String; 2] {
+/// Formats both responses. Long ones start shortly before their first difference.
+fn around_difference(expected: &Outcome, actual: &Outcome) -> [String; 2] {
     const BEFORE: usize = 2_000;
-    let texts = [expected, actual].map(|answer| format!("{answer:?}"));
+    let texts = [expected, actual].map(|outcome| format!("{outcome:?}"));
     let equal = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
     let skipped = equal.saturating_sub(BEFORE);
     let mark = if skipped > 0 { "…" } else { "" };
-    texts.map(|text| format!("{mark}{}", shortened(&String::from_iter(text.chars().skip(skipped)))))
+    texts.map(|text| format!("{mark}{}", truncated(&String::from_iter(text.chars().skip(skipped)))))
 }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 
-use super::leases::FIRST_NAME;
-use super::operation::{Answer, Operation};
+use super::leases::FIRST_ALIAS;
+use super::operation::{Operation, Outcome};
 use super::ranges;
 
 /// An approximation of the state after the operations so far.
@@ -26,8 +26,8 @@ pub struct Model {
     pub watchers: BTreeSet<(usize, i64)>,
     /// The highest start revision of a stream's watchers.
     pub highest_start: BTreeMap<usize, i64>,
-    /// The name of the next lease whose id the servers choose.
-    pub next_lease_name: i64,
+    /// The alias of the next lease whose id the servers choose.
+    pub next_lease_alias: i64,
 }
 
 impl Model {
@@ -41,26 +41,26 @@ impl Model {
             leases: BTreeSet::new(),
             watchers: BTreeSet::new(),
             highest_start: BTreeMap::new(),
-            next_lease_name: FIRST_NAME,
+            next_lease_alias: FIRST_ALIAS,
         }
     }
 
     /// Updates the model with an operation and the reference's response.
-    pub fn observe(&mut self, operation: &Operation, answer: &mut Answer) {
+    pub fn observe(&mut self, operation: &Operation, outcome: &mut Outcome) {
         if let Operation::WatchReset { stream } = operation {
             self.watchers.retain(|watcher| watcher.0 != *stream);
             self.highest_start.remove(stream);
         }
-        if let Answer::Settled(received) = answer {
+        if let Outcome::Settled(received) = outcome {
             for one in received.iter().filter(|one| one.canceled.is_some()) {
                 self.watchers.remove(&(one.stream, one.watch_id));
             }
         }
-        if !answer.is_ok() {
+        if !outcome.is_ok() {
             return;
         }
         // The revision in the header of membership responses is 0.
-        if let Some(header) = answer.header_mut() {
+        if let Some(header) = outcome.header_mut() {
             self.revision = self.revision.max(header.revision);
         }
         match operation {
@@ -76,8 +76,8 @@ impl Model {
             }
             Operation::LeaseGrant(grant) => {
                 if grant.id == 0 {
-                    self.leases.insert(self.next_lease_name);
-                    self.next_lease_name += 1;
+                    self.leases.insert(self.next_lease_alias);
+                    self.next_lease_alias += 1;
                 } else {
                     self.leases.insert(grant.id);
                 }
@@ -86,7 +86,7 @@ impl Model {
                 self.leases.remove(&revoke.id);
             }
             Operation::WatchCreate { stream, request } => {
-                self.observe_watch(*stream, request, answer)
+                self.observe_watch(*stream, request, outcome)
             }
             Operation::WatchCancel { stream, watch_id } => {
                 self.watchers.remove(&(*stream, *watch_id));
@@ -100,8 +100,8 @@ impl Model {
         self.highest_start.get(&stream).is_some_and(|start| *start > self.revision)
     }
 
-    fn observe_watch(&mut self, stream: usize, request: &WatchCreateRequest, answer: &Answer) {
-        if let Answer::Watch(created) = answer {
+    fn observe_watch(&mut self, stream: usize, request: &WatchCreateRequest, outcome: &Outcome) {
+        if let Outcome::Watch(created) = outcome {
             self.watchers.insert((stream, created.watch_id));
             let highest = self.highest_start.entry(stream).or_default();
             *highest = request.start_revision.max(*highest);

@@ -1,4 +1,4 @@
-//! Makes equal what two correct servers may answer differently.
+//! Normalises the parts of a response in which two correct servers may differ.
 //!
 //! There are three kinds of such differences: identities (ids, terms, sizes, versions), orders that
 //! etcd does not define (equal elements in a sorted range, lists of leases and of keys), and the
@@ -8,56 +8,55 @@
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::KeyValue;
 
-use super::leases::FIRST_NAME;
-use super::operation::{Answer, Operation};
+use super::leases::FIRST_ALIAS;
+use super::operation::{Operation, Outcome};
 
-/// The beginning of the text with which a transport rejects a message; the message's length
-/// follows.
+/// The prefix of the transport's error for an oversized message; the message's length follows.
 const TOO_LARGE: &str = "grpc: received message larger than max (";
 
-/// How much the remaining times of a lease may differ, in seconds: more than any sequence takes.
+/// How much the remaining TTLs of a lease may differ, in seconds: more than any sequence takes.
 const TTL_SLACK: i64 = 500;
 
 /// Makes the response to `operation` comparable.
-pub fn normalise(operation: &Operation, answer: &mut Answer) {
-    if let Some(header) = answer.header_mut() {
+pub fn normalise(operation: &Operation, outcome: &mut Outcome) {
+    if let Some(header) = outcome.header_mut() {
         normalise_header(header);
     }
-    match (operation, answer) {
-        (Operation::Range(request), Answer::Range(reply)) => order_ties(request, reply),
-        (Operation::Txn(request), Answer::Txn(reply)) => normalise_txn(request, reply),
-        (_, Answer::LeaseTimeToLive(reply)) => {
+    match (operation, outcome) {
+        (Operation::Range(request), Outcome::Range(reply)) => sort_ties(request, reply),
+        (Operation::Txn(request), Outcome::Txn(reply)) => normalise_txn(request, reply),
+        (_, Outcome::LeaseTimeToLive(reply)) => {
             if reply.ttl <= reply.granted_ttl && reply.ttl + TTL_SLACK > reply.granted_ttl {
                 reply.ttl = reply.granted_ttl;
             }
             reply.keys.sort();
         }
-        (_, Answer::LeaseLeases(reply)) => reply.leases.sort_by_key(|lease| lease.id),
-        (_, Answer::HashKv(reply)) => {
+        (_, Outcome::LeaseLeases(reply)) => reply.leases.sort_by_key(|lease| lease.id),
+        (_, Outcome::HashKv(reply)) => {
             // Hashes are compared separately (see `Coverage::hashes`). The response contains their
             // revision since etcd 3.6.
             reply.hash = 0;
             reply.hash_revision = 0;
         }
-        (_, Answer::Status(reply)) => normalise_status(reply),
-        (_, Answer::MemberList(reply)) => normalise_members(&mut reply.members),
-        (_, Answer::MemberAdd(reply)) => normalise_members(&mut reply.members),
-        (_, Answer::MemberRemove(reply)) => normalise_members(&mut reply.members),
-        (_, Answer::MemberUpdate(reply)) => normalise_members(&mut reply.members),
-        (_, Answer::MemberPromote(reply)) => normalise_members(&mut reply.members),
-        (_, Answer::Alarm(reply)) => {
+        (_, Outcome::Status(reply)) => normalise_status(reply),
+        (_, Outcome::MemberList(reply)) => normalise_members(&mut reply.members),
+        (_, Outcome::MemberAdd(reply)) => normalise_members(&mut reply.members),
+        (_, Outcome::MemberRemove(reply)) => normalise_members(&mut reply.members),
+        (_, Outcome::MemberUpdate(reply)) => normalise_members(&mut reply.members),
+        (_, Outcome::MemberPromote(reply)) => normalise_members(&mut reply.members),
+        (_, Outcome::Alarm(reply)) => {
             for alarm in &mut reply.alarms {
                 alarm.member_id = alarm.member_id.min(1);
             }
         }
         // The length includes the lease's id, which each server chose itself.
-        (Operation::Put(request), Answer::Error { message, .. })
-            if request.lease >= FIRST_NAME && message.starts_with(TOO_LARGE) =>
+        (Operation::Put(request), Outcome::Error { message, .. })
+            if request.lease >= FIRST_ALIAS && message.starts_with(TOO_LARGE) =>
         {
             let limit = message.split_once(" vs. ").map_or("", |(_, limit)| limit).to_owned();
             *message = format!("{TOO_LARGE}0 vs. {limit}");
         }
-        (_, Answer::Settled(received)) => {
+        (_, Outcome::Settled(received)) => {
             for canceled in received.iter_mut().filter_map(|one| one.canceled.as_mut()) {
                 canceled.header.as_mut().into_iter().for_each(normalise_header);
             }
@@ -66,7 +65,7 @@ pub fn normalise(operation: &Operation, answer: &mut Answer) {
     }
 }
 
-/// Keeps only whether the ids are set.
+/// Reduces the ids and the term to whether they are non-zero.
 fn normalise_header(header: &mut ResponseHeader) {
     header.cluster_id = header.cluster_id.min(1);
     header.member_id = header.member_id.min(1);
@@ -103,7 +102,7 @@ fn normalise_txn(request: &TxnRequest, reply: &mut TxnResponse) {
             (
                 Some(request_op::Request::RequestRange(request)),
                 Some(response_op::Response::ResponseRange(reply)),
-            ) => order_ties(request, reply),
+            ) => sort_ties(request, reply),
             (
                 Some(request_op::Request::RequestTxn(request)),
                 Some(response_op::Response::ResponseTxn(reply)),
@@ -116,7 +115,7 @@ fn normalise_txn(request: &TxnRequest, reply: &mut TxnResponse) {
 /// etcd sorts with an unstable algorithm: equal elements may be returned in any order, and a limit
 /// may omit any of them. Sorts equal elements by key, and removes them if a limit omits some of
 /// them.
-fn order_ties(request: &RangeRequest, reply: &mut RangeResponse) {
+fn sort_ties(request: &RangeRequest, reply: &mut RangeResponse) {
     let target = request.sort_target();
     if target == range_request::SortTarget::Key {
         return;

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::Event;
 
-use super::auth::Ask;
+use super::auth::AuthCall;
 use crate::cli::{Line, Program};
 
-/// One step of a sequence. Leases have names that are valid for both servers (see
+/// One step of a sequence. Leases have aliases that are valid for both servers (see
 /// [`super::leases`]). Watch streams have numbers, and [`Operation::Settle`] waits for them.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
@@ -47,37 +47,37 @@ pub enum Operation {
     WatchProgress {
         stream: usize,
     },
-    /// Ends the stream with all its watchers and opens a new one.
+    /// Closes the stream with all its watchers and opens a new one.
     WatchReset {
         stream: usize,
     },
-    /// Reads the key until it does not exist, and returns the last response; for leases that
-    /// expire.
+    /// Polls the key until it no longer exists, and returns the last response. Used to wait for a
+    /// lease to expire.
     AwaitAbsence(Bytes),
     /// Waits until every watcher has received all its events, and compares them.
     Settle,
     /// Watches past revisions through the JSON gateway; only after settling.
-    WatchInJson(WatchCreateRequest),
-    /// A command line that requests the operation `says`. The first program runs it at the
-    /// reference, the second one at Coracle.
+    JsonWatch(WatchCreateRequest),
+    /// A command line that performs the operation `equivalent`. The first program runs it against
+    /// the reference, the second against Coracle.
     Line {
         line: Line,
         programs: [Program; 2],
-        says: Box<Operation>,
+        equivalent: Box<Operation>,
     },
     /// A request of a user while authentication is enabled.
-    Ask {
-        asker: String,
-        ask: Ask,
+    Auth {
+        caller: String,
+        call: AuthCall,
     },
 }
 
-/// Is replaced by the peer URL of the server that receives the request.
+/// A placeholder for the peer URL of the server that receives the request.
 pub const OWN_PEER_URL: &str = "own-peer-url";
 
 /// A response in comparable form.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Outcome {
     Range(RangeResponse),
     Put(PutResponse),
     DeleteRange(DeleteRangeResponse),
@@ -107,9 +107,10 @@ pub enum Answer {
     /// What each watcher received since the last settling, with its stream and watch id.
     Settled(Vec<Received>),
     /// The masked output of a command; the last line is the exit code.
-    Printed(Vec<String>),
-    /// The response to [`Operation::Ask`] as JSON, without what differs between servers.
-    Told(String),
+    CommandOutput(Vec<String>),
+    /// The normalised response to [`Operation::Auth`] as JSON, or to [`Operation::JsonWatch`] in
+    /// debug format.
+    Text(String),
     Error {
         code: i32,
         message: String,
@@ -125,46 +126,46 @@ pub struct Received {
     pub canceled: Option<WatchResponse>,
 }
 
-impl Answer {
+impl Outcome {
     /// The response's header, if it has one.
     pub fn header_mut(&mut self) -> Option<&mut ResponseHeader> {
         match self {
-            Answer::Range(reply) => reply.header.as_mut(),
-            Answer::Put(reply) => reply.header.as_mut(),
-            Answer::DeleteRange(reply) => reply.header.as_mut(),
-            Answer::Txn(reply) => reply.header.as_mut(),
-            Answer::Compact(reply) => reply.header.as_mut(),
-            Answer::LeaseGrant(reply) => reply.header.as_mut(),
-            Answer::LeaseRevoke(reply) => reply.header.as_mut(),
-            Answer::LeaseKeepAlive(reply) => reply.header.as_mut(),
-            Answer::LeaseTimeToLive(reply) => reply.header.as_mut(),
-            Answer::LeaseLeases(reply) => reply.header.as_mut(),
-            Answer::HashKv(reply) => reply.header.as_mut(),
-            Answer::Status(reply) => reply.header.as_mut(),
-            Answer::Defragment(reply) => reply.header.as_mut(),
-            Answer::MemberList(reply) => reply.header.as_mut(),
-            Answer::MemberAdd(reply) => reply.header.as_mut(),
-            Answer::MemberRemove(reply) => reply.header.as_mut(),
-            Answer::MemberUpdate(reply) => reply.header.as_mut(),
-            Answer::MemberPromote(reply) => reply.header.as_mut(),
-            Answer::MoveLeader(reply) => reply.header.as_mut(),
-            Answer::Alarm(reply) => reply.header.as_mut(),
-            Answer::Watch(reply) => reply.header.as_mut(),
-            Answer::Progress(_)
-            | Answer::Done
-            | Answer::Settled(_)
-            | Answer::Printed(_)
-            | Answer::Told(_)
-            | Answer::Error { .. } => None,
+            Outcome::Range(reply) => reply.header.as_mut(),
+            Outcome::Put(reply) => reply.header.as_mut(),
+            Outcome::DeleteRange(reply) => reply.header.as_mut(),
+            Outcome::Txn(reply) => reply.header.as_mut(),
+            Outcome::Compact(reply) => reply.header.as_mut(),
+            Outcome::LeaseGrant(reply) => reply.header.as_mut(),
+            Outcome::LeaseRevoke(reply) => reply.header.as_mut(),
+            Outcome::LeaseKeepAlive(reply) => reply.header.as_mut(),
+            Outcome::LeaseTimeToLive(reply) => reply.header.as_mut(),
+            Outcome::LeaseLeases(reply) => reply.header.as_mut(),
+            Outcome::HashKv(reply) => reply.header.as_mut(),
+            Outcome::Status(reply) => reply.header.as_mut(),
+            Outcome::Defragment(reply) => reply.header.as_mut(),
+            Outcome::MemberList(reply) => reply.header.as_mut(),
+            Outcome::MemberAdd(reply) => reply.header.as_mut(),
+            Outcome::MemberRemove(reply) => reply.header.as_mut(),
+            Outcome::MemberUpdate(reply) => reply.header.as_mut(),
+            Outcome::MemberPromote(reply) => reply.header.as_mut(),
+            Outcome::MoveLeader(reply) => reply.header.as_mut(),
+            Outcome::Alarm(reply) => reply.header.as_mut(),
+            Outcome::Watch(reply) => reply.header.as_mut(),
+            Outcome::Progress(_)
+            | Outcome::Done
+            | Outcome::Settled(_)
+            | Outcome::CommandOutput(_)
+            | Outcome::Text(_)
+            | Outcome::Error { .. } => None,
         }
     }
 
     /// Whether the operation succeeded.
     pub fn is_ok(&self) -> bool {
         match self {
-            Answer::Error { .. } => false,
-            Answer::Watch(reply) => !(reply.created && reply.canceled),
-            Answer::Printed(lines) => lines.last().is_some_and(|line| line == "exit 0"),
+            Outcome::Error { .. } => false,
+            Outcome::Watch(reply) => !(reply.created && reply.canceled),
+            Outcome::CommandOutput(lines) => lines.last().is_some_and(|line| line == "exit 0"),
             _ => true,
         }
     }

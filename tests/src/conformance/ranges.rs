@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn convention() {
+    fn range_end_follows_etcds_convention() {
         assert!(contains(b"a", b"", b"a") && !contains(b"a", b"", b"ab"));
         assert!(contains(b"a", b"\0", b"\xff") && !contains(b"b", b"\0", b"a"));
         assert!(contains(b"a", b"c", b"b") && !contains(b"a", b"c", b"c"));

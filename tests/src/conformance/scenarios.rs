@@ -7,7 +7,7 @@ use super::operation::Operation;
 
 /// The start of a range of all keys.
 const EVERYTHING: &[u8] = b"\0";
-/// The length of a value of which two exceed the transport's limit for one watch response.
+/// A value size such that two values exceed the transport's limit for one watch response.
 const LARGE: usize = 1_100_000;
 
 fn put(key: &'static str, value: impl Into<Bytes>, lease: i64) -> Operation {

@@ -1,4 +1,4 @@
-//! The clients for one server, which carry out the operations.
+//! The clients for one server, which execute the operations.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -9,13 +9,13 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
 use super::Protocol;
-use super::auth::TokenHolders;
+use super::auth::AuthSession;
 use super::json::JsonClient;
-use super::leases::LeaseNames;
-use super::operation::{Answer, OWN_PEER_URL, Operation, Received};
-use super::watch::{Due, WatchStream};
+use super::leases::LeaseAliases;
+use super::operation::{OWN_PEER_URL, Operation, Outcome, Received};
+use super::watch::{Expectation, WatchStream};
 use crate::cli::{Line, Program, Shell};
-use crate::cluster::{Cluster, await_last_change};
+use crate::cluster::{Cluster, wait_for_membership_change};
 use crate::grpc::{ClusterClient, KvClient, LeaseClient, MaintenanceClient};
 use crate::wait::{DEADLINE, eventually_async};
 
@@ -31,14 +31,14 @@ pub struct Server {
     address: String,
     peer_url: String,
     member_id: u64,
-    /// The ids of this server for the leases whose ids the servers chose.
-    pub leases: LeaseNames,
+    /// Maps lease aliases to the ids that this server chose.
+    pub leases: LeaseAliases,
     /// The last compacted revision.
     compacted: Option<i64>,
     json: JsonClient,
     /// Runs command lines against this server.
     pub shell: Shell,
-    token_holders: TokenHolders,
+    auth_session: AuthSession,
     streams: Vec<WatchStream>,
 }
 
@@ -61,11 +61,11 @@ impl Server {
             address: cluster.client_address(0),
             peer_url: format!("http://{}", cluster.peer_address(0)),
             member_id: 0,
-            leases: LeaseNames::default(),
+            leases: LeaseAliases::default(),
             compacted: None,
             json: JsonClient::new(cluster)?,
             shell: Shell::new(cluster)?,
-            token_holders: TokenHolders::new(cluster).await?,
+            auth_session: AuthSession::new(cluster).await?,
             streams: (0..streams).map(|_| WatchStream::open(watch_channel.clone())).collect(),
             channel: watch_channel,
         };
@@ -74,51 +74,56 @@ impl Server {
         Ok(clients)
     }
 
-    /// Carries out `operation`; returns the response with leases under their common names.
+    /// Executes `operation`; returns the response with lease ids replaced by their aliases.
     ///
     /// # Errors
     /// If the response violates the protocol. An error response is a normal result.
-    pub async fn execute(&mut self, operation: &Operation, protocol: Protocol) -> Result<Answer> {
+    pub async fn execute(&mut self, operation: &Operation, protocol: Protocol) -> Result<Outcome> {
         let mut operation = operation.clone();
         self.leases.to_server(&mut operation);
         let picks_id = matches!(&operation, Operation::LeaseGrant(request) if request.id == 0);
-        let mut answer = match operation {
+        let mut outcome = match operation {
             Operation::WatchCreate { .. }
             | Operation::WatchCancel { .. }
             | Operation::WatchProgress { .. }
             | Operation::WatchReset { .. } => self.execute_watch(operation).await?,
             Operation::AwaitAbsence(key) => self.await_absence(key).await?,
-            Operation::Ask { asker, ask } => {
-                self.token_holders.answer(protocol, &asker, &ask).await?
+            Operation::Auth { caller, call } => {
+                self.auth_session.execute(protocol, &caller, &call).await?
             }
-            operation => self.call_in_turn(operation, protocol).await?,
+            operation => self.call_when_ready(operation, protocol).await?,
         };
-        // A lease whose id the server has just chosen has no name yet.
+        // A lease whose id the server has just chosen has no alias yet.
         if !picks_id {
-            self.leases.from_server(&mut answer);
+            self.leases.from_server(&mut outcome);
         }
-        Ok(answer)
+        Ok(outcome)
     }
 
-    /// Runs `line`, which requests the operation `says`, with `program`.
-    pub fn run(&mut self, program: Program, line: &Line, says: &Operation) -> Result<Answer> {
-        let printed = Answer::Printed(self.shell.run(program, line)?);
-        if let (Operation::Compact(request), true) = (says, printed.is_ok()) {
+    /// Runs `line`, which performs the operation `equivalent`, with `program`.
+    pub fn run(
+        &mut self,
+        program: Program,
+        line: &Line,
+        equivalent: &Operation,
+    ) -> Result<Outcome> {
+        let output = Outcome::CommandOutput(self.shell.run(program, line)?);
+        if let (Operation::Compact(request), true) = (equivalent, output.is_ok()) {
             self.compacted = Some(request.revision);
         }
-        Ok(printed)
+        Ok(output)
     }
 
-    /// Watches through the JSON gateway until everything that is `due` has been received; returns
-    /// the first response and the events of the others.
-    pub async fn watch_in_json(
+    /// Watches through the JSON gateway until `expectation` is met; returns the first response and
+    /// the events of the others.
+    pub async fn json_watch(
         &mut self,
         request: WatchCreateRequest,
-        due: Due,
+        expectation: Expectation,
     ) -> Result<(WatchResponse, Received)> {
-        let responses = self.json.watch(request, |responses| match due {
+        let responses = self.json.watch(request, |responses| match expectation {
             _ if responses.is_empty() => false,
-            Due::Events(count) => {
+            Expectation::Events(count) => {
                 responses.iter().map(|one| one.events.len()).sum::<usize>() >= count
             }
             _ => responses.iter().any(|response| response.canceled),
@@ -136,7 +141,11 @@ impl Server {
     }
 
     /// Makes a call. A membership change first waits until etcd would not drop it (DIFF-M2).
-    async fn call_in_turn(&mut self, operation: Operation, protocol: Protocol) -> Result<Answer> {
+    async fn call_when_ready(
+        &mut self,
+        operation: Operation,
+        protocol: Protocol,
+    ) -> Result<Outcome> {
         let may_be_dropped = matches!(
             operation,
             Operation::MemberAdd(_)
@@ -145,12 +154,12 @@ impl Server {
                 | Operation::MemberPromote(_)
         );
         if may_be_dropped {
-            await_last_change(&self.address)?;
+            wait_for_membership_change(&self.address)?;
         }
         self.call(operation, protocol).await
     }
 
-    async fn call(&mut self, operation: Operation, protocol: Protocol) -> Result<Answer> {
+    async fn call(&mut self, operation: Operation, protocol: Protocol) -> Result<Outcome> {
         let compaction = match &operation {
             Operation::Compact(request) => Some(request.revision),
             _ => None,
@@ -159,54 +168,56 @@ impl Server {
             Protocol::Json => self.json.call(&operation).await,
             Protocol::Grpc => None,
         };
-        let answer = match in_json {
-            Some(answer) => answer?,
-            None => self.call_in_grpc(operation).await,
+        let outcome = match in_json {
+            Some(outcome) => outcome?,
+            None => self.call_grpc(operation).await,
         };
-        if matches!(answer, Answer::Compact(_)) {
+        if matches!(outcome, Outcome::Compact(_)) {
             self.compacted = compaction;
         }
-        Ok(answer)
+        Ok(outcome)
     }
 
-    async fn call_in_grpc(&mut self, operation: Operation) -> Answer {
+    async fn call_grpc(&mut self, operation: Operation) -> Outcome {
         match operation {
-            Operation::Range(request) => answer(self.kv.range(request).await, Answer::Range),
-            Operation::Put(request) => answer(self.kv.put(request).await, Answer::Put),
+            Operation::Range(request) => to_outcome(self.kv.range(request).await, Outcome::Range),
+            Operation::Put(request) => to_outcome(self.kv.put(request).await, Outcome::Put),
             Operation::DeleteRange(request) => {
-                answer(self.kv.delete_range(request).await, Answer::DeleteRange)
+                to_outcome(self.kv.delete_range(request).await, Outcome::DeleteRange)
             }
-            Operation::Txn(request) => answer(self.kv.txn(request).await, Answer::Txn),
-            Operation::Compact(request) => answer(self.kv.compact(request).await, Answer::Compact),
+            Operation::Txn(request) => to_outcome(self.kv.txn(request).await, Outcome::Txn),
+            Operation::Compact(request) => {
+                to_outcome(self.kv.compact(request).await, Outcome::Compact)
+            }
             Operation::LeaseGrant(request) => {
-                answer(self.lease.lease_grant(request).await, Answer::LeaseGrant)
+                to_outcome(self.lease.lease_grant(request).await, Outcome::LeaseGrant)
             }
             Operation::LeaseRevoke(request) => {
-                answer(self.lease.lease_revoke(request).await, Answer::LeaseRevoke)
+                to_outcome(self.lease.lease_revoke(request).await, Outcome::LeaseRevoke)
             }
             Operation::LeaseKeepAlive(request) => self.keep_alive(request).await,
             Operation::LeaseTimeToLive(request) => {
-                answer(self.lease.lease_time_to_live(request).await, Answer::LeaseTimeToLive)
+                to_outcome(self.lease.lease_time_to_live(request).await, Outcome::LeaseTimeToLive)
             }
             Operation::LeaseLeases => {
                 let request = LeaseLeasesRequest {};
-                answer(self.lease.lease_leases(request).await, Answer::LeaseLeases)
+                to_outcome(self.lease.lease_leases(request).await, Outcome::LeaseLeases)
             }
             other => self.call_cluster(other).await,
         }
     }
 
-    async fn call_cluster(&mut self, operation: Operation) -> Answer {
+    async fn call_cluster(&mut self, operation: Operation) -> Outcome {
         match operation {
             Operation::HashKv(request) => {
-                answer(self.maintenance.hash_kv(request).await, Answer::HashKv)
+                to_outcome(self.maintenance.hash_kv(request).await, Outcome::HashKv)
             }
             Operation::Status => {
-                answer(self.maintenance.status(StatusRequest {}).await, Answer::Status)
+                to_outcome(self.maintenance.status(StatusRequest {}).await, Outcome::Status)
             }
             Operation::Defragment => {
                 let request = DefragmentRequest {};
-                answer(self.maintenance.defragment(request).await, Answer::Defragment)
+                to_outcome(self.maintenance.defragment(request).await, Outcome::Defragment)
             }
             Operation::Alarm { action, alarm } => {
                 let request = AlarmRequest {
@@ -214,77 +225,77 @@ impl Server {
                     member_id: self.member_id,
                     alarm: alarm as i32,
                 };
-                answer(self.maintenance.alarm(request).await, Answer::Alarm)
+                to_outcome(self.maintenance.alarm(request).await, Outcome::Alarm)
             }
             Operation::MoveLeader(request) => {
-                answer(self.maintenance.move_leader(request).await, Answer::MoveLeader)
+                to_outcome(self.maintenance.move_leader(request).await, Outcome::MoveLeader)
             }
             Operation::MemberList(request) => {
-                answer(self.cluster.member_list(request).await, Answer::MemberList)
+                to_outcome(self.cluster.member_list(request).await, Outcome::MemberList)
             }
             Operation::MemberAdd(mut request) => {
-                self.own_urls(&mut request.peer_ur_ls);
-                answer(self.cluster.member_add(request).await, Answer::MemberAdd)
+                self.substitute_peer_url(&mut request.peer_ur_ls);
+                to_outcome(self.cluster.member_add(request).await, Outcome::MemberAdd)
             }
             Operation::MemberRemove(request) => {
-                answer(self.cluster.member_remove(request).await, Answer::MemberRemove)
+                to_outcome(self.cluster.member_remove(request).await, Outcome::MemberRemove)
             }
             Operation::MemberUpdate(request) => {
-                answer(self.cluster.member_update(request).await, Answer::MemberUpdate)
+                to_outcome(self.cluster.member_update(request).await, Outcome::MemberUpdate)
             }
             Operation::MemberPromote(request) => {
-                answer(self.cluster.member_promote(request).await, Answer::MemberPromote)
+                to_outcome(self.cluster.member_promote(request).await, Outcome::MemberPromote)
             }
-            other => unreachable!("{other:?} is carried out elsewhere"),
+            other => unreachable!("{other:?} is executed elsewhere"),
         }
     }
 
-    fn own_urls(&self, urls: &mut [String]) {
+    fn substitute_peer_url(&self, urls: &mut [String]) {
         for url in urls.iter_mut().filter(|url| *url == OWN_PEER_URL) {
             *url = self.peer_url.clone();
         }
     }
 
     /// Renews a lease once, on a new stream.
-    async fn keep_alive(&mut self, request: LeaseKeepAliveRequest) -> Answer {
+    async fn keep_alive(&mut self, request: LeaseKeepAliveRequest) -> Outcome {
         let reply = async {
             let stream = self.lease.lease_keep_alive(iter([request])).await?;
             let reply = stream.into_inner().message().await?;
             reply.map(Response::new).ok_or_else(|| Status::unknown("the stream ended"))
         };
-        answer(reply.await, Answer::LeaseKeepAlive)
+        to_outcome(reply.await, Outcome::LeaseKeepAlive)
     }
 
     /// Reads `key` until it does not exist.
-    async fn await_absence(&mut self, key: Bytes) -> Result<Answer> {
+    async fn await_absence(&mut self, key: Bytes) -> Result<Outcome> {
         eventually_async("the deletion of a key", async || {
             let request = RangeRequest { key: key.clone(), ..Default::default() };
             let reply = self.kv.range(request).await?.into_inner();
-            Ok((reply.count == 0).then_some(Answer::Range(reply)))
+            Ok((reply.count == 0).then_some(Outcome::Range(reply)))
         })
         .await
     }
 
-    async fn execute_watch(&mut self, operation: Operation) -> Result<Answer> {
+    async fn execute_watch(&mut self, operation: Operation) -> Result<Outcome> {
         Ok(match operation {
             Operation::WatchCreate { stream, request } => {
                 let ignored = self.compacted.filter(|revision| *revision == request.start_revision);
-                Answer::Watch(self.streams[stream].create(request, ignored).await?)
+                Outcome::Watch(self.streams[stream].create(request, ignored).await?)
             }
             Operation::WatchCancel { stream, watch_id } => {
                 match self.streams[stream].cancel(watch_id).await? {
-                    Some(canceled) => Answer::Watch(canceled),
-                    None => Answer::Done,
+                    Some(canceled) => Outcome::Watch(canceled),
+                    None => Outcome::Done,
                 }
             }
             Operation::WatchProgress { stream } => {
-                Answer::Progress(self.streams[stream].progress().await?)
+                Outcome::Progress(self.streams[stream].progress().await?)
             }
             Operation::WatchReset { stream } => {
                 self.streams[stream] = WatchStream::open(self.channel.clone());
-                Answer::Done
+                Outcome::Done
             }
-            other => unreachable!("{other:?} is carried out elsewhere"),
+            other => unreachable!("{other:?} is executed elsewhere"),
         })
     }
 
@@ -293,19 +304,19 @@ impl Server {
         &mut self,
         stream: usize,
         watch_id: i64,
-        due: Due,
+        expectation: Expectation,
     ) -> Result<(Vec<Event>, Option<WatchResponse>)> {
-        self.streams[stream].take(watch_id, due).await
+        self.streams[stream].take(watch_id, expectation).await
     }
 }
 
-/// Converts a response: a message with `wrap`, or the error.
-fn answer<T>(reply: Result<Response<T>, Status>, wrap: impl FnOnce(T) -> Answer) -> Answer {
+/// Converts a gRPC result to an [`Outcome`]; `wrap` converts the message of a successful call.
+fn to_outcome<T>(reply: Result<Response<T>, Status>, wrap: impl FnOnce(T) -> Outcome) -> Outcome {
     match reply {
         Ok(response) => wrap(response.into_inner()),
         Err(status) => {
             let message = status.message().to_string();
-            Answer::Error { code: status.code() as i32, message }
+            Outcome::Error { code: status.code() as i32, message }
         }
     }
 }

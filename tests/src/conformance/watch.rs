@@ -1,4 +1,4 @@
-//! The watch streams of one server: sends requests and sorts the responses by watcher.
+//! The watch streams of one server: sends requests and groups the responses by watcher.
 //!
 //! How events are divided into responses is not defined, so each watcher's events are collected in
 //! one list. What is defined is checked here for each server: the events of one revision come in
@@ -23,7 +23,7 @@ use crate::wait::DEADLINE;
 
 /// The capacity of the queue of requests.
 const REQUEST_QUEUE: usize = 16;
-/// After this time, a progress request without a response is repeated, because a server may drop it
+/// After this time, a progress request without a response is retried, because a server may drop it
 /// silently.
 const PROGRESS_RETRY: Duration = Duration::from_millis(50);
 
@@ -158,7 +158,7 @@ impl WatchStream {
     /// Requests progress until it is reported; returns the revision.
     pub async fn progress(&mut self) -> Result<i64> {
         let deadline = Instant::now() + DEADLINE;
-        // A request that was repeated last time may have got a second answer.
+        // A request that was retried last time may have received a second response.
         while !self.responses.is_empty() {
             self.receive(deadline).await?;
         }
@@ -183,17 +183,17 @@ impl WatchStream {
         }
     }
 
-    /// Waits until the watcher `watch_id` has received what is `due`; returns everything that it
-    /// received, also if the time runs out.
+    /// Waits until the watcher `watch_id` meets `expectation`; returns everything that it received,
+    /// even after a timeout.
     pub async fn take(
         &mut self,
         watch_id: i64,
-        due: Due,
+        expectation: Expectation,
     ) -> Result<(Vec<Event>, Option<WatchResponse>)> {
         let deadline = Instant::now() + DEADLINE;
         loop {
             let inbox = self.watchers.entry(watch_id).or_default();
-            if inbox.holds(due) || Instant::now() > deadline {
+            if inbox.meets(expectation) || Instant::now() > deadline {
                 return Ok((std::mem::take(&mut inbox.events), inbox.canceled.take()));
             }
             if let Err(error) = self.receive(deadline).await
@@ -207,7 +207,7 @@ impl WatchStream {
 
 /// What a watcher must receive.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Due {
+pub enum Expectation {
     /// This many events since the last call.
     Events(usize),
     /// All events up to this revision.
@@ -223,13 +223,13 @@ impl Drop for WatchStream {
 }
 
 impl Inbox {
-    fn holds(&self, due: Due) -> bool {
-        match due {
-            Due::Events(count) => self.events.len() >= count || self.canceled.is_some(),
-            Due::Through(revision) => {
-                self.last.is_some_and(|(last, goes_on)| last >= revision && !goes_on)
+    fn meets(&self, expectation: Expectation) -> bool {
+        match expectation {
+            Expectation::Events(count) => self.events.len() >= count || self.canceled.is_some(),
+            Expectation::Through(revision) => {
+                self.last.is_some_and(|(last, is_fragment)| last >= revision && !is_fragment)
             }
-            Due::Cancellation => self.canceled.is_some(),
+            Expectation::Cancellation => self.canceled.is_some(),
         }
     }
 

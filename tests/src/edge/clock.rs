@@ -1,4 +1,4 @@
-//! Moves the clock of a store; see `tests/src/edge/js/clock.js`.
+//! Advances an edge store's clock; see `tests/src/edge/js/clock.js`.
 
 use std::sync::Arc;
 use std::thread;
@@ -10,15 +10,16 @@ use crate::cluster::http_get;
 
 const TICK: Duration = Duration::from_millis(50);
 
-/// Takes over the clock of the store at `address`, and sends ticks until the result is dropped.
+/// Takes over the clock of the store at `address`, and sends ticks until the returned guard is
+/// dropped.
 pub(super) fn drive(address: String) -> Result<Arc<()>> {
     let tick = move || http_get(&address, &format!("/test/tick/{}", TICK.as_millis()));
     tick()?;
     let guard = Arc::new(());
-    let is_wanted = Arc::downgrade(&guard);
+    let weak_guard = Arc::downgrade(&guard);
     thread::spawn(move || {
-        while is_wanted.strong_count() > 0 {
-            // Fails after the process has ended.
+        while weak_guard.strong_count() > 0 {
+            // Fails after the process has exited.
             let _ = tick();
             thread::sleep(TICK);
         }

@@ -1,5 +1,6 @@
-//! Adds JavaScript's heap and buffers to the modules' memory, and enforces the isolate's limit
-//! for the sum. Only workerd's inspector tells their size, and only between two steps.
+//! Enforces the isolate's memory limit on the sum of the JavaScript heap, its buffers and the
+//! WebAssembly modules' memory. Only workerd's inspector reports the heap size, and only between
+//! two steps.
 
 use std::fs::File;
 use std::io::Write;
@@ -19,23 +20,26 @@ use super::EXCEEDED;
 use crate::http::HttpClient;
 
 const ISOLATE_BYTES: u64 = 128_000_000;
-/// What `tests/src/edge/js/hosted.js` keeps free of modules.
+/// The memory that `tests/src/edge/js/hosted.js` reserves for JavaScript and does not let modules
+/// use.
 const RESERVED_BYTES: u64 = 16_000_000;
 const INTERVAL: Duration = Duration::from_millis(25);
-/// After this time without an answer, a new connection to the inspector is made.
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+/// If the inspector does not respond within this time, the monitor reconnects.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Watches workerd until the result is dropped. If the sum passes the limit, writes a line to
-/// `log`.
-pub(super) fn watch(inspector: String, store: String, mut log: File) -> Result<Arc<()>> {
+/// Monitors workerd's memory until the returned guard is dropped. Writes a line to `log` if the
+/// total exceeds the limit.
+pub(super) fn monitor(inspector: String, store: String, mut log: File) -> Result<Arc<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let guard = Arc::new(());
-    let is_wanted = Arc::downgrade(&guard);
+    let weak_guard = Arc::downgrade(&guard);
     thread::spawn(move || {
-        while is_wanted.strong_count() > 0 {
-            // Fails while the Worker starts, and after the process has ended.
-            if let Ok(excess) = runtime.block_on(find_excess(&inspector, HttpClient::new(&store))) {
-                let line = format!("{EXCEEDED}: {excess}\n");
+        while weak_guard.strong_count() > 0 {
+            // Fails while the Worker starts, and after the process has exited.
+            if let Ok(overrun) =
+                runtime.block_on(wait_for_overrun(&inspector, HttpClient::new(&store)))
+            {
+                let line = format!("{EXCEEDED}: {overrun}\n");
                 return log.write_all(line.as_bytes()).expect("the log is open");
             }
             thread::sleep(INTERVAL);
@@ -44,7 +48,7 @@ pub(super) fn watch(inspector: String, store: String, mut log: File) -> Result<A
     Ok(guard)
 }
 
-async fn find_excess(address: &str, mut store: HttpClient) -> Result<String> {
+async fn wait_for_overrun(address: &str, mut store: HttpClient) -> Result<String> {
     let mut inspector = Inspector::connect(address).await?;
     loop {
         tokio::time::sleep(INTERVAL).await;
@@ -78,7 +82,7 @@ impl Inspector {
     async fn call(&mut self, method: &str) -> Result<Value> {
         self.0.send(Message::text(json!({ "id": 1, "method": method }).to_string())).await?;
         loop {
-            let message = timeout(ANSWER_LIMIT, self.0.next()).await?;
+            let message = timeout(RESPONSE_TIMEOUT, self.0.next()).await?;
             let message = message.context("workerd has ended")??;
             let mut message: Value = serde_json::from_slice(&message.into_data())?;
             if message["id"] == 1 {
@@ -87,14 +91,15 @@ impl Inspector {
         }
     }
 
-    /// Objects and buffers, including garbage. The memory of modules is not among them.
+    /// The size of all objects and buffers, including garbage but excluding WebAssembly memory.
     async fn heap_bytes(&mut self) -> Result<u64> {
         let usage = self.call("Runtime.getHeapUsage").await?;
         let parts = ["usedSize", "embedderHeapUsedSize", "backingStorageSize"];
         parts.iter().map(|part| usage[part].as_u64().context(*part)).sum()
     }
 
-    /// workerd does not answer `HeapProfiler.collectGarbage`, but a profile ends with a collection.
+    /// Forces a garbage collection. workerd does not respond to `HeapProfiler.collectGarbage`, but
+    /// stopping a profile triggers a collection.
     async fn collect_garbage(&mut self) -> Result<()> {
         self.call("HeapProfiler.startSampling").await?;
         self.call("HeapProfiler.stopSampling").await.map(drop)

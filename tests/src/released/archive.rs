@@ -1,4 +1,5 @@
-//! Folders of compressed files: the file `name` is stored as `name.gz`, which `gunzip` can read.
+//! Directories of compressed files: the file `name` is stored as `name.gz`, which `gunzip` can
+//! read.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{Read, Write};
@@ -10,13 +11,13 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
-/// Stores the folder `from` in compressed form as the new folder `to`.
+/// Stores the directory `from` in compressed form as the new directory `to`.
 pub fn pack(from: &Path, to: &Path) -> Result<()> {
     ensure!(!to.exists(), "{} exists, and stored data is never changed", to.display());
     copy(from, to, &|from, to| write(to, &fs::read(from)?))
 }
 
-/// Restores a folder that [`pack`] stored.
+/// Restores a directory that [`pack`] stored.
 pub fn unpack(from: &Path, to: &Path) -> Result<()> {
     copy(from, to, &|from, to| Ok(fs::write(to.with_extension(""), read(from)?)?))
 }

@@ -41,14 +41,14 @@ pub async fn keys(connection: &Connection, revision: i64) -> Result<String> {
     let request =
         RangeRequest { key, range_end, revision, serializable: true, ..Default::default() };
     let found = KvClient::new(connection.clone()).range(request).await?.into_inner();
-    Ok(found.kvs.iter().map(|kv| format!("  {}\n", put(kv))).collect())
+    Ok(found.kvs.iter().map(|kv| format!("  {}\n", format_kv(kv))).collect())
 }
 
 /// Like [`keys`], but waits until the member has reached the revision.
 ///
 /// # Errors
 /// If it does not reach the revision before the deadline.
-pub async fn keys_once_there(connection: &Connection, revision: i64) -> Result<String> {
+pub async fn wait_for_keys(connection: &Connection, revision: i64) -> Result<String> {
     eventually_async("the revision", async || Ok(keys(connection, revision).await)).await
 }
 
@@ -72,14 +72,14 @@ async fn history(connection: &Connection, text: &mut String) -> Result<()> {
         ..Default::default()
     };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    // The stream of requests must stay open, because a server may end the watch with it.
+    // The request stream must stay open, because a server may cancel the watch when it closes.
     let requests = stream::iter([create]).chain(stream::pending());
-    let mut answers = WatchClient::new(connection.clone()).watch(requests).await?.into_inner();
+    let mut responses = WatchClient::new(connection.clone()).watch(requests).await?.into_inner();
     let mut maintenance = MaintenanceClient::new(connection.clone());
     let mut shown = oldest;
     while shown < newest {
-        let answer = answers.message().await?.context("the watch ended early")?;
-        for event in answer.events {
+        let response = responses.message().await?.context("the watch ended early")?;
+        for event in response.events {
             let kv = event.kv.context("an event has a key")?;
             if kv.mod_revision != shown {
                 shown = kv.mod_revision;
@@ -89,14 +89,14 @@ async fn history(connection: &Connection, text: &mut String) -> Result<()> {
             }
             match event.r#type == EventType::Delete as i32 {
                 true => writeln!(text, "  delete {}", kv.key.escape_ascii())?,
-                false => writeln!(text, "  {}", put(&kv))?,
+                false => writeln!(text, "  {}", format_kv(&kv))?,
             }
         }
     }
     Ok(())
 }
 
-fn put(kv: &KeyValue) -> String {
+fn format_kv(kv: &KeyValue) -> String {
     let KeyValue { create_revision, mod_revision, version, lease, .. } = kv;
     let shown = kv.value.get(..SHOWN_BYTES_MAX).unwrap_or(&kv.value).escape_ascii();
     let length = kv.value.len();
@@ -157,9 +157,9 @@ async fn users(connection: &Connection, text: &mut String) -> Result<()> {
             writeln!(text)?;
             continue;
         }
-        for right in client.role_get(AuthRoleGetRequest { role }).await?.into_inner().perm {
-            let kind = Type::try_from(right.perm_type)?.as_str_name();
-            let (key, end) = (right.key.escape_ascii(), right.range_end.escape_ascii());
+        for permission in client.role_get(AuthRoleGetRequest { role }).await?.into_inner().perm {
+            let kind = Type::try_from(permission.perm_type)?.as_str_name();
+            let (key, end) = (permission.key.escape_ascii(), permission.range_end.escape_ascii());
             write!(text, " {kind} [{key}, {end})")?;
         }
         writeln!(text)?;

@@ -1,5 +1,5 @@
-//! Makes two saved experiments of the laboratory: one with every action, and one that begins with
-//! the disks of another.
+//! Creates two saved laboratory experiments: one with every action, and one that begins with the
+//! disks of another.
 
 use std::path::Path;
 
@@ -15,8 +15,8 @@ pub const FRESH: &str = "experiment-fresh.json";
 /// An experiment that begins with the disks of another one.
 pub const DISKS: &str = "experiment-disks.json";
 
-/// Saves both experiments in the folder `format`.
-pub fn make(format: &Path) -> Result<()> {
+/// Saves both experiments in the directory `format`.
+pub fn generate(format: &Path) -> Result<()> {
     for (name, mut lab) in [(FRESH, fresh()), (DISKS, with_disks())] {
         let saved = lab.text(|id| Request::Save { id });
         write(&format.join(name), saved.as_bytes())?;
@@ -24,7 +24,7 @@ pub fn make(format: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs the laboratory until all nodes run, agree on a leader and have the same data.
+/// Runs the laboratory until all nodes are up, agree on a leader and have the same data.
 fn settle(lab: &mut Laboratory) -> Lab {
     lab.run_until(60_000, "agreement", |lab| {
         let first = &lab.nodes[0];
@@ -138,18 +138,18 @@ fn terminal(lab: &mut Laboratory) {
 /// Drops and delays messages between nodes.
 fn messages(lab: &mut Laboratory) {
     lab.conductor.reports(true);
-    let mut under_way = Vec::new();
-    while under_way.len() < 2 {
+    let mut in_flight = Vec::new();
+    while in_flight.len() < 2 {
         lab.run(5);
         let now = lab.state().time;
         let frames = lab.conductor.reports(true).into_iter().filter_map(|report| match report {
             Report::Frame(frame) => Some(frame.sent),
             _ => None,
         });
-        under_way = frames.flatten().filter(|flight| flight.arrives > now).collect();
+        in_flight = frames.flatten().filter(|flight| flight.arrives > now).collect();
     }
-    lab.act(Action::DelayMessage(under_way[0].id, 100.0));
-    lab.act(Action::DropMessage(under_way[1].id));
+    lab.act(Action::DelayMessage(in_flight[0].id, 100.0));
+    lab.act(Action::DropMessage(in_flight[1].id));
 }
 
 fn with_disks() -> Laboratory {

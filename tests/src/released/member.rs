@@ -1,7 +1,8 @@
 //! Members that run on data with fixed peer URLs.
 //!
-//! The stored data contains the peer URLs, and a fixed port may be taken. All sockets are therefore
-//! unix sockets with relative paths, which are files in the folder where the member runs.
+//! The stored data contains the peer URLs, and a fixed port may be in use. All sockets are
+//! therefore unix sockets with relative paths, which are files in the directory where the member
+//! runs.
 
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -15,15 +16,15 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::cluster::Kind;
+use crate::cluster::ServerKind;
 use crate::grpc::{AuthClient, MaintenanceClient};
 use crate::wait::eventually_async;
 
 /// Adds a user's token to each call.
 #[derive(Clone)]
-pub struct Login(Option<AsciiMetadataValue>);
+pub struct TokenInterceptor(Option<AsciiMetadataValue>);
 
-impl Interceptor for Login {
+impl Interceptor for TokenInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(token) = &self.0 {
             request.metadata_mut().insert("token", token.clone());
@@ -33,23 +34,23 @@ impl Interceptor for Login {
 }
 
 /// The connection type for the generated clients.
-pub type Connection = InterceptedService<Channel, Login>;
+pub type Connection = InterceptedService<Channel, TokenInterceptor>;
 
 /// A running member, which is killed when this value is dropped.
 pub struct Member {
-    folder: PathBuf,
+    dir: PathBuf,
     process: crate::member::Member,
 }
 
 impl Member {
-    /// Starts the member `name` on the data directory `<folder>/<name>`; does not wait until it is
+    /// Starts the member `name` on the data directory `<dir>/<name>`; does not wait until it is
     /// healthy.
-    pub fn start(folder: &Path, name: &str, flags: &[&str]) -> Result<Member> {
-        let mut process = crate::member::Member::new(Kind::Coracle, folder, name, flags)?;
+    pub fn start(dir: &Path, name: &str, flags: &[&str]) -> Result<Member> {
+        let mut process = crate::member::Member::new(ServerKind::Coracle, dir, name, flags)?;
         (process.client_url, process.peer_url) = (client_url(name), peer_url(name));
-        process.data_dir = folder.join(name);
+        process.data_dir = dir.join(name);
         process.start()?;
-        Ok(Member { folder: folder.to_owned(), process })
+        Ok(Member { dir: dir.to_owned(), process })
     }
 
     pub fn name(&self) -> &str {
@@ -70,16 +71,16 @@ impl Member {
     }
 
     async fn try_connect(&self, login: Option<(&str, &str)>) -> Result<Connection> {
-        let socket = self.folder.join(format!("{}.client", self.process.name));
+        let socket = self.dir.join(format!("{}.client", self.process.name));
         let channel =
             Endpoint::from_shared(format!("unix:{}", socket.display()))?.connect().await?;
         let mut token = None;
         if let Some((name, password)) = login {
             let request = AuthenticateRequest { name: name.into(), password: password.into() };
-            let answer = AuthClient::new(channel.clone()).authenticate(request).await?;
-            token = Some(answer.into_inner().token.parse()?);
+            let response = AuthClient::new(channel.clone()).authenticate(request).await?;
+            token = Some(response.into_inner().token.parse()?);
         }
-        let connection = InterceptedService::new(channel, Login(token));
+        let connection = InterceptedService::new(channel, TokenInterceptor(token));
         let status = MaintenanceClient::new(connection.clone()).status(StatusRequest {}).await?;
         ensure!(status.into_inner().leader != 0, "there is no leader");
         Ok(connection)

@@ -1,19 +1,19 @@
-//! Makes, stores, starts and describes data of released versions.
+//! Generates, stores and describes the data of released versions, and starts members on it.
 //!
 //! `tests/data/released/README.md` describes what is stored.
 //!
 //! | module | contains |
 //! |---|---|
-//! | [`archive`] | the format of the stored folders |
+//! | [`archive`] | the format of the stored directories |
 //! | [`member`] | members with unix sockets |
 //! | [`description`] | the description of a member's data as text |
-//! | [`make`] | the commands that made the members' data |
+//! | [`generate`] | the commands that generated the members' data |
 //! | [`experiments`] | the actions in the laboratory's experiments |
 
 pub mod archive;
 pub mod description;
 pub mod experiments;
-pub mod make;
+pub mod generate;
 pub mod member;
 
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ use self::description::describe;
 use self::member::{Connection, Member};
 use crate::grpc::MaintenanceClient;
 
-/// The folders of releases that have every kind of data, the oldest first.
+/// The directories of the releases for which every kind of data is stored, oldest first.
 pub const RELEASES: [&str; 6] = [
     "data/released/0387762",
     "data/released/3637d15",
@@ -36,7 +36,7 @@ pub const RELEASES: [&str; 6] = [
     "data/released/69dfca8d",
 ];
 
-/// The folder in which a test stores this version's data: `CORACLE_KEEP_DATA`, or `temporary`.
+/// The directory in which a test stores this version's data: `CORACLE_KEEP_DATA`, or `temporary`.
 pub fn destination(temporary: &Path) -> PathBuf {
     env::var_os("CORACLE_KEEP_DATA").map_or(temporary.to_owned(), PathBuf::from)
 }
@@ -54,8 +54,8 @@ pub fn check_same(found: &str, expected: &str) -> Result<()> {
 }
 
 /// Members whose data directories are stored together.
-pub struct Stored {
-    /// The folder of their data directories; `<name>.txt` beside it describes the data.
+pub struct Fixture {
+    /// The directory of their data directories; `<name>.txt` next to it describes the data.
     pub name: &'static str,
     pub voters: &'static [&'static str],
     pub learners: &'static [&'static str],
@@ -64,25 +64,25 @@ pub struct Stored {
 }
 
 /// One member with users and authentication.
-pub const ALONE: Stored =
-    Stored { name: "alone", voters: &["default"], learners: &[], root: Some(("root", "secret")) };
+pub const SINGLE: Fixture =
+    Fixture { name: "alone", voters: &["default"], learners: &[], root: Some(("root", "secret")) };
 
 /// Two voters and a learner that received its data in a snapshot. The cluster had other leaders and
 /// other members before.
-pub const CLUSTER: Stored =
-    Stored { name: "cluster", voters: &["n1", "n2"], learners: &["n4"], root: None };
+pub const CLUSTER: Fixture =
+    Fixture { name: "cluster", voters: &["n1", "n2"], learners: &["n4"], root: None };
 
 /// Three voters that were stopped with SIGTERM.
-pub const STOPPED: Stored =
-    Stored { name: "stopped", voters: &["n1", "n2", "n3"], learners: &[], root: None };
+pub const STOPPED: Fixture =
+    Fixture { name: "stopped", voters: &["n1", "n2", "n3"], learners: &[], root: None };
 
-/// Three voters that were killed directly after a write.
-pub const KILLED: Stored = Stored { name: "killed", ..STOPPED };
+/// Three voters that were killed immediately after a write.
+pub const KILLED: Fixture = Fixture { name: "killed", ..STOPPED };
 
-impl Stored {
-    /// Starts members on their data directories in `folder`, and connects to them in this order.
-    pub async fn start(&self, folder: &Path, names: &[&str]) -> Result<Vec<(Member, Connection)>> {
-        let members = names.iter().map(|name| Member::start(folder, name, &[]));
+impl Fixture {
+    /// Starts members on their data directories in `dir`, and connects to them in this order.
+    pub async fn start(&self, dir: &Path, names: &[&str]) -> Result<Vec<(Member, Connection)>> {
+        let members = names.iter().map(|name| Member::start(dir, name, &[]));
         let mut connected = Vec::new();
         for mut member in members.collect::<Result<Vec<_>>>()? {
             let connection = member.connect(self.root).await?;
@@ -105,8 +105,8 @@ async fn term(connection: &Connection) -> Result<u64> {
 }
 
 /// The stored result of [`term_and_data`].
-pub fn stored_term_and_data(format: &Path, stored: &Stored) -> Result<(u64, String)> {
-    let path = format.join(stored.name).with_extension("txt");
+pub fn stored_term_and_data(format: &Path, fixture: &Fixture) -> Result<(u64, String)> {
+    let path = format.join(fixture.name).with_extension("txt");
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let (term, data) = text.split_once('\n').context("a line for the term")?;
     let term = term.strip_prefix("term ").context("the term comes first")?.parse()?;

@@ -33,29 +33,28 @@ pub enum Client {
     Etcdctl35,
     Etcdctl34,
     CoracleCtl,
-    Bare,
+    Raw,
 }
 
 impl Client {
-    /// The command-line clients that this machine has.
+    /// The command-line clients that are installed on this machine.
     pub fn commands() -> impl Iterator<Item = Client> {
         let etcdctl34 = has_etcd34().then_some(Client::Etcdctl34);
         [Client::Etcdctl35, Client::CoracleCtl].into_iter().chain(etcdctl34)
     }
 
-    /// Sends a request to the server at `endpoint`. Whether it is `expected` to succeed only
-    /// determines how long to wait.
-    pub fn ask(self, endpoint: &str, flags: &str, expected: bool) -> Result<()> {
+    /// Sends one request to the server at `endpoint`. `expect_success` only determines the timeout.
+    pub fn check_access(self, endpoint: &str, flags: &str, expect_success: bool) -> Result<()> {
         let mut command = match self {
-            Client::Bare => return bare(endpoint, flags).map(drop),
+            Client::Raw => return get_version(endpoint, flags).map(drop),
             Client::Etcdctl35 => commands::etcdctl(EtcdctlRelease::V35)?,
             Client::Etcdctl34 => commands::etcdctl(EtcdctlRelease::V34)?,
             Client::CoracleCtl => commands::coracle_ctl()?,
         };
-        let patience = if expected { DEADLINE.as_secs() } else { 1 };
+        let timeout = if expect_success { DEADLINE.as_secs() } else { 1 };
         let output = command
             .args(["--endpoints", endpoint])
-            .args([format!("--command-timeout={patience}s"), format!("--dial-timeout={patience}s")])
+            .args([format!("--command-timeout={timeout}s"), format!("--dial-timeout={timeout}s")])
             .args(flags.split_whitespace().filter(|flag| !flag.starts_with("tls=")))
             .args(["put", "key", "value"])
             .output()?;
@@ -67,7 +66,7 @@ impl Client {
 
 /// What the client and the server negotiated.
 #[derive(Debug)]
-pub struct Agreed {
+pub struct Negotiated {
     pub version: String,
     pub suite: String,
     /// The server's certificate in DER.
@@ -78,15 +77,19 @@ trait Stream: Read + Write {}
 impl<S: Read + Write> Stream for S {}
 
 /// Requests `/version` over HTTP/1.1.
-pub fn bare(endpoint: &str, flags: &str) -> Result<Option<Agreed>> {
+pub fn get_version(endpoint: &str, flags: &str) -> Result<Option<Negotiated>> {
     let request = "GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    let (answer, agreed) = say(endpoint, flags, request)?;
-    ensure!(answer.contains("\"etcdserver\""), "answered {answer:?}");
-    Ok(agreed)
+    let (response, negotiated) = send_raw(endpoint, flags, request)?;
+    ensure!(response.contains("\"etcdserver\""), "answered {response:?}");
+    Ok(negotiated)
 }
 
 /// Sends `request`, and returns what the server sends until it closes the connection.
-pub fn say(endpoint: &str, flags: &str, request: &str) -> Result<(String, Option<Agreed>)> {
+pub fn send_raw(
+    endpoint: &str,
+    flags: &str,
+    request: &str,
+) -> Result<(String, Option<Negotiated>)> {
     let (scheme, address) = endpoint.split_once("://").context("an endpoint has a scheme")?;
     let mut stream: Box<dyn Stream> = match scheme {
         "unix" | "unixs" => {
@@ -106,17 +109,17 @@ pub fn say(endpoint: &str, flags: &str, request: &str) -> Result<(String, Option
     let host = if scheme == "unixs" { "etcd.sock" } else { "127.0.0.1" };
     let connection = ClientConnection::new(Arc::new(config(flags)?), ServerName::try_from(host)?)?;
     let mut stream = StreamOwned::new(connection, stream);
-    let answer = exchange(&mut stream, request)?;
+    let response = exchange(&mut stream, request)?;
     let connection = &stream.conn;
     let version = connection.protocol_version().context("a handshake was done")?;
     let suite = connection.negotiated_cipher_suite().context("a handshake was done")?;
     let certificates = connection.peer_certificates().context("the server has a certificate")?;
-    let agreed = Agreed {
+    let negotiated = Negotiated {
         version: format!("{version:?}"),
         suite: format!("{:?}", suite.suite()),
         certificate: certificates[0].to_vec(),
     };
-    Ok((answer, Some(agreed)))
+    Ok((response, Some(negotiated)))
 }
 
 /// Posts JSON over HTTP/1.1, with a token if there is one; returns the status and the body.
@@ -139,20 +142,20 @@ pub fn post(
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let answer = exchange(&mut stream, &request)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("a head and a body")?;
+    let response = exchange(&mut stream, &request)?;
+    let (head, body) = response.split_once("\r\n\r\n").context("a head and a body")?;
     let status = head.split(' ').nth(1).context("a status")?.parse()?;
     Ok((status, body.to_owned()))
 }
 
 fn exchange(stream: &mut impl Stream, request: &str) -> Result<String> {
     stream.write_all(request.as_bytes())?;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // Go closes the connection without TLS's `close_notify`, so an error at the end does not
     // matter.
-    let end = stream.read_to_end(&mut answer);
-    ensure!(!answer.is_empty(), "no answer, but {end:?}");
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let end = stream.read_to_end(&mut response);
+    ensure!(!response.is_empty(), "no answer, but {end:?}");
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 /// The TLS configuration for `flags`.
@@ -167,7 +170,7 @@ pub(super) fn config(flags: &str) -> Result<ClientConfig> {
             roots.add(certificate?)?;
         }
     }
-    let versions = match value_of_version(flags) {
+    let versions = match tls_version(flags) {
         Some("1.2") => vec![&TLS12],
         Some("1.3") => vec![&TLS13],
         Some(other) => bail!("no version {other}"),
@@ -177,7 +180,7 @@ pub(super) fn config(flags: &str) -> Result<ClientConfig> {
     let builder =
         ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
     let builder = if flags.contains("--insecure-skip-tls-verify") {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(Anything))
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate))
     } else {
         builder.with_root_certificates(roots)
     };
@@ -191,15 +194,15 @@ pub(super) fn config(flags: &str) -> Result<ClientConfig> {
     })
 }
 
-fn value_of_version(flags: &str) -> Option<&str> {
+fn tls_version(flags: &str) -> Option<&str> {
     flags.split_whitespace().find_map(|flag| flag.strip_prefix("tls="))
 }
 
 /// Accepts every certificate.
 #[derive(Debug)]
-struct Anything;
+struct AcceptAnyCertificate;
 
-impl ServerCertVerifier for Anything {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -1,21 +1,21 @@
-//! A folder with authorities, certificates, keys and lists of revoked certificates.
+//! A directory of CAs, certificates, keys and certificate revocation lists (CRLs).
 //!
 //! | file | content |
 //! |---|---|
-//! | `ca.pem`, `other-ca.pem` | two authorities |
+//! | `ca.pem`, `other-ca.pem` | two CAs |
 //! | `server.pem` | server certificate for 127.0.0.1, localhost and `etcd.sock` |
 //! | `ip.pem` | server certificate for 127.0.0.1 only |
 //! | `p521.pem` | the same on the curve P-521 |
 //! | `elsewhere.pem` | server certificate for another host |
 //! | `server-expired.pem` | expired server certificate |
-//! | `self.pem` | self-signed certificate that is also an authority |
+//! | `self.pem` | self-signed certificate that is also a CA |
 //! | `peer.pem` | server and client certificate, common name `peer` |
 //! | `client.pem` | client certificate, common name `client`, host `client.example` |
 //! | `other.pem` | client certificate, common name `other`, host `other.example` |
 //! | `revoked.pem` | revoked client certificate, listed in `crl.der` and `crl.pem` |
 //! | `client-expired.pem` | expired client certificate |
-//! | `alice.pem`, `root.pem`, `nameless.pem` | client certificates; the last has no name |
-//! | `stranger.pem` | client certificate of the other authority |
+//! | `alice.pem`, `root.pem`, `nameless.pem` | client certificates; the last has no common name |
+//! | `stranger.pem` | client certificate of the other CA |
 //!
 //! The key of each certificate is in the file with the suffix `.key`.
 
@@ -35,10 +35,10 @@ use tempfile::TempDir;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const REVOKED_SERIAL: &[u8] = &[0x7f, 1, 2, 3];
 
-/// The folder, which is deleted when this value is dropped.
+/// The test PKI. Its directory is deleted when this value is dropped.
 pub struct Pki {
-    folder: TempDir,
-    authority: Issuer<'static, KeyPair>,
+    dir: TempDir,
+    ca: Issuer<'static, KeyPair>,
 }
 
 /// The properties of a certificate.
@@ -76,12 +76,12 @@ const PEER: Template = Template {
 impl Pki {
     /// Creates all files.
     pub fn new() -> Result<Pki> {
-        let folder = TempDir::with_prefix("coracle-pki-")?;
-        let (own, pem) = authority("coracle test authority")?;
-        let (other, other_pem) = authority("another authority")?;
-        let pki = Pki { folder, authority: own };
-        fs::write(pki.folder().join("ca.pem"), pem)?;
-        fs::write(pki.folder().join("other-ca.pem"), other_pem)?;
+        let dir = TempDir::with_prefix("coracle-pki-")?;
+        let (own, pem) = new_ca("coracle test authority")?;
+        let (other, other_pem) = new_ca("another authority")?;
+        let pki = Pki { dir, ca: own };
+        fs::write(pki.dir().join("ca.pem"), pem)?;
+        fs::write(pki.dir().join("other-ca.pem"), other_pem)?;
         let elsewhere: &[&str] = &["198.51.100.1"];
         for (name, template) in [
             ("server", SERVER),
@@ -98,7 +98,7 @@ impl Pki {
             ("root", Template { common_name: "root", ..CLIENT }),
             ("nameless", Template { common_name: "", ..CLIENT }),
         ] {
-            pki.issue(name, &template, Some(&pki.authority))?;
+            pki.issue(name, &template, Some(&pki.ca))?;
         }
         pki.issue("stranger", &CLIENT, Some(&other))?;
         pki.issue("self", &SERVER, None)?;
@@ -106,18 +106,18 @@ impl Pki {
         Ok(pki)
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
-    /// `text` with `$D` replaced by the folder.
-    pub fn fill(&self, text: &str) -> String {
-        text.replace("$D", &self.folder().to_string_lossy())
+    /// `text` with `$D` replaced by the directory.
+    pub fn expand(&self, text: &str) -> String {
+        text.replace("$D", &self.dir().to_string_lossy())
     }
 
     /// Replaces `peer.pem` by a certificate for `hosts`.
     pub fn issue_for_peers(&self, hosts: &'static [&'static str]) -> Result<()> {
-        self.issue("peer", &Template { hosts, ..PEER }, Some(&self.authority))
+        self.issue("peer", &Template { hosts, ..PEER }, Some(&self.ca))
     }
 
     /// Writes `name.pem` and `name.key`, signed by `issuer` or self-signed.
@@ -145,12 +145,12 @@ impl Pki {
                 params.self_signed(&key)?
             }
         };
-        fs::write(self.folder().join(format!("{name}.pem")), certificate.pem())?;
-        fs::write(self.folder().join(format!("{name}.key")), key.serialize_pem())?;
+        fs::write(self.dir().join(format!("{name}.pem")), certificate.pem())?;
+        fs::write(self.dir().join(format!("{name}.key")), key.serialize_pem())?;
         Ok(())
     }
 
-    /// Writes the lists of revoked certificates with these serial numbers.
+    /// Writes CRLs that revoke these serial numbers.
     pub fn revoke(&self, serials: &[&[u8]]) -> Result<()> {
         let now = SystemTime::now();
         let revoked = |serial: &&[u8]| RevokedCertParams {
@@ -167,14 +167,14 @@ impl Pki {
             revoked_certs: serials.iter().map(revoked).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.authority)?;
-        fs::write(self.folder().join("crl.der"), list.der())?;
-        fs::write(self.folder().join("crl.pem"), list.pem()?)?;
+        let list = list.signed_by(&self.ca)?;
+        fs::write(self.dir().join("crl.der"), list.der())?;
+        fs::write(self.dir().join("crl.pem"), list.pem()?)?;
         Ok(())
     }
 }
 
-fn authority(name: &str) -> Result<(Issuer<'static, KeyPair>, String)> {
+fn new_ca(name: &str) -> Result<(Issuer<'static, KeyPair>, String)> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);

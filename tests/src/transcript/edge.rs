@@ -8,11 +8,11 @@ use super::processes::Servers;
 use crate::edge::EdgeStore;
 
 impl Servers for EdgeStore {
-    fn folder(&self) -> &Path {
-        self.folder()
+    fn dir(&self) -> &Path {
+        self.dir()
     }
 
-    fn names(&self) -> Vec<(String, String)> {
+    fn placeholders(&self) -> Vec<(String, String)> {
         vec![
             (self.address(), "<client1>".to_owned()),
             ("member-1:2380".to_owned(), "<peer1>".to_owned()),
@@ -30,6 +30,6 @@ impl Servers for EdgeStore {
     }
 
     fn log_tails(&self) -> String {
-        self.said()
+        self.log_text()
     }
 }

@@ -1,8 +1,8 @@
-//! Replaces by names what differs in every run, or between etcd and Coracle.
+//! Replaces values that vary between runs, or between etcd and Coracle, with placeholders.
 //!
 //! Ids keep their identity: the first id of a session is `<id1>` wherever it occurs, in hexadecimal
-//! or (as `<id1.decimal>`) in JSON. Other texts are replaced by their meaning: `<term>`, `<size>`,
-//! `<version>`, `<time>`.
+//! or (as `<id1.decimal>`) in JSON. Other values get a placeholder for their kind: `<term>`,
+//! `<size>`, `<version>`, `<time>`.
 
 use regex::{Captures, Regex};
 
@@ -36,10 +36,10 @@ const PATTERNS: [(&str, &str); 11] = [
     ),
 ];
 
-/// The texts and ids that were replaced in one session, and their names.
+/// The strings and ids that were masked in one session, and their placeholders.
 pub(crate) struct Masks {
-    /// Texts that the test knows, such as addresses and the temporary folder, with their names; the
-    /// longest first.
+    /// Strings known in advance, such as addresses and the temporary directory, with their
+    /// placeholders; longest first.
     known: Vec<(String, String)>,
     ids: Vec<u64>,
     patterns: Vec<(Regex, &'static str)>,
@@ -48,7 +48,7 @@ pub(crate) struct Masks {
 }
 
 impl Masks {
-    /// Masks that replace the first text of each pair in `known` by the second.
+    /// Masks that replace the first string of each pair in `known` with the second.
     pub(crate) fn new(mut known: Vec<(String, String)>) -> anyhow::Result<Masks> {
         known.sort_by_key(|(text, _)| std::cmp::Reverse(text.len()));
         let patterns = PATTERNS
@@ -80,7 +80,7 @@ impl Masks {
         masked
     }
 
-    /// Replaces known texts by their names.
+    /// Replaces known strings with their placeholders.
     pub(crate) fn mask_known(&self, text: &str) -> String {
         let mut text = text.to_string();
         for (actual, name) in &self.known {
@@ -89,8 +89,8 @@ impl Masks {
         text
     }
 
-    /// Replaces names by the texts and ids that they stand for.
-    pub(crate) fn undo(&self, text: &str) -> String {
+    /// Replaces placeholders with the strings and ids that they stand for.
+    pub(crate) fn unmask(&self, text: &str) -> String {
         let mut text = text.to_string();
         for (actual, name) in &self.known {
             text = text.replace(name, actual);
@@ -126,8 +126,7 @@ impl Masks {
     }
 }
 
-/// Lists in the order of ids or of a hash map: the text before each, the separator of its elements,
-/// and the text after it.
+/// Lists whose order depends on random ids or on a hash map, each as prefix, separator and suffix.
 const UNORDERED_LISTS: [(&str, &str, &str); 2] =
     [("attached keys([", " ", "])"), ("ETCD_INITIAL_CLUSTER=\"", ",", "\"")];
 
@@ -145,7 +144,7 @@ fn sort_list(line: &str) -> String {
     line.to_string()
 }
 
-/// Removes the padding of a table's line and masks its cells; `columns` holds the table's titles.
+/// Removes the padding of a table's line and masks its cells; `columns` holds the column headers.
 fn mask_table(line: &str, columns: &mut Vec<String>) -> String {
     if line.starts_with("+-") {
         return "+---+".to_string();
@@ -181,7 +180,10 @@ mod tests {
         let json = r#"{"cluster_id":14841639068965178418,"raft_term":3}"#;
         assert_eq!(apply(&mut masks, json), r#"{"cluster_id":<id1.decimal>,"raft_term":<term>}"#);
         assert_eq!(apply(&mut masks, "cdf818194e3a8c32 at 127.0.0.1:1234"), "<id1> at <client1>");
-        assert_eq!(masks.undo("remove <id1> <client1>"), "remove cdf818194e3a8c32 127.0.0.1:1234");
+        assert_eq!(
+            masks.unmask("remove <id1> <client1>"),
+            "remove cdf818194e3a8c32 127.0.0.1:1234"
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! Runs commands in the laboratory's page with `window.coracle.exec`. The Node script
-//! `tests/browser/bridge.mjs` controls the browser, and answers each line of JSON with another one.
+//! Runs commands in the browser laboratory with `window.coracle.exec`. The Node script
+//! `tests/browser/bridge.mjs` controls the browser, and replies to each line of JSON with one line
+//! of JSON.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -10,22 +11,22 @@ use serde_json::{Value, json};
 
 use super::subject::{Output, Subject};
 
-/// A folder that does not exist; transcripts for the page write no files.
-const FOLDER: &str = "/tmp/page";
+/// A directory that does not exist; transcripts that run in the browser write no files.
+const DIR: &str = "/tmp/page";
 
 /// The laboratory in a browser tab.
 pub struct Page {
     size: usize,
     bridge: Child,
     requests: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    responses: BufReader<ChildStdout>,
     /// Watch commands run only when their output is requested, because they start in the past.
     watches: BTreeMap<String, String>,
 }
 
 impl Drop for Page {
     fn drop(&mut self) {
-        // After this line, the script closes the browser and ends.
+        // After this line, the script closes the browser and exits.
         let _ = writeln!(self.requests, "null");
         let _ = self.bridge.wait();
     }
@@ -44,46 +45,46 @@ impl Page {
             .spawn()
             .context("cannot start Node")?;
         let requests = bridge.stdin.take().context("the bridge's input is a pipe")?;
-        let answers = bridge.stdout.take().context("the bridge's output is a pipe")?;
-        let answers = BufReader::new(answers);
-        Ok(Page { size: 0, bridge, requests, answers, watches: BTreeMap::new() })
+        let responses = bridge.stdout.take().context("the bridge's output is a pipe")?;
+        let responses = BufReader::new(responses);
+        Ok(Page { size: 0, bridge, requests, responses, watches: BTreeMap::new() })
     }
 
-    /// Begins an experiment with a cluster of `size` nodes.
+    /// Starts an experiment with a cluster of `size` nodes.
     pub(super) fn start(&mut self, size: usize) -> Result<()> {
         self.size = size;
         self.watches.clear();
-        self.ask(&json!({ "start": size })).map(|_| ())
+        self.request(&json!({ "start": size })).map(|_| ())
     }
 
-    fn ask(&mut self, request: &Value) -> Result<Value> {
+    fn request(&mut self, request: &Value) -> Result<Value> {
         writeln!(self.requests, "{request}").context("the bridge has ended")?;
         let mut line = String::new();
-        self.answers.read_line(&mut line)?;
-        let answer: Value = serde_json::from_str(&line).context("the bridge has ended")?;
-        match answer["error"].as_str() {
+        self.responses.read_line(&mut line)?;
+        let response: Value = serde_json::from_str(&line).context("the bridge has ended")?;
+        match response["error"].as_str() {
             Some(error) => bail!("in the page: {error}"),
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 
     fn exec(&mut self, arguments: &str, options: &Value) -> Result<Output> {
-        let answer = self.ask(&json!({ "exec": arguments, "options": options }))?;
-        let text = |name: &str| answer[name].as_str().unwrap_or_default().as_bytes().to_vec();
-        let code = answer["code"].as_i64().and_then(|code| code.try_into().ok());
+        let response = self.request(&json!({ "exec": arguments, "options": options }))?;
+        let text = |name: &str| response[name].as_str().unwrap_or_default().as_bytes().to_vec();
+        let code = response["code"].as_i64().and_then(|code| code.try_into().ok());
         Ok(Output { stdout: text("stdout"), stderr: text("stderr"), code })
     }
 }
 
 impl Subject for &mut Page {
-    fn names(&self) -> Vec<(String, String)> {
-        let mut names = vec![(FOLDER.to_string(), "<tmp>".to_string())];
+    fn placeholders(&self) -> Vec<(String, String)> {
+        let mut placeholders = vec![(DIR.to_string(), "<tmp>".to_string())];
         for number in 1..=self.size {
-            names.push((format!("node{number}:2379"), format!("<client{number}>")));
-            names.push((format!("node{number}:2380"), format!("<peer{number}>")));
-            names.push((format!("node{number}"), format!("n{number}")));
+            placeholders.push((format!("node{number}:2379"), format!("<client{number}>")));
+            placeholders.push((format!("node{number}:2380"), format!("<peer{number}>")));
+            placeholders.push((format!("node{number}"), format!("n{number}")));
         }
-        names
+        placeholders
     }
 
     fn endpoints(&self) -> String {
@@ -113,11 +114,11 @@ impl Subject for &mut Page {
     }
 
     fn restart(&mut self, index: usize) -> Result<()> {
-        self.ask(&json!({ "restart": index + 1 })).map(|_| ())
+        self.request(&json!({ "restart": index + 1 })).map(|_| ())
     }
 
-    fn pass_time(&mut self) -> Result<()> {
-        self.ask(&json!({ "run": 1000 })).map(|_| ())
+    fn advance_time(&mut self) -> Result<()> {
+        self.request(&json!({ "run": 1000 })).map(|_| ())
     }
 
     fn log_tails(&self) -> String {

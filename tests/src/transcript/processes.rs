@@ -10,23 +10,22 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 
-use super::subject::{Output, Subject, printable, words};
-use crate::cluster::{Cluster, Kind};
+use super::subject::{Output, Subject, printable, split_words};
+use crate::cluster::{Cluster, ServerKind};
 use crate::commands;
-use crate::member::DEFAULT_ELECTIONS;
+use crate::member::DEFAULT_ELECTION_TIMEOUT;
 use crate::programs::EtcdctlRelease;
 use crate::wait::DEADLINE;
 
-/// The beginning of the note that `coracle ctl` prints when the server only offers the JSON
-/// gateway.
+/// The prefix of the notice that `coracle ctl` prints when the server only offers the JSON gateway.
 const NO_GRPC: &str = "The server does not support gRPC";
 
 /// The servers that the commands connect to.
 pub(super) trait Servers {
-    fn folder(&self) -> &Path;
+    fn dir(&self) -> &Path;
 
-    /// Texts that occur only for these servers, each with its name in transcripts.
-    fn names(&self) -> Vec<(String, String)>;
+    /// Strings specific to these servers, each with its placeholder in transcripts.
+    fn placeholders(&self) -> Vec<(String, String)>;
 
     fn endpoints(&self) -> String;
 
@@ -52,7 +51,7 @@ struct Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        // The process may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -60,9 +59,9 @@ impl Drop for Watch {
 
 impl Processes<Cluster> {
     /// Starts a cluster of `size` members for the given `etcdctl`.
-    pub(super) fn start(kind: Kind, size: usize, release: EtcdctlRelease) -> Result<Self> {
-        // Transcripts with one member show the shortest TTL of a lease.
-        let flags: &[&str] = if size == 1 { &[DEFAULT_ELECTIONS] } else { &[] };
+    pub(super) fn start(kind: ServerKind, size: usize, release: EtcdctlRelease) -> Result<Self> {
+        // Transcripts with one member show the minimum lease TTL.
+        let flags: &[&str] = if size == 1 { &[DEFAULT_ELECTION_TIMEOUT] } else { &[] };
         let servers = Cluster::start_with(kind, size, flags)?;
         Ok(Processes { servers, etcdctl: Some(release), watches: BTreeMap::new() })
     }
@@ -70,30 +69,30 @@ impl Processes<Cluster> {
 
 impl<S: Servers> Processes<S> {
     /// Runs `coracle ctl` against `servers`.
-    pub(super) fn ours(servers: S) -> Self {
+    pub(super) fn with_coracle_ctl(servers: S) -> Self {
         Processes { servers, etcdctl: None, watches: BTreeMap::new() }
     }
 
     fn command(&self, arguments: &str) -> Result<Command> {
         let mut command = self.etcdctl.map_or_else(commands::coracle_ctl, commands::etcdctl)?;
-        command.args(words(arguments)?).current_dir(self.servers.folder());
+        command.args(split_words(arguments)?).current_dir(self.servers.dir());
         Ok(command)
     }
 }
 
 impl Servers for Cluster {
-    fn folder(&self) -> &Path {
-        self.folder()
+    fn dir(&self) -> &Path {
+        self.dir()
     }
 
-    fn names(&self) -> Vec<(String, String)> {
-        let mut names = Vec::new();
+    fn placeholders(&self) -> Vec<(String, String)> {
+        let mut placeholders = Vec::new();
         for index in 0..self.size() {
             let number = index + 1;
-            names.push((self.client_address(index), format!("<client{number}>")));
-            names.push((self.peer_address(index), format!("<peer{number}>")));
+            placeholders.push((self.client_address(index), format!("<client{number}>")));
+            placeholders.push((self.peer_address(index), format!("<peer{number}>")));
         }
-        names
+        placeholders
     }
 
     fn endpoints(&self) -> String {
@@ -112,11 +111,11 @@ impl Servers for Cluster {
 }
 
 impl<S: Servers> Subject for Processes<S> {
-    fn names(&self) -> Vec<(String, String)> {
-        let folder = self.servers.folder().display().to_string();
-        let mut names = vec![(folder, "<tmp>".to_string())];
-        names.extend(self.servers.names());
-        names
+    fn placeholders(&self) -> Vec<(String, String)> {
+        let dir = self.servers.dir().display().to_string();
+        let mut placeholders = vec![(dir, "<tmp>".to_string())];
+        placeholders.extend(self.servers.placeholders());
+        placeholders
     }
 
     fn endpoints(&self) -> String {
@@ -187,7 +186,7 @@ impl<S: Servers> Subject for Processes<S> {
     }
 }
 
-/// Sends each line until the receiver or the reader ends.
+/// Forwards each line until the receiver is dropped or the reader reaches EOF.
 fn forward(reader: impl BufRead, to: &Sender<String>) {
     for line in reader.split(b'\n') {
         let Ok(line) = line else { return };

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use super::masks::Masks;
-use super::subject::{Subject, words};
+use super::subject::{Subject, split_words};
 use crate::wait::eventually;
 
 /// A running transcript.
@@ -15,11 +15,11 @@ pub(super) struct Session<S> {
 
 impl<S: Subject> Session<S> {
     pub(super) fn new(subject: S) -> Result<Session<S>> {
-        let masks = Masks::new(subject.names())?;
+        let masks = Masks::new(subject.placeholders())?;
         Ok(Session { subject, masks })
     }
 
-    /// Carries out one step; returns its masked output.
+    /// Executes one step; returns its masked output.
     pub(super) fn run(&mut self, line: &str, input: &[String]) -> Result<Vec<String>> {
         self.step(line, input).with_context(|| format!("at {line}\n{}", self.subject.log_tails()))
     }
@@ -68,20 +68,20 @@ impl<S: Subject> Session<S> {
     /// none.
     fn resolved(&mut self, arguments: &str) -> Result<String> {
         let arguments = self.resolve_roles(arguments)?;
-        let arguments = self.masks.undo(&arguments);
-        match words(&arguments)?.iter().any(|argument| argument.starts_with("--endpoints")) {
+        let arguments = self.masks.unmask(&arguments);
+        match split_words(&arguments)?.iter().any(|argument| argument.starts_with("--endpoints")) {
             true => Ok(arguments),
             false => Ok(format!("--endpoints={} {arguments}", self.subject.endpoints())),
         }
     }
 
-    /// Runs a command; returns its output, its errors, and its exit code unless it is 0.
+    /// Runs a command; returns its stdout, its stderr, and its exit code unless it is 0.
     fn etcdctl(&mut self, arguments: &str, input: &[String]) -> Result<Vec<String>> {
         let arguments = self.resolved(arguments)?;
         Ok(self.subject.etcdctl(&arguments, input)?.lines())
     }
 
-    /// Replaces `<leader>` and `<follower>` by asking the cluster.
+    /// Replaces `<leader>` and `<follower>` by querying the cluster.
     fn resolve_roles(&mut self, arguments: &str) -> Result<String> {
         if !arguments.contains("<leader>") && !arguments.contains("<follower>") {
             return Ok(arguments.to_string());
@@ -102,14 +102,14 @@ impl<S: Subject> Session<S> {
 
     fn until_empty(&mut self, command: &str) -> Result<Vec<String>> {
         eventually("an empty output", || {
-            self.subject.pass_time()?;
+            self.subject.advance_time()?;
             Ok(self.etcdctl(command, &[])?.is_empty())
         })?;
         Ok(Vec::new())
     }
 }
 
-/// The line without its ids, as a key for sorting lines that were in the order of ids.
+/// The line without its ids, as a key for sorting lines that were ordered by random ids.
 fn without_ids(line: &str) -> String {
     let word = |character: char| !character.is_ascii_alphanumeric();
     line.split(word).filter(|word| word.len() < 12).collect::<Vec<_>>().join(" ")

@@ -4,16 +4,16 @@ use anyhow::{Result, bail};
 
 /// A cluster, and a program that runs etcdctl's commands against it.
 pub(super) trait Subject {
-    /// Texts that occur only for this cluster, each with its name in transcripts.
-    fn names(&self) -> Vec<(String, String)>;
+    /// Strings specific to this cluster, each with its placeholder in transcripts.
+    fn placeholders(&self) -> Vec<(String, String)>;
 
     /// The value of `--endpoints` for all members.
     fn endpoints(&self) -> String;
 
-    /// Runs a command and waits for its end.
+    /// Runs a command and waits for it to exit.
     fn etcdctl(&mut self, arguments: &str, input: &[String]) -> Result<Output>;
 
-    /// Starts a watch command with a name.
+    /// Starts a watch command in the background under `name`.
     fn watch(&mut self, name: &str, arguments: &str) -> Result<()>;
 
     /// Waits for `count` lines of a watch command and stops it.
@@ -22,8 +22,8 @@ pub(super) trait Subject {
     /// Stops a member and starts it again.
     fn restart(&mut self, index: usize) -> Result<()>;
 
-    /// Advances the time of a cluster whose time does not pass by itself.
-    fn pass_time(&mut self) -> Result<()> {
+    /// Advances the clock of a cluster that runs in virtual time.
+    fn advance_time(&mut self) -> Result<()> {
         Ok(())
     }
 
@@ -40,7 +40,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// The output, the errors, and the exit code unless it is 0.
+    /// The lines of stdout and stderr, followed by the exit code unless it is 0.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines: Vec<String> = [&self.stdout, &self.stderr]
             .into_iter()
@@ -70,7 +70,7 @@ pub(super) fn printable(line: &str) -> String {
 
 /// Splits a command line into words, which are separated by spaces; quotes enclose words with
 /// spaces.
-pub(super) fn words(line: &str) -> Result<Vec<String>> {
+pub(super) fn split_words(line: &str) -> Result<Vec<String>> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut characters = line.chars();

@@ -14,7 +14,7 @@ impl Generator {
     /// A start and an end in any form that etcd defines.
     pub(super) fn bounds(&mut self) -> (Bytes, Bytes) {
         let start = self.key();
-        match self.dice.weighted(&[35, 21, 20, 12, 9, 10]) {
+        match self.rng.weighted(&[35, 21, 20, 12, 9, 10]) {
             0 => (start, Bytes::new()),
             1 => {
                 let end = self.key();
@@ -39,33 +39,33 @@ impl Generator {
             key,
             range_end,
             revision: self.revision(model),
-            serializable: self.dice.percent(30),
-            keys_only: self.dice.percent(12),
-            count_only: self.dice.percent(8),
+            serializable: self.rng.percent(30),
+            keys_only: self.rng.percent(12),
+            count_only: self.rng.percent(8),
             ..Default::default()
         };
-        if self.dice.percent(30) {
-            request.limit = self.dice.between(-1, 6);
+        if self.rng.percent(30) {
+            request.limit = self.rng.between(-1, 6);
         }
-        if self.dice.percent(50) {
-            request.sort_order = self.dice.below(3) as i32;
-            request.sort_target = self.dice.below(5) as i32;
+        if self.rng.percent(50) {
+            request.sort_order = self.rng.below(3) as i32;
+            request.sort_target = self.rng.below(5) as i32;
         }
-        if self.dice.percent(2) {
+        if self.rng.percent(2) {
             request.key = Bytes::new();
         }
-        if self.dice.percent(3) {
+        if self.rng.percent(3) {
             request.sort_target = UNKNOWN_SORT;
-        } else if self.dice.percent(3) {
+        } else if self.rng.percent(3) {
             request.sort_order = UNKNOWN_SORT;
         }
-        if self.dice.percent(18) {
-            let bound = |dice: &mut Dice| dice.between(0, model.revision + 2);
-            match self.dice.below(4) {
-                0 => request.min_mod_revision = bound(&mut self.dice),
-                1 => request.max_mod_revision = bound(&mut self.dice),
-                2 => request.min_create_revision = bound(&mut self.dice),
-                _ => request.max_create_revision = bound(&mut self.dice),
+        if self.rng.percent(18) {
+            let bound = |rng: &mut Rng| rng.between(0, model.revision + 2);
+            match self.rng.below(4) {
+                0 => request.min_mod_revision = bound(&mut self.rng),
+                1 => request.max_mod_revision = bound(&mut self.rng),
+                2 => request.min_create_revision = bound(&mut self.rng),
+                _ => request.max_create_revision = bound(&mut self.rng),
             }
         }
         request
@@ -76,17 +76,17 @@ impl Generator {
         PutRequest {
             key: self.key(),
             value: self.value(),
-            prev_kv: self.dice.percent(30),
+            prev_kv: self.rng.percent(30),
             ..Default::default()
         }
     }
 
     pub(super) fn put(&mut self, model: &Model) -> PutRequest {
         let mut request = self.valid_put();
-        if self.dice.percent(30) {
+        if self.rng.percent(30) {
             request.lease = self.lease_id(model);
         }
-        match self.dice.weighted(&[490, 60, 60, 40, 86, 90, 35, 35, 82, 85]) {
+        match self.rng.weighted(&[490, 60, 60, 40, 86, 90, 35, 35, 82, 85]) {
             0 => {}
             1 => {
                 request.key = self.existing_key(model);
@@ -99,11 +99,11 @@ impl Generator {
                 request.ignore_lease = true;
             }
             3 => {
-                request.key = Bytes::from(format!("missing{}", self.dice.below(5)));
+                request.key = Bytes::from(format!("missing{}", self.rng.below(5)));
                 request.value = Bytes::new();
                 request.lease = 0;
-                request.ignore_value = self.dice.percent(70);
-                request.ignore_lease = !request.ignore_value || self.dice.percent(50);
+                request.ignore_value = self.rng.percent(70);
+                request.ignore_lease = !request.ignore_value || self.rng.percent(50);
             }
             4 => {
                 request.ignore_value = true;
@@ -123,9 +123,9 @@ impl Generator {
 
     pub(super) fn delete_range(&mut self) -> DeleteRangeRequest {
         let (mut key, range_end) = self.bounds();
-        if self.dice.percent(6) {
+        if self.rng.percent(6) {
             key = Bytes::new();
         }
-        DeleteRangeRequest { key, range_end, prev_kv: self.dice.percent(40) }
+        DeleteRangeRequest { key, range_end, prev_kv: self.rng.percent(40) }
     }
 }

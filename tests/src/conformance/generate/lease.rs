@@ -1,15 +1,15 @@
-//! Lease requests. TTLs are long, so that no lease expires during a sequence; the next operations
-//! revoke leases with a short TTL.
+//! Lease requests. TTLs are long, so that no lease expires during a sequence; a lease with a short
+//! TTL is revoked by the next operation.
 
-use super::super::leases::FIRST_NAME;
+use super::super::leases::FIRST_ALIAS;
 use super::*;
 
 /// Ids that the generator chooses itself; negative ones are valid.
-const OWN_IDS: [i64; 11] = [1, 2, 3, 4, 5, 6, -1, -7, -8, 0x7fff_ffff, i64::MIN];
+const EXPLICIT_IDS: [i64; 11] = [1, 2, 3, 4, 5, 6, -1, -7, -8, 0x7fff_ffff, i64::MIN];
 /// Ids for which no lease is ever granted.
 const MISSING_IDS: [i64; 3] = [99, -99, 0x00ff_ffff_ffff_ffff];
 /// With more leases than this, the generator prefers revoking to granting.
-const PLENTY: usize = 12;
+const MANY_LEASES: usize = 12;
 /// The longest TTL, in seconds.
 const MAX_TTL: i64 = 9_000_000_000;
 
@@ -19,51 +19,51 @@ impl Generator {
         if model.leases.is_empty() {
             return 0;
         }
-        let index = self.dice.below(model.leases.len());
+        let index = self.rng.below(model.leases.len());
         let id = model.leases.iter().nth(index).copied().unwrap_or_default();
-        if id >= FIRST_NAME && !self.attach_chosen_ids { 0 } else { id }
+        if id >= FIRST_ALIAS && !self.attach_chosen_ids { 0 } else { id }
     }
 
     pub(super) fn missing_lease_id(&mut self) -> i64 {
-        *self.dice.pick(&MISSING_IDS)
+        *self.rng.pick(&MISSING_IDS)
     }
 
     /// In most cases an existing lease, otherwise an unknown one.
     fn some_lease_id(&mut self, model: &Model) -> i64 {
-        match self.dice.percent(20) || model.leases.is_empty() {
+        match self.rng.percent(20) || model.leases.is_empty() {
             true => self.missing_lease_id(),
             false => self.lease_id(model),
         }
     }
 
     pub(super) fn lease_grant(&mut self, model: &Model) -> LeaseGrantRequest {
-        let mut id = if self.dice.percent(45) { 0 } else { *self.dice.pick(&OWN_IDS) };
+        let mut id = if self.rng.percent(45) { 0 } else { *self.rng.pick(&EXPLICIT_IDS) };
         let taken = model.leases.first().copied();
         match taken {
-            Some(taken) if self.dice.percent(46) => id = taken,
+            Some(taken) if self.rng.percent(46) => id = taken,
             // A new id, so that few grants fail because the id exists.
-            _ if self.dice.percent(35) && model.leases.contains(&id) => {
-                id = -self.dice.between(10, 10_000);
+            _ if self.rng.percent(35) && model.leases.contains(&id) => {
+                id = -self.rng.between(10, 10_000);
             }
             _ => {}
         }
-        let ttl = match self.dice.weighted(&[62, 33, 5]) {
-            0 => self.dice.between(600, 100_000),
-            1 => MAX_TTL + self.dice.between(1, 5),
+        let ttl = match self.rng.weighted(&[62, 33, 5]) {
+            0 => self.rng.between(600, 100_000),
+            1 => MAX_TTL + self.rng.between(1, 5),
             _ => MAX_TTL,
         };
         LeaseGrantRequest { ttl, id }
     }
 
     pub(super) fn lease(&mut self, model: &Model) -> Operation {
-        let revoke = if model.leases.len() > PLENTY { 50 } else { 12 };
-        match self.dice.weighted(&[40, revoke, 13, 18, 2, 17]) {
+        let revoke = if model.leases.len() > MANY_LEASES { 50 } else { 12 };
+        match self.rng.weighted(&[40, revoke, 13, 18, 2, 17]) {
             0 => Operation::LeaseGrant(self.lease_grant(model)),
             1 => Operation::LeaseRevoke(LeaseRevokeRequest { id: self.some_lease_id(model) }),
             2 => Operation::LeaseKeepAlive(LeaseKeepAliveRequest { id: self.some_lease_id(model) }),
             3 => Operation::LeaseTimeToLive(LeaseTimeToLiveRequest {
                 id: self.some_lease_id(model),
-                keys: self.dice.percent(80),
+                keys: self.rng.percent(80),
             }),
             4 => Operation::LeaseLeases,
             _ => self.short_lease(),
@@ -73,8 +73,8 @@ impl Generator {
     /// A lease with a TTL below the minimum, which the server raises. It is revoked before it can
     /// expire.
     fn short_lease(&mut self) -> Operation {
-        let id = 1_000 + self.dice.between(0, 1_000_000);
-        let ttl = self.dice.between(-2, 3);
+        let id = 1_000 + self.rng.between(0, 1_000_000);
+        let ttl = self.rng.between(-2, 3);
         self.queue.push_back(Operation::LeaseRevoke(LeaseRevokeRequest { id }));
         Operation::LeaseGrant(LeaseGrantRequest { ttl, id })
     }

@@ -1,13 +1,13 @@
 //! Random operations that favour edge cases of etcd's behaviour.
 //!
-//! A sequence consists of *rounds*: some sixty free operations (reads, writes, leases, watches),
+//! A sequence consists of *rounds*: about sixty random operations (reads, writes, leases, watches),
 //! then one [`Operation::Settle`], and then the operations whose results can only be compared after
 //! every watcher has received its events: cancellations, progress requests and compactions. Waiting
 //! for watchers takes etcd up to 100 ms, so it happens once per round.
 //!
-//! Most requests are valid. Keys come from a small set, so that operations meet on them, and about
-//! one request in four contains something that etcd rejects. No result may depend on time: a lease
-//! outlives its sequence, or the next operation revokes it.
+//! Most requests are valid. Keys come from a small set, so that operations often touch the same
+//! ones, and about one request in four contains something that etcd rejects. No result may depend
+//! on time: a lease outlives its sequence, or the next operation revokes it.
 
 mod kv;
 mod lease;
@@ -22,12 +22,12 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
 use coracle_core::api::etcdserverpb::*;
 
-use super::dice::Dice;
 use super::model::Model;
 use super::operation::{OWN_PEER_URL, Operation};
+use super::rng::Rng;
 
-/// The number of free operations in a round.
-const ROUND: usize = 60;
+/// The number of random operations in a round, before it settles.
+const ROUND_OPERATIONS: usize = 60;
 /// Member ids that do not exist in the cluster.
 const UNKNOWN_MEMBERS: [u64; 3] = [1, 0xdead_beef, u64::MAX];
 
@@ -64,28 +64,28 @@ pub fn hashes_comparable(seed: u64) -> bool {
 
 /// A source of random operations.
 pub struct Generator {
-    dice: Dice,
+    rng: Rng,
     keys: Vec<Bytes>,
-    /// Operations that follow in this order, without a random choice.
+    /// Queued operations, which are returned in order before any random one.
     queue: VecDeque<Operation>,
     /// Whether keys are attached to leases whose ids the servers choose. These ids differ and are
     /// part of the stored values, so HashKV can be compared only without them.
     attach_chosen_ids: bool,
-    /// The number of free operations so far in this round.
-    free_operations: usize,
+    /// The number of random operations so far in this round.
+    random_operations: usize,
 }
 
 impl Generator {
-    /// The generator whose random choices follow from `seed`.
+    /// Creates a generator seeded with `seed`.
     pub fn new(seed: u64) -> Generator {
         let mut keys: Vec<Bytes> = SPECIAL_KEYS.iter().map(|key| Bytes::from_static(key)).collect();
         keys.extend((0..PLAIN_KEYS).map(|number| Bytes::from(format!("k{number:02}"))));
         Generator {
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             keys,
             queue: VecDeque::new(),
             attach_chosen_ids: !hashes_comparable(seed),
-            free_operations: 0,
+            random_operations: 0,
         }
     }
 
@@ -94,17 +94,17 @@ impl Generator {
         if let Some(operation) = self.queue.pop_front() {
             return operation;
         }
-        if self.free_operations == ROUND {
-            self.free_operations += 1;
+        if self.random_operations == ROUND_OPERATIONS {
+            self.random_operations += 1;
             return Operation::Settle;
         }
-        if self.free_operations > ROUND {
-            self.free_operations = 0;
+        if self.random_operations > ROUND_OPERATIONS {
+            self.random_operations = 0;
             return self.settled_operations(model);
         }
-        self.free_operations += 1;
+        self.random_operations += 1;
         // range, put, delete, txn, lease, watch, cluster, maintenance, alarm window
-        match self.dice.weighted(&[260, 225, 72, 200, 155, 122, 130, 48, 8]) {
+        match self.rng.weighted(&[260, 225, 72, 200, 155, 122, 130, 48, 8]) {
             0 => Operation::Range(self.range(model)),
             1 => Operation::Put(self.put(model)),
             2 => Operation::DeleteRange(self.delete_range()),
@@ -129,19 +129,19 @@ impl Generator {
     }
 
     fn compaction(&mut self, model: &Model) -> Operation {
-        let revision = match self.dice.weighted(&[50, 15, 15, 10, 10]) {
-            0 => self.dice.between(model.compacted + 1, model.revision),
-            1 => self.dice.between(1, model.compacted.max(1)),
-            2 => model.revision + self.dice.between(1, 100),
+        let revision = match self.rng.weighted(&[50, 15, 15, 10, 10]) {
+            0 => self.rng.between(model.compacted + 1, model.revision),
+            1 => self.rng.between(1, model.compacted.max(1)),
+            2 => model.revision + self.rng.between(1, 100),
             3 => 0,
-            _ => -self.dice.between(1, 5),
+            _ => -self.rng.between(1, 5),
         };
-        let physical = self.dice.percent(50);
+        let physical = self.rng.percent(50);
         Operation::Compact(CompactionRequest { revision, physical })
     }
 
     fn key(&mut self) -> Bytes {
-        self.dice.pick(&self.keys).clone()
+        self.rng.pick(&self.keys).clone()
     }
 
     /// A key that probably exists.
@@ -149,53 +149,53 @@ impl Generator {
         if model.keys.is_empty() {
             return self.key();
         }
-        let index = self.dice.below(model.keys.len());
+        let index = self.rng.below(model.keys.len());
         model.keys.iter().nth(index).cloned().unwrap_or_default()
     }
 
-    /// A value: mostly short, sometimes empty, binary or some KiB long.
+    /// A value: mostly short, sometimes empty, binary or a few KiB long.
     fn value(&mut self) -> Bytes {
-        match self.dice.weighted(&[10, 50, 20, 15, 5]) {
+        match self.rng.weighted(&[10, 50, 20, 15, 5]) {
             0 => Bytes::new(),
-            1 => Bytes::from(format!("v{}", self.dice.below(10))),
+            1 => Bytes::from(format!("v{}", self.rng.below(10))),
             2 => Bytes::from_static(b"\0\xff\0"),
             3 => {
-                let length = self.dice.below(24);
-                (0..length).map(|_| self.dice.bits() as u8).collect()
+                let length = self.rng.below(24);
+                (0..length).map(|_| self.rng.bits() as u8).collect()
             }
-            _ => vec![b'x'; self.dice.below(4096)].into(),
+            _ => vec![b'x'; self.rng.below(4096)].into(),
         }
     }
 
     /// A revision: current, past, compacted or future.
     fn revision(&mut self, model: &Model) -> i64 {
-        match self.dice.weighted(&[55, 28, 6, 5, 6]) {
+        match self.rng.weighted(&[55, 28, 6, 5, 6]) {
             0 => 0,
-            1 => self.dice.between(model.compacted.max(1), model.revision),
-            2 => self.dice.between(1, model.compacted.max(1)),
-            3 => model.revision + self.dice.between(1, 1000),
-            _ => -self.dice.between(1, 5),
+            1 => self.rng.between(model.compacted.max(1), model.revision),
+            2 => self.rng.between(1, model.compacted.max(1)),
+            3 => model.revision + self.rng.between(1, 1000),
+            _ => -self.rng.between(1, 5),
         }
     }
 
-    /// Membership requests that a single member rejects, or answers without a change.
+    /// Membership requests that a single member rejects, or that change nothing.
     fn cluster(&mut self) -> Operation {
-        let id = *self.dice.pick(&UNKNOWN_MEMBERS);
-        let peer_urls = vec![match self.dice.below(4) {
+        let id = *self.rng.pick(&UNKNOWN_MEMBERS);
+        let peer_urls = vec![match self.rng.below(4) {
             0 => "localhost:2380".to_string(),
             1 => "ftp://127.0.0.1:2380".to_string(),
             2 => "http://127.0.0.1".to_string(),
             _ => "http://127.0.0.1:2380/path".to_string(),
         }];
-        match self.dice.below(7) {
-            0 => Operation::MemberList(MemberListRequest { linearizable: self.dice.percent(50) }),
+        match self.rng.below(7) {
+            0 => Operation::MemberList(MemberListRequest { linearizable: self.rng.percent(50) }),
             1 => Operation::MemberAdd(MemberAddRequest {
                 peer_ur_ls: peer_urls,
-                is_learner: self.dice.percent(30),
+                is_learner: self.rng.percent(30),
             }),
             2 => Operation::MemberAdd(MemberAddRequest {
                 peer_ur_ls: vec![OWN_PEER_URL.to_string()],
-                is_learner: self.dice.percent(30),
+                is_learner: self.rng.percent(30),
             }),
             3 => Operation::MemberRemove(MemberRemoveRequest { id }),
             // etcd looks for the member first and checks the URLs of an update afterwards.
@@ -206,11 +206,11 @@ impl Generator {
     }
 
     fn maintenance(&mut self, model: &Model) -> Operation {
-        match self.dice.weighted(&[40, 40, 1, 19]) {
+        match self.rng.weighted(&[40, 40, 1, 19]) {
             0 => {
-                let revision = match self.dice.below(4) {
-                    0 => model.revision + self.dice.between(1, 10),
-                    1 if model.compacted > 1 => self.dice.between(1, model.compacted - 1),
+                let revision = match self.rng.below(4) {
+                    0 => model.revision + self.rng.between(1, 10),
+                    1 if model.compacted > 1 => self.rng.between(1, model.compacted - 1),
                     _ => 0,
                 };
                 // 3.5.1 does not store the hashes of compactions (DIFF-H2).
@@ -225,9 +225,9 @@ impl Generator {
 
     /// Some writes while an alarm is active; the last operation disarms it.
     fn alarm_window(&mut self, model: &Model) -> Operation {
-        let alarm = *self.dice.pick(&[AlarmType::Nospace, AlarmType::Corrupt]);
+        let alarm = *self.rng.pick(&[AlarmType::Nospace, AlarmType::Corrupt]);
         for _ in 0..8 {
-            let operation = match self.dice.below(6) {
+            let operation = match self.rng.below(6) {
                 0 | 1 => Operation::Put(self.valid_put()),
                 2 => Operation::DeleteRange(self.delete_range()),
                 3 => Operation::Txn(self.flat_txn(model)),

@@ -9,25 +9,25 @@ const MAX_OPS: usize = 128;
 const MAX_DEPTH: usize = 3;
 
 /// How the operations of one transaction choose their keys.
-struct Style {
+struct TxnContext {
     /// Keys that no put or delete of the transaction has used yet; `None` if keys may repeat, which
     /// the server rejects.
-    fresh: Option<Vec<Bytes>>,
+    unused_keys: Option<Vec<Bytes>>,
     depth: usize,
 }
 
 impl Generator {
     pub(super) fn txn(&mut self, model: &Model) -> TxnRequest {
-        if self.dice.percent(14) {
+        if self.rng.percent(14) {
             return self.oversized_txn();
         }
-        if self.dice.percent(4) {
+        if self.rng.percent(4) {
             return self.unknown_sort_txn();
         }
-        let mut style = self.style(MAX_DEPTH);
-        let mut request = self.txn_of(model, &mut style);
-        if self.dice.percent(30) {
-            self.spoil(&mut request);
+        let mut context = self.context(MAX_DEPTH);
+        let mut request = self.txn_of(model, &mut context);
+        if self.rng.percent(30) {
+            self.invalidate(&mut request);
         }
         request
     }
@@ -35,39 +35,39 @@ impl Generator {
     /// A transaction without nested ones. Under a NOSPACE alarm, etcd 3.5 accepts the puts of
     /// nested transactions.
     pub(super) fn flat_txn(&mut self, model: &Model) -> TxnRequest {
-        let mut style = self.style(0);
-        self.txn_of(model, &mut style)
+        let mut context = self.context(0);
+        self.txn_of(model, &mut context)
     }
 
-    fn style(&mut self, depth: usize) -> Style {
-        let fresh = (!self.dice.percent(10)).then(|| {
+    fn context(&mut self, depth: usize) -> TxnContext {
+        let unused_keys = (!self.rng.percent(10)).then(|| {
             let mut keys = self.keys.clone();
-            self.dice.shuffle(&mut keys);
+            self.rng.shuffle(&mut keys);
             keys
         });
-        Style { fresh, depth }
+        TxnContext { unused_keys, depth }
     }
 
-    fn txn_of(&mut self, model: &Model, style: &mut Style) -> TxnRequest {
-        let compares = self.dice.weighted(&[20, 45, 20, 10, 5]);
+    fn txn_of(&mut self, model: &Model, context: &mut TxnContext) -> TxnRequest {
+        let compares = self.rng.weighted(&[20, 45, 20, 10, 5]);
         let compare = (0..compares).map(|_| self.compare(model)).collect();
-        let operations = self.dice.below(5);
-        let success = (0..operations).map(|_| self.request_op(model, style)).collect();
-        let operations = self.dice.below(4);
-        let failure = (0..operations).map(|_| self.request_op(model, style)).collect();
+        let operations = self.rng.below(5);
+        let success = (0..operations).map(|_| self.request_op(model, context)).collect();
+        let operations = self.rng.below(4);
+        let failure = (0..operations).map(|_| self.request_op(model, context)).collect();
         TxnRequest { compare, success, failure }
     }
 
-    fn request_op(&mut self, model: &Model, style: &mut Style) -> RequestOp {
-        let nested = if style.depth > 0 { 12 } else { 0 };
-        let request = match self.dice.weighted(&[30, 40, 18, nested]) {
+    fn request_op(&mut self, model: &Model, context: &mut TxnContext) -> RequestOp {
+        let nested = if context.depth > 0 { 12 } else { 0 };
+        let request = match self.rng.weighted(&[30, 40, 18, nested]) {
             0 => request_op::Request::RequestRange(self.range_in_txn(model)),
-            1 => request_op::Request::RequestPut(self.put_in_txn(model, style)),
-            2 => request_op::Request::RequestDeleteRange(self.delete_in_txn(style)),
+            1 => request_op::Request::RequestPut(self.put_in_txn(model, context)),
+            2 => request_op::Request::RequestDeleteRange(self.delete_in_txn(context)),
             _ => {
-                style.depth -= 1;
-                let txn = self.txn_of(model, style);
-                style.depth += 1;
+                context.depth -= 1;
+                let txn = self.txn_of(model, context);
+                context.depth += 1;
                 request_op::Request::RequestTxn(txn)
             }
         };
@@ -78,10 +78,10 @@ impl Generator {
     /// transaction fail.
     fn range_in_txn(&mut self, model: &Model) -> RangeRequest {
         let mut request = self.range(model);
-        if !self.dice.percent(20) {
+        if !self.rng.percent(20) {
             request.revision = 0;
         }
-        if !self.dice.percent(20) && request.key.is_empty() {
+        if !self.rng.percent(20) && request.key.is_empty() {
             request.key = self.key();
         }
         // Unknown sort targets are sent in their own transactions ([`Self::unknown_sort_txn`]),
@@ -103,15 +103,15 @@ impl Generator {
         TxnRequest { success: vec![range], ..Default::default() }
     }
 
-    fn put_in_txn(&mut self, model: &Model, style: &mut Style) -> PutRequest {
+    fn put_in_txn(&mut self, model: &Model, context: &mut TxnContext) -> PutRequest {
         let mut request = self.valid_put();
-        if let Some(fresh) = &mut style.fresh {
-            request.key = fresh.pop().unwrap_or(request.key);
+        if let Some(unused_keys) = &mut context.unused_keys {
+            request.key = unused_keys.pop().unwrap_or(request.key);
         }
         // DIFF-T1: a put with such an option crashes etcd if the same transaction has deleted its
         // key before.
-        let ignore = if style.fresh.is_some() { 4 } else { 0 };
-        match self.dice.weighted(&[75, 15, ignore, ignore, 3]) {
+        let ignore = if context.unused_keys.is_some() { 4 } else { 0 };
+        match self.rng.weighted(&[75, 15, ignore, ignore, 3]) {
             0 => {}
             1 => request.lease = self.lease_id(model),
             2 => {
@@ -124,30 +124,29 @@ impl Generator {
         request
     }
 
-    fn delete_in_txn(&mut self, style: &mut Style) -> DeleteRangeRequest {
-        let (key, range_end) = match &mut style.fresh {
-            Some(fresh) => (fresh.pop().unwrap_or_default(), Bytes::new()),
+    fn delete_in_txn(&mut self, context: &mut TxnContext) -> DeleteRangeRequest {
+        let (key, range_end) = match &mut context.unused_keys {
+            Some(unused_keys) => (unused_keys.pop().unwrap_or_default(), Bytes::new()),
             None => self.bounds(),
         };
-        // When all fresh keys are used, any key is taken.
+        // When no unused key is left, any key will do.
         let key = if key.is_empty() { self.key() } else { key };
-        DeleteRangeRequest { key, range_end, prev_kv: self.dice.percent(30) }
+        DeleteRangeRequest { key, range_end, prev_kv: self.rng.percent(30) }
     }
 
     fn compare(&mut self, model: &Model) -> Compare {
-        let target = self.dice.below(5) as i32;
-        let result = self.dice.below(4) as i32;
-        let (key, range_end) = match self.dice.percent(25) {
+        let target = self.rng.below(5) as i32;
+        let result = self.rng.below(4) as i32;
+        let (key, range_end) = match self.rng.percent(25) {
             true => self.bounds(),
             false => (self.existing_key(model), Bytes::new()),
         };
-        let member = if self.dice.percent(4) { self.dice.below(5) as i32 } else { target };
-        let target_union =
-            (!self.dice.percent(4)).then(|| self.target_union(member, result, model));
-        let unknown = self.dice.percent(7);
+        let member = if self.rng.percent(4) { self.rng.below(5) as i32 } else { target };
+        let target_union = (!self.rng.percent(4)).then(|| self.target_union(member, result, model));
+        let unknown = self.rng.percent(7);
         Compare {
-            result: if unknown && self.dice.percent(50) { 7 } else { result },
-            target: if unknown && self.dice.percent(50) { 9 } else { target },
+            result: if unknown && self.rng.percent(50) { 7 } else { result },
+            target: if unknown && self.rng.percent(50) { 9 } else { target },
             key,
             range_end,
             target_union,
@@ -155,17 +154,17 @@ impl Generator {
     }
 
     fn target_union(&mut self, target: i32, result: i32, model: &Model) -> compare::TargetUnion {
-        let revision = match self.dice.percent(50) {
+        let revision = match self.rng.percent(50) {
             true => 0,
-            false => self.dice.between(0, model.revision),
+            false => self.rng.between(0, model.revision),
         };
         match target {
-            0 => compare::TargetUnion::Version(self.dice.between(0, 4)),
+            0 => compare::TargetUnion::Version(self.rng.between(0, 4)),
             1 => compare::TargetUnion::CreateRevision(revision),
             2 => compare::TargetUnion::ModRevision(revision),
             3 => compare::TargetUnion::Value(self.value()),
             // Ids that the servers choose differ, so their order cannot be compared.
-            _ if (1..=2).contains(&result) => compare::TargetUnion::Lease(self.dice.between(0, 6)),
+            _ if (1..=2).contains(&result) => compare::TargetUnion::Lease(self.rng.between(0, 6)),
             _ => compare::TargetUnion::Lease(self.lease_id(model)),
         }
     }
@@ -177,9 +176,9 @@ impl Generator {
             RequestOp { request: Some(request_op::Request::RequestRange(range)) }
         };
         let key = self.key();
-        let count = *self.dice.pick(&[MAX_OPS, MAX_OPS + 1, MAX_OPS + 1]);
+        let count = *self.rng.pick(&[MAX_OPS, MAX_OPS + 1, MAX_OPS + 1]);
         let operations = vec![read(&key); count];
-        match self.dice.below(4) {
+        match self.rng.below(4) {
             0 => TxnRequest { success: operations, ..Default::default() },
             1 => TxnRequest { failure: operations, ..Default::default() },
             2 => {
@@ -202,12 +201,12 @@ impl Generator {
 
     /// Makes the transaction invalid: an empty key, an operation without content, or a key that is
     /// put twice.
-    fn spoil(&mut self, request: &mut TxnRequest) {
-        let branch = match self.dice.percent(70) {
+    fn invalidate(&mut self, request: &mut TxnRequest) {
+        let branch = match self.rng.percent(70) {
             true => &mut request.success,
             false => &mut request.failure,
         };
-        match self.dice.weighted(&[38, 12, 12, 38]) {
+        match self.rng.weighted(&[38, 12, 12, 38]) {
             0 => branch.push(RequestOp { request: None }),
             1 => {
                 let put = PutRequest { key: Bytes::new(), ..Default::default() };

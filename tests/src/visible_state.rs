@@ -1,4 +1,4 @@
-//! The state of a cluster as clients see it, to compare it with another cluster's.
+//! The state of a cluster as clients see it, for comparing two clusters.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +18,13 @@ pub struct Member {
     pub maintenance: MaintenanceClient<Channel>,
 }
 
-/// The part of the state that two clusters can have in common.
+/// The part of the state that is comparable between clusters.
 #[derive(Debug, PartialEq)]
-pub struct Picture {
+pub struct VisibleState {
     pub revision: i64,
     /// All keys at the current and at earlier revisions.
     pub ranges: BTreeMap<i64, Vec<KeyValue>>,
-    /// For each lease, the granted time to live and the keys.
+    /// For each lease, the granted TTL and the keys.
     pub leases: BTreeMap<i64, (i64, Vec<Bytes>)>,
     /// For each of the same revisions, the hash and the compact revision of `HashKV`.
     pub hashes: BTreeMap<i64, (u32, i64)>,
@@ -49,7 +49,7 @@ impl Member {
     }
 
     /// All keys at `revision`; 0 stands for the current one.
-    pub async fn all(&mut self, revision: i64) -> Result<RangeResponse> {
+    pub async fn range_all(&mut self, revision: i64) -> Result<RangeResponse> {
         let (key, range_end) = (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
         let request = RangeRequest { key, range_end, revision, ..Default::default() };
         Ok(self.kv.range(request).await?.into_inner())
@@ -57,13 +57,13 @@ impl Member {
 
     /// Writes everything that a snapshot must keep, such as leases and earlier revisions; returns
     /// the resulting state.
-    pub async fn fill(&mut self) -> Result<Picture> {
+    pub async fn populate(&mut self) -> Result<VisibleState> {
         let mut leases = Vec::new();
         for id in [77, 0x7123_4567_89ab_cdef] {
             let request = LeaseGrantRequest { id, ttl: 5_000 };
             leases.push(self.lease.lease_grant(request).await?.into_inner().id);
         }
-        // Concurrent puts share their syncs.
+        // Concurrent puts share fsyncs.
         for first in (0..600_usize).step_by(50) {
             try_join_all((first..first + 50).map(async |n| {
                 let lease = if n % 7 == 0 { leases[n % 2] } else { 0 };
@@ -81,17 +81,17 @@ impl Member {
         let request = CompactionRequest { revision: newest - 200, physical: true };
         self.kv.compact(request).await?;
         // etcd 3.5.1 returns no hash for the compacted revision itself.
-        self.picture(&[newest - 199, newest - 100, newest - 2, newest]).await
+        self.visible_state(&[newest - 199, newest - 100, newest - 2, newest]).await
     }
 
     /// The current state, and the keys at `revisions`.
-    pub async fn picture(&mut self, revisions: &[i64]) -> Result<Picture> {
-        let now = self.all(0).await?;
+    pub async fn visible_state(&mut self, revisions: &[i64]) -> Result<VisibleState> {
+        let now = self.range_all(0).await?;
         let revision = now.header.context("a reply has a header")?.revision;
         let mut ranges = BTreeMap::from([(0, now.kvs)]);
         let mut hashes = BTreeMap::new();
         for &revision in revisions {
-            ranges.insert(revision, self.all(revision).await?.kvs);
+            ranges.insert(revision, self.range_all(revision).await?.kvs);
             let request = HashKvRequest { revision };
             let hash = self.maintenance.hash_kv(request).await?.into_inner();
             hashes.insert(revision, (hash.hash, hash.compact_revision));
@@ -103,12 +103,12 @@ impl Member {
             found.keys.sort();
             leases.insert(lease.id, (found.granted_ttl, found.keys));
         }
-        Ok(Picture { revision, ranges, leases, hashes })
+        Ok(VisibleState { revision, ranges, leases, hashes })
     }
 }
 
-impl Picture {
-    /// The revisions whose keys are part of the picture.
+impl VisibleState {
+    /// The revisions at which the keys were read.
     pub fn revisions(&self) -> Vec<i64> {
         self.hashes.keys().copied().collect()
     }

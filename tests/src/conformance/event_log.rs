@@ -1,10 +1,9 @@
-//! The tape: a watcher that records the events of all keys, and determines from them what each
+//! The event log: a watcher that records the events of all keys, and derives from them what each
 //! other watcher must receive.
 //!
-//! When a watcher receives nothing more, it may still miss events. The tape is complete when it
-//! contains the store's current revision, because every revision has an event. From the tape
-//! follows how many events each watcher must receive, and the test waits until both servers have
-//! sent them.
+//! An idle watcher may still have events outstanding. The log is complete once it contains the
+//! store's current revision, because every revision has an event. The log determines how many
+//! events each watcher must receive, and the test waits until both servers have sent them.
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -15,23 +14,23 @@ use coracle_core::api::mvccpb::{Event, KeyValue};
 use super::Protocol;
 use super::generate::STREAMS;
 use super::model::Model;
-use super::operation::{Answer, Operation, Received};
+use super::operation::{Operation, Outcome, Received};
 use super::ranges;
 use super::server::Server;
-use super::watch::Due;
+use super::watch::Expectation;
 
-/// The stream of the tape, after those of the sequence.
-const TAPE_STREAM: usize = STREAMS;
-/// The tape's watch id, the first one that a server chooses.
-const TAPE_ID: i64 = 0;
+/// The index of the log's watch stream, which follows the sequence's streams.
+const LOG_STREAM: usize = STREAMS;
+/// The log's watch id, the first one that a server chooses.
+const LOG_WATCH_ID: i64 = 0;
 
-/// The watch id of the probe (see [`Tape::probe`]).
+/// The watch id of the probe (see [`EventLog::probe`]).
 const PROBE_ID: i64 = 1_000_000;
 
-pub struct Tape {
+pub struct EventLog {
     entries: Vec<Entry>,
     watchers: Vec<Watcher>,
-    /// Whether a watcher was created since the last settling that starts in the past.
+    /// Whether a watcher with a past start revision was created since the last settling.
     catching_up: bool,
 }
 
@@ -51,22 +50,22 @@ struct Watcher {
     from: i64,
     /// It starts below the compacted revision and therefore only receives its cancellation.
     compacted: bool,
-    /// The number of the tape's entries that were already compared.
+    /// The number of log entries that were already compared.
     compared: usize,
     /// Deletions at this revision are not counted (DIFF-W2).
     ignored_deletions: Option<i64>,
 }
 
-impl Tape {
-    /// An empty tape.
-    pub fn new() -> Tape {
-        Tape { entries: Vec::new(), watchers: Vec::new(), catching_up: false }
+impl EventLog {
+    /// An empty log.
+    pub fn new() -> EventLog {
+        EventLog { entries: Vec::new(), watchers: Vec::new(), catching_up: false }
     }
 
-    /// Starts the tape's watcher on both servers.
+    /// Starts the log's watcher on both servers.
     pub async fn start(&mut self, reference: &mut Server, subject: &mut Server) -> Result<()> {
         let everything = Operation::WatchCreate {
-            stream: TAPE_STREAM,
+            stream: LOG_STREAM,
             request: WatchCreateRequest {
                 key: Bytes::from_static(b"\0"),
                 range_end: Bytes::from_static(b"\0"),
@@ -76,25 +75,25 @@ impl Tape {
             },
         };
         for server in [reference, subject] {
-            let answer = server.execute(&everything, Protocol::Grpc).await?;
-            if !answer.is_ok() {
-                bail!("a watcher on everything was refused: {answer:?}");
+            let outcome = server.execute(&everything, Protocol::Grpc).await?;
+            if !outcome.is_ok() {
+                bail!("a watcher on everything was rejected: {outcome:?}");
             }
         }
         Ok(())
     }
 
-    /// Notes created and cancelled watchers. Call this before the model is updated.
-    pub fn follow(&mut self, operation: &Operation, answer: &Answer, model: &Model) {
-        match (operation, answer) {
-            (Operation::WatchCreate { stream, request }, Answer::Watch(created))
+    /// Tracks created and cancelled watchers. Call this before the model is updated.
+    pub fn track(&mut self, operation: &Operation, outcome: &Outcome, model: &Model) {
+        match (operation, outcome) {
+            (Operation::WatchCreate { stream, request }, Outcome::Watch(created))
                 if !created.canceled =>
             {
                 let watcher = self.watcher(*stream, created.watch_id, request.clone(), model);
                 self.catching_up |= watcher.from <= model.revision;
                 self.watchers.push(watcher);
             }
-            (Operation::WatchCancel { stream, watch_id }, Answer::Watch(_)) => {
+            (Operation::WatchCancel { stream, watch_id }, Outcome::Watch(_)) => {
                 self.watchers
                     .retain(|watcher| (watcher.stream, watcher.watch_id) != (*stream, *watch_id));
             }
@@ -129,13 +128,18 @@ impl Tape {
     }
 
     /// What a watcher that is created now must receive, if everything has settled.
-    pub fn due(&self, request: &WatchCreateRequest, model: &Model) -> Due {
-        self.watcher(0, 0, request.clone(), model).due(&self.entries)
+    pub fn expectation(&self, request: &WatchCreateRequest, model: &Model) -> Expectation {
+        self.watcher(0, 0, request.clone(), model).expectation(&self.entries)
     }
 
-    /// Corrects what a watcher of the reference has received (DIFF-W4).
-    pub fn correct(&self, request: &WatchCreateRequest, model: &Model, received: &mut Received) {
-        add_previous(&self.entries, request, model, received);
+    /// Fills in the previous values that the reference's events may lack (DIFF-W4).
+    pub fn fill_prev_kvs(
+        &self,
+        request: &WatchCreateRequest,
+        model: &Model,
+        received: &mut Received,
+    ) {
+        add_prev_kvs(&self.entries, request, model, received);
     }
 
     /// Waits until every watcher has received its past events, including watchers that have none.
@@ -145,7 +149,7 @@ impl Tape {
     /// that exists: when it receives the event, the others have received theirs.
     async fn probe(server: &mut Server, revision: i64) -> Result<()> {
         let probe = Operation::WatchCreate {
-            stream: TAPE_STREAM,
+            stream: LOG_STREAM,
             request: WatchCreateRequest {
                 key: Bytes::from_static(b"\0"),
                 range_end: Bytes::from_static(b"\0"),
@@ -155,11 +159,11 @@ impl Tape {
             },
         };
         server.execute(&probe, Protocol::Grpc).await?;
-        let received = take(server, TAPE_STREAM, PROBE_ID, Due::Through(revision)).await?;
+        let received = take(server, LOG_STREAM, PROBE_ID, Expectation::Through(revision)).await?;
         if received.events.is_empty() {
             bail!("a watcher from revision {revision} received no event of it");
         }
-        let cancel = Operation::WatchCancel { stream: TAPE_STREAM, watch_id: PROBE_ID };
+        let cancel = Operation::WatchCancel { stream: LOG_STREAM, watch_id: PROBE_ID };
         server.execute(&cancel, Protocol::Grpc).await?;
         Ok(())
     }
@@ -171,45 +175,50 @@ impl Tape {
         reference: &mut Server,
         subject: &mut Server,
         model: &Model,
-    ) -> Result<(Answer, Answer)> {
+    ) -> Result<(Outcome, Outcome)> {
         let revision = model.revision;
         if std::mem::take(&mut self.catching_up) && revision > model.compacted.max(1) {
             for server in [&mut *reference, &mut *subject] {
-                Tape::probe(server, revision).await?;
+                EventLog::probe(server, revision).await?;
             }
         }
         let last = self.entries.last().map_or(1, |entry| entry.revision);
-        let due = if revision > last { Due::Through(revision) } else { Due::Events(0) };
-        let mut expected = vec![take(reference, TAPE_STREAM, TAPE_ID, due).await?];
-        let mut actual = vec![take(subject, TAPE_STREAM, TAPE_ID, due).await?];
+        let expectation =
+            if revision > last { Expectation::Through(revision) } else { Expectation::Events(0) };
+        let mut expected = vec![take(reference, LOG_STREAM, LOG_WATCH_ID, expectation).await?];
+        let mut actual = vec![take(subject, LOG_STREAM, LOG_WATCH_ID, expectation).await?];
         self.entries.extend(expected[0].events.iter().map(Entry::new));
         let end = self.entries.last().map_or(1, |entry| entry.revision);
         if end != revision {
             bail!("the reference's events end at revision {end}, its store at {revision}");
         }
         for watcher in &mut self.watchers {
-            let due = watcher.due(&self.entries);
+            let expectation = watcher.expectation(&self.entries);
             watcher.compared = self.entries.len().max(watcher.compared);
-            let mut received = take(reference, watcher.stream, watcher.watch_id, due).await?;
-            add_previous(&self.entries, &watcher.request, model, &mut received);
+            let mut received =
+                take(reference, watcher.stream, watcher.watch_id, expectation).await?;
+            add_prev_kvs(&self.entries, &watcher.request, model, &mut received);
             expected.push(received);
-            actual.push(take(subject, watcher.stream, watcher.watch_id, due).await?);
+            actual.push(take(subject, watcher.stream, watcher.watch_id, expectation).await?);
             let got = expected.last().map_or(0, |received| received.events.len());
-            if matches!(due, Due::Events(count) if count != got) {
-                bail!("the reference sent {got} events, {due:?} were due to {:?}", watcher.request);
+            if matches!(expectation, Expectation::Events(count) if count != got) {
+                bail!(
+                    "the reference sent {got} events, expected {expectation:?} for {:?}",
+                    watcher.request
+                );
             }
         }
         self.watchers.retain(|watcher| !watcher.compacted);
-        let (mut expected, mut actual) = (Answer::Settled(expected), Answer::Settled(actual));
+        let (mut expected, mut actual) = (Outcome::Settled(expected), Outcome::Settled(actual));
         reference.leases.from_server(&mut expected);
         subject.leases.from_server(&mut actual);
         Ok((expected, actual))
     }
 }
 
-impl Default for Tape {
+impl Default for EventLog {
     fn default() -> Self {
-        Tape::new()
+        EventLog::new()
     }
 }
 
@@ -222,15 +231,15 @@ impl Entry {
 }
 
 impl Watcher {
-    fn due(&self, tape: &[Entry]) -> Due {
+    fn expectation(&self, event_log: &[Entry]) -> Expectation {
         if self.compacted {
-            return Due::Cancellation;
+            return Expectation::Cancellation;
         }
-        let fresh = tape.get(self.compared..).unwrap_or_default();
-        Due::Events(fresh.iter().filter(|entry| self.is_owed(entry)).count())
+        let fresh = event_log.get(self.compared..).unwrap_or_default();
+        Expectation::Events(fresh.iter().filter(|entry| self.must_receive(entry)).count())
     }
 
-    fn is_owed(&self, entry: &Entry) -> bool {
+    fn must_receive(&self, entry: &Entry) -> bool {
         let filtered = self.request.filters.contains(&i32::from(entry.deletion));
         let ignored = entry.deletion && self.ignored_deletions == Some(entry.revision);
         let watched = ranges::contains(&self.request.key, &self.request.range_end, &entry.key);
@@ -238,26 +247,37 @@ impl Watcher {
     }
 }
 
-/// etcd notes a watcher's `prev_kv` only after it has started the watcher, so the first events
-/// rarely lack their previous values (DIFF-W4). Takes them from the tape, unless they are
+/// etcd registers a watcher's `prev_kv` option only after starting the watcher, so the first events
+/// occasionally lack their previous values (DIFF-W4). Fills them in from the log, unless they are
 /// compacted.
-fn add_previous(tape: &[Entry], request: &WatchCreateRequest, model: &Model, got: &mut Received) {
+fn add_prev_kvs(
+    event_log: &[Entry],
+    request: &WatchCreateRequest,
+    model: &Model,
+    got: &mut Received,
+) {
     for event in got.events.iter_mut().filter(|event| request.prev_kv && event.prev_kv.is_none()) {
         let Some(kv) = &event.kv else { continue };
         // A created key has no previous value, even if the same revision has deleted one.
         if kv.mod_revision <= model.compacted || kv.mod_revision == kv.create_revision {
             continue;
         }
-        let mut entries = tape[tape.partition_point(|it| it.revision < kv.mod_revision)..].iter();
+        let mut entries =
+            event_log[event_log.partition_point(|it| it.revision < kv.mod_revision)..].iter();
         event.prev_kv = entries.find(|it| it.key == kv.key).and_then(|it| it.previous.clone());
     }
 }
 
-/// Waits for what is `due` to a watcher; returns what it received.
-async fn take(server: &mut Server, stream: usize, watch_id: i64, due: Due) -> Result<Received> {
+/// Waits until a watcher meets `expectation`; returns what it received.
+async fn take(
+    server: &mut Server,
+    stream: usize,
+    watch_id: i64,
+    expectation: Expectation,
+) -> Result<Received> {
     let name = server.name;
     let (events, canceled) = server
-        .take(stream, watch_id, due)
+        .take(stream, watch_id, expectation)
         .await
         .with_context(|| format!("watcher {watch_id} of stream {stream} of {name}"))?;
     Ok(Received { stream, watch_id, events, canceled })

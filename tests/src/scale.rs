@@ -4,10 +4,10 @@ use std::env;
 
 use anyhow::{Context, Result};
 
-/// The seed of the default run, so that one commit always gets the same requests.
+/// The seed of the default run, so that a given commit always sees the same requests.
 pub const FIXED_SEED: u64 = 20_260_801;
 
-/// Whether `CORACLE_LONG` asks for the long run.
+/// Whether `CORACLE_LONG` selects the long run.
 pub fn is_long() -> bool {
     env::var("CORACLE_LONG").is_ok_and(|value| value != "0")
 }

@@ -1,16 +1,16 @@
-//! A random number generator with a seed: SplitMix64 (Steele, Lea, Flood, 2014).
+//! A seeded random number generator: SplitMix64 (Steele, Lea, Flood, 2014).
 //!
-//! It is implemented here because the seed in a bug report must always lead to the same requests,
-//! and crates for random numbers change their generators between releases.
+//! It is implemented here because the seed in a bug report must always produce the same requests,
+//! and random number crates change their generators between releases.
 
-/// A sequence of random numbers that follows from a seed.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
+impl Rng {
     /// The generator with this seed.
-    pub fn new(seed: u64) -> Dice {
-        Dice(seed)
+    pub fn new(seed: u64) -> Rng {
+        Rng(seed)
     }
 
     /// The next 64 random bits.
@@ -24,7 +24,7 @@ impl Dice {
 
     /// A number in `0..bound`; `bound` must not be 0.
     pub fn below(&mut self, bound: usize) -> usize {
-        // The bias of the remainder is below 2⁻⁵⁰ for the bounds used here.
+        // The modulo bias is below 2⁻⁵⁰ for the bounds used here.
         (self.bits() % bound as u64) as usize
     }
 
@@ -34,7 +34,7 @@ impl Dice {
         low + (self.bits() % width) as i64
     }
 
-    /// True in `percent` of 100 cases.
+    /// Returns true with a probability of `percent` percent.
     pub fn percent(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }

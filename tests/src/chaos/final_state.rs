@@ -6,19 +6,19 @@ use bytes::Bytes;
 
 use super::client::channel;
 use super::messages::range_request;
-use super::watcher::whole_history;
-use crate::check::Final;
+use super::watcher::watch_all;
+use crate::check::FinalState;
 use crate::grpc::KvClient;
 use crate::wait::DEADLINE;
 
 /// These responses may exceed tonic's default limit of 4 MiB.
-const MAX_ANSWER_BYTES: usize = 1 << 30;
+const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
 /// Reads the history and the keys of the member at `endpoint`.
 ///
 /// # Errors
 /// If the member cannot be reached, or does not send everything.
-pub(super) async fn final_of(name: String, endpoint: &str) -> Result<Final> {
+pub(super) async fn read_final_state(name: String, endpoint: &str) -> Result<FinalState> {
     tokio::time::timeout(DEADLINE, read(&name, endpoint))
         .await
         .map_err(anyhow::Error::from)
@@ -26,14 +26,15 @@ pub(super) async fn final_of(name: String, endpoint: &str) -> Result<Final> {
         .with_context(|| format!("the final history of {name}"))
 }
 
-async fn read(name: &str, endpoint: &str) -> Result<Final> {
-    let mut kv = KvClient::new(channel(endpoint)?).max_decoding_message_size(MAX_ANSWER_BYTES);
+async fn read(name: &str, endpoint: &str) -> Result<FinalState> {
+    let mut kv = KvClient::new(channel(endpoint)?).max_decoding_message_size(MAX_RESPONSE_BYTES);
     let everything = Bytes::from_static(b"\0");
     let range = kv.range(range_request(&everything, &everything, 0, false)).await?.into_inner();
     let revision = range.header.context("a range has a header")?.revision;
-    let mut last = Final { member: name.to_owned(), revision, events: Vec::new(), kvs: range.kvs };
-    // The stream of requests must stay open, or the server may end the stream of responses.
-    let (mut responses, _requests) = whole_history(endpoint, 1).await?;
+    let mut last =
+        FinalState { member: name.to_owned(), revision, events: Vec::new(), kvs: range.kvs };
+    // The request stream must stay open, or the server may close the response stream.
+    let (mut responses, _requests) = watch_all(endpoint, 1).await?;
     let mut reached = 1;
     while reached < revision {
         let response = responses.message().await?.context("the stream ended")?;

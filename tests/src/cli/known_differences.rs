@@ -2,8 +2,8 @@
 //!
 //! | difference | reason |
 //! |---|---|
-//! | additional fields in `-w json`, listed in [`NEWER`] | 3.5.1 does not know them |
-//! | the fields and texts in [`super::older`] | 3.7 prints them differently |
+//! | additional fields in `-w json`, listed in [`NEWER_FIELDS`] | 3.5.1 does not know them |
+//! | the fields and messages in [`super::v35_output`] | 3.7 prints them differently |
 //! | the help text before an error about a flag | 3.7 has more flags |
 //! | `lease revoke -w protobuf` | 3.5.1's error message contains a Go struct |
 //! | `took` of `-w fields` | it is a duration |
@@ -17,17 +17,17 @@
 //! learner (3.5.1 makes it a voter), and lists in the order of random ids.
 
 /// JSON fields that only newer releases print, as the text before their value.
-const NEWER: [&str; 4] =
+const NEWER_FIELDS: [&str; 4] =
     [",\"storageVersion\":", ",\"dbSizeQuota\":", ",\"downgradeInfo\":", ",\"hash_revision\":"];
 
-/// Removes the known differences from the lines.
-pub(super) fn evened(lines: Vec<String>) -> Vec<String> {
+/// Removes the known differences from the output lines.
+pub(super) fn normalise(lines: Vec<String>) -> Vec<String> {
     let is_help = lines.first().is_some_and(|line| line == "NAME:");
     let from = match is_help {
         true => lines.iter().position(|line| line.starts_with("Error: ")).unwrap_or(0),
         false => 0,
     };
-    let mut lines: Vec<String> = lines[from..].iter().map(|line| evened_line(line)).collect();
+    let mut lines: Vec<String> = lines[from..].iter().map(|line| normalise_line(line)).collect();
     // In `-w fields`, a lease's keys are the only list.
     let is_key = |line: &String| line.starts_with("\"Key\" : ");
     for keys in lines.chunk_by_mut(|one, other| is_key(one) && is_key(other)) {
@@ -36,7 +36,7 @@ pub(super) fn evened(lines: Vec<String>) -> Vec<String> {
     lines
 }
 
-fn evened_line(line: &str) -> String {
+fn normalise_line(line: &str) -> String {
     if line.starts_with("Error: marshal unsupported for type") {
         return "Error: protobuf not supported as output format".to_owned();
     }
@@ -44,10 +44,10 @@ fn evened_line(line: &str) -> String {
         return "\"Took\" : <time>".to_owned();
     }
     let line = line.replace(r"\u007f", r"\x7f");
-    keys_in_order(&members_in_order(&without_newer_fields(&line)))
+    sort_keys(&sort_members(&without_newer_fields(&line)))
 }
 
-fn keys_in_order(line: &str) -> String {
+fn sort_keys(line: &str) -> String {
     const LIST: &str = "\"keys\":[\"";
     let Some((head, list)) = line.split_once(LIST) else { return line.to_owned() };
     let Some((list, rest)) = list.split_once("\"]") else { return line.to_owned() };
@@ -56,7 +56,7 @@ fn keys_in_order(line: &str) -> String {
     format!("{head}{LIST}{}\"]{rest}", keys.join("\",\""))
 }
 
-fn members_in_order(line: &str) -> String {
+fn sort_members(line: &str) -> String {
     const LIST: &str = "\"members\":[{";
     let Some((head, list)) = line.split_once(LIST) else { return line.to_owned() };
     let Some((list, rest)) = list.split_once("}]") else { return line.to_owned() };
@@ -67,7 +67,7 @@ fn members_in_order(line: &str) -> String {
 
 fn without_newer_fields(line: &str) -> String {
     let mut line = line.to_owned();
-    for name in NEWER {
+    for name in NEWER_FIELDS {
         while let Some(start) = line.find(name) {
             let value = &line[start + name.len()..];
             let length = match value.as_bytes().first() {
@@ -96,15 +96,15 @@ mod tests {
     #[test]
     fn the_keys_of_a_lease_are_sorted() {
         let line = r#"{"ttl":9,"keys":["YmI=","YQ=="]}"#;
-        assert_eq!(evened_line(line), r#"{"ttl":9,"keys":["YQ==","YmI="]}"#);
+        assert_eq!(normalise_line(line), r#"{"ttl":9,"keys":["YQ==","YmI="]}"#);
         let lines = ["\"TTL\" : 9", "\"Key\" : \"b\"", "\"Key\" : \"a\""].map(str::to_owned);
-        assert_eq!(evened(lines.to_vec())[1..], ["\"Key\" : \"a\"", "\"Key\" : \"b\""]);
+        assert_eq!(normalise(lines.to_vec())[1..], ["\"Key\" : \"a\"", "\"Key\" : \"b\""]);
     }
 
     #[test]
     fn members_are_sorted_by_fields_that_are_not_random() {
         let line = r#"{"members":[{"ID":2,"name":"b"},{"ID":9,"name":"a"}],"x":[]}"#;
-        let evened = r#"{"members":[{"ID":9,"name":"a"},{"ID":2,"name":"b"}],"x":[]}"#;
-        assert_eq!(members_in_order(line), evened);
+        let sorted = r#"{"members":[{"ID":9,"name":"a"},{"ID":2,"name":"b"}],"x":[]}"#;
+        assert_eq!(sort_members(line), sorted);
     }
 }

@@ -15,11 +15,11 @@ const NEWER_FIELDS: [&str; 6] = [
     "HashRevision",
 ];
 
-/// The names in `-w fields` whose values 3.5.1 prints in decimal in spite of `--hex`.
+/// The names in `-w fields` whose values 3.5.1 prints in decimal even with `--hex`.
 const IDS: [&str; 5] = ["ClusterID", "MemberID", "ID", "Lease", "PrevLease"];
 
-/// Texts of 3.7, each with that of 3.5.1.
-const TEXTS: [(&str, &str); 3] = [
+/// Strings that 3.7 prints, each with its 3.5.1 equivalent.
+const REPLACEMENTS: [(&str, &str); 3] = [
     (" added as learner to cluster ", " added to cluster "),
     ("save expects one argument <filename>", "save expects one argument"),
     (",\"CancelReason\":\"\"}", "}"),
@@ -47,6 +47,6 @@ fn convert_line(line: &str, is_hex: bool) -> Option<String> {
     {
         return Some(text.to_owned());
     }
-    let line = TEXTS.iter().fold(line.to_owned(), |line, (new, old)| line.replace(new, old));
+    let line = REPLACEMENTS.iter().fold(line.to_owned(), |line, (new, old)| line.replace(new, old));
     Some(if is_hex { line.replace("\"clientURLs\":", "\"clientURLS\":") } else { line })
 }

@@ -1,7 +1,7 @@
-//! Makes the stored data of a format with the binary under test (`CORACLE_BIN`), and starts members
-//! on it again.
+//! Generates the stored data of a format version with the binary under test (`CORACLE_BIN`), and
+//! restarts members on it.
 //!
-//! The commands in this file show what the stored folders contain.
+//! The commands in this file show what the stored directories contain.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -16,15 +16,15 @@ use coracle_core::api::etcdserverpb::{AlarmRequest, AlarmType, PutRequest};
 use tempfile::TempDir;
 
 use super::archive::{pack, write};
-use super::description::{keys_once_there, revisions};
+use super::description::{revisions, wait_for_keys};
 use super::member::{Connection, Member, client_url, peer_url};
-use super::{ALONE, CLUSTER, KILLED, STOPPED, Stored, term, term_and_data};
+use super::{CLUSTER, Fixture, KILLED, SINGLE, STOPPED, term, term_and_data};
 use crate::commands;
 use crate::grpc::{KvClient, MaintenanceClient};
 use crate::wait::eventually;
 
 /// Commands that write several versions of keys, delete some, run a transaction, use leases and
-/// compact a part. `$LEASE` stands for the last granted lease.
+/// compact part of the history. `$LEASE` stands for the last granted lease.
 const KEYS: &[&str] = &[
     "put a/1 one",
     "put a/2 two",
@@ -66,73 +66,73 @@ const USERS: &[&str] = &[
 const SHORT_LOG: [&str; 3] =
     ["--snapshot-count=100", "--snapshot-catchup-entries=2", "--strict-reconfig-check=false"];
 
-/// Makes [`ALONE`], its snapshot, [`CLUSTER`] and the experiments in the folder `format`.
-pub async fn make(format: &Path) -> Result<()> {
-    let folder = TempDir::with_prefix("coracle-released-")?;
-    alone(folder.path(), format).await?;
-    cluster(folder.path(), format).await?;
-    super::experiments::make(format)
+/// Generates [`SINGLE`], its snapshot, [`CLUSTER`] and the experiments in the directory `format`.
+pub async fn generate(format: &Path) -> Result<()> {
+    let dir = TempDir::with_prefix("coracle-released-")?;
+    single(dir.path(), format).await?;
+    cluster(dir.path(), format).await?;
+    super::experiments::generate(format)
 }
 
-/// Makes [`STOPPED`] and [`KILLED`] in the folder `format`.
-pub async fn make_voters(format: &Path) -> Result<()> {
+/// Generates [`STOPPED`] and [`KILLED`] in the directory `format`.
+pub async fn generate_voters(format: &Path) -> Result<()> {
     voters(&STOPPED, Member::stop, format).await?;
     voters(&KILLED, Member::kill, format).await
 }
 
-async fn voters(stored: &Stored, end: fn(Member) -> Result<()>, format: &Path) -> Result<()> {
-    let folder = TempDir::with_prefix("coracle-released-")?;
-    let folder = folder.path();
-    let members = stored.voters.iter().map(|name| member(folder, name, stored.voters, "new"));
+async fn voters(fixture: &Fixture, end: fn(Member) -> Result<()>, format: &Path) -> Result<()> {
+    let dir = TempDir::with_prefix("coracle-released-")?;
+    let dir = dir.path();
+    let members = fixture.voters.iter().map(|name| member(dir, name, fixture.voters, "new"));
     let mut members = members.collect::<Result<VecDeque<_>>>()?;
     let connection = connect_all(&mut members).await?.remove(0);
-    fill(connection.clone(), folder, "n1").await?;
+    populate(connection.clone(), dir, "n1").await?;
     let last_term = term(&connection).await?;
     drop(connection);
     members.into_iter().try_for_each(end)?;
-    store(stored, last_term, folder, format).await.map(drop)
+    store(fixture, last_term, dir, format).await.map(drop)
 }
 
-async fn alone(folder: &Path, format: &Path) -> Result<()> {
-    let mut member = Member::start(folder, "default", &[])?;
-    fill(member.connect(None).await?, folder, "default").await?;
+async fn single(dir: &Path, format: &Path) -> Result<()> {
+    let mut member = Member::start(dir, "default", &[])?;
+    populate(member.connect(None).await?, dir, "default").await?;
     let last_term = term(&member.connect(None).await?).await?;
     for line in USERS {
-        ctl(folder, "default", line)?;
+        ctl(dir, "default", line)?;
     }
     member.kill()?;
-    let _running = store(&ALONE, last_term, folder, format).await?;
-    ctl(folder, "default", "--user=root:secret snapshot save snapshot.db")?;
-    write(&format.join("snapshot.db"), &fs::read(folder.join("snapshot.db"))?)
+    let _running = store(&SINGLE, last_term, dir, format).await?;
+    ctl(dir, "default", "--user=root:secret snapshot save snapshot.db")?;
+    write(&format.join("snapshot.db"), &fs::read(dir.join("snapshot.db"))?)
 }
 
-async fn cluster(folder: &Path, format: &Path) -> Result<()> {
+async fn cluster(dir: &Path, format: &Path) -> Result<()> {
     let mut members = VecDeque::new();
     for name in ["n1", "n2", "n3"] {
-        members.push_back(member(folder, name, &["n1", "n2", "n3"], "new")?);
+        members.push_back(member(dir, name, &["n1", "n2", "n3"], "new")?);
     }
     let connections = connect_all(&mut members).await?;
-    fill(connections[0].clone(), folder, "n1").await?;
+    populate(connections[0].clone(), dir, "n1").await?;
     // Restarts each member, the leader among them, so that another one is elected in a new term.
     for name in ["n1", "n2", "n3"] {
         members.pop_front().context("there are three")?.kill()?;
-        members.push_back(member(folder, name, &["n1", "n2", "n3"], "new")?);
+        members.push_back(member(dir, name, &["n1", "n2", "n3"], "new")?);
         connect_all(&mut members).await?;
-        // The members name a killed leader until they elect the next one.
-        eventually("a linearizable read", || Ok(ctl(folder, name, "get count")))?;
-        ctl(folder, name, &format!("put term/{name} 1"))?;
+        // The members keep reporting a killed leader until they elect a new one.
+        eventually("a linearizable read", || Ok(ctl(dir, name, "get count")))?;
+        ctl(dir, name, &format!("put term/{name} 1"))?;
     }
-    let listed = ctl(folder, "n1", "member list")?;
+    let listed = ctl(dir, "n1", "member list")?;
     let id = |name| listed.lines().find(|line| line.contains(name))?.split(',').next();
     let (second, third) = id("n2").zip(id("n3")).context("members have identifiers")?;
-    ctl(folder, "n1", &format!("member remove {third}"))?;
+    ctl(dir, "n1", &format!("member remove {third}"))?;
     members.pop_back();
-    ctl(folder, "n1", "member add n4 --learner --peer-urls=unix://n4.peer")?;
-    ctl(folder, "n1", "put after/n4 1")?;
-    members.push_back(member(folder, "n4", &["n1", "n2", "n4"], "existing")?);
+    ctl(dir, "n1", "member add n4 --learner --peer-urls=unix://n4.peer")?;
+    ctl(dir, "n1", "put after/n4 1")?;
+    members.push_back(member(dir, "n4", &["n1", "n2", "n4"], "existing")?);
     let connections = connect_all(&mut members).await?;
     let (newest, _) = revisions(&connections[0]).await?;
-    keys_once_there(&connections[2], newest).await?;
+    wait_for_keys(&connections[2], newest).await?;
     let alarm = AlarmRequest {
         action: AlarmAction::Activate as i32,
         member_id: u64::from_str_radix(second, 16)?,
@@ -141,15 +141,15 @@ async fn cluster(folder: &Path, format: &Path) -> Result<()> {
     MaintenanceClient::new(connections[0].clone()).alarm(alarm).await?;
     let last_term = term(&connections[0]).await?;
     members.into_iter().try_for_each(Member::kill)?;
-    store(&CLUSTER, last_term, folder, format).await.map(drop)
+    store(&CLUSTER, last_term, dir, format).await.map(drop)
 }
 
 /// Starts a member that purges its log early.
-fn member(folder: &Path, name: &str, initial: &[&str], state: &str) -> Result<Member> {
+fn member(dir: &Path, name: &str, initial: &[&str], state: &str) -> Result<Member> {
     let initial: Vec<_> = initial.iter().map(|name| format!("{name}={}", peer_url(name))).collect();
     let initial = initial.join(",");
     let cluster = ["--initial-cluster", &initial, "--initial-cluster-state", state];
-    Member::start(folder, name, &[&SHORT_LOG[..], &cluster].concat())
+    Member::start(dir, name, &[&SHORT_LOG[..], &cluster].concat())
 }
 
 /// Waits until each member has a leader, and connects to it.
@@ -164,37 +164,38 @@ async fn connect_all(members: &mut VecDeque<Member>) -> Result<Vec<Connection>> 
 /// Stores the data directories of stopped members. Then starts the voters again, stores the
 /// description of the first one's data, and returns them running.
 async fn store(
-    stored: &Stored,
+    fixture: &Fixture,
     last_term: u64,
-    folder: &Path,
+    dir: &Path,
     format: &Path,
 ) -> Result<Vec<(Member, Connection)>> {
-    for name in stored.voters.iter().chain(stored.learners) {
-        pack(&folder.join(name), &format.join(stored.name).join(name))?;
+    for name in fixture.voters.iter().chain(fixture.learners) {
+        pack(&dir.join(name), &format.join(fixture.name).join(name))?;
     }
-    let members = stored.start(folder, stored.voters).await?;
+    let members = fixture.start(dir, fixture.voters).await?;
     let (_, data) = term_and_data(&members[0].1).await?;
-    // This start may have needed more elections than another one on the same data will.
+    // Not the current term: this restart may have needed more elections than a later one on the
+    // same data will.
     let term = last_term + 1;
-    let path = format.join(stored.name).with_extension("txt");
+    let path = format.join(fixture.name).with_extension("txt");
     fs::write(path, format!("term {term}\n{data}"))?;
     Ok(members)
 }
 
 /// Writes enough entries for the log to be purged, many keys in one transaction, and a value larger
-/// than a page of the database. Then runs [`KEYS`].
-async fn fill(connection: Connection, folder: &Path, member: &str) -> Result<()> {
+/// than a database page. Then runs [`KEYS`].
+async fn populate(connection: Connection, dir: &Path, member: &str) -> Result<()> {
     let mut client = KvClient::new(connection);
     for count in 1..=300 {
         let (key, value) = (Bytes::from_static(b"count"), count.to_string().into());
         client.put(PutRequest { key, value, ..Default::default() }).await?;
     }
     let puts: String = (0..100).map(|n| format!("put bulk/{n} {n}\n")).collect();
-    ctl(folder, member, &format!("txn\n\n{puts}\n\n"))?;
-    ctl(folder, member, &format!("put big {}", "x".repeat(20_000)))?;
+    ctl(dir, member, &format!("txn\n\n{puts}\n\n"))?;
+    ctl(dir, member, &format!("put big {}", "x".repeat(20_000)))?;
     let mut lease = String::new();
     for line in KEYS {
-        let printed = ctl(folder, member, &line.replace("$LEASE", &lease))?;
+        let printed = ctl(dir, member, &line.replace("$LEASE", &lease))?;
         if let Some(granted) = printed.strip_prefix("lease ") {
             lease = granted.split(' ').next().unwrap_or_default().to_owned();
         }
@@ -202,16 +203,16 @@ async fn fill(connection: Connection, folder: &Path, member: &str) -> Result<()>
     Ok(())
 }
 
-/// Runs the command of `coracle ctl` in the first line of `text`, with the other lines as its
-/// standard input.
-pub fn ctl(folder: &Path, member: &str, text: &str) -> Result<String> {
-    let (line, typed) = text.split_once('\n').unwrap_or((text, ""));
+/// Runs the `coracle ctl` command in the first line of `text`, with the other lines as its standard
+/// input.
+pub fn ctl(dir: &Path, member: &str, text: &str) -> Result<String> {
+    let (line, stdin) = text.split_once('\n').unwrap_or((text, ""));
     let mut command = commands::coracle_ctl()?;
     command.args(["--endpoints", &client_url(member)]).args(line.split(' '));
-    command.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.current_dir(dir).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.stderr(Stdio::piped()).spawn()?;
     let mut input = child.stdin.take().context("it is piped")?;
-    input.write_all(typed.as_bytes())?;
+    input.write_all(stdin.as_bytes())?;
     drop(input);
     let output = child.wait_with_output()?;
     ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
