@@ -4,8 +4,8 @@
 //!
 //! ```no_run
 //! # fn main() -> anyhow::Result<()> {
-//! use coracle_harness::cluster::{Cluster, Kind};
-//! let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+//! use coracle_harness::cluster::{Cluster, ServerKind};
+//! let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
 //! cluster.kill(0)?;      // SIGKILL: acknowledged writes must survive
 //! cluster.restart(0)?;
 //! cluster.wait_healthy()?;
@@ -13,7 +13,7 @@
 //! ```
 //!
 //! No method waits a fixed time; each polls a condition until a deadline. The data and the logs are
-//! in one temporary folder. Dropping the cluster kills every process, and prints the end of each
+//! in one temporary directory. Dropping the cluster kills every process, and prints the end of each
 //! log if the test is failing.
 
 use std::fs;
@@ -31,11 +31,11 @@ use crate::member::Member;
 use crate::programs;
 use crate::wait::{DEADLINE, eventually};
 
-const EXISTING: &str = "--initial-cluster-state=existing";
+const EXISTING_CLUSTER_FLAG: &str = "--initial-cluster-state=existing";
 
 /// The program that the members run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ServerKind {
     Etcd,
     /// etcd's previous release line, for features that must work with both.
     Etcd34,
@@ -44,26 +44,27 @@ pub enum Kind {
     Released,
 }
 
-impl Kind {
+impl ServerKind {
     /// The release lines of etcd that this machine has.
-    pub fn etcds() -> impl Iterator<Item = Kind> {
-        [Kind::Etcd].into_iter().chain(programs::has_etcd34().then_some(Kind::Etcd34))
+    pub fn available_etcds() -> impl Iterator<Item = ServerKind> {
+        [ServerKind::Etcd].into_iter().chain(programs::has_etcd34().then_some(ServerKind::Etcd34))
     }
 
-    /// The flags with which a member leaves damage and its quota to the operator.
-    pub fn like_etcd(self) -> &'static [&'static str] {
-        if self == Kind::Coracle { &["--self-healing=false"] } else { &[] }
+    /// The flags that make a member leave corruption and an exceeded quota to the operator, as etcd
+    /// does.
+    pub fn no_self_healing_flags(self) -> &'static [&'static str] {
+        if self == ServerKind::Coracle { &["--self-healing=false"] } else { &[] }
     }
 }
 
 /// A running cluster; see the module's documentation.
 pub struct Cluster {
-    kind: Kind,
+    kind: ServerKind,
     extra_flags: Vec<String>,
     initial_cluster: String,
     members: Vec<Member>,
-    /// The last field, so that it is removed after the members have ended.
-    folder: TempDir,
+    /// The last field, so that it is removed after the members have exited.
+    dir: TempDir,
 }
 
 impl Cluster {
@@ -71,19 +72,19 @@ impl Cluster {
     ///
     /// # Errors
     /// If the program is missing, or the members do not become healthy.
-    pub fn start(kind: Kind, size: usize) -> Result<Cluster> {
+    pub fn start(kind: ServerKind, size: usize) -> Result<Cluster> {
         Cluster::start_with(kind, size, &[])
     }
 
-    /// Like [`Cluster::start`], with additional flags for every member.
-    pub fn start_with(kind: Kind, size: usize, extra_flags: &[&str]) -> Result<Cluster> {
+    /// Like [`Cluster::start`], with additional flags forevery member.
+    pub fn start_with(kind: ServerKind, size: usize, extra_flags: &[&str]) -> Result<Cluster> {
         Cluster::new(kind, size, "http", extra_flags)?.started()
     }
 
     /// Like [`Cluster::start_with`], but first calls `prepare` for each member, which
     /// may create its data directory.
     pub fn start_prepared(
-        kind: Kind,
+        kind: ServerKind,
         size: usize,
         extra_flags: &[&str],
         prepare: impl Fn(&Cluster, usize) -> Result<()>,
@@ -93,14 +94,20 @@ impl Cluster {
         cluster.started()
     }
 
-    /// A cluster that does not run yet. `peer_scheme` is `http`, `https`, `unix` or `unixs`.
-    pub fn new(kind: Kind, size: usize, peer_scheme: &str, flags: &[&str]) -> Result<Cluster> {
-        let folder = TempDir::with_prefix("coracle-cluster-").context("a temporary folder")?;
+    /// Configures a cluster without starting it. `peer_scheme` is `http`, `https`, `unix` or
+    /// `unixs`.
+    pub fn new(
+        kind: ServerKind,
+        size: usize,
+        peer_scheme: &str,
+        flags: &[&str],
+    ) -> Result<Cluster> {
+        let dir = TempDir::with_prefix("coracle-cluster-").context("a temporary directory")?;
         let mut members = Vec::new();
         for number in 1..=size {
-            let mut member = Member::new(kind, folder.path(), &format!("n{number}"), flags)?;
+            let mut member = Member::new(kind, dir.path(), &format!("n{number}"), flags)?;
             member.peer_url = format!("{peer_scheme}://{}", member.peer_address());
-            member.is_alone = size == 1;
+            member.is_only_member = size == 1;
             members.push(member);
         }
         let initial_cluster = initial_cluster(&members);
@@ -108,19 +115,19 @@ impl Cluster {
             member.flags.push(format!("--initial-cluster={initial_cluster}"));
         }
         let extra_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        Ok(Cluster { kind, extra_flags, initial_cluster, members, folder })
+        Ok(Cluster { kind, extra_flags, initial_cluster, members, dir })
     }
 
     /// Starts the members, and waits until all of them are healthy.
     pub fn started(self) -> Result<Cluster> {
         let mut cluster = self.spawned()?;
         cluster.wait_healthy()?;
-        // A single member records the cluster's version just after it has become healthy. Calls
-        // about downgrades fail until then.
+        // A single member records the cluster's version just after it has become healthy. Downgrade
+        // RPCs fail until then.
         if cluster.size() == 1 {
             eventually("the cluster's version", || {
-                let page = http_get(&cluster.client_address(0), "/version");
-                Ok(!page.is_ok_and(|page| page.contains("not_decided")))
+                let body = http_get(&cluster.client_address(0), "/version");
+                Ok(!body.is_ok_and(|body| body.contains("not_decided")))
             })?;
         }
         Ok(cluster)
@@ -137,9 +144,9 @@ impl Cluster {
         self.members.len()
     }
 
-    /// The folder with the data and the logs. Tests may put their own files there.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// The directory with the data and the logs. Tests may put their own files there.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// `host:port` of the client URL of member `index`.
@@ -157,7 +164,7 @@ impl Cluster {
         &self.members[index].name
     }
 
-    /// The `--initial-cluster` of the first members.
+    /// The `--initial-cluster` of the initial members.
     pub fn initial_cluster(&self) -> &str {
         &self.initial_cluster
     }
@@ -172,7 +179,7 @@ impl Cluster {
         (0..self.size()).map(|index| self.endpoint(index)).collect::<Vec<_>>().join(",")
     }
 
-    /// The process id of member `index`; `None` if it does not run.
+    /// The process id of member `index`; `None` if it is not running.
     pub fn process_id(&self, index: usize) -> Option<u32> {
         self.members[index].process_id()
     }
@@ -191,7 +198,7 @@ impl Cluster {
         self.extra_flags.extend(flags);
     }
 
-    /// Makes this program, with its arguments, run the members that are started from now on.
+    /// Runs the members under `wrapper`, a program with its arguments, from their next start on.
     pub fn wrap(&mut self, wrapper: &[&str]) {
         for member in &mut self.members {
             member.wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();
@@ -206,7 +213,7 @@ impl Cluster {
 
     /// Sets the program that member `index` runs after its next start. Members that join later run
     /// it too.
-    pub fn replace_program(&mut self, index: usize, kind: Kind) {
+    pub fn replace_program(&mut self, index: usize, kind: ServerKind) {
         self.members[index].kind = kind;
         self.kind = kind;
     }
@@ -223,15 +230,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops the members, converts their data if etcd is to run, and starts all of them as `kind`.
-    pub fn move_to(&mut self, kind: Kind) -> Result<()> {
+    /// Stops the members, converts their data if `kind` is etcd, and starts all of them as `kind`.
+    pub fn migrate_to(&mut self, kind: ServerKind) -> Result<()> {
         for index in 0..self.size() {
             if self.members[index].process_id().is_some() {
                 self.stop(index)?;
             }
         }
         for index in 0..self.size() {
-            if matches!(kind, Kind::Etcd | Kind::Etcd34) {
+            if matches!(kind, ServerKind::Etcd | ServerKind::Etcd34) {
                 self.convert_to_etcd(index)?;
             }
             self.replace_program(index, kind);
@@ -242,24 +249,25 @@ impl Cluster {
 
     /// Starts member `index` with an empty data directory. It must have been removed and added
     /// again with the same peer URL.
-    pub fn start_anew(&mut self, index: usize) -> Result<()> {
+    pub fn restart_with_empty_data_dir(&mut self, index: usize) -> Result<()> {
         fs::remove_dir_all(self.data_dir(index))?;
-        self.members[index].flags.push(EXISTING.to_owned());
+        self.members[index].flags.push(EXISTING_CLUSTER_FLAG.to_owned());
         self.restart(index)
     }
 
     /// Adds a member to the running cluster.
     ///
-    /// `announce` receives the peer URL and must call `member add`; the process starts afterwards.
-    /// A single etcd must have been started with [`LONG_ELECTIONS`](crate::member::LONG_ELECTIONS).
-    pub fn join(&mut self, announce: impl FnOnce(&str) -> Result<()>) -> Result<usize> {
+    /// `member_add` receives the peer URL and must call `member add`; the process starts
+    /// afterwards. A single etcd must have been started with
+    /// [`LONG_ELECTION_TIMEOUT`](crate::member::LONG_ELECTION_TIMEOUT).
+    pub fn join(&mut self, member_add: impl FnOnce(&str) -> Result<()>) -> Result<usize> {
         let index = self.members.len();
-        let mut member = Member::new(self.kind, self.folder(), &format!("n{}", index + 1), &[])?;
-        announce(&member.peer_url)?;
+        let mut member = Member::new(self.kind, self.dir(), &format!("n{}", index + 1), &[])?;
+        member_add(&member.peer_url)?;
         let all = format!("{},{}={}", initial_cluster(&self.members), member.name, member.peer_url);
-        member.flags = vec![format!("--initial-cluster={all}"), EXISTING.to_owned()];
+        member.flags = vec![format!("--initial-cluster={all}"), EXISTING_CLUSTER_FLAG.to_owned()];
         member.flags.extend_from_slice(&self.extra_flags);
-        member.is_alone = false;
+        member.is_only_member = false;
         member.start()?;
         self.members.push(member);
         Ok(index)
@@ -281,7 +289,7 @@ impl Cluster {
         self.members[index].signal(Signal::STOP)
     }
 
-    /// Continues the paused member `index` (SIGCONT).
+    /// Resumes the paused member `index` (SIGCONT).
     pub fn resume(&self, index: usize) -> Result<()> {
         self.members[index].signal(Signal::CONT)
     }
@@ -295,12 +303,12 @@ impl Cluster {
         running.try_for_each(Member::wait_healthy)
     }
 
-    /// Waits until member `index` exits by itself.
+    /// Waits until member `index` exits on its own.
     pub fn wait_for_exit(&mut self, index: usize) -> Result<ExitStatus> {
         self.members[index].wait_for_exit()
     }
 
-    /// Whether member `index` exited by itself or was never started.
+    /// Whether member `index` has exited or was never started.
     pub fn has_exited(&mut self, index: usize) -> Result<bool> {
         self.members[index].has_exited()
     }
@@ -335,14 +343,14 @@ pub fn initial_cluster(members: &[Member]) -> String {
     peers.collect::<Vec<_>>().join(",")
 }
 
-/// Copies a folder with its content; `to` must not exist.
-pub fn copy_folder(from: &Path, to: &Path) -> Result<()> {
+/// Copies a directory recursively; `to` must not exist.
+pub fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir(to).with_context(|| format!("creating {}", to.display()))?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let copy = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
-            copy_folder(&entry.path(), &copy)?;
+            copy_dir(&entry.path(), &copy)?;
         } else {
             fs::copy(entry.path(), &copy)?;
         }
@@ -350,12 +358,13 @@ pub fn copy_folder(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the member at `address` (`host:port`) accepts another change of the membership.
+/// Waits until the member at `address` (`host:port`) accepts another membership change.
 ///
-/// etcd answers a change before its Raft counts it as applied, and silently drops a change that
-/// arrives in between (DIFF-M2). Its Raft confirms a linearizable read only afterwards. The member
-/// must have a quorum; it may deny the read.
-pub fn await_last_change(address: &str) -> Result<()> {
+/// etcd responds to a membership change before its Raft node marks it as applied, and silently
+/// drops a change that arrives in between (DIFF-M2). A linearizable read is confirmed only after
+/// that point, so this function sends one. The member must have a quorum; it does not matter if
+/// permission for the read is denied.
+pub fn wait_for_membership_change(address: &str) -> Result<()> {
     http_request(address, "POST /v3/kv/range", r#"{"key":"AA=="}"#).map(drop)
 }
 
@@ -374,6 +383,7 @@ fn http_request(address: &str, method_and_path: &str, body: &str) -> Result<Stri
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    let (_, body) = text.split_once("\r\n\r\n").context("an HTTP answer has an empty line")?;
+    let (_, body) =
+        text.split_once("\r\n\r\n").context("the HTTP response has no end of headers")?;
     Ok(body.to_string())
 }

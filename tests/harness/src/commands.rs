@@ -1,5 +1,5 @@
-//! Commands that run `etcdctl` and `coracle ctl`, independent of the environment and of the load on
-//! the machine.
+//! Builds `etcdctl` and `coracle ctl` commands that are unaffected by environment variables and by
+//! the load on the machine.
 
 use std::env;
 use std::ffi::OsStr;
@@ -10,7 +10,8 @@ use anyhow::Result;
 use crate::programs::{self, EtcdctlRelease};
 use crate::wait::DEADLINE;
 
-/// `program` without the variables from which etcd and its tools read flags.
+/// A command for `program` without the environment variables from which etcd and its tools read
+/// flags.
 pub fn isolated(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (variable, _) in env::vars_os() {
@@ -21,7 +22,7 @@ pub fn isolated(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// `etcdctl` with [`DEADLINE`] as its timeouts. Later flags can set others.
+/// `etcdctl` with [`DEADLINE`] as its timeouts. Later flags can override them.
 pub fn etcdctl(release: EtcdctlRelease) -> Result<Command> {
     let mut command = isolated(programs::etcdctl(release)?);
     command.env("ETCDCTL_API", "3").args(timeout_flags());
@@ -39,8 +40,8 @@ fn timeout_flags() -> [String; 2] {
     ["dial", "command"].map(|name| format!("--{name}-timeout={}s", DEADLINE.as_secs()))
 }
 
-/// The same timeouts as variables, for command lines that must stay unchanged. etcdctl refuses a
-/// setting that is both a flag and a variable.
+/// The same timeouts as environment variables, for command lines that must stay unchanged. etcdctl
+/// rejects a setting that is both a flag and a variable.
 pub fn timeout_variables() -> [(&'static str, String); 2] {
     ["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_COMMAND_TIMEOUT"]
         .map(|name| (name, format!("{}s", DEADLINE.as_secs())))

@@ -13,65 +13,65 @@ use std::process::{ExitStatus, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::cluster::{Kind, http_get};
-use crate::relay::{Links, Relay};
-use crate::running::{Running, free_address, free_port};
+use crate::cluster::{ServerKind, http_get};
+use crate::relay::{LinkPolicy, Relay};
+use crate::subprocess::{ChildGuard, free_address, free_port};
 use crate::wait::eventually;
 use crate::{commands, programs};
 
 /// The election timeout of members, unless a test sets another one.
-pub const LONG_ELECTIONS: &str = "--election-timeout=5000";
-/// The default of both programs, for tests of elections and of the shortest TTL of a lease, which
-/// is 1.5 election timeouts.
-pub const DEFAULT_ELECTIONS: &str = "--election-timeout=1000";
-const SINGLE_ETCD: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=100"];
+pub const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=5000";
+/// The default election timeout of both programs, for tests of elections and of the minimum lease
+/// TTL, which is 1.5 election timeouts.
+pub const DEFAULT_ELECTION_TIMEOUT: &str = "--election-timeout=1000";
+const SINGLE_ETCD_TIMEOUTS: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=100"];
 /// How many lines of a log a failing test prints.
 const LOG_TAIL_LINES: usize = 60;
 
-/// A member, which may be stopped. Changes of its fields apply from the next start on. Dropping it
+/// A member, which may be stopped. Changes to its fields take effect at the next start. Dropping it
 /// kills the process.
 pub struct Member {
-    pub kind: Kind,
+    pub kind: ServerKind,
     /// The binary; by default the one that [`programs`] finds for `kind`.
     pub program: Option<PathBuf>,
     pub name: String,
     pub data_dir: PathBuf,
     pub client_url: String,
     pub peer_url: String,
-    /// Further flags. They come last, so they override all others.
+    /// Extra flags. They come last, so they override all others.
     pub flags: Vec<String>,
     /// A program with its arguments that runs the member's command line, such as `strace`.
     pub wrapper: Vec<String>,
     /// `host:port` where `/health` is served without TLS.
     pub health_address: String,
     /// Whether its cluster has no other member.
-    pub is_alone: bool,
-    /// Whether it has the program's own timeouts and cost of passwords, as benchmarks need.
-    pub keeps_defaults: bool,
-    folder: PathBuf,
-    process: Option<Running>,
+    pub is_only_member: bool,
+    /// Whether it keeps the program's default timeouts and bcrypt cost, as benchmarks require.
+    pub uses_default_settings: bool,
+    dir: PathBuf,
+    process: Option<ChildGuard>,
     /// The length of the log before the last start.
     log_offset: usize,
 }
 
 impl Member {
-    /// A member on free ports that does not run yet. Its data, its log and its unix sockets are in
-    /// `folder`.
-    pub fn new(kind: Kind, folder: &Path, name: &str, flags: &[&str]) -> Result<Member> {
+    /// Configures a member on free ports without starting it. Its data, its log and its unix
+    /// sockets are in `dir`.
+    pub fn new(kind: ServerKind, dir: &Path, name: &str, flags: &[&str]) -> Result<Member> {
         let client = format!("127.0.0.1:{}", free_port()?);
         Ok(Member {
             kind,
             program: None,
             name: name.to_owned(),
-            data_dir: folder.join(format!("{name}.data")),
+            data_dir: dir.join(format!("{name}.data")),
             client_url: format!("http://{client}"),
             peer_url: format!("http://127.0.0.1:{}", free_port()?),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             wrapper: Vec::new(),
             health_address: client,
-            is_alone: true,
-            keeps_defaults: false,
-            folder: folder.to_owned(),
+            is_only_member: true,
+            uses_default_settings: false,
+            dir: dir.to_owned(),
             process: None,
             log_offset: 0,
         })
@@ -80,56 +80,56 @@ impl Member {
     /// Starts the process; does not wait until it is healthy.
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "member {} is running", self.name);
-        let mut words: Vec<OsString> = self.wrapper.iter().map(OsString::from).collect();
-        words.push(self.binary()?.into());
-        if matches!(self.kind, Kind::Coracle | Kind::Released) {
-            words.push("serve".into());
+        let mut argv: Vec<OsString> = self.wrapper.iter().map(OsString::from).collect();
+        argv.push(self.binary()?.into());
+        if matches!(self.kind, ServerKind::Coracle | ServerKind::Released) {
+            argv.push("serve".into());
         }
         let log = File::options().create(true).append(true).open(self.log_path())?;
         self.log_offset = log.metadata()?.len().try_into()?;
         let (client, peer) = (&self.client_url, &self.peer_url);
-        let child = commands::isolated(&words[0])
-            .args(&words[1..])
+        let child = commands::isolated(&argv[0])
+            .args(&argv[1..])
             .args(["--name", &self.name, "--data-dir"])
             .arg(&self.data_dir)
             .args(["--listen-client-urls", client, "--advertise-client-urls", client])
             .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
             .args(self.flags_for_tests())
             .args(&self.flags)
-            .current_dir(&self.folder)
+            .current_dir(&self.dir)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
-            .with_context(|| format!("cannot start {words:?}"))?;
-        self.process = Some(Running(child));
+            .with_context(|| format!("cannot start {argv:?}"))?;
+        self.process = Some(ChildGuard(child));
         Ok(())
     }
 
     fn binary(&self) -> Result<PathBuf> {
         match (&self.program, self.kind) {
             (Some(program), _) => Ok(program.clone()),
-            (None, Kind::Etcd) => programs::etcd(),
-            (None, Kind::Etcd34) => programs::etcd34(),
-            (None, Kind::Coracle) => programs::coracle(),
-            (None, Kind::Released) => programs::released(),
+            (None, ServerKind::Etcd) => programs::etcd(),
+            (None, ServerKind::Etcd34) => programs::etcd34(),
+            (None, ServerKind::Coracle) => programs::coracle(),
+            (None, ServerKind::Released) => programs::released(),
         }
     }
 
     fn flags_for_tests(&self) -> Vec<&'static str> {
-        if self.keeps_defaults {
+        if self.uses_default_settings {
             return Vec::new();
         }
         let timing: &[&str] = match self.kind {
-            Kind::Etcd | Kind::Etcd34 if self.is_alone => &SINGLE_ETCD,
-            _ => &[LONG_ELECTIONS],
+            ServerKind::Etcd | ServerKind::Etcd34 if self.is_only_member => &SINGLE_ETCD_TIMEOUTS,
+            _ => &[LONG_ELECTION_TIMEOUT],
         };
-        // The default cost takes 64 times as long for each login.
+        // With the default bcrypt cost, each login takes 64 times as long.
         [timing, &["--bcrypt-cost=4"]].concat()
     }
 
     /// Puts a relay at the peer URL. The member listens on another port from its next start on.
-    pub fn put_behind_relay(&mut self, links: impl Links) -> Result<Relay> {
+    pub fn put_behind_relay(&mut self, links: impl LinkPolicy) -> Result<Relay> {
         let target = free_address()?;
         self.flags.push(format!("--listen-peer-urls=http://{target}"));
         Ok(Relay::start(TcpListener::bind(self.peer_address())?, target, links)?)
@@ -139,34 +139,34 @@ impl Member {
     pub fn wait_healthy(&mut self) -> Result<()> {
         eventually("a healthy member", || {
             self.ensure_running()?;
-            let page = http_get(&self.health_address, "/health");
-            Ok(page.is_ok_and(|page| page.contains("\"health\":\"true\"")))
+            let body = http_get(&self.health_address, "/health");
+            Ok(body.is_ok_and(|body| body.contains("\"health\":\"true\"")))
         })
         .with_context(|| self.log_tail())
     }
 
-    /// Fails with the exit status if the process has ended.
+    /// Fails with the exit status if the process has exited.
     pub fn ensure_running(&mut self) -> Result<()> {
-        match self.take_exit()? {
+        match self.try_reap()? {
             Some(status) => bail!("member {} exited with {status}", self.name),
             None => Ok(()),
         }
     }
 
-    /// Waits until the process ends.
+    /// Waits until the process exits.
     pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
-        eventually("the member's exit", || self.take_exit()).with_context(|| self.log_tail())
+        eventually("the member's exit", || self.try_reap()).with_context(|| self.log_tail())
     }
 
-    fn take_exit(&mut self) -> Result<Option<ExitStatus>> {
+    fn try_reap(&mut self) -> Result<Option<ExitStatus>> {
         let status = self.process.as_mut().context("the member is not running")?.0.try_wait()?;
         self.process.take_if(|_| status.is_some());
         Ok(status)
     }
 
-    /// Whether the process has ended or was never started.
+    /// Whether the process has exited or was never started.
     pub fn has_exited(&mut self) -> Result<bool> {
-        Ok(self.process.is_none() || self.take_exit()?.is_some())
+        Ok(self.process.is_none() || self.try_reap()?.is_some())
     }
 
     /// Sends SIGTERM, and waits for the exit.
@@ -177,17 +177,18 @@ impl Member {
         self.wait_for_exit()
     }
 
-    /// etcd answers clients a moment before it handles SIGTERM. In that moment, the signal ends it
-    /// like a crash, and its database lacks the last entries. Only 3.5 logs when the moment ends.
+    /// etcd starts serving clients shortly before it installs its SIGTERM handler. In that window,
+    /// the signal kills it like a crash, and its database lacks the last entries. Only 3.5 logs the
+    /// end of the window.
     fn serves_without_signal_handler(&self) -> bool {
         let log = self.log();
         let log = log.get(self.log_offset..).unwrap_or_default();
-        self.kind == Kind::Etcd
+        self.kind == ServerKind::Etcd
             && log.contains("ready to serve client requests")
             && !log.contains("notifying init daemon")
     }
 
-    /// Sends SIGKILL if the process runs, and waits for the exit.
+    /// Sends SIGKILL if the process is running, and waits for the exit.
     pub fn kill(&mut self) {
         self.process = None;
     }
@@ -197,7 +198,7 @@ impl Member {
         Ok(kill_process(Pid::from_child(&process.0), signal)?)
     }
 
-    /// `None` if the member does not run.
+    /// `None` if the member is not running.
     pub fn process_id(&self) -> Option<u32> {
         self.process.as_ref().map(|process| process.0.id())
     }
@@ -212,12 +213,12 @@ impl Member {
         without_scheme(&self.peer_url)
     }
 
-    /// The output of all starts.
+    /// The member's stdout and stderr, across all restarts.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.log_path()).unwrap_or_default()).into_owned()
     }
 
-    /// The last lines of the log, below the member's name.
+    /// The last lines of the log, under a heading with the member's name.
     pub fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
@@ -226,7 +227,7 @@ impl Member {
     }
 
     pub fn log_path(&self) -> PathBuf {
-        self.folder.join(format!("{}.log", self.name))
+        self.dir.join(format!("{}.log", self.name))
     }
 }
 

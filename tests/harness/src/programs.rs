@@ -3,17 +3,17 @@
 //!
 //! | variable | program |
 //! |---|---|
-//! | `CORACLE_BIN` | Coracle; by default `coracle` in the target folder of the running test |
+//! | `CORACLE_BIN` | Coracle; by default `coracle` in the running test's target directory |
 //! | `CORACLE_RELEASED_BIN` | Coracle as of a released commit |
 //! | `ETCD_BIN`, `ETCDUTL_BIN` | etcd 3.5 and its `etcdutl` |
 //! | `ETCD34_BIN` | etcd 3.4 |
 //! | `ETCDCTL35_BIN`, `ETCDCTL34_BIN` | `etcdctl` of 3.5 and of 3.4 |
 //! | `CORACLE_WITHOUT_ETCD34` | set if this machine has neither etcd 3.4 nor its `etcdctl` |
 //! | `CORACLE_PYTHON` | a Python that can import `etcd3` |
-//! | `CORACLE_NODE_MODULES` | a `node_modules` folder that contains `etcd3` |
+//! | `CORACLE_NODE_MODULES` | a `node_modules` directory that contains `etcd3` |
 //! | `CORACLE_PROTOC` | the protobuf compiler for building the crate `etcd-client` |
 //!
-//! Tests that need another program than Coracle are marked as ignored, with the reason. If they are
+//! Tests that need a program other than Coracle are marked as ignored, with the reason. If they are
 //! run without it, they fail and name it.
 
 use std::path::{Path, PathBuf};
@@ -45,24 +45,24 @@ pub fn etcd34() -> Result<PathBuf> {
     from_environment("ETCD34_BIN", "the etcd server 3.4")
 }
 
-/// Whether tests run their cases with etcd 3.4. If not, `cargo xtask test` reports that.
+/// Whether tests run their etcd 3.4 cases. If they are skipped, `cargo xtask test` reports it.
 pub fn has_etcd34() -> bool {
     env::var_os("CORACLE_WITHOUT_ETCD34").is_none()
 }
 
-/// etcd's own tool for its files.
+/// `etcdutl`, etcd's offline tool for data directories and snapshots.
 pub fn etcdutl() -> Result<PathBuf> {
     from_environment("ETCDUTL_BIN", "etcdutl 3.5")
 }
 
-/// Coracle's binary: `CORACLE_BIN`, or the binary in the target folder of the running test.
+/// Coracle's binary: `CORACLE_BIN`, or the binary in the target directory of the running test.
 pub fn coracle() -> Result<PathBuf> {
     if env::var_os("CORACLE_BIN").is_some() {
         return from_environment("CORACLE_BIN", "the coracle binary");
     }
     // target/<profile>/deps/<test> → target/<profile>/coracle
     let test = env::current_exe().context("the path of the running test")?;
-    let built = test.parent().and_then(Path::parent).map(|folder| folder.join("coracle"));
+    let built = test.parent().and_then(Path::parent).map(|dir| dir.join("coracle"));
     match built {
         Some(path) if path.exists() => Ok(path),
         _ => bail!("no coracle binary: run `cargo build -p coracle-server`, or set CORACLE_BIN"),
@@ -82,15 +82,16 @@ pub fn etcdctl(release: EtcdctlRelease) -> Result<PathBuf> {
     }
 }
 
-/// A folder for files that tests leave, in the target folder of the running test. The path is found
-/// at run time, because a checkout can be copied after the test was compiled.
-pub fn scratch() -> Result<PathBuf> {
+/// A scratch directory for test output, in the target directory of the running test. The path is
+/// found at run time, because a checkout can be copied after the test was compiled.
+pub fn scratch_dir() -> Result<PathBuf> {
     let test = env::current_exe().context("the path of the running test")?;
     // target/<profile>/deps/<test> → target/tmp
-    let target = test.ancestors().nth(3).context("the running test is in no target folder")?;
-    let folder = target.join("tmp");
-    fs::create_dir_all(&folder)?;
-    Ok(folder)
+    let target =
+        test.ancestors().nth(3).context("the running test is not in a target directory")?;
+    let dir = target.join("tmp");
+    fs::create_dir_all(&dir)?;
+    Ok(dir)
 }
 
 /// The release lines of `etcdctl` whose output is compared.
@@ -104,7 +105,7 @@ impl EtcdctlRelease {
     /// Both release lines, in the order in which transcripts list them.
     pub const ALL: [EtcdctlRelease; 2] = [EtcdctlRelease::V34, EtcdctlRelease::V35];
 
-    /// Those of [`Self::ALL`] that this machine has.
+    /// The release lines in [`Self::ALL`] that are available on this machine.
     pub fn available() -> &'static [EtcdctlRelease] {
         if has_etcd34() { &Self::ALL } else { &[EtcdctlRelease::V35] }
     }

@@ -1,7 +1,7 @@
-//! A TCP relay that delays or loses what passes through it, as its [`Links`] decide.
+//! A TCP relay that delays or drops traffic according to a [`LinkPolicy`].
 //!
-//! The kernel accepts connections for the relay at once, so the relay cannot refuse one later: if
-//! the target refuses, it resets the connection after the time of the handshake.
+//! The kernel completes the relay's TCP handshakes immediately, so the relay cannot refuse a
+//! connection. If the target refuses it, the relay resets it after the simulated handshake delay.
 //!
 //! The relay uses threads, because tokio's timers tick in milliseconds.
 
@@ -14,83 +14,87 @@ use std::time::{Duration, Instant};
 
 use socket2::SockRef;
 
-/// The most bytes of one read.
-const PIECE_BYTES: usize = 64 << 10;
-/// The most reads that are under way in one direction of a connection.
-const PIECES: usize = 4096;
+/// The maximum size of one read.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The maximum number of chunks in flight in one direction of a connection.
+const MAX_CHUNKS_IN_FLIGHT: usize = 4096;
 
-/// The network between a relay's callers and its target.
-pub trait Links: Send + Sync + 'static {
-    /// What tells the callers apart.
-    type Caller: Copy + Send;
+/// Decides how the simulated network between a relay's clients and its target behaves.
+pub trait LinkPolicy: Send + Sync + 'static {
+    /// The identity of a client, so that each link can have its own faults.
+    type Client: Copy + Send;
 
-    /// Identifies the caller of a new connection; `None` closes it.
-    fn accept(&self, connection: &TcpStream) -> Option<Self::Caller>;
+    /// Identifies the client of a new connection; `None` closes it.
+    fn accept(&self, connection: &TcpStream) -> Option<Self::Client>;
 
-    /// For how long a new connection carries nothing.
-    fn handshake(&self) -> Duration;
+    /// The simulated duration of the TCP handshake, during which a new connection forwards nothing.
+    fn handshake_delay(&self) -> Duration;
 
-    /// What happens to the bytes that the relay has just read.
-    fn passage(&self, caller: Self::Caller, direction: Direction) -> Passage;
+    /// Decides what to do with the bytes that the relay has just read.
+    fn delivery(&self, client: Self::Client, direction: Direction) -> Delivery;
 }
 
 #[derive(Clone, Copy)]
 pub enum Direction {
     ToTarget,
-    ToCaller,
+    ToClient,
 }
 
-pub enum Passage {
+/// What the relay does with the bytes of one read.
+pub enum Delivery {
     Delayed(Duration),
-    /// The bytes are dropped, and the connection stays open. A close still arrives.
-    Lost,
+    /// The bytes are dropped, and the connection stays open. A close is still forwarded.
+    Dropped,
     /// The bytes are dropped, and the connection is closed.
-    Cut,
+    Disconnected,
 }
 
-/// A network without faults. A handshake takes this time; bytes and closes take half of it.
+/// A fault-free network with this round-trip time. A handshake takes one round trip; data and
+/// closes are delayed by half of it.
 pub struct RoundTrip(pub Duration);
 
-impl Links for RoundTrip {
-    type Caller = ();
+impl LinkPolicy for RoundTrip {
+    type Client = ();
 
     fn accept(&self, _: &TcpStream) -> Option<()> {
         Some(())
     }
 
-    fn handshake(&self) -> Duration {
+    fn handshake_delay(&self) -> Duration {
         self.0
     }
 
-    fn passage(&self, (): (), _: Direction) -> Passage {
-        Passage::Delayed(self.0 / 2)
+    fn delivery(&self, (): (), _: Direction) -> Delivery {
+        Delivery::Delayed(self.0 / 2)
     }
 }
 
-/// Accepts connections until it is dropped. Each lasts until both of its ends have closed it.
+/// Accepts connections until it is dropped. Each connection lasts until both of its ends have
+/// closed it.
 pub struct Relay {
     address: SocketAddr,
     stopped: Arc<AtomicBool>,
 }
 
 impl Relay {
-    /// Passes the connections of `listener` on to `target`.
+    /// Forwards the connections that `listener` accepts to `target`.
     pub fn start(
         listener: TcpListener,
         target: SocketAddr,
-        links: impl Links,
+        policy: impl LinkPolicy,
     ) -> io::Result<Relay> {
         let relay = Relay { address: listener.local_addr()?, stopped: Arc::default() };
         let stopped = relay.stopped.clone();
-        let links = Arc::new(links);
+        let policy = Arc::new(policy);
         thread::spawn(move || {
-            // By default, Linux lets a sleep take 50 µs longer. New threads inherit the setting.
+            // Linux's default timer slack lets a sleep overrun by 50 µs. New threads inherit the
+            // setting.
             #[cfg(target_os = "linux")]
             let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
             let accepted = listener.incoming().take_while(|_| !stopped.load(Ordering::SeqCst));
-            for near in accepted.flatten() {
-                let links = links.clone();
-                thread::spawn(move || connect(&near, target, &*links));
+            for downstream in accepted.flatten() {
+                let policy = policy.clone();
+                thread::spawn(move || serve_connection(&downstream, target, &*policy));
             }
         });
         Ok(relay)
@@ -100,64 +104,73 @@ impl Relay {
 impl Drop for Relay {
     fn drop(&mut self) {
         self.stopped.store(true, Ordering::SeqCst);
-        // Wakes the thread that accepts.
+        // Wakes the accepting thread.
         let _ = TcpStream::connect(self.address);
     }
 }
 
 /// Serves one connection.
-fn connect(near: &TcpStream, target: SocketAddr, links: &impl Links) -> io::Result<()> {
-    let Some(caller) = links.accept(near) else { return Ok(()) };
-    thread::sleep(links.handshake() / 2);
-    let far = TcpStream::connect(target);
-    thread::sleep(links.handshake() / 2);
-    let Ok(far) = far else {
-        // Makes the close a reset.
-        return SockRef::from(near).set_linger(Some(Duration::ZERO));
+fn serve_connection(
+    downstream: &TcpStream,
+    target: SocketAddr,
+    policy: &impl LinkPolicy,
+) -> io::Result<()> {
+    let Some(client) = policy.accept(downstream) else { return Ok(()) };
+    thread::sleep(policy.handshake_delay() / 2);
+    let upstream = TcpStream::connect(target);
+    thread::sleep(policy.handshake_delay() / 2);
+    let Ok(upstream) = upstream else {
+        // A linger time of zero turns the close into a reset.
+        return SockRef::from(downstream).set_linger(Some(Duration::ZERO));
     };
-    near.set_nodelay(true)?;
-    far.set_nodelay(true)?;
+    downstream.set_nodelay(true)?;
+    upstream.set_nodelay(true)?;
     thread::scope(|scope| {
-        for (from, to, direction) in
-            [(near, &far, Direction::ToTarget), (&far, near, Direction::ToCaller)]
-        {
-            let (sender, pieces) = mpsc::sync_channel(PIECES);
-            scope.spawn(move || receive(from, &sender, || links.passage(caller, direction)));
-            scope.spawn(move || deliver(pieces, to));
+        for (from, to, direction) in [
+            (downstream, &upstream, Direction::ToTarget),
+            (&upstream, downstream, Direction::ToClient),
+        ] {
+            let (sender, chunks) = mpsc::sync_channel(MAX_CHUNKS_IN_FLIGHT);
+            scope.spawn(move || receive(from, &sender, || policy.delivery(client, direction)));
+            scope.spawn(move || deliver(chunks, to));
         }
     });
     Ok(())
 }
 
-struct Piece {
+struct Chunk {
     due: Instant,
-    /// Empty for the close.
+    /// Empty when the sender has closed the connection.
     bytes: Vec<u8>,
 }
 
-fn receive(mut from: &TcpStream, pieces: &mpsc::SyncSender<Piece>, passage: impl Fn() -> Passage) {
-    let mut buffer = vec![0; PIECE_BYTES];
+fn receive(
+    mut from: &TcpStream,
+    chunks: &mpsc::SyncSender<Chunk>,
+    delivery: impl Fn() -> Delivery,
+) {
+    let mut buffer = vec![0; CHUNK_BYTES];
     loop {
-        // A reset is passed on as a close.
+        // A reset is forwarded as a close.
         let length = from.read(&mut buffer).unwrap_or(0);
-        let delay = match passage() {
-            Passage::Delayed(delay) => delay,
-            Passage::Lost if length > 0 => continue,
-            Passage::Lost => return,
-            Passage::Cut => {
+        let delay = match delivery() {
+            Delivery::Delayed(delay) => delay,
+            Delivery::Dropped if length > 0 => continue,
+            Delivery::Dropped => return,
+            Delivery::Disconnected => {
                 let _ = from.shutdown(Shutdown::Both);
                 return;
             }
         };
-        let piece = Piece { due: Instant::now() + delay, bytes: buffer[..length].to_vec() };
-        if pieces.send(piece).is_err() || length == 0 {
+        let chunk = Chunk { due: Instant::now() + delay, bytes: buffer[..length].to_vec() };
+        if chunks.send(chunk).is_err() || length == 0 {
             return;
         }
     }
 }
 
-fn deliver(pieces: mpsc::Receiver<Piece>, mut to: &TcpStream) -> io::Result<()> {
-    for Piece { due, bytes } in pieces {
+fn deliver(chunks: mpsc::Receiver<Chunk>, mut to: &TcpStream) -> io::Result<()> {
+    for Chunk { due, bytes } in chunks {
         thread::sleep(due.saturating_duration_since(Instant::now()));
         to.write_all(&bytes)?;
     }
@@ -182,28 +195,29 @@ mod tests {
         let relay =
             Relay::start(listener(), target.local_addr().unwrap(), RoundTrip(ROUND_TRIP)).unwrap();
         let (start, mut buffer) = (Instant::now(), [0; 2]);
-        let mut near = TcpStream::connect(relay.address).unwrap();
-        near.write_all(b"ab").unwrap();
-        let (mut far, _) = target.accept().unwrap();
-        far.read_exact(&mut buffer).unwrap();
+        let mut downstream = TcpStream::connect(relay.address).unwrap();
+        downstream.write_all(b"ab").unwrap();
+        let (mut upstream, _) = target.accept().unwrap();
+        upstream.read_exact(&mut buffer).unwrap();
         assert_eq!(&buffer, b"ab");
         assert!(start.elapsed() >= ROUND_TRIP * 3 / 2);
 
         let start = Instant::now();
-        drop(far);
-        assert_eq!(near.read(&mut buffer).unwrap(), 0);
+        drop(upstream);
+        assert_eq!(downstream.read(&mut buffer).unwrap(), 0);
         assert!(start.elapsed() >= ROUND_TRIP / 2);
     }
 
     #[test]
-    fn a_refusal_is_a_reset_after_a_round_trip() {
+    fn a_refused_connection_is_reset_after_a_round_trip() {
         // Holds a port without listening on it.
         let closed = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         closed.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         let target = closed.local_addr().unwrap().as_socket().unwrap();
         let relay = Relay::start(listener(), target, RoundTrip(ROUND_TRIP)).unwrap();
         let start = Instant::now();
-        let read = TcpStream::connect(relay.address).and_then(|mut near| near.read(&mut [0]));
+        let read =
+            TcpStream::connect(relay.address).and_then(|mut downstream| downstream.read(&mut [0]));
         assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
         assert!(start.elapsed() >= ROUND_TRIP);
     }

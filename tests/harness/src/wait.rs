@@ -1,79 +1,80 @@
-//! Waits for conditions in tests with processes.
+//! Polling helpers for tests that run real processes.
 //!
-//! A condition returns `Ok` with its [`Progress`]. An `Err` ends the wait at once.
+//! A condition returns `Ok` with a [`PollOutcome`]. An `Err` aborts the wait immediately.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// The limit of every wait and every call. It only ends a test that hangs: a test that passes never
-/// waits for it.
+/// The timeout of every wait and every call. It only serves to fail a test that hangs: a passing
+/// test never reaches it.
 pub const DEADLINE: Duration = Duration::from_secs(180);
 
-/// Whether a wait is over: `true`, `Some` and `Ok` end it.
-pub trait Progress {
+/// The outcome of polling a condition once: `true`, `Some` and `Ok` mean that the condition holds.
+pub trait PollOutcome {
     type Value;
 
     /// The result of the wait, or the reason why it continues.
-    fn value(self) -> Result<Self::Value>;
+    fn into_result(self) -> Result<Self::Value>;
 }
 
-impl Progress for bool {
+impl PollOutcome for bool {
     type Value = ();
 
-    fn value(self) -> Result<()> {
-        self.then_some(()).value()
+    fn into_result(self) -> Result<()> {
+        self.then_some(()).into_result()
     }
 }
 
-impl<T> Progress for Option<T> {
+impl<T> PollOutcome for Option<T> {
     type Value = T;
 
-    fn value(self) -> Result<T> {
+    fn into_result(self) -> Result<T> {
         self.context("the condition does not hold")
     }
 }
 
-impl<T> Progress for Result<T> {
+impl<T> PollOutcome for Result<T> {
     type Value = T;
 
-    fn value(self) -> Result<T> {
+    fn into_result(self) -> Result<T> {
         self
     }
 }
 
 /// Calls `condition` until it holds. `what` names the awaited state in the error.
-pub fn eventually<P: Progress>(
+pub fn eventually<P: PollOutcome>(
     what: &str,
     mut condition: impl FnMut() -> Result<P>,
 ) -> Result<P::Value> {
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
-        match condition()?.value() {
+        match condition()?.into_result() {
             Ok(value) => return Ok(value),
-            Err(reason) => thread::sleep(pause(what, began, reason)?),
+            Err(reason) => thread::sleep(backoff(what, start, reason)?),
         }
     }
 }
 
 /// [`eventually`] for an asynchronous condition.
-pub async fn eventually_async<P: Progress>(
+pub async fn eventually_async<P: PollOutcome>(
     what: &str,
     mut condition: impl AsyncFnMut() -> Result<P>,
 ) -> Result<P::Value> {
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
-        match condition().await?.value() {
+        match condition().await?.into_result() {
             Ok(value) => return Ok(value),
-            Err(reason) => tokio::time::sleep(pause(what, began, reason)?).await,
+            Err(reason) => tokio::time::sleep(backoff(what, start, reason)?).await,
         }
     }
 }
 
-/// The time until the next attempt. It grows, because some conditions start a process.
-fn pause(what: &str, began: Instant, reason: anyhow::Error) -> Result<Duration> {
-    let waited = began.elapsed();
+/// The delay before the next poll, or an error after [`DEADLINE`]. The delay grows, because some
+/// conditions spawn a process.
+fn backoff(what: &str, start: Instant, reason: anyhow::Error) -> Result<Duration> {
+    let waited = start.elapsed();
     if waited > DEADLINE {
         return Err(reason.context(format!("waited {DEADLINE:?} for {what}")));
     }

@@ -1,4 +1,4 @@
-//! Reserves ports for processes, and ends the processes with the test.
+//! Reserves ports for child processes, and kills the processes when the test ends.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
@@ -12,27 +12,26 @@ use coracle_api::sync::Mutex;
 
 use crate::programs;
 
-/// The ports for servers. Linux takes those of outgoing connections from 32768 on, and the demo's
-/// begin at 22379.
+/// The ports for servers. Linux's ephemeral ports start at 32768, and the demo's ports at 22379.
 const PORTS: Range<u16> = 11_000..22_000;
 /// A process reserves this many ports at a time.
-const PORT_BLOCK: u16 = 100;
+const PORT_BLOCK_SIZE: u16 = 100;
 
-/// A free TCP port that no other test gets, in this process or another: the caller's server may not
-/// listen there for some time, or restart.
+/// A free TCP port that is reserved against all other tests, in this process or another. It stays
+/// reserved while the caller's server has not started yet or is restarting.
 pub fn free_port() -> Result<u16> {
-    // The UDP socket on a block's first port reserves the block until the process ends.
+    // The UDP socket on a block's first port reserves the block until the process exits.
     static BLOCKS: Mutex<Vec<(UdpSocket, Range<u16>)>> = Mutex::new(Vec::new());
     let mut blocks = BLOCKS.lock();
     loop {
-        // Binding would be no test: a process that another thread starts meanwhile holds the socket
-        // for a moment, and the caller's server could fail.
+        // Probes by connecting, not by binding: a process that another thread forks meanwhile would
+        // briefly inherit the bound socket, and the caller's server could fail to bind.
         let is_free = |port: &u16| TcpStream::connect(("127.0.0.1", *port)).is_err();
         if let Some(port) = blocks.last_mut().and_then(|(_, ports)| ports.find(is_free)) {
             return Ok(port);
         }
-        let block = PORTS.step_by(PORT_BLOCK.into()).find_map(|first| {
-            Some((UdpSocket::bind(("127.0.0.1", first)).ok()?, first..first + PORT_BLOCK))
+        let block = PORTS.step_by(PORT_BLOCK_SIZE.into()).find_map(|first| {
+            Some((UdpSocket::bind(("127.0.0.1", first)).ok()?, first..first + PORT_BLOCK_SIZE))
         });
         blocks.push(block.context("other tests have reserved all ports")?);
     }
@@ -43,20 +42,20 @@ pub fn free_address() -> Result<SocketAddr> {
     Ok(SocketAddr::from(([127, 0, 0, 1], free_port()?)))
 }
 
-/// A process that is killed when it is dropped.
-pub struct Running(pub Child);
+/// A child process that is killed on drop.
+pub struct ChildGuard(pub Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
-        // The process may have ended by itself.
+        // The process may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// A command that runs Coracle under the name `etcd`, through a link in `folder`.
-pub fn coracle_as_etcd(folder: &Path) -> Result<Command> {
-    let link = folder.join("etcd");
+/// A command that runs Coracle under the name `etcd`, through a symlink in `dir`.
+pub fn coracle_as_etcd(dir: &Path) -> Result<Command> {
+    let link = dir.join("etcd");
     if !link.exists() {
         symlink(fs::canonicalize(programs::coracle()?)?, &link)?;
     }
