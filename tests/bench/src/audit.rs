@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use crate::cluster::{Cluster, Cores, Programs, QUOTA, Setup, System};
-use crate::load::{self, Load, Operation};
+use crate::load::{self, Operation, Workload};
 use crate::overhead::{self, Variant};
-use crate::{machine, report};
+use crate::{document, report};
 
-const LOAD: Load = Load {
+const LOAD: Workload = Workload {
     operation: Operation::Put,
     clients: 100,
     connections: 10,
@@ -27,16 +27,16 @@ const LOAD: Load = Load {
 pub(crate) struct Options {
     #[command(flatten)]
     programs: Programs,
-    /// How often a new member of each kind gets the load.
+    /// The number of rounds, each with a new member per variant.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u8).range(2..))]
     rounds: u8,
-    /// The file that receives the report.
+    /// The file to which the report is written.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 
 pub(crate) fn main(options: &Options) -> Result<()> {
-    let log = options.programs.folder().join("audit.log");
+    let log = options.programs.dir().join("audit.log");
     let variants = [
         Variant { name: "disabled", flags: Vec::new() },
         Variant { name: "to a file", flags: vec![format!("--audit-log={}", log.display())] },
@@ -53,8 +53,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         }
         Ok(outcome)
     })?;
-    let text = format!("- Machine: {}.\n\n{table}", machine::description());
-    println!("\n{text}");
-    report::write(&options.output, report::AUDIT, &text)?;
+    document::print(&table);
+    document::write(&options.output, report::AUDIT, &table)?;
     options.programs.prepare().map(drop)
 }

@@ -19,16 +19,17 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
-/// Flow-control windows per stream and per connection, large enough that they never slow a load.
+/// Flow-control windows per stream and per connection, large enough that they never slow a
+/// workload.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// A server under test accepts a connection within milliseconds; after this time it is taken for
+/// A server under test accepts a connection within milliseconds; after this time it is considered
 /// broken.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// No call of a benchmark takes this long unless the server hangs.
-pub(crate) const CALL_LIMIT: Duration = Duration::from_secs(600);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// The length of gRPC's prefix: one byte for "compressed", four for the message's length.
-const PREFIX: usize = 5;
+const PREFIX_BYTES: usize = 5;
 
 /// The RPCs under load.
 #[derive(Clone, Copy, Debug)]
@@ -87,7 +88,7 @@ impl Rpc {
 /// One message with gRPC's prefix before it.
 pub(crate) fn framed(message: &impl prost::Message) -> Bytes {
     let length = message.encoded_len();
-    let mut frame = BytesMut::with_capacity(PREFIX + length);
+    let mut frame = BytesMut::with_capacity(PREFIX_BYTES + length);
     frame.put_u8(0);
     frame.put_u32(u32::try_from(length).expect("our messages are far below 4 GiB"));
     message.encode(&mut frame).expect("the buffer grows as needed");
@@ -103,32 +104,33 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects; fails after [`CONNECT_LIMIT`].
+    /// Connects; fails after [`CONNECT_TIMEOUT`].
     pub(crate) async fn open(endpoint: SocketAddr) -> Result<Connection> {
-        Connection::over(dial(endpoint).await?, format!("http://{endpoint}")).await
+        Connection::handshake_http2(dial(endpoint).await?, format!("http://{endpoint}")).await
     }
 
-    /// Connects from the loopback address `from`, which makes it another caller.
+    /// Connects from the loopback address `from`, so that the server treats it as a different
+    /// caller.
     pub(crate) async fn open_from(from: Ipv4Addr, endpoint: SocketAddr) -> Result<Connection> {
         let socket = TcpSocket::new_v4()?;
         // Closed connections would otherwise use up the ports of that address.
         socket.set_zero_linger()?;
         socket.bind((from, 0).into())?;
-        let stream = tokio::time::timeout(CONNECT_LIMIT, socket.connect(endpoint)).await??;
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, socket.connect(endpoint)).await??;
         stream.set_nodelay(true)?;
-        Connection::over(stream, format!("http://{endpoint}")).await
+        Connection::handshake_http2(stream, format!("http://{endpoint}")).await
     }
 
     /// Connects with TLS; the server's certificate must name the endpoint's address.
     pub(crate) async fn open_tls(endpoint: SocketAddr, tls: &TlsConnector) -> Result<Connection> {
         let handshake = tls.connect(endpoint.ip().into(), dial(endpoint).await?);
-        let stream = tokio::time::timeout(CONNECT_LIMIT, handshake)
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake)
             .await
             .with_context(|| format!("{endpoint} does not finish the TLS handshake"))??;
-        Connection::over(stream, format!("https://{endpoint}")).await
+        Connection::handshake_http2(stream, format!("https://{endpoint}")).await
     }
 
-    async fn over<S>(stream: S, origin: String) -> Result<Connection>
+    async fn handshake_http2<S>(stream: S, origin: String) -> Result<Connection>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -163,23 +165,24 @@ impl Connection {
     }
 
     /// Builds the request's headers once, so that each call only adds its message.
-    pub(crate) fn caller(&self, rpc: Rpc) -> Result<Caller> {
-        Ok(Caller { sender: self.sender.clone(), request: self.request(rpc)? })
+    pub(crate) fn unary_client(&self, rpc: Rpc) -> Result<UnaryClient> {
+        Ok(UnaryClient { sender: self.sender.clone(), request: self.request(rpc)? })
     }
 
-    /// Makes one unary call and decodes its response; fails after [`CALL_LIMIT`].
-    pub(crate) async fn ask<R>(&self, rpc: Rpc, request: &impl prost::Message) -> Result<R>
+    /// Makes one unary call and decodes its response; fails after [`CALL_TIMEOUT`].
+    pub(crate) async fn unary<R>(&self, rpc: Rpc, request: &impl prost::Message) -> Result<R>
     where
         R: prost::Message + Default,
     {
-        let mut caller = self.caller(rpc)?;
-        let answer = tokio::time::timeout(CALL_LIMIT, caller.call_for(framed(request)))
-            .await
-            .with_context(|| format!("no answer to {rpc:?}"))?;
-        Ok(R::decode(answer.with_context(|| format!("{rpc:?} failed"))?)?)
+        let mut rpc_client = self.unary_client(rpc)?;
+        let response =
+            tokio::time::timeout(CALL_TIMEOUT, rpc_client.call_for_message(framed(request)))
+                .await
+                .with_context(|| format!("no response to {rpc:?}"))?;
+        Ok(R::decode(response.with_context(|| format!("{rpc:?} failed"))?)?)
     }
 
-    /// Opens a call that streams both ways.
+    /// Opens a bidirectional streaming call, and sends its first message.
     pub(crate) async fn stream(
         &self,
         rpc: Rpc,
@@ -194,29 +197,29 @@ impl Connection {
     }
 }
 
-/// Unary calls of one RPC on one connection.
-pub(crate) struct Caller {
+/// A client for unary calls of one RPC on one connection.
+pub(crate) struct UnaryClient {
     sender: SendRequest<Bytes>,
     request: Request<()>,
 }
 
-impl Caller {
+impl UnaryClient {
     /// Sends one framed message; returns the length of the response's message, in bytes.
     pub(crate) async fn call(&mut self, frame: Bytes) -> Result<usize> {
-        Ok(self.call_for(frame).await?.len())
+        Ok(self.call_for_message(frame).await?.len())
     }
 
     /// Sends one framed message; returns the response's message.
-    pub(crate) async fn call_for(&mut self, frame: Bytes) -> Result<Bytes> {
+    pub(crate) async fn call_for_message(&mut self, frame: Bytes) -> Result<Bytes> {
         let mut messages = self.send(frame).await?;
-        let message = messages.next().await?.context("an answer without a message")?;
+        let message = messages.next().await?.context("a response without a message")?;
         if messages.next().await?.is_some() {
-            bail!("more than one message answers a unary call");
+            bail!("a unary call returned more than one message");
         }
         Ok(message)
     }
 
-    /// Sends one framed message; returns when the response begins.
+    /// Sends one framed message; returns when the response headers arrive.
     pub(crate) async fn send(&mut self, frame: Bytes) -> Result<Messages> {
         std::future::poll_fn(|context| self.sender.poll_ready(context)).await?;
         let mut request = Request::new(());
@@ -241,7 +244,7 @@ impl Messages {
     /// The next message; `None` at the end of a call that succeeded.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
-            if let Some(message) = self.take()? {
+            if let Some(message) = self.take_buffered()? {
                 return Ok(Some(message));
             }
             match self.body.data().await {
@@ -268,31 +271,31 @@ impl Messages {
             received += data.len();
         }
         check_status(&self.body.trailers().await?.context("no gRPC trailers")?)?;
-        ensure!(received >= PREFIX, "an answer without a message");
-        Ok(received - PREFIX)
+        ensure!(received >= PREFIX_BYTES, "a response without a message");
+        Ok(received - PREFIX_BYTES)
     }
 
-    fn take(&mut self) -> Result<Option<Bytes>> {
-        let Some(prefix) = self.pending.first_chunk::<PREFIX>() else {
+    fn take_buffered(&mut self) -> Result<Option<Bytes>> {
+        let Some(prefix) = self.pending.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
         if prefix[0] != 0 {
             bail!("the server sent a compressed message, which the request did not allow");
         }
         let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
-        if self.pending.len() < PREFIX + length {
-            self.pending.reserve(PREFIX + length - self.pending.len());
+        if self.pending.len() < PREFIX_BYTES + length {
+            self.pending.reserve(PREFIX_BYTES + length - self.pending.len());
             return Ok(None);
         }
-        let mut frame = self.pending.split_to(PREFIX + length);
-        Ok(Some(frame.split_off(PREFIX).freeze()))
+        let mut frame = self.pending.split_to(PREFIX_BYTES + length);
+        Ok(Some(frame.split_off(PREFIX_BYTES).freeze()))
     }
 }
 
 async fn dial(endpoint: SocketAddr) -> Result<TcpStream> {
-    let stream = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(endpoint))
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(endpoint))
         .await
-        .with_context(|| format!("{endpoint} does not answer"))?
+        .with_context(|| format!("{endpoint} does not respond"))?
         .with_context(|| format!("cannot connect to {endpoint}"))?;
     stream.set_nodelay(true)?;
     Ok(stream)

@@ -12,17 +12,17 @@ use std::{fmt, fs, io};
 use anyhow::{Context, Result, bail};
 use coracle_api::etcdserverpb::{RangeRequest, RangeResponse, StatusRequest, StatusResponse};
 use coracle_api::sync::Mutex;
-use coracle_harness::cluster::{Kind, initial_cluster};
+use coracle_harness::cluster::{ServerKind, initial_cluster};
 use coracle_harness::member::Member;
 use coracle_harness::relay::{Relay, RoundTrip};
-use coracle_harness::running::free_address;
+use coracle_harness::subprocess::free_address;
 use prost::Message;
 use rustix::process::Signal;
 
 use crate::client::{Connection, Rpc, framed};
 use crate::load::block_on;
 
-const START_LIMIT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
 pub(crate) const QUOTA: u64 = 8 << 30;
 
@@ -49,47 +49,48 @@ impl fmt::Display for System {
     }
 }
 
-/// Where the programs are and where their data may go.
+/// The binaries under test, and the directory for their data.
 #[derive(Clone, clap::Args)]
 pub(crate) struct Programs {
     /// The binary of a real etcd.
     #[arg(long, value_parser = program)]
     etcd: PathBuf,
-    /// Our binary.
+    /// Coracle's binary.
     #[arg(long, value_parser = program)]
     coracle: PathBuf,
-    /// Folder for the members' data and logs; emptied at the start.
-    #[arg(long, value_parser = absolute)]
-    folder: PathBuf,
+    /// Directory for the members' data and logs; emptied at the start.
+    #[arg(long = "folder", value_name = "FOLDER", value_parser = absolute)]
+    dir: PathBuf,
 }
 
 impl Programs {
-    /// Asks both programs for their releases, and empties the folder of what an earlier run left.
+    /// Asks both programs for their releases, and removes what an earlier run left in the
+    /// directory.
     pub(crate) fn prepare(&self) -> Result<&Path> {
         let release = version(&self.coracle, "Git SHA: coracle-")?;
         CORACLE_RELEASE.get_or_init(|| release);
         let version = version(&self.etcd, "etcd Version: ")?;
         ETCD_VERSION.get_or_init(|| version);
-        if self.folder.exists() {
-            fs::remove_dir_all(&self.folder)
-                .with_context(|| format!("cannot empty {}", self.folder.display()))?;
+        if self.dir.exists() {
+            fs::remove_dir_all(&self.dir)
+                .with_context(|| format!("cannot empty {}", self.dir.display()))?;
         }
-        fs::create_dir_all(&self.folder)
-            .with_context(|| format!("cannot create {}", self.folder.display()))?;
-        Ok(&self.folder)
+        fs::create_dir_all(&self.dir)
+            .with_context(|| format!("cannot create {}", self.dir.display()))?;
+        Ok(&self.dir)
     }
 
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
     }
 
-    /// The same programs with a subfolder, for a cluster that runs beside another of its kind.
-    pub(crate) fn inside(&self, name: &str) -> Programs {
-        Programs { folder: self.folder.join(name), ..self.clone() }
+    /// The same programs with a subdirectory, for a cluster that runs alongside another of the same
+    /// system.
+    pub(crate) fn with_subdir(&self, name: &str) -> Programs {
+        Programs { dir: self.dir.join(name), ..self.clone() }
     }
 
-    /// The program that works on the files of this system: `etcdutl`, from etcd's folder, or
-    /// `coracle utl`.
+    /// This system's offline utility: `etcdutl`, from etcd's directory, or `coracle utl`.
     pub(crate) fn utility(&self, system: System) -> Command {
         match system {
             // etcd 3.4 has these commands in etcdctl.
@@ -121,7 +122,7 @@ fn version(program: &Path, label: &str) -> Result<String> {
     Ok(version.with_context(|| format!("`{name} --version` prints no {label:?}"))?.into())
 }
 
-/// Members run in their own folder, so paths must not depend on the current one.
+/// Members run in their own directory, so paths must not depend on the current one.
 fn absolute(text: &str) -> io::Result<PathBuf> {
     path::absolute(text)
 }
@@ -131,8 +132,8 @@ fn program(text: &str) -> io::Result<PathBuf> {
     if text.contains('/') { absolute(text) } else { Ok(text.into()) }
 }
 
-/// The cores that a member may use. The member is bound to them before it starts, because it starts
-/// as many threads as it has cores.
+/// The cores that a member may use. The member is pinned to them before it starts, because it
+/// starts as many threads as it has cores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cores {
     All,
@@ -150,11 +151,11 @@ pub(crate) struct Setup {
     pub(crate) flags: Vec<String>,
 }
 
-/// The identifiers of running processes, for a thread that observes them while others are started.
+/// The PIDs of the running members, shared with a thread that samples them while more are started.
 #[derive(Clone, Default)]
-pub(crate) struct Roster(Arc<Mutex<Vec<u32>>>);
+pub(crate) struct SharedPids(Arc<Mutex<Vec<u32>>>);
 
-impl Roster {
+impl SharedPids {
     pub(crate) fn get(&self) -> Vec<u32> {
         self.0.lock().clone()
     }
@@ -170,19 +171,19 @@ pub(crate) struct Cluster {
     system: System,
     setup: Setup,
     /// Contains the members' data and logs.
-    folder: PathBuf,
-    /// The relays at the peer URLs, if the members are apart.
+    dir: PathBuf,
+    /// The relays at the peer URLs, if there is network delay between the members.
     relays: Vec<Relay>,
     round_trip: Option<Duration>,
     members: Vec<Member>,
     /// The members' addresses for clients without TLS.
     endpoints: Vec<SocketAddr>,
     secure_endpoint: Option<SocketAddr>,
-    roster: Roster,
+    pids: SharedPids,
 }
 
 impl Cluster {
-    /// Starts that many members and waits until each answers a linearizable read.
+    /// Starts that many members and waits until each serves a linearizable read.
     pub(crate) fn start(
         programs: &Programs,
         system: System,
@@ -193,7 +194,7 @@ impl Cluster {
         Cluster::start_with(programs, system, size, setup)
     }
 
-    /// Like [`Cluster::start`], with further settings.
+    /// Like [`Cluster::start`], with custom settings.
     pub(crate) fn start_with(
         programs: &Programs,
         system: System,
@@ -204,7 +205,7 @@ impl Cluster {
     }
 
     /// Like [`Cluster::start`], with this round trip between any two members.
-    pub(crate) fn start_apart(
+    pub(crate) fn start_with_latency(
         programs: &Programs,
         system: System,
         size: usize,
@@ -222,54 +223,54 @@ impl Cluster {
         setup: Setup,
         round_trip: Option<Duration>,
     ) -> Result<Cluster> {
-        let folder = programs.folder.join(format!("{system:?}-{size}").to_lowercase());
-        fs::create_dir_all(&folder)?;
+        let dir = programs.dir.join(format!("{system:?}-{size}").to_lowercase());
+        fs::create_dir_all(&dir)?;
         let mut cluster = Cluster {
             programs: programs.clone(),
             system,
             setup,
-            folder,
+            dir,
             relays: Vec::new(),
             round_trip,
             members: Vec::new(),
             endpoints: Vec::new(),
             secure_endpoint: None,
-            roster: Roster::default(),
+            pids: SharedPids::default(),
         };
         for _ in 0..size {
             let member = cluster.next_member()?;
             cluster.members.push(member);
         }
-        (0..size).try_for_each(|number| cluster.start_member(number, "new"))?;
+        (0..size).try_for_each(|index| cluster.start_member(index, "new"))?;
         cluster.wait_until_ready()?;
         Ok(cluster)
     }
 
-    /// Starts one more member, after `announce` has told the cluster its peer URL. Returns its
+    /// Starts one more member, after `member_add` has told the cluster its peer URL. Returns its
     /// endpoint without waiting for it.
     pub(crate) fn add(
         &mut self,
-        announce: impl FnOnce(String) -> Result<()>,
+        member_add: impl FnOnce(String) -> Result<()>,
     ) -> Result<SocketAddr> {
-        let number = self.members.len();
+        let index = self.members.len();
         let member = self.next_member()?;
-        announce(member.peer_url.clone())?;
+        member_add(member.peer_url.clone())?;
         self.members.push(member);
-        self.start_member(number, "existing")?;
-        Ok(self.endpoints[number])
+        self.start_member(index, "existing")?;
+        Ok(self.endpoints[index])
     }
 
-    /// Describes one more member, and notes its endpoints.
+    /// Configures one more member, and records its endpoints.
     fn next_member(&mut self) -> Result<Member> {
         let (kind, program) = match self.system {
-            System::Etcd => (Kind::Etcd, &self.programs.etcd),
-            System::Coracle => (Kind::Coracle, &self.programs.coracle),
+            System::Etcd => (ServerKind::Etcd, &self.programs.etcd),
+            System::Coracle => (ServerKind::Coracle, &self.programs.coracle),
         };
         let name = format!("m{}", self.members.len());
         let quota = format!("--quota-backend-bytes={}", self.setup.quota);
-        let mut member = Member::new(kind, &self.folder, &name, &[&quota])?;
+        let mut member = Member::new(kind, &self.dir, &name, &[&quota])?;
         member.program = Some(program.clone());
-        member.keeps_defaults = true;
+        member.uses_default_settings = true;
         member.flags.extend_from_slice(&self.setup.flags);
         if self.setup.cores == Cores::First {
             member.wrapper = ["taskset", "--cpu-list", "0"].map(String::from).into();
@@ -287,29 +288,29 @@ impl Cluster {
     }
 
     /// Starts a member for the first time.
-    fn start_member(&mut self, number: usize, state: &str) -> Result<()> {
+    fn start_member(&mut self, index: usize, state: &str) -> Result<()> {
         let initial = initial_cluster(&self.members);
-        let member = &mut self.members[number];
+        let member = &mut self.members[index];
         member.flags.push(format!("--initial-cluster={initial}"));
         member.flags.push(format!("--initial-cluster-state={state}"));
         member.start()?;
-        self.roster.set(self.processes());
+        self.pids.set(self.processes());
         Ok(())
     }
 
-    /// Stops all members in order, starts them again on their data, and returns how long it took
-    /// until each answered a linearizable read.
+    /// Stops all members gracefully, starts them again on their data, and returns how long it took
+    /// until each served a linearizable read.
     pub(crate) fn restart(&mut self) -> Result<Duration> {
-        self.end(Signal::TERM)?;
+        self.stop_all(Signal::TERM)?;
         let start = Instant::now();
-        self.resume()?;
+        self.start_all()?;
         Ok(start.elapsed())
     }
 
-    /// Ends all members with this signal, and keeps their data.
-    pub(crate) fn end(&mut self, signal: Signal) -> Result<()> {
+    /// Stops all members with this signal, and keeps their data.
+    pub(crate) fn stop_all(&mut self, signal: Signal) -> Result<()> {
         self.check_running()?;
-        self.roster.set(Vec::new());
+        self.pids.set(Vec::new());
         for member in &mut self.members {
             member.signal(signal)?;
             member.wait_for_exit()?;
@@ -317,70 +318,71 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the members after [`Cluster::end`], and waits until each answers a linearizable read.
-    pub(crate) fn resume(&mut self) -> Result<()> {
+    /// Starts the members after [`Cluster::stop_all`], and waits until each serves a linearizable
+    /// read.
+    pub(crate) fn start_all(&mut self) -> Result<()> {
         for member in &mut self.members {
             member.start()?;
         }
-        self.roster.set(self.processes());
+        self.pids.set(self.processes());
         self.wait_until_ready()
     }
 
     /// Sends a signal to one member.
-    pub(crate) fn signal(&mut self, number: usize, signal: Signal) -> Result<()> {
+    pub(crate) fn signal(&mut self, index: usize, signal: Signal) -> Result<()> {
         self.check_running()?;
-        self.members[number].signal(signal)
+        self.members[index].signal(signal)
     }
 
-    pub(crate) fn has_ended(&mut self, number: usize) -> Result<bool> {
-        self.members[number].has_exited()
+    pub(crate) fn has_exited(&mut self, index: usize) -> Result<bool> {
+        self.members[index].has_exited()
     }
 
-    /// Kills one member unless it has ended, starts it again on its data, and waits until each
-    /// member answers a linearizable read.
-    pub(crate) fn restart_member(&mut self, number: usize) -> Result<()> {
-        self.kill_member(number);
-        self.resume_member(number)?;
+    /// Kills one member unless it has exited, starts it again on its data, and waits until each
+    /// member serves a linearizable read.
+    pub(crate) fn restart_member(&mut self, index: usize) -> Result<()> {
+        self.kill_member(index);
+        self.start_killed_member(index)?;
         self.wait_until_ready()
     }
 
-    pub(crate) fn kill_member(&mut self, number: usize) {
-        self.members[number].kill();
+    pub(crate) fn kill_member(&mut self, index: usize) {
+        self.members[index].kill();
     }
 
     /// Kills one member, and deletes its data.
-    pub(crate) fn wipe_member(&mut self, number: usize) -> Result<()> {
-        let member = &mut self.members[number];
+    pub(crate) fn wipe_member(&mut self, index: usize) -> Result<()> {
+        let member = &mut self.members[index];
         member.kill();
         member.flags.push("--initial-cluster-state=existing".into());
         Ok(fs::remove_dir_all(&member.data_dir)?)
     }
 
     /// Starts a member that was killed, without waiting for it.
-    pub(crate) fn resume_member(&mut self, number: usize) -> Result<()> {
-        self.members[number].start()?;
-        self.roster.set(self.processes());
+    pub(crate) fn start_killed_member(&mut self, index: usize) -> Result<()> {
+        self.members[index].start()?;
+        self.pids.set(self.processes());
         Ok(())
     }
 
-    /// The output of all starts of one member.
-    pub(crate) fn log(&self, number: usize) -> String {
-        self.members[number].log()
+    /// The log of one member, across all restarts.
+    pub(crate) fn log(&self, index: usize) -> String {
+        self.members[index].log()
     }
 
-    /// Fails if the process of a member has ended.
+    /// Fails if the process of a member has exited.
     pub(crate) fn check_running(&mut self) -> Result<()> {
         for member in &mut self.members {
             member.ensure_running().with_context(|| {
-                format!("{} has ended; see {}", self.system, member.log_path().display())
+                format!("{} has exited; see {}", self.system, member.log_path().display())
             })?;
         }
         Ok(())
     }
 
-    /// The bytes that the members' files take on the disk.
-    pub(crate) fn disk(&self) -> Result<u64> {
-        self.members.iter().map(|member| taken(&member.data_dir)).sum()
+    /// The disk usage of all members, in bytes.
+    pub(crate) fn disk_usage(&self) -> Result<u64> {
+        self.members.iter().map(|member| disk_usage(&member.data_dir)).sum()
     }
 
     /// The data directory of the first member.
@@ -396,8 +398,8 @@ impl Cluster {
         &self.programs
     }
 
-    pub(crate) fn roster(&self) -> Roster {
-        self.roster.clone()
+    pub(crate) fn pids(&self) -> SharedPids {
+        self.pids.clone()
     }
 
     /// The first member's address for clients with TLS, if it has one.
@@ -411,7 +413,7 @@ impl Cluster {
 
     /// The endpoints, with the leader's first. Otherwise the election would decide whether a single
     /// client's requests are forwarded, and could do so differently for each system.
-    pub(crate) fn endpoints_from_leader(&self) -> Result<Vec<SocketAddr>> {
+    pub(crate) fn endpoints_leader_first(&self) -> Result<Vec<SocketAddr>> {
         let mut endpoints = self.endpoints();
         endpoints.rotate_left(self.leader()?);
         Ok(endpoints)
@@ -420,11 +422,12 @@ impl Cluster {
     /// The leader's index in [`Cluster::endpoints`].
     pub(crate) fn leader(&self) -> Result<usize> {
         block_on(async {
-            for (number, endpoint) in self.endpoints.iter().enumerate() {
+            for (index, endpoint) in self.endpoints.iter().enumerate() {
                 let connection = Connection::open(*endpoint).await?;
-                let status: StatusResponse = connection.ask(Rpc::Status, &StatusRequest {}).await?;
+                let status: StatusResponse =
+                    connection.unary(Rpc::Status, &StatusRequest {}).await?;
                 if status.header.is_some_and(|header| header.member_id == status.leader) {
-                    return Ok(number);
+                    return Ok(index);
                 }
             }
             bail!("no member is the leader")
@@ -438,13 +441,13 @@ impl Cluster {
     fn wait_until_ready(&mut self) -> Result<()> {
         let start = Instant::now();
         let system = self.system;
-        for number in 0..self.members.len() {
+        for index in 0..self.members.len() {
             loop {
                 self.check_running()?;
-                let Err(error) = revision(self.endpoints[number]) else { break };
-                if start.elapsed() > START_LIMIT {
-                    let log = self.members[number].log_path().display().to_string();
-                    return Err(error.context(format!("{system} does not get ready; see {log}")));
+                let Err(error) = revision(self.endpoints[index]) else { break };
+                if start.elapsed() > START_TIMEOUT {
+                    let log = self.members[index].log_path().display().to_string();
+                    return Err(error.context(format!("{system} does not become ready; see {log}")));
                 }
                 std::thread::sleep(Duration::from_millis(10));
             }
@@ -457,22 +460,22 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for member in &mut self.members {
             member.kill();
-            // The next run deletes what remains in the folder.
+            // The next run deletes what remains in the directory.
             let _ = fs::remove_dir_all(&member.data_dir);
         }
     }
 }
 
-/// The bytes that a folder and all files in it take on the disk. A file that a running member
-/// deletes meanwhile counts as empty.
-pub(crate) fn taken(folder: &Path) -> Result<u64> {
+/// The disk usage of a directory tree, in bytes. A file that a running member deletes meanwhile
+/// counts as empty.
+pub(crate) fn disk_usage(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let Ok(about) = entry.metadata() else { continue };
-        bytes += about.blocks() * 512;
-        if about.is_dir() {
-            bytes += taken(&entry.path())?;
+        let Ok(metadata) = entry.metadata() else { continue };
+        bytes += metadata.blocks() * 512;
+        if metadata.is_dir() {
+            bytes += disk_usage(&entry.path())?;
         }
     }
     Ok(bytes)
@@ -483,12 +486,13 @@ pub(crate) fn revision(endpoint: SocketAddr) -> Result<i64> {
     block_on(async {
         let connection = Connection::open(endpoint).await?;
         let request = RangeRequest { key: "none".into(), ..Default::default() };
-        let mut caller = connection.caller(Rpc::Range)?;
-        let call = caller.call_for(framed(&request));
-        let answer = tokio::time::timeout(Duration::from_secs(5), call)
+        let mut rpc_client = connection.unary_client(Rpc::Range)?;
+        let call = rpc_client.call_for_message(framed(&request));
+        let response = tokio::time::timeout(Duration::from_secs(5), call)
             .await
-            .context("no answer to a range")??;
-        let header = RangeResponse::decode(answer)?.header.context("a response without header")?;
+            .context("no response to a range")??;
+        let header =
+            RangeResponse::decode(response)?.header.context("a response without header")?;
         Ok(header.revision)
     })
 }

@@ -1,10 +1,10 @@
-//! Measures Coracle and etcd under the same loads, alternately.
+//! Measures Coracle and etcd under the same workloads, alternately.
 //!
-//! For one member and for three, both systems run side by side and hold the same keys. Each load
-//! runs on etcd, then on Coracle, then on etcd again, and so on, so that a minute in which the disk
-//! is slow affects both. The system that is not under load only sends its heartbeats. The rounds of
-//! one load are merged into one histogram; throughput and CPU per operation are computed over all
-//! rounds.
+//! For one member and for three, both systems run side by side and hold the same keys. Each
+//! workload runs on etcd, then on Coracle, then on etcd again, and so on, so that a minute in which
+//! the disk is slow affects both. The system that is not under load only sends its heartbeats. The
+//! rounds of one workload are merged into one histogram; throughput and CPU per operation are
+//! computed over all rounds.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,19 +12,19 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, Cores, Programs, SYSTEMS, System};
-use crate::load::{self, Load, Operation, Outcome};
-use crate::machine;
-use crate::report::{self, Context as Surroundings, Figures};
-use crate::watch::{self, WatchLoad};
+use crate::load::{self, Operation, RunResult, Workload};
+use crate::report::{self, AggregateResult, RunConditions};
+use crate::watch::{self, WatchWorkload};
+use crate::{document, machine};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     pub(crate) programs: Programs,
-    /// Rounds: how often each load runs on each system.
+    /// Rounds: how often each workload runs on each system.
     #[arg(long, default_value_t = 2)]
     pub(crate) rounds: usize,
-    /// Seconds measured per load, system and round.
+    /// Seconds measured per workload, system and round.
     #[arg(long, default_value_t = 5.0)]
     pub(crate) seconds: f64,
     /// Numbers of members.
@@ -36,7 +36,7 @@ pub(crate) struct Options {
     /// Puts per second of the open loop; choose it well below what both systems can do.
     #[arg(long, default_value_t = 1000.0)]
     pub(crate) rate: f64,
-    /// Keys that both systems hold before the loads begin.
+    /// The number of keys in each system before the workloads begin.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) keys: u64,
     /// Bytes per value.
@@ -45,98 +45,101 @@ pub(crate) struct Options {
     /// Minutes to wait at the start for the machine's load to fall.
     #[arg(long, default_value_t = 0)]
     pub(crate) patience: u64,
-    /// The file that receives the report; its table is also printed.
+    /// The file to which the report is written; its table is also printed.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     pub(crate) output: PathBuf,
 }
 
-/// One row of a table: a load, closed, open or watch.
-enum Cell {
-    Requests(Load),
-    Watch(WatchLoad),
+/// The workload of one table row: requests in a closed or open loop, or watches.
+enum Scenario {
+    Requests(Workload),
+    Watch(WatchWorkload),
 }
 
-/// Runs all loads against both systems and writes the report.
+/// Runs all workloads against both systems and writes the report.
 pub(crate) fn main(options: &Options) -> Result<()> {
-    let folder = options.programs.prepare()?;
-    machine::wait_until_quiet(Duration::from_secs(60 * options.patience));
-    let mut surroundings = Surroundings {
-        machine: machine::description(),
+    let dir = options.programs.prepare()?;
+    machine::wait_until_idle(Duration::from_secs(60 * options.patience));
+    let mut conditions = RunConditions {
         load_before: machine::load_average(),
         load_after: String::new(),
-        sync: machine::sync_latency(folder)?,
+        sync_latency: machine::sync_latency(dir)?,
         seconds: options.seconds,
         rounds: options.rounds,
         keys: options.keys,
         value_size: options.value_size,
     };
-    let mut sections = Vec::new();
+    let mut all_results = Vec::new();
     for size in &options.members {
-        sections.push(compare(options, *size)?);
+        all_results.push(compare(options, *size)?);
     }
-    surroundings.load_after = machine::load_average();
-    let text = report::markdown(&surroundings, &sections);
-    println!("\n{text}");
-    report::write(&options.output, report::COMPARISON, &text)?;
+    conditions.load_after = machine::load_average();
+    let text = report::markdown(&conditions, &all_results);
+    document::print(&text);
+    document::write(&options.output, report::COMPARISON, &text)?;
     println!("written to {}", options.output.display());
     Ok(())
 }
 
-fn compare(options: &Options, size: usize) -> Result<report::Section> {
+fn compare(options: &Options, size: usize) -> Result<report::ClusterResults> {
     let mut clusters = Vec::new();
     for system in SYSTEMS {
         eprintln!("starting {system}, members: {size}");
         clusters.push((system, Cluster::start(&options.programs, system, size, Cores::All)?));
     }
-    let mut section = report::Section { members: size, rows: Vec::new() };
+    let mut results = report::ClusterResults { members: size, rows: Vec::new() };
     let every_key = requests(options, Operation::Put, 1);
     for (system, cluster) in &clusters {
         load::preload(&every_key, &cluster.endpoints())
-            .with_context(|| format!("{system} does not take the keys"))?;
+            .with_context(|| format!("{system} failed to preload the keys"))?;
     }
-    for cell in cells(options) {
-        section.rows.push(measure(options, &cell, &clusters)?);
+    for scenario in scenarios(options) {
+        results.rows.push(measure(options, &scenario, &clusters)?);
     }
-    Ok(section)
+    Ok(results)
 }
 
-/// Runs one load on both systems alternately, for all rounds.
-fn measure(options: &Options, cell: &Cell, clusters: &[(System, Cluster)]) -> Result<report::Row> {
-    let mut figures: Vec<Option<Figures>> = clusters.iter().map(|_| None).collect();
+/// Runs one workload on both systems alternately, for all rounds.
+fn measure(
+    options: &Options,
+    scenario: &Scenario,
+    clusters: &[(System, Cluster)],
+) -> Result<report::Row> {
+    let mut metrics: Vec<Option<AggregateResult>> = clusters.iter().map(|_| None).collect();
     for _ in 0..options.rounds {
-        for ((system, cluster), figures) in clusters.iter().zip(&mut figures) {
-            let outcome =
-                run(cell, cluster).with_context(|| format!("{} against {system}", name(cell)))?;
+        for ((system, cluster), metrics) in clusters.iter().zip(&mut metrics) {
+            let outcome = run(scenario, cluster)
+                .with_context(|| format!("{} against {system}", name(scenario)))?;
             eprintln!(
                 "{:<45} {:<11} {:>8.0}/s  p50 {:>8.3} ms  p99 {:>8.3} ms  {:>6.1} us CPU",
-                name(cell),
+                name(scenario),
                 system.to_string(),
                 outcome.per_second(),
                 load::quantile(&outcome.latency, 0.5),
                 load::quantile(&outcome.latency, 0.99),
                 outcome.server_cpu_per_operation()
             );
-            match figures {
-                None => *figures = Some(Figures::new(outcome)),
-                Some(figures) => figures.add(&outcome)?,
+            match metrics {
+                None => *metrics = Some(AggregateResult::new(outcome)),
+                Some(metrics) => metrics.add(&outcome)?,
             }
         }
     }
-    let figures = figures.into_iter().collect::<Option<Vec<_>>>().context("no rounds")?;
-    Ok(report::Row { name: name(cell), figures })
+    let metrics = metrics.into_iter().collect::<Option<Vec<_>>>().context("no rounds")?;
+    Ok(report::Row { name: name(scenario), metrics })
 }
 
-fn run(cell: &Cell, cluster: &Cluster) -> Result<Outcome> {
-    let (endpoints, processes) = (cluster.endpoints_from_leader()?, cluster.processes());
-    match cell {
-        Cell::Requests(load) => load::run(load, &endpoints, &processes),
-        Cell::Watch(load) => watch::run(load, &endpoints, &processes),
+fn run(scenario: &Scenario, cluster: &Cluster) -> Result<RunResult> {
+    let (endpoints, processes) = (cluster.endpoints_leader_first()?, cluster.processes());
+    match scenario {
+        Scenario::Requests(load) => load::run(load, &endpoints, &processes),
+        Scenario::Watch(load) => watch::run(load, &endpoints, &processes),
     }
 }
 
-fn name(cell: &Cell) -> String {
-    match cell {
-        Cell::Requests(load) => {
+fn name(scenario: &Scenario) -> String {
+    match scenario {
+        Scenario::Requests(load) => {
             let operation = match load.operation {
                 Operation::Put => "put",
                 Operation::Range => "range, linearizable",
@@ -148,23 +151,23 @@ fn name(cell: &Cell) -> String {
                 None => format!("{operation}, {} clients", load.clients),
             }
         }
-        Cell::Watch(load) => format!(
+        Scenario::Watch(load) => format!(
             "events, {} watchers, {} streams, {} puts/s",
             load.watchers, load.streams, load.rate
         ),
     }
 }
 
-fn cells(options: &Options) -> Vec<Cell> {
-    let mut cells = Vec::new();
+fn scenarios(options: &Options) -> Vec<Scenario> {
+    let mut scenarios = Vec::new();
     for operation in [Operation::Put, Operation::Range, Operation::SerializableRange] {
         for clients in &options.clients {
-            cells.push(Cell::Requests(requests(options, operation, *clients)));
+            scenarios.push(Scenario::Requests(requests(options, operation, *clients)));
         }
     }
     let open = requests(options, Operation::Put, 100);
-    cells.push(Cell::Requests(Load { rate: Some(options.rate), ..open }));
-    cells.push(Cell::Watch(WatchLoad {
+    scenarios.push(Scenario::Requests(Workload { rate: Some(options.rate), ..open }));
+    scenarios.push(Scenario::Watch(WatchWorkload {
         connections: 10,
         streams: 100,
         watchers: 1000,
@@ -172,11 +175,11 @@ fn cells(options: &Options) -> Vec<Cell> {
         length: Duration::from_secs_f64(options.seconds),
         value_size: options.value_size,
     }));
-    cells
+    scenarios
 }
 
-fn requests(options: &Options, operation: Operation, clients: usize) -> Load {
-    Load {
+fn requests(options: &Options, operation: Operation, clients: usize) -> Workload {
+    Workload {
         operation,
         clients,
         // etcd's published benchmarks use ten clients per connection.

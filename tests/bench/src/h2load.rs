@@ -18,31 +18,31 @@ use crate::client::{Rpc, framed};
 use crate::cluster::{self, Cluster, Cores, Programs, SYSTEMS, System};
 use crate::load::median;
 use crate::report::{self, Comparison, Unit};
-use crate::{machine, process};
+use crate::{document, machine, process};
 
 /// Pairs of (connections, streams on each).
-const SHAPES: [(u32, u32); 4] = [(8, 32), (100, 10), (100, 1), (500, 1)];
+const CONCURRENCY_LEVELS: [(u32, u32); 4] = [(8, 32), (100, 10), (100, 1), (500, 1)];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     programs: Programs,
     #[command(flatten)]
-    runs: Runs,
+    runs: RunOptions,
     /// Minutes to wait at the start for the machine's load to fall.
     #[arg(long, default_value_t = 0)]
     patience: u64,
-    /// A document with a part for this table, which is also printed.
+    /// A document with a section for this table, which is also printed.
     #[arg(long)]
     output: Option<PathBuf>,
 }
 
 #[derive(clap::Args)]
-struct Runs {
+struct RunOptions {
     /// The h2load binary.
     #[arg(long)]
     h2load: PathBuf,
-    /// Requests per run.
+    /// The number of requests per run.
     #[arg(long, default_value_t = 100_000)]
     requests: u64,
     /// Rounds: how often each system is measured.
@@ -59,8 +59,8 @@ struct Runs {
     unpinned: bool,
 }
 
-/// One kind of request, written to a file for `h2load`.
-struct Load {
+/// One request type, written to a file for `h2load`.
+struct Workload {
     name: &'static str,
     rpc: Rpc,
     body: PathBuf,
@@ -69,17 +69,17 @@ struct Load {
 /// Measures both systems and prints the table.
 pub(crate) fn main(options: &Options) -> Result<()> {
     options.programs.prepare()?;
-    machine::wait_until_quiet(std::time::Duration::from_secs(60 * options.patience));
+    machine::wait_until_idle(std::time::Duration::from_secs(60 * options.patience));
     let text = report::comparisons(&measure(&options.programs, &options.runs)?);
-    println!("\n{text}");
+    document::print(&text);
     match &options.output {
-        Some(output) => report::write(output, report::H2LOAD, &text),
+        Some(output) => document::write(output, report::H2LOAD, &text),
         None => Ok(()),
     }
 }
 
-/// The processor time of the members per request, for each load and shape.
-fn measure(programs: &Programs, runs: &Runs) -> Result<Vec<Comparison>> {
+/// The CPU time of the members per request, for each workload and concurrency level.
+fn measure(programs: &Programs, runs: &RunOptions) -> Result<Vec<Comparison>> {
     let pinned = !runs.unpinned && can_pin();
     let cores = if pinned { Cores::First } else { Cores::All };
     let mut clusters = Vec::new();
@@ -87,34 +87,34 @@ fn measure(programs: &Programs, runs: &Runs) -> Result<Vec<Comparison>> {
         clusters.push((system, Cluster::start(programs, system, runs.members, cores)?));
     }
     let mut rows = Vec::new();
-    for load in loads(programs.folder(), runs.value_size)? {
-        for shape in SHAPES {
-            rows.push(row(runs, &load, shape, &clusters, pinned)?);
+    for load in loads(programs.dir(), runs.value_size)? {
+        for concurrency in CONCURRENCY_LEVELS {
+            rows.push(row(runs, &load, concurrency, &clusters, pinned)?);
         }
     }
     Ok(rows)
 }
 
-/// The loads. The put comes first, because the ranges read the key that it wrote.
-fn loads(folder: &Path, value_size: usize) -> Result<[Load; 3]> {
+/// The workloads. The put comes first, because the ranges read the key that it wrote.
+fn loads(dir: &Path, value_size: usize) -> Result<[Workload; 3]> {
     let key = Bytes::from_static(b"h2load-1");
     let value = vec![b'v'; value_size].into();
     let put = PutRequest { key: key.clone(), value, ..Default::default() };
     let range = RangeRequest { key, ..Default::default() };
     let serializable = RangeRequest { serializable: true, ..range.clone() };
     let prepared = |name: &str, frame: Bytes| -> Result<PathBuf> {
-        let path = folder.join(name);
+        let path = dir.join(name);
         fs::write(&path, frame)?;
         Ok(path)
     };
     Ok([
-        Load { name: "put", rpc: Rpc::Put, body: prepared("put.grpc", framed(&put))? },
-        Load {
+        Workload { name: "put", rpc: Rpc::Put, body: prepared("put.grpc", framed(&put))? },
+        Workload {
             name: "range, linearizable",
             rpc: Rpc::Range,
             body: prepared("range.grpc", framed(&range))?,
         },
-        Load {
+        Workload {
             name: "range, serializable",
             rpc: Rpc::Range,
             body: prepared("serializable.grpc", framed(&serializable))?,
@@ -129,8 +129,8 @@ fn can_pin() -> bool {
 }
 
 fn row(
-    runs: &Runs,
-    load: &Load,
+    runs: &RunOptions,
+    load: &Workload,
     (connections, streams): (u32, u32),
     clusters: &[(System, Cluster)],
     pinned: bool,
@@ -138,10 +138,11 @@ fn row(
     let mut samples = vec![Vec::new(); clusters.len()];
     for _ in 0..runs.rounds {
         for ((system, cluster), costs) in clusters.iter().zip(&mut samples) {
-            let (speed, cost) = run(runs, load, (connections, streams), cluster, pinned)
+            let (throughput, cost) = run(runs, load, (connections, streams), cluster, pinned)
                 .with_context(|| format!("{} against {system}", load.name))?;
             eprintln!(
-                "{:<20} {connections:>3} x {streams:<3} {:<11} {speed:>8.0}/s {cost:>7.1} us CPU",
+                "{:<20} {connections:>3} x {streams:<3} {:<11} {throughput:>8.0}/s \
+                 {cost:>7.1} us CPU",
                 load.name,
                 system.to_string()
             );
@@ -152,14 +153,14 @@ fn row(
     Ok(Comparison {
         name: format!("CPU per {}, {connections} × {streams}", load.name),
         unit: Unit::Time,
-        figures: [median(etcd), median(coracle)],
+        metrics: [median(etcd), median(coracle)],
     })
 }
 
 /// One run: requests per second, and microseconds of server CPU per request.
 fn run(
-    runs: &Runs,
-    load: &Load,
+    runs: &RunOptions,
+    load: &Workload,
     (connections, streams): (u32, u32),
     cluster: &Cluster,
     pinned: bool,
@@ -184,23 +185,24 @@ fn run(
     if !output.status.success() {
         bail!("h2load ended with {}: {text}", output.status);
     }
-    let speed = speed(&text, runs.requests)?;
+    let throughput = parse_throughput(&text, runs.requests)?;
     let puts = u64::try_from(cluster::revision(endpoint)? - before)?;
     let expected = if matches!(load.rpc, Rpc::Put) { runs.requests } else { 0 };
     if puts != expected {
         bail!("{expected} puts were sent and the revision grew by {puts}");
     }
-    Ok((speed, cpu.as_secs_f64() * 1e6 / runs.requests as f64))
+    Ok((throughput, cpu.as_secs_f64() * 1e6 / runs.requests as f64))
 }
 
 /// Requests per second from h2load's report, which must say that all of them succeeded.
-pub(crate) fn speed(report: &str, requests: u64) -> Result<f64> {
+pub(crate) fn parse_throughput(report: &str, requests: u64) -> Result<f64> {
     if !report.contains(&format!("{requests} succeeded, 0 failed, 0 errored, 0 timeout")) {
         bail!("not all requests succeeded: {report}");
     }
     let line = report.lines().find_map(|line| line.strip_prefix("finished in "));
-    let speed = line.and_then(|line| line.split(", ").nth(1)?.strip_suffix(" req/s")?.parse().ok());
-    speed.context("h2load's report has no requests per second")
+    let throughput =
+        line.and_then(|line| line.split(", ").nth(1)?.strip_suffix(" req/s")?.parse().ok());
+    throughput.context("h2load's report has no requests per second")
 }
 
 #[cfg(test)]
@@ -214,13 +216,13 @@ status codes: 30000 2xx, 0 3xx, 0 4xx, 0 5xx
 ";
 
     #[test]
-    fn the_speed_is_read_from_the_report() {
-        assert_eq!(speed(REPORT, 30_000).unwrap(), 22530.12);
+    fn throughput_is_parsed_from_the_report() {
+        assert_eq!(parse_throughput(REPORT, 30_000).unwrap(), 22530.12);
     }
 
     #[test]
     fn a_report_with_failures_is_an_error() {
-        assert!(speed(&REPORT.replace("0 errored", "1 errored"), 30_000).is_err());
-        assert!(speed(REPORT, 30_001).is_err());
+        assert!(parse_throughput(&REPORT.replace("0 errored", "1 errored"), 30_000).is_err());
+        assert!(parse_throughput(REPORT, 30_001).is_err());
     }
 }

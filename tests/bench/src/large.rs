@@ -9,14 +9,14 @@ use prost::Message;
 
 use crate::client::{Connection, Rpc, framed};
 use crate::cluster::{Cluster, Cores, Programs, SYSTEMS};
-use crate::load::{self, Load, Operation, block_on};
+use crate::load::{self, Operation, Workload, block_on};
 use crate::process;
 use crate::report::{self, Comparison, Unit};
 
-/// The keys of one page of a long list.
-const PAGE: i64 = 1_000;
+/// The number of keys in one page of a long list.
+const PAGE_KEYS: i64 = 1_000;
 /// How often the page is read.
-const PAGES: usize = 30;
+const PAGE_READS: usize = 30;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -28,7 +28,7 @@ pub(crate) struct Options {
 
 #[derive(clap::Args)]
 pub(crate) struct Size {
-    /// Keys that both systems hold.
+    /// The number of keys in each system.
     #[arg(long, default_value_t = 1_000_000)]
     pub(crate) keys: u64,
     /// Bytes per value.
@@ -46,7 +46,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Measures both systems alternately; returns one row per figure.
+/// Measures both systems alternately; returns one row per metric.
 pub(crate) fn measure(programs: &Programs, size: &Size) -> Result<Vec<Comparison>> {
     let mut clusters = Vec::new();
     for system in SYSTEMS {
@@ -55,16 +55,16 @@ pub(crate) fn measure(programs: &Programs, size: &Size) -> Result<Vec<Comparison
     let memory = |cluster: &mut Cluster| Ok(process::memory(&cluster.processes())? as f64);
     let keys = size.keys;
     let mut rows = vec![compare("memory, idle", Unit::Bytes, &mut clusters, memory)?];
-    let load = load_of(size, Operation::Put);
+    let load = workload(size, Operation::Put);
     for cluster in &clusters {
         load::preload(&load, &cluster.endpoints())?;
     }
     let name = format!("memory with {keys} keys");
     rows.push(compare(&name, Unit::Bytes, &mut clusters, memory)?);
-    let disk = |cluster: &mut Cluster| Ok(cluster.disk()? as f64);
+    let disk = |cluster: &mut Cluster| Ok(cluster.disk_usage()? as f64);
     rows.push(compare(&format!("disk with {keys} keys"), Unit::Bytes, &mut clusters, disk)?);
-    let page = |cluster: &mut Cluster| median_page(cluster.endpoints()[0]);
-    let name = format!("range of {PAGE} of {keys} keys");
+    let page = |cluster: &mut Cluster| median_page_latency(cluster.endpoints()[0]);
+    let name = format!("range of {PAGE_KEYS} of {keys} keys");
     rows.push(compare(&name, Unit::Time, &mut clusters, page)?);
     let mut times = [const { Vec::new() }; SYSTEMS.len()];
     for _ in 0..size.restarts {
@@ -74,16 +74,16 @@ pub(crate) fn measure(programs: &Programs, size: &Size) -> Result<Vec<Comparison
     }
     let times = times.map(|mut all| load::median(&mut all));
     let name = format!("restart with {keys} keys, until the first response");
-    rows.push(Comparison { name, unit: Unit::Time, figures: times });
-    let use_it = |cluster: &mut Cluster| {
+    rows.push(Comparison { name, unit: Unit::Time, metrics: times });
+    let memory_after_load = |cluster: &mut Cluster| {
         for operation in [Operation::Put, Operation::Range] {
-            let load = load_of(size, operation);
+            let load = workload(size, operation);
             load::run(&load, &cluster.endpoints(), &cluster.processes())?;
         }
         memory(cluster)
     };
     let name = format!("memory with {keys} keys, after a restart and use");
-    rows.push(compare(&name, Unit::Bytes, &mut clusters, use_it)?);
+    rows.push(compare(&name, Unit::Bytes, &mut clusters, memory_after_load)?);
     Ok(rows)
 }
 
@@ -94,15 +94,15 @@ fn compare(
     mut measure: impl FnMut(&mut Cluster) -> Result<f64>,
 ) -> Result<Comparison> {
     let [etcd, coracle] = clusters else { bail!("two systems are compared") };
-    let figures = [measure(etcd)?, measure(coracle)?];
-    let row = Comparison { name: name.into(), unit, figures };
+    let metrics = [measure(etcd)?, measure(coracle)?];
+    let row = Comparison { name: name.into(), unit, metrics };
     eprintln!("{row}");
     Ok(row)
 }
 
-/// The same number of operations for both systems: 5,000 a second on random keys.
-fn load_of(size: &Size, operation: Operation) -> Load {
-    Load {
+/// The same number of operations for both systems: 5,000 per second on random keys.
+fn workload(size: &Size, operation: Operation) -> Workload {
+    Workload {
         operation,
         clients: 100,
         connections: 10,
@@ -114,21 +114,21 @@ fn load_of(size: &Size, operation: Operation) -> Load {
     }
 }
 
-/// How many seconds it takes to read the first [`PAGE`] keys of the store.
-fn median_page(endpoint: SocketAddr) -> Result<f64> {
-    let whole =
+/// The median time in seconds to read the first [`PAGE_KEYS`] keys of the store.
+fn median_page_latency(endpoint: SocketAddr) -> Result<f64> {
+    let all_keys =
         || RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
-    let request = framed(&RangeRequest { limit: PAGE, ..whole() });
+    let request = framed(&RangeRequest { limit: PAGE_KEYS, ..all_keys() });
     block_on(async {
-        let mut caller = Connection::open(endpoint).await?.caller(Rpc::Range)?;
+        let mut rpc_client = Connection::open(endpoint).await?.unary_client(Rpc::Range)?;
         let mut times = Vec::new();
-        for _ in 0..PAGES {
+        for _ in 0..PAGE_READS {
             let start = Instant::now();
-            let answer = caller.call_for(request.clone()).await?;
+            let response = rpc_client.call_for_message(request.clone()).await?;
             times.push(start.elapsed().as_secs_f64());
-            let answer = RangeResponse::decode(answer).context("not a range response")?;
-            if answer.kvs.len() as i64 != PAGE || !answer.more {
-                bail!("the page has {} keys", answer.kvs.len());
+            let response = RangeResponse::decode(response).context("not a range response")?;
+            if response.kvs.len() as i64 != PAGE_KEYS || !response.more {
+                bail!("the page has {} keys", response.kvs.len());
             }
         }
         Ok(load::median(&mut times))

@@ -1,10 +1,10 @@
-//! Puts and ranges from many clients, and the command `load`, which runs one such load.
+//! Puts and ranges from many clients, and the command `load`, which runs one such workload.
 //!
 //! All clients are tasks of one current-thread runtime. They are spread over the connections, and
-//! the connections over the members. A load warms up and then measures for a fixed time. A closed
-//! loop counts the requests that were answered in that time, an open loop those that were due in
-//! it; the servers' CPU time is measured over the same time. A failed call fails the load, because
-//! a server that returns errors quickly must not look fast.
+//! the connections over the members. A workload warms up and then measures for a fixed time. A
+//! closed loop counts the requests that completed in that time, an open loop those that were due in
+//! it; the servers' CPU time is measured over the same time. A failed call fails the workload,
+//! because a server that returns errors quickly must not look fast.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -19,15 +19,15 @@ use hdrhistogram::Histogram;
 use rand::RngExt;
 use tokio::task::{JoinHandle, LocalSet};
 
-use crate::client::{Caller, Connection, Rpc, framed};
+use crate::client::{Connection, Rpc, UnaryClient, framed};
 use crate::process;
 use crate::schedule::Schedule;
 
-/// How long requests that were due in the measured time may take beyond its end.
-const GRACE: Duration = Duration::from_secs(30);
+/// How long after the measurement window its outstanding requests may still take.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Values are slices of a pool of this many random bytes: random, so that no server can compress
-/// them, and made once, so that a call does not pay for them.
-const VALUE_POOL: usize = 1 << 16;
+/// them, and generated once, so that a call does not pay for them.
+const VALUE_POOL_BYTES: usize = 1 << 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Operation {
@@ -40,7 +40,7 @@ pub(crate) enum Operation {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Load {
+pub(crate) struct Workload {
     pub(crate) operation: Operation,
     pub(crate) clients: usize,
     pub(crate) connections: usize,
@@ -53,18 +53,19 @@ pub(crate) struct Load {
     pub(crate) value_size: usize,
 }
 
-pub(crate) struct Outcome {
+/// The measurements of one run of a workload.
+pub(crate) struct RunResult {
     pub(crate) operations: u64,
     pub(crate) length: Duration,
     /// CPU time of the servers over `length`.
     pub(crate) server_cpu: Duration,
     /// CPU time of this process over `length`.
     pub(crate) client_cpu: Duration,
-    /// In nanoseconds.
+    /// Request latencies, in nanoseconds.
     pub(crate) latency: Histogram<u64>,
 }
 
-impl Outcome {
+impl RunResult {
     pub(crate) fn per_second(&self) -> f64 {
         self.operations as f64 / self.length.as_secs_f64()
     }
@@ -89,13 +90,13 @@ pub(crate) fn quantile(latency: &Histogram<u64>, quantile: f64) -> f64 {
     latency.value_at_quantile(quantile) as f64 / 1e6
 }
 
-/// The middle one of these samples, which it sorts.
+/// The median of `samples`, which are sorted in place.
 pub(crate) fn median(samples: &mut [f64]) -> f64 {
     samples.sort_by(f64::total_cmp);
     samples.get(samples.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// The options of the command `load`, which prints the figures of one load.
+/// The options of the command `load`, which prints the results of one workload.
 #[derive(clap::Args)]
 pub(crate) struct Options {
     #[arg(value_enum)]
@@ -121,14 +122,14 @@ pub(crate) struct Options {
     /// Bytes per value.
     #[arg(long, default_value_t = 256)]
     value_size: usize,
-    /// Process numbers of the servers, to measure their CPU time.
+    /// PIDs of the servers, to measure their CPU time.
     #[arg(long, value_delimiter = ',')]
     processes: Vec<u32>,
 }
 
-/// Runs one load against running members.
+/// Runs one workload against running members.
 pub(crate) fn main(options: &Options) -> Result<()> {
-    let load = Load {
+    let load = Workload {
         operation: options.operation,
         clients: options.clients,
         connections: options.conns,
@@ -143,9 +144,10 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     }
     let outcome = run(&load, &options.endpoints, &options.processes)?;
     println!("requests per second  {:>10.0}", outcome.per_second());
-    for (name, share) in [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)]
+    for (name, fraction) in
+        [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)]
     {
-        println!("latency {name:<5} (ms)   {:>10.3}", quantile(&outcome.latency, share));
+        println!("latency {name:<5} (ms)   {:>10.3}", quantile(&outcome.latency, fraction));
     }
     println!("client CPU per request (us) {:>7.1}", outcome.client_cpu_per_operation());
     if !options.processes.is_empty() {
@@ -154,64 +156,69 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs a future to its end on a new runtime that uses only this thread.
+/// Runs a future to completion on a new runtime that uses only this thread.
 pub(crate) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, future)
 }
 
-/// Runs one load. `servers` are the processes whose CPU time is measured.
-pub(crate) fn run(load: &Load, endpoints: &[SocketAddr], servers: &[u32]) -> Result<Outcome> {
-    block_on(run_here(load, endpoints, servers))
+/// Runs one workload. `servers` are the processes whose CPU time is measured.
+pub(crate) fn run(load: &Workload, endpoints: &[SocketAddr], servers: &[u32]) -> Result<RunResult> {
+    block_on(run_async(load, endpoints, servers))
 }
 
-async fn run_here(load: &Load, endpoints: &[SocketAddr], servers: &[u32]) -> Result<Outcome> {
+async fn run_async(
+    load: &Workload,
+    endpoints: &[SocketAddr],
+    servers: &[u32],
+) -> Result<RunResult> {
     let connections = connect(endpoints, load.connections).await?;
     let start = Instant::now();
     let measured_from = start + load.warmup;
     let end = measured_from + load.length;
-    let shared = Rc::new(Shared {
-        requests: Requests::new(load),
+    let shared = Rc::new(SharedState {
+        requests: RequestGenerator::new(load),
         schedule: Schedule::new(load.rate, start, load.warmup + load.length),
-        counting: match load.rate {
-            Some(_) => Counting::Due(measured_from, end),
-            None => Counting::Answered(Cell::new(false)),
+        window: match load.rate {
+            Some(_) => MeasurementWindow::Due(measured_from, end),
+            None => MeasurementWindow::Completed(Cell::new(false)),
         },
         latency: RefCell::new(histogram()?),
     });
     let clients: Vec<JoinHandle<Result<()>>> = (0..load.clients)
         .map(|number| {
-            let caller = connections[number % connections.len()].caller(shared.requests.rpc())?;
-            Ok(tokio::task::spawn_local(client(shared.clone(), caller)))
+            let rpc_client =
+                connections[number % connections.len()].unary_client(shared.requests.rpc())?;
+            Ok(tokio::task::spawn_local(client(shared.clone(), rpc_client)))
         })
         .collect::<Result<_>>()?;
 
-    let own = [std::process::id()];
+    let own_pid = [std::process::id()];
     tokio::time::sleep_until(measured_from.into()).await;
-    let (server_before, client_before) = (process::cpu(servers)?, process::cpu(&own)?);
-    let begun = Instant::now();
-    shared.count(true);
+    let (server_before, client_before) = (process::cpu(servers)?, process::cpu(&own_pid)?);
+    let started = Instant::now();
+    shared.set_window_open(true);
     tokio::time::sleep_until(end.into()).await;
-    shared.count(false);
-    let length = if load.rate.is_some() { load.length } else { begun.elapsed() };
-    let (server_after, client_after) = (process::cpu(servers)?, process::cpu(&own)?);
+    shared.set_window_open(false);
+    let length = if load.rate.is_some() { load.length } else { started.elapsed() };
+    let (server_after, client_after) = (process::cpu(servers)?, process::cpu(&own_pid)?);
     if load.rate.is_none() {
         shared.schedule.stop();
     }
-    let finished = tokio::time::timeout(GRACE, async {
+    let finished = tokio::time::timeout(GRACE_PERIOD, async {
         for client in clients {
             client.await??;
         }
         anyhow::Ok(())
     });
-    finished.await.context("the server falls behind: requests are due and not answered")??;
+    finished.await.context("the server falls behind: requests are due and have no response")??;
     shared.schedule.stop();
 
     let latency = shared.latency.borrow().clone();
     if latency.is_empty() {
-        bail!("no request was answered in the time measured");
+        bail!("no request completed in the measurement window");
     }
-    Ok(Outcome {
+    Ok(RunResult {
         operations: latency.len(),
         length,
         server_cpu: server_after.saturating_sub(server_before),
@@ -230,65 +237,65 @@ pub(crate) async fn connect(endpoints: &[SocketAddr], number: usize) -> Result<V
     Ok(connections)
 }
 
-/// What the clients of a load share.
-struct Shared {
-    requests: Requests,
+/// The state shared by the clients of a workload.
+struct SharedState {
+    requests: RequestGenerator,
     schedule: Schedule,
-    counting: Counting,
+    window: MeasurementWindow,
     latency: RefCell<Histogram<u64>>,
 }
 
-/// Which requests count as measured.
-enum Counting {
-    /// An open loop: those that are due in this time, however late they are answered.
+/// Determines which requests fall into the measurement window.
+enum MeasurementWindow {
+    /// An open loop: requests scheduled in this interval, however late they complete.
     Due(Instant, Instant),
-    /// A closed loop: those that are answered while this is set.
-    Answered(Cell<bool>),
+    /// A closed loop: requests that complete while this flag is set.
+    Completed(Cell<bool>),
 }
 
-impl Shared {
-    /// Begins or ends the measured time of a closed loop.
-    fn count(&self, begin: bool) {
-        if let Counting::Answered(counting) = &self.counting {
-            counting.set(begin);
+impl SharedState {
+    /// Opens or closes the measurement window of a closed loop.
+    fn set_window_open(&self, open: bool) {
+        if let MeasurementWindow::Completed(is_open) = &self.window {
+            is_open.set(open);
         }
     }
 
-    fn record(&self, due: Instant, answered: Instant) -> Result<()> {
-        let counts = match &self.counting {
-            Counting::Due(from, end) => (*from..*end).contains(&due),
-            Counting::Answered(counting) => counting.get(),
+    fn record(&self, due: Instant, completed: Instant) -> Result<()> {
+        let counts = match &self.window {
+            MeasurementWindow::Due(from, end) => (*from..*end).contains(&due),
+            MeasurementWindow::Completed(is_open) => is_open.get(),
         };
         if counts {
-            let nanoseconds = answered.duration_since(due).as_nanos() as u64;
+            let nanoseconds = completed.duration_since(due).as_nanos() as u64;
             self.latency.borrow_mut().record(nanoseconds.max(1))?;
         }
         Ok(())
     }
 }
 
-async fn client(shared: Rc<Shared>, mut caller: Caller) -> Result<()> {
+async fn client(shared: Rc<SharedState>, mut rpc_client: UnaryClient) -> Result<()> {
     while let Some(due) = shared.schedule.next().await {
-        let length = caller.call(shared.requests.frame()).await?;
+        let length = rpc_client.call(shared.requests.frame()).await?;
         shared.record(due, Instant::now())?;
         shared.requests.check(length)?;
     }
     Ok(())
 }
 
-/// Makes the requests of a load.
-struct Requests {
+/// Generates the requests of a workload.
+struct RequestGenerator {
     operation: Operation,
     keys: u64,
     value_size: usize,
     pool: Bytes,
 }
 
-impl Requests {
-    fn new(load: &Load) -> Requests {
-        let mut pool = vec![0; VALUE_POOL + load.value_size];
+impl RequestGenerator {
+    fn new(load: &Workload) -> RequestGenerator {
+        let mut pool = vec![0; VALUE_POOL_BYTES + load.value_size];
         rand::rng().fill(pool.as_mut_slice());
-        Requests {
+        RequestGenerator {
             operation: load.operation,
             keys: load.keys.max(1),
             value_size: load.value_size,
@@ -312,7 +319,7 @@ impl Requests {
     }
 
     fn put(&self, key: Bytes) -> Bytes {
-        let from = rand::rng().random_range(0..VALUE_POOL);
+        let from = rand::rng().random_range(0..VALUE_POOL_BYTES);
         let value = self.pool.slice(from..from + self.value_size);
         framed(&PutRequest { key, value, ..Default::default() })
     }
@@ -320,7 +327,7 @@ impl Requests {
     /// Checks that a range returned the value: an empty response would be quick and wrong.
     fn check(&self, length: usize) -> Result<()> {
         if self.operation != Operation::Put && length < self.value_size {
-            bail!("a range of a key that was put brought {length} bytes");
+            bail!("a range of a key that was put returned {length} bytes");
         }
         Ok(())
     }
@@ -331,22 +338,22 @@ fn key(number: u64) -> Bytes {
     format!("{number:08}").into()
 }
 
-/// Puts every key of the load's key space once, with 64 clients.
-pub(crate) fn preload(load: &Load, endpoints: &[SocketAddr]) -> Result<()> {
+/// Puts every key of the workload's key space once, with 64 clients.
+pub(crate) fn preload(load: &Workload, endpoints: &[SocketAddr]) -> Result<()> {
     block_on(async {
         let connections = connect(endpoints, 8).await?;
-        let requests = Rc::new(Requests::new(load));
+        let requests = Rc::new(RequestGenerator::new(load));
         let next = Rc::new(RefCell::new(0..load.keys));
         let mut clients = Vec::new();
         for number in 0..64 {
-            let mut caller = connections[number % connections.len()].caller(Rpc::Put)?;
+            let mut rpc_client = connections[number % connections.len()].unary_client(Rpc::Put)?;
             let (requests, next) = (requests.clone(), next.clone());
             clients.push(tokio::task::spawn_local(async move {
                 loop {
                     let Some(number) = next.borrow_mut().next() else {
                         return anyhow::Ok(());
                     };
-                    caller.call(requests.put(key(number))).await?;
+                    rpc_client.call(requests.put(key(number))).await?;
                 }
             }));
         }

@@ -1,5 +1,5 @@
-//! The machine on which the figures were measured; the report names it, because figures of
-//! different machines cannot be compared.
+//! Describes the benchmark machine. The report names it, because results from different machines
+//! cannot be compared.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,10 +11,10 @@ use anyhow::{Context, Result};
 use crate::load::{histogram, quantile};
 
 /// The disk's latency is measured with appends of this size, each followed by a sync.
-const APPEND: usize = 2048;
+const APPEND_BYTES: usize = 2048;
 const APPENDS: usize = 200;
 
-/// Processor, cores, memory, kernel: one line.
+/// A one-line description of the CPU, the number of cores, the memory and the kernel.
 pub(crate) fn description() -> String {
     let processors = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = processors
@@ -42,14 +42,14 @@ pub(crate) fn load_average() -> String {
 }
 
 /// The load average over the last minute.
-fn load_now() -> String {
+fn one_minute_load() -> String {
     load_average().split(' ').next().unwrap_or_default().to_owned()
 }
 
-/// Waits until the one-minute load average is below one, at most `limit`.
-pub(crate) fn wait_until_quiet(limit: Duration) {
+/// Waits until the one-minute load average is below 1, for at most `limit`.
+pub(crate) fn wait_until_idle(limit: Duration) {
     let start = Instant::now();
-    let busy = || load_now().parse::<f64>().is_ok_and(|load| load >= 1.0);
+    let busy = || one_minute_load().parse::<f64>().is_ok_and(|load| load >= 1.0);
     if limit.is_zero() || !busy() {
         return;
     }
@@ -59,14 +59,14 @@ pub(crate) fn wait_until_quiet(limit: Duration) {
     }
 }
 
-/// How long a small append and its `fdatasync` take in this folder: p50 and p99 in milliseconds.
-pub(crate) fn sync_latency(folder: &Path) -> Result<(f64, f64)> {
-    let path = folder.join("sync-probe");
+/// How long a small append and its `fdatasync` take in this directory: p50 and p99 in milliseconds.
+pub(crate) fn sync_latency(dir: &Path) -> Result<(f64, f64)> {
+    let path = dir.join("sync-probe");
     let mut file = File::create(&path).context("cannot probe the disk")?;
     let mut latency = histogram()?;
     for _ in 0..APPENDS {
         let start = Instant::now();
-        file.write_all(&[0x55; APPEND])?;
+        file.write_all(&[0x55; APPEND_BYTES])?;
         file.sync_data()?;
         latency.record(start.elapsed().as_nanos() as u64)?;
     }

@@ -2,20 +2,20 @@
 //!
 //! | command | does |
 //! |---|---|
-//! | `coracle-bench summary` | runs the next three, `capacity`, `large` and `compare` |
-//! | `coracle-bench kubernetes` | measures both with objects of 2 to 20 kB, and their fairness |
-//! | `coracle-bench patterns` | measures both with the loads of etcd's benchmark, and disk wear |
-//! | `coracle-bench distance` | measures waits and failovers of both with members far apart |
-//! | `coracle-bench floods` | measures a quiet client of both beside one that floods them |
-//! | `coracle-bench work` | measures small requests of both beside huge deletions and many leases |
+//! | `coracle-bench summary` | runs the next three commands, `capacity`, `large` and `compare` |
+//! | `coracle-bench kubernetes` | compares Kubernetes workloads (objects of 2 to 20 kB), fairness |
+//! | `coracle-bench patterns` | compares the workloads of etcd's benchmark tool, and disk wear |
+//! | `coracle-bench distance` | compares latency and failover time with network delay |
+//! | `coracle-bench floods` | compares a quiet client's latency while another client floods |
+//! | `coracle-bench work` | compares latency during bulk deletions and lease expiry |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
 //! | `coracle-bench capacity` | measures compaction and catch-up of large Kubernetes clusters |
 //! | `coracle-bench audit` | measures the overhead of the audit log |
-//! | `coracle-bench load` | runs one load against the endpoints of any server |
-//! | `coracle-bench compare` | starts both servers, runs the same loads on both, writes a report |
+//! | `coracle-bench load` | runs one workload against the endpoints of any server |
+//! | `coracle-bench compare` | runs the same workloads on both servers, and writes a report |
 //! | `coracle-bench h2load` | measures both servers' CPU per operation under nghttp2's h2load |
-//! | `coracle-bench scale` | measures Coracle with more and more keys, leases and watchers |
-//! | `coracle-bench large` | measures memory, restarts and lists of both with a million keys |
+//! | `coracle-bench scale` | measures Coracle with growing numbers of keys, leases and watchers |
+//! | `coracle-bench large` | compares memory, restarts and ranges with a million keys |
 //!
 //! # How it measures
 //!
@@ -25,12 +25,13 @@
 //! operation** ([`process`]) depends on them much less, and the ratio of two systems measured in
 //! one run least of all.
 //!
-//! In a *closed loop*, each client sends its next request when the last one is answered. This finds
-//! the highest throughput, but its latencies make a server that stalls look good, since waiting
-//! clients send nothing. An *open loop* has a timetable: request *i* is due at *i / rate*, and its
-//! latency counts from that moment, even if it is sent later (no coordinated omission).
+//! In a *closed loop*, each client sends its next request when it has the response to the previous
+//! one. This finds the highest throughput, but its latencies make a server that stalls look good,
+//! since waiting clients send nothing. An *open loop* has a fixed schedule: request *i* is due at
+//! *i / rate*, and its latency counts from that moment, even if it is sent later (no coordinated
+//! omission).
 //!
-//! The speed of a disk changes from minute to minute. The two systems therefore run each load
+//! The speed of a disk changes from minute to minute. The two systems therefore run each workload
 //! alternately, round by round ([`compare`]).
 
 mod audit;
@@ -38,6 +39,7 @@ mod client;
 mod cluster;
 mod compare;
 mod distance;
+mod document;
 mod floods;
 mod h2load;
 mod kubernetes;
@@ -70,31 +72,32 @@ struct Arguments {
 enum Command {
     /// Run kubernetes, patterns, distance, capacity, large and compare, and write their tables.
     Summary(summary::Options),
-    /// Measure Coracle and etcd with objects of Kubernetes' sizes.
+    /// Measure Coracle and etcd with Kubernetes-sized objects.
     Kubernetes(kubernetes::Options),
-    /// Measure both with the loads of etcd's benchmark, and their memory and disk wear.
+    /// Measure both with the workloads of etcd's benchmark, and their memory and disk wear.
     Patterns(patterns::Options),
-    /// Measure waits and failovers of Coracle and etcd with a round trip between the members.
+    /// Measure latency and failover time of Coracle and etcd with network delay between the
+    /// members.
     Distance(distance::Options),
-    /// Measure a quiet client beside one that floods the cluster, and the limits.
+    /// Measure a quiet client's latency during a flood, and the accuracy of rate limits.
     Floods(floods::Options),
-    /// Measure small requests beside huge deletions, many expiries and a change of leader.
+    /// Measure latency during bulk deletions, mass lease expiry and a leader change.
     Work(work::Options),
     /// Measure one member of Coracle with stores of several gigabytes.
     Growth(kubernetes::growth::Options),
     /// Measure compaction and catch-up of large Kubernetes clusters.
     Capacity(kubernetes::capacity::Options),
-    /// Measure what a continuous backup costs, and how long restores take.
+    /// Measure the overhead of a continuous backup, and how long restores take.
     Backup(kubernetes::backup::Options),
     /// Measure the overhead of the audit log.
     Audit(audit::Options),
-    /// Run one load against running members.
+    /// Run one workload against running members.
     Load(load::Options),
-    /// Run the same loads on Coracle and etcd and write a report.
+    /// Run the same workloads on Coracle and etcd and write a report.
     Compare(compare::Options),
     /// Measure the server CPU per operation of Coracle and etcd under h2load.
     H2load(h2load::Options),
-    /// Measure one member of Coracle with more and more keys, leases and watchers.
+    /// Measure one member of Coracle with growing numbers of keys, leases and watchers.
     Scale(scale::Options),
     /// Measure memory, restarts and lists of both with a million keys.
     Large(large::Options),

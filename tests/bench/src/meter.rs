@@ -1,4 +1,5 @@
-//! What processes use while some work is done: time, CPU time and the highest memory.
+//! Measures the resource usage of processes during a workload: elapsed time, CPU time and peak
+//! memory.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,21 +7,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::cluster::Roster;
+use crate::cluster::SharedPids;
 use crate::process;
 
-/// How often a figure is read of which the highest value is wanted.
+/// The sampling interval for peak values.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What one or more runs of the same work have used.
+/// The resource usage of one or more runs of the same workload.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) runs: u32,
-    /// Of all runs together.
+    /// Elapsed time, summed over all runs.
     pub(crate) time: Duration,
-    /// Of all runs and all processes together.
+    /// CPU time, summed over all runs and processes.
     pub(crate) cpu: Duration,
-    /// The highest anonymous memory of all processes together, in bytes.
+    /// The peak anonymous memory of all processes together, in bytes.
     pub(crate) memory: u64,
 }
 
@@ -43,58 +44,58 @@ impl Usage {
     }
 }
 
-/// Measures one run of `work`, which may add processes to the roster but must not remove any. CPU
-/// time and memory are measured for `aftermath` longer, because servers do a part of their work
-/// after they have answered.
+/// Measures one run of `work`, which may add processes to `pids` but must not remove any. CPU time
+/// and memory are measured for a further `settle_time`, because servers do part of their work after
+/// they have responded.
 pub(crate) fn measure(
-    roster: &Roster,
-    aftermath: Duration,
+    pids: &SharedPids,
+    settle_time: Duration,
     work: impl FnOnce() -> Result<()>,
 ) -> Result<Usage> {
-    let before = process::cpu(&roster.get())?;
-    let (memory, time) = highest(
-        || roster.get().into_iter().map(memory_of).sum(),
+    let before = process::cpu(&pids.get())?;
+    let (memory, time) = peak(
+        || pids.get().into_iter().map(memory_of).sum(),
         || {
             let start = Instant::now();
             work()?;
             let time = start.elapsed();
-            thread::sleep(aftermath);
+            thread::sleep(settle_time);
             anyhow::Ok(time)
         },
     );
     let time = time?;
-    let cpu = process::cpu(&roster.get())?.saturating_sub(before);
+    let cpu = process::cpu(&pids.get())?.saturating_sub(before);
     Ok(Usage { runs: 1, time, cpu, memory })
 }
 
-/// The anonymous memory of a process; one that has ended has none.
+/// The anonymous memory of a process; 0 if it has exited.
 pub(crate) fn memory_of(process: u32) -> u64 {
     process::anonymous_memory(process).unwrap_or(0)
 }
 
-/// The highest value of `sample` while `work` runs, and the result of `work`.
-pub(crate) fn highest<T>(
+/// The peak value of `sample` while `work` runs, and the result of `work`.
+pub(crate) fn peak<T>(
     mut sample: impl FnMut() -> u64 + Send,
     work: impl FnOnce() -> T,
 ) -> (u64, T) {
-    let observe = move |is_done: &AtomicBool| {
-        let mut highest = sample();
+    let sampler = move |is_done: &AtomicBool| {
+        let mut peak = sample();
         while !is_done.load(Ordering::Relaxed) {
             thread::sleep(SAMPLE_INTERVAL);
-            highest = highest.max(sample());
+            peak = peak.max(sample());
         }
-        highest
+        peak
     };
-    beside(observe, work)
+    with_background(sampler, work)
 }
 
 /// Runs `background` on another thread while `work` runs. `background` must return soon after its
-/// argument becomes true, which happens when `work` has ended.
-pub(crate) fn beside<B: Send, T>(
+/// argument becomes true, which happens when `work` has finished.
+pub(crate) fn with_background<B: Send, T>(
     background: impl FnOnce(&AtomicBool) -> B + Send,
     work: impl FnOnce() -> T,
 ) -> (B, T) {
-    /// Sets the flag also when `work` panics; the scope would otherwise wait for ever.
+    /// Sets the flag also when `work` panics; the scope would otherwise wait forever.
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {
         fn drop(&mut self) {
@@ -116,15 +117,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cpu_time_of_a_thread_that_has_ended_is_counted() {
-        let (own, wanted) = ([std::process::id()], Duration::from_millis(20));
-        let roster = Roster::default();
-        roster.set(own.to_vec());
+    fn cpu_time_includes_threads_that_have_exited() {
+        let (own_pid, wanted) = ([std::process::id()], Duration::from_millis(20));
+        let pids = SharedPids::default();
+        pids.set(own_pid.to_vec());
         let spin = move || {
-            let start = process::cpu(&own).unwrap();
-            while process::cpu(&own).unwrap() < start + wanted {}
+            let start = process::cpu(&own_pid).unwrap();
+            while process::cpu(&own_pid).unwrap() < start + wanted {}
         };
-        let usage = measure(&roster, Duration::ZERO, || {
+        let usage = measure(&pids, Duration::ZERO, || {
             thread::spawn(spin).join().unwrap();
             Ok(())
         });

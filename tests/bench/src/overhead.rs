@@ -1,8 +1,8 @@
-//! The overhead of a feature: the same load on clusters with and without its flags.
+//! The overhead of a feature: the same workload on clusters with and without its flags.
 
 use anyhow::Result;
 
-use crate::load::Outcome;
+use crate::load::RunResult;
 use crate::report::two_digits;
 
 /// One row of the table.
@@ -13,7 +13,7 @@ pub(crate) struct Variant {
 
 /// The results of one variant, one for each round.
 #[derive(Clone, Default)]
-struct Rounds {
+struct Samples {
     puts: Vec<f64>,
     cpu: Vec<f64>,
 }
@@ -24,41 +24,46 @@ pub(crate) fn table(
     feature: &str,
     variants: &[Variant],
     rounds: u8,
-    measure: impl Fn(Vec<String>) -> Result<Outcome>,
+    measure: impl Fn(Vec<String>) -> Result<RunResult>,
 ) -> Result<String> {
-    let mut results = vec![Rounds::default(); variants.len()];
+    let mut results = vec![Samples::default(); variants.len()];
     for round in 0..usize::from(rounds) {
-        for place in (round..round + variants.len()).map(|it| it % variants.len()) {
-            let outcome = measure(variants[place].flags.clone())?;
+        for index in (round..round + variants.len()).map(|it| it % variants.len()) {
+            let outcome = measure(variants[index].flags.clone())?;
             let cpu = outcome.server_cpu.as_secs_f64() * 1e6 / outcome.operations as f64;
-            results[place].puts.push(outcome.per_second());
-            results[place].cpu.push(cpu);
+            results[index].puts.push(outcome.per_second());
+            results[index].cpu.push(cpu);
         }
     }
     let mut text = format!(
         "| {feature} | puts/s | difference | CPU µs per put | difference |\n\
          |---|--:|--:|--:|--:|\n"
     );
-    let (base, shown) = (&results[0], |samples: &[f64]| two_digits(mean(samples)));
-    text +=
-        &format!("| {} | {} | | {} | |\n", variants[0].name, shown(&base.puts), shown(&base.cpu));
-    for (Variant { name, .. }, Rounds { puts, cpu }) in variants.iter().zip(&results).skip(1) {
+    let (base, format_mean) = (&results[0], |samples: &[f64]| two_digits(mean(samples)));
+    text += &format!(
+        "| {} | {} | | {} | |\n",
+        variants[0].name,
+        format_mean(&base.puts),
+        format_mean(&base.cpu)
+    );
+    for (Variant { name, .. }, Samples { puts, cpu }) in variants.iter().zip(&results).skip(1) {
         text += &format!(
             "| {name} | {} | {} | {} | {} |\n",
-            shown(puts),
+            format_mean(puts),
             difference(&base.puts, puts),
-            shown(cpu),
+            format_mean(cpu),
             difference(&base.cpu, cpu)
         );
     }
     Ok(text)
 }
 
-/// The mean difference within a round, with its 95 % confidence interval.
+/// The mean of the per-round differences, in percent, with its 95 % confidence interval.
 fn difference(without: &[f64], with: &[f64]) -> String {
     let base = mean(without);
-    let more = Vec::from_iter(without.iter().zip(with).map(|(off, on)| (on - off) / base * 100.0));
-    format!("{:+.0} ± {:.0} %", mean(&more), 2.0 * standard_error(&more))
+    let differences =
+        Vec::from_iter(without.iter().zip(with).map(|(off, on)| (on - off) / base * 100.0));
+    format!("{:+.0} ± {:.0} %", mean(&differences), 2.0 * standard_error(&differences))
 }
 
 fn mean(samples: &[f64]) -> f64 {
@@ -66,7 +71,7 @@ fn mean(samples: &[f64]) -> f64 {
 }
 
 fn standard_error(samples: &[f64]) -> f64 {
-    let middle = mean(samples);
-    let squares: Vec<f64> = samples.iter().map(|sample| (sample - middle).powi(2)).collect();
+    let average = mean(samples);
+    let squares: Vec<f64> = samples.iter().map(|sample| (sample - average).powi(2)).collect();
     (mean(&squares) / (samples.len() - 1) as f64).sqrt()
 }

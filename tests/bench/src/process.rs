@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 /// CPU time that these processes have used so far, in user and system mode, over all threads,
-/// including those that have ended. A process that has ended has its clock until it is waited for.
+/// including those that have exited. The CPU clock of an exited process stays readable until the
+/// process is reaped.
 pub(crate) fn cpu(processes: &[u32]) -> Result<Duration> {
     let mut sum = Duration::ZERO;
     for process in processes {
@@ -26,22 +27,22 @@ pub(crate) fn cpu(processes: &[u32]) -> Result<Duration> {
 /// Resident memory of these processes together, in bytes, including the resident pages of mapped
 /// files.
 pub(crate) fn memory(processes: &[u32]) -> Result<u64> {
-    processes.iter().map(|process| Ok(figure(*process, "status", "VmRSS:")? * 1024)).sum()
+    processes.iter().map(|process| Ok(proc_field(*process, "status", "VmRSS:")? * 1024)).sum()
 }
 
-/// Resident memory without mapped files, in bytes. etcd maps its database, and the kernel can take
-/// those pages back at any time.
+/// Resident memory without mapped files, in bytes. etcd maps its database, and the kernel can
+/// reclaim those pages at any time.
 pub(crate) fn anonymous_memory(process: u32) -> Result<u64> {
-    Ok(figure(process, "status", "RssAnon:")? * 1024)
+    Ok(proc_field(process, "status", "RssAnon:")? * 1024)
 }
 
 /// The bytes that these processes have passed to `write` and its variants, for files and sockets.
 pub(crate) fn written(processes: &[u32]) -> Result<u64> {
-    processes.iter().map(|process| figure(*process, "io", "wchar:")).sum()
+    processes.iter().map(|process| proc_field(*process, "io", "wchar:")).sum()
 }
 
 /// The number after `label` in a file of `/proc/PID`.
-fn figure(process: u32, file: &str, label: &str) -> Result<u64> {
+fn proc_field(process: u32, file: &str, label: &str) -> Result<u64> {
     let text = fs::read_to_string(format!("/proc/{process}/{file}"))
         .with_context(|| format!("process {process} is gone"))?;
     let number = text.lines().find_map(|line| line.strip_prefix(label)?.split_whitespace().next());

@@ -1,4 +1,5 @@
-//! How the cost of a request changes while a member of Coracle gets more keys, leases and watchers.
+//! The command `scale`: how the CPU time per request of one Coracle member scales with the number
+//! of keys, leases and watchers.
 
 use std::cell::RefCell;
 use std::fmt::Write as _;
@@ -11,18 +12,18 @@ use coracle_api::etcdserverpb::LeaseGrantRequest;
 
 use crate::client::{Rpc, framed};
 use crate::cluster::{Cluster, Cores, Programs, System};
-use crate::load::{self, Load, Operation, block_on, connect};
+use crate::load::{self, Operation, Workload, block_on, connect};
 use crate::report::{self, Unit};
-use crate::watch::{self, WatchLoad};
-use crate::{machine, process};
+use crate::watch::{self, WatchWorkload};
+use crate::{document, process};
 
 const VALUE_SIZE: usize = 256;
-/// The leases outlive the benchmark.
+/// In seconds; long enough that the leases outlive the benchmark.
 const TTL: i64 = 100_000;
-/// Clients that grant leases at the same time.
-const GRANTERS: usize = 64;
-/// All watchers together receive about so many events a second.
-const EVENTS: f64 = 50_000.0;
+/// The number of clients that grant leases concurrently.
+const GRANT_CLIENTS: usize = 64;
+/// The approximate number of events per second, over all watchers.
+const EVENTS_PER_SECOND: f64 = 50_000.0;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -37,7 +38,7 @@ pub(crate) struct Options {
     /// Numbers of watchers of one key.
     #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000")]
     watchers: Vec<usize>,
-    /// The file that receives the report; its table is also printed.
+    /// The file to which the report is written; its table is also printed.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
@@ -45,13 +46,13 @@ pub(crate) struct Options {
 /// Measures one member and writes the table.
 pub(crate) fn main(options: &Options) -> Result<()> {
     options.programs.prepare()?;
-    let mut text = format!("- Machine: {}.\n\n", machine::description());
+    let mut text = String::new();
     text += "| one member with | CPU per put | CPU per range | CPU per event | memory |\n";
     text += "|---|--:|--:|--:|--:|\n";
     let mut add = |name: String, cells: [Option<f64>; 3], cluster: &Cluster| {
         let cells =
-            cells.map(|cell| cell.map_or(String::new(), |cost| Unit::Time.show(cost / 1e6)));
-        let memory = Unit::Bytes.show(process::memory(&cluster.processes())? as f64);
+            cells.map(|cell| cell.map_or(String::new(), |cost| Unit::Time.format(cost / 1e6)));
+        let memory = Unit::Bytes.format(process::memory(&cluster.processes())? as f64);
         let row = format!("| {name} | {} | {memory} |", cells.join(" | "));
         eprintln!("{row}");
         writeln!(text, "{row}")?;
@@ -61,9 +62,9 @@ pub(crate) fn main(options: &Options) -> Result<()> {
 
     let cluster = start()?;
     for keys in &options.keys {
-        load::preload(&load_of(Operation::Put, *keys), &cluster.endpoints())?;
-        let costs =
-            [Operation::Put, Operation::Range].map(|operation| cost(&cluster, operation, *keys));
+        load::preload(&workload(Operation::Put, *keys), &cluster.endpoints())?;
+        let costs = [Operation::Put, Operation::Range]
+            .map(|operation| cpu_per_request(&cluster, operation, *keys));
         let [put, range] = costs;
         add(format!("{keys} keys"), [Some(put?), Some(range?), None], &cluster)?;
     }
@@ -73,18 +74,18 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     for leases in &options.leases {
         grant(&cluster, leases - granted)?;
         granted = *leases;
-        let put = cost(&cluster, Operation::Put, options.keys[0])?;
+        let put = cpu_per_request(&cluster, Operation::Put, options.keys[0])?;
         add(format!("{leases} leases"), [Some(put), None, None], &cluster)?;
     }
     drop(cluster);
 
     let cluster = start()?;
     for watchers in &options.watchers {
-        let load = WatchLoad {
+        let load = WatchWorkload {
             connections: 10,
             streams: 100,
             watchers: *watchers,
-            rate: EVENTS / *watchers as f64,
+            rate: EVENTS_PER_SECOND / *watchers as f64,
             length: Duration::from_secs(10),
             value_size: VALUE_SIZE,
         };
@@ -92,19 +93,19 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         let event = Some(outcome.server_cpu_per_operation());
         add(format!("{watchers} watchers of a key"), [None, None, event], &cluster)?;
     }
-    println!("\n{text}");
-    report::write(&options.output, report::SCALE, &text)
+    document::print(&text);
+    document::write(&options.output, report::SCALE, &text)
 }
 
-/// Microseconds of the member's processor time per request on random ones of `keys` keys.
-fn cost(cluster: &Cluster, operation: Operation, keys: u64) -> Result<f64> {
-    let load = load_of(operation, keys);
+/// The member's CPU time per request, in microseconds, for keys chosen randomly among `keys`.
+fn cpu_per_request(cluster: &Cluster, operation: Operation, keys: u64) -> Result<f64> {
+    let load = workload(operation, keys);
     let outcome = load::run(&load, &cluster.endpoints(), &cluster.processes())?;
     Ok(outcome.server_cpu_per_operation())
 }
 
-fn load_of(operation: Operation, keys: u64) -> Load {
-    Load {
+fn workload(operation: Operation, keys: u64) -> Workload {
+    Workload {
         operation,
         clients: 100,
         connections: 10,
@@ -120,14 +121,15 @@ fn grant(cluster: &Cluster, leases: u64) -> Result<()> {
     let endpoints = cluster.endpoints();
     block_on(async {
         let connections = connect(&endpoints, 8).await?;
-        let left = Rc::new(RefCell::new(0..leases));
+        let remaining = Rc::new(RefCell::new(0..leases));
         let mut clients = Vec::new();
-        for number in 0..GRANTERS {
-            let mut caller = connections[number % connections.len()].caller(Rpc::LeaseGrant)?;
-            let left = left.clone();
+        for number in 0..GRANT_CLIENTS {
+            let mut rpc_client =
+                connections[number % connections.len()].unary_client(Rpc::LeaseGrant)?;
+            let remaining = remaining.clone();
             clients.push(tokio::task::spawn_local(async move {
-                while left.borrow_mut().next().is_some() {
-                    caller.call(framed(&LeaseGrantRequest { ttl: TTL, id: 0 })).await?;
+                while remaining.borrow_mut().next().is_some() {
+                    rpc_client.call(framed(&LeaseGrantRequest { ttl: TTL, id: 0 })).await?;
                 }
                 anyhow::Ok(())
             }));

@@ -1,9 +1,9 @@
-//! When each request is due: at once (closed loop) or by a timetable (open loop).
+//! Schedules requests: immediately (closed loop) or at a fixed rate (open loop).
 //!
-//! A thread keeps the timetable: it sleeps until the next request is due and then releases all that
+//! In an open loop, a pacer thread sleeps until the next request is due and then releases all that
 //! are due. Timers of the tokio runtime are too coarse for this: they tick in milliseconds, which
 //! would count as latency. The thread wakes some 60 µs late (Linux's timer slack). This is counted
-//! as latency too, equally for every server.
+//! as latency too, equally forevery server.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
-/// Tells each client when its next request is due. Shared by the clients of one load.
+/// Tells each client when its next request is due. Shared by the clients of one workload.
 pub(crate) enum Schedule {
-    /// As soon as a client is free.
+    /// A request is due as soon as a client is free.
     Closed { stopped: Rc<Cell<bool>> },
     /// Request `i` is due at `start + i / rate`, whichever client is free.
-    Open { timetable: Timetable, next: Cell<u64> },
+    Open { pacer: Pacer, next: Cell<u64> },
 }
 
 impl Schedule {
@@ -28,36 +28,36 @@ impl Schedule {
         match rate {
             None => Schedule::Closed { stopped: Rc::default() },
             Some(rate) => {
-                let timetable = Timetable::start(rate, start, length);
-                Schedule::Open { timetable, next: Cell::new(0) }
+                let pacer = Pacer::start(rate, start, length);
+                Schedule::Open { pacer, next: Cell::new(0) }
             }
         }
     }
 
-    /// Waits until a request is due; returns when it was. `None` when there are no more.
+    /// Waits until a request is due; returns its scheduled time, or `None` after the last request.
     pub(crate) async fn next(&self) -> Option<Instant> {
         match self {
             Schedule::Closed { stopped } => (!stopped.get()).then(Instant::now),
-            Schedule::Open { timetable, next } => {
-                timetable.due.acquire().await.ok()?.forget();
+            Schedule::Open { pacer, next } => {
+                pacer.due.acquire().await.ok()?.forget();
                 let index = next.get();
                 next.set(index + 1);
-                (index < timetable.requests).then(|| timetable.start + timetable.at(index))
+                (index < pacer.requests).then(|| pacer.start + pacer.due_offset(index))
             }
         }
     }
 
-    /// No further requests.
+    /// Stops scheduling requests.
     pub(crate) fn stop(&self) {
         match self {
             Schedule::Closed { stopped } => stopped.set(true),
-            Schedule::Open { timetable, .. } => timetable.stop(),
+            Schedule::Open { pacer, .. } => pacer.stop(),
         }
     }
 }
 
 /// The thread that releases requests when they are due.
-pub(crate) struct Timetable {
+pub(crate) struct Pacer {
     due: Arc<Semaphore>,
     stopped: Arc<AtomicBool>,
     start: Instant,
@@ -65,13 +65,13 @@ pub(crate) struct Timetable {
     requests: u64,
 }
 
-impl Timetable {
-    fn start(rate: f64, start: Instant, length: Duration) -> Timetable {
+impl Pacer {
+    fn start(rate: f64, start: Instant, length: Duration) -> Pacer {
         let due = Arc::new(Semaphore::new(0));
         let stopped = Arc::new(AtomicBool::new(false));
         let requests = (rate * length.as_secs_f64()) as u64;
-        let timetable = Timetable { due, stopped, start, rate, requests };
-        let (due, stopped) = (timetable.due.clone(), timetable.stopped.clone());
+        let pacer = Pacer { due, stopped, start, rate, requests };
+        let (due, stopped) = (pacer.due.clone(), pacer.stopped.clone());
         thread::spawn(move || {
             let mut released = 0;
             while released < requests && !stopped.load(Ordering::Relaxed) {
@@ -82,16 +82,16 @@ impl Timetable {
                 let next = Duration::from_secs_f64(released as f64 / rate);
                 thread::sleep(next.saturating_sub(start.elapsed()));
             }
-            // Later calls of `next` must not wait for ever, so they get an index beyond the last
+            // Later calls of `next` must not wait forever, so they get an index beyond the last
             // request. (Closing the semaphore instead would cancel requests that are due but have
-            // not begun.)
+            // not been sent.)
             due.add_permits(Semaphore::MAX_PERMITS / 2);
         });
-        timetable
+        pacer
     }
 
     /// When request `index` is due, counted from the start.
-    fn at(&self, index: u64) -> Duration {
+    fn due_offset(&self, index: u64) -> Duration {
         Duration::from_secs_f64(index as f64 / self.rate)
     }
 
@@ -107,7 +107,7 @@ mod tests {
     use crate::load::block_on;
 
     #[test]
-    fn an_open_loop_keeps_its_timetable_however_late_the_client_is() {
+    fn an_open_loop_keeps_its_schedule_when_the_client_stalls() {
         let start = Instant::now();
         let schedule = Schedule::new(Some(1000.0), start, Duration::from_millis(50));
         // The client stalls for this time, so that all requests are overdue.
@@ -119,18 +119,18 @@ mod tests {
             }
             Ok(due)
         });
-        let timetable: Vec<Duration> = (0..50).map(Duration::from_millis).collect();
-        assert_eq!(due.unwrap(), timetable);
+        let expected: Vec<Duration> = (0..50).map(Duration::from_millis).collect();
+        assert_eq!(due.unwrap(), expected);
     }
 
     #[test]
     fn a_closed_loop_ends_when_it_is_stopped() {
         let schedule = Schedule::new(None, Instant::now(), Duration::ZERO);
-        let asked = block_on(async {
+        let is_scheduled = block_on(async {
             let first = schedule.next().await.is_some();
             schedule.stop();
             Ok((first, schedule.next().await.is_some()))
         });
-        assert_eq!(asked.unwrap(), (true, false));
+        assert_eq!(is_scheduled.unwrap(), (true, false));
     }
 }

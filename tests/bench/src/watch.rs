@@ -1,9 +1,9 @@
-//! Watch fan-out: many watchers of one key, and puts to that key by a timetable.
+//! Watch fan-out: many watchers of one key, and puts to that key at a fixed rate.
 //!
 //! Each put causes one event per watcher. The rate is fixed, so that both systems do the same work.
-//! The load measures the server's CPU per event, and the latency of each event from the time its
-//! put was due until the watcher received it. Each watcher must receive each event exactly once;
-//! otherwise the load fails.
+//! The workload measures the server's CPU per event, and the latency of each event from the time
+//! its put was due until the watcher received it. Each watcher must receive each event exactly
+//! once; otherwise the workload fails.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -20,15 +20,15 @@ use prost::Message;
 use tokio::sync::Notify;
 
 use crate::client::{Connection, Messages, Rpc, framed};
-use crate::load::{Outcome, block_on, connect, histogram};
+use crate::load::{RunResult, block_on, connect, histogram};
 use crate::process;
 use crate::schedule::Schedule;
 
 /// How long the last events may take after the last put.
-const GRACE: Duration = Duration::from_secs(30);
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
-pub(crate) struct WatchLoad {
+pub(crate) struct WatchWorkload {
     pub(crate) connections: usize,
     /// Watch RPCs, spread over the connections.
     pub(crate) streams: usize,
@@ -41,16 +41,24 @@ pub(crate) struct WatchLoad {
     pub(crate) value_size: usize,
 }
 
-/// Runs one watch load; the operations of the outcome are events.
-pub(crate) fn run(load: &WatchLoad, endpoints: &[SocketAddr], servers: &[u32]) -> Result<Outcome> {
-    block_on(run_here(load, endpoints, servers))
+/// Runs one watch workload; each event counts as one operation.
+pub(crate) fn run(
+    load: &WatchWorkload,
+    endpoints: &[SocketAddr],
+    servers: &[u32],
+) -> Result<RunResult> {
+    block_on(run_async(load, endpoints, servers))
 }
 
-async fn run_here(load: &WatchLoad, endpoints: &[SocketAddr], servers: &[u32]) -> Result<Outcome> {
+async fn run_async(
+    load: &WatchWorkload,
+    endpoints: &[SocketAddr],
+    servers: &[u32],
+) -> Result<RunResult> {
     let puts = (load.rate * load.length.as_secs_f64()) as u64;
     // A key that only this run uses, so that it receives no events of an earlier run.
     let key: Bytes = format!("watched-{:016x}", rand::random::<u64>()).into();
-    let board = Rc::new(Board {
+    let tracker = Rc::new(EventTracker {
         missing: Cell::new(puts * load.watchers as u64),
         due: RefCell::new(Vec::with_capacity(puts as usize)),
         latency: RefCell::new(histogram()?),
@@ -58,37 +66,37 @@ async fn run_here(load: &WatchLoad, endpoints: &[SocketAddr], servers: &[u32]) -
     });
     let connections = connect(endpoints, load.connections).await?;
     let mut readers = Vec::new();
-    // The sending halves stay open, because closing one ends its watches.
+    // The sending halves stay open, because closing one cancels its watches.
     let mut senders = Vec::new();
     for number in 0..load.streams {
         let watchers = watchers_of_stream(load, number);
         let connection = &connections[number % connections.len()];
         let (sender, messages) = open_stream(connection, &key, watchers).await?;
         senders.push(sender);
-        readers.push(tokio::task::spawn_local(read(messages, board.clone())));
+        readers.push(tokio::task::spawn_local(read(messages, tracker.clone())));
     }
 
-    let own = [std::process::id()];
-    let (server_before, client_before) = (process::cpu(servers)?, process::cpu(&own)?);
+    let own_pid = [std::process::id()];
+    let (server_before, client_before) = (process::cpu(servers)?, process::cpu(&own_pid)?);
     let start = Instant::now();
-    let writing = write(load, &key, puts, &board, &connections[0]);
-    tokio::time::timeout(load.length + GRACE, async {
+    let writing = write(load, &key, puts, &tracker, &connections[0]);
+    tokio::time::timeout(load.length + GRACE_PERIOD, async {
         writing.await?;
-        while board.missing.get() > 0 {
+        while tracker.missing.get() > 0 {
             tokio::select! {
-                () = board.done.notified() => {}
-                ended = first_ended(&mut readers) => return ended,
+                () = tracker.done.notified() => {}
+                ended = first_reader_error(&mut readers) => return ended,
             }
         }
         anyhow::Ok(())
     })
     .await
-    .with_context(|| format!("{} events have not arrived", board.missing.get()))??;
+    .with_context(|| format!("{} events have not arrived", tracker.missing.get()))??;
     let length = start.elapsed();
-    let (server_after, client_after) = (process::cpu(servers)?, process::cpu(&own)?);
+    let (server_after, client_after) = (process::cpu(servers)?, process::cpu(&own_pid)?);
 
-    let latency = board.latency.borrow().clone();
-    Ok(Outcome {
+    let latency = tracker.latency.borrow().clone();
+    Ok(RunResult {
         operations: latency.len(),
         length,
         server_cpu: server_after.saturating_sub(server_before),
@@ -97,13 +105,13 @@ async fn run_here(load: &WatchLoad, endpoints: &[SocketAddr], servers: &[u32]) -
     })
 }
 
-fn watchers_of_stream(load: &WatchLoad, stream: usize) -> usize {
+fn watchers_of_stream(load: &WatchWorkload, stream: usize) -> usize {
     (load.watchers + load.streams - 1 - stream) / load.streams
 }
 
-/// What the watchers have received so far.
-struct Board {
-    /// Events still to come.
+/// Tracks the events that the watchers have received, and their latencies.
+struct EventTracker {
+    /// The number of events still expected.
     missing: Cell<u64>,
     /// When each put was due, by its number.
     due: RefCell<Vec<Instant>>,
@@ -111,7 +119,7 @@ struct Board {
     done: Notify,
 }
 
-impl Board {
+impl EventTracker {
     fn record(&self, value: &[u8], arrived: Instant) -> Result<()> {
         let number = value.first_chunk::<8>().context("an event of another put")?;
         let number = u64::from_be_bytes(*number) as usize;
@@ -152,7 +160,7 @@ async fn open_stream(
     Ok((sender, messages))
 }
 
-async fn read(mut messages: Messages, board: Rc<Board>) -> Result<()> {
+async fn read(mut messages: Messages, tracker: Rc<EventTracker>) -> Result<()> {
     while let Some(message) = messages.next().await? {
         let arrived = Instant::now();
         let response = WatchResponse::decode(message)?;
@@ -160,14 +168,15 @@ async fn read(mut messages: Messages, board: Rc<Board>) -> Result<()> {
             bail!("a watch was cancelled: {}", response.cancel_reason);
         }
         for event in response.events {
-            board.record(&event.kv.context("an event without a key")?.value, arrived)?;
+            tracker.record(&event.kv.context("an event without a key")?.value, arrived)?;
         }
     }
     bail!("the server ended a watch stream")
 }
 
-/// Waits until one of the readers ends, which happens only with an error, and returns that error.
-async fn first_ended(readers: &mut [tokio::task::JoinHandle<Result<()>>]) -> Result<()> {
+/// Waits until one of the reader tasks exits, which happens only with an error, and returns that
+/// error.
+async fn first_reader_error(readers: &mut [tokio::task::JoinHandle<Result<()>>]) -> Result<()> {
     let ended = std::future::poll_fn(|context| {
         for reader in readers.iter_mut() {
             if let std::task::Poll::Ready(ended) = std::pin::Pin::new(reader).poll(context) {
@@ -181,22 +190,22 @@ async fn first_ended(readers: &mut [tokio::task::JoinHandle<Result<()>>]) -> Res
 
 /// Sends the puts, each in its own task, so that a slow one does not delay those after it.
 async fn write(
-    load: &WatchLoad,
+    load: &WatchWorkload,
     key: &Bytes,
     puts: u64,
-    board: &Board,
+    tracker: &EventTracker,
     connection: &Connection,
 ) -> Result<()> {
     let schedule = Schedule::new(Some(load.rate), Instant::now(), load.length);
     let mut calls = Vec::with_capacity(puts as usize);
     while let Some(due) = schedule.next().await {
-        let number = board.due.borrow().len() as u64;
-        board.due.borrow_mut().push(due);
+        let number = tracker.due.borrow().len() as u64;
+        tracker.due.borrow_mut().push(due);
         let mut value = number.to_be_bytes().to_vec();
         value.resize(load.value_size.max(8), b'.');
         let put = PutRequest { key: key.clone(), value: value.into(), ..Default::default() };
-        let mut caller = connection.caller(Rpc::Put)?;
-        calls.push(tokio::task::spawn_local(async move { caller.call(framed(&put)).await }));
+        let mut rpc_client = connection.unary_client(Rpc::Put)?;
+        calls.push(tokio::task::spawn_local(async move { rpc_client.call(framed(&put)).await }));
     }
     for call in calls {
         call.await??;
@@ -209,11 +218,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_watcher_has_a_stream() {
+    fn watchers_are_spread_over_all_streams() {
         for (watchers, streams) in [(1000, 100), (7, 3), (3, 3)] {
             let length = Duration::ZERO;
-            let load =
-                WatchLoad { connections: 1, streams, watchers, rate: 1.0, length, value_size: 8 };
+            let load = WatchWorkload {
+                connections: 1,
+                streams,
+                watchers,
+                rate: 1.0,
+                length,
+                value_size: 8,
+            };
             let spread: Vec<usize> =
                 (0..streams).map(|stream| watchers_of_stream(&load, stream)).collect();
             assert_eq!(spread.iter().sum::<usize>(), watchers, "{spread:?}");

@@ -1,4 +1,4 @@
-//! How long a cluster acknowledges no writes when its leader ends.
+//! Failover time: how long writes are unavailable when the leader fails or stops.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
-use super::{ANSWER_LIMIT, Column, put};
+use super::{Column, RESPONSE_TIMEOUT, put};
 use crate::client::{Connection, Rpc};
 use crate::cluster::Cluster;
 use crate::load::{block_on, median};
@@ -19,120 +19,123 @@ use crate::report::Unit;
 
 const FAULTS: [(&str, Signal); 3] =
     [("kill -9", Signal::KILL), ("a power loss", Signal::STOP), ("a planned stop", Signal::TERM)];
-/// Entries in the log before the first fault, and how many of them are put at once.
+/// Entries in the log before the first fault, and how many of them are put concurrently.
 const ENTRIES: usize = 5000;
-const AT_ONCE: usize = 1000;
+const FILL_CONCURRENCY: usize = 1000;
 const VALUE_BYTES: usize = 100;
-/// The time between the beginnings of two puts, which is the resolution of the figures.
+/// The time between the starts of two puts, which is the resolution of the measurement.
 const PUT_INTERVAL: Duration = Duration::from_millis(5);
 /// How long puts run before a fault: an election timeout, and a random part of a heartbeat.
-const CALM_MILLIS: std::ops::Range<u64> = 1000..1100;
+const WARMUP_MILLIS: std::ops::Range<u64> = 1000..1100;
 
-/// Causes each fault so many times; returns the median and the longest time without writes.
+/// Injects each fault `repetitions` times; returns the median and maximum failover time.
 pub(super) fn measure(cluster: &mut Cluster, repetitions: usize) -> Result<Column> {
     let endpoint = cluster.endpoints()[cluster.leader()?];
     block_on(fill_log(endpoint))?;
     let (mut random, mut column) = (StdRng::seed_from_u64(1), Column::new());
     for (name, signal) in FAULTS {
-        let mut pauses = Vec::new();
+        let mut outages = Vec::new();
         for _ in 0..repetitions {
-            let number = cluster.leader()?;
-            let calm = Duration::from_millis(random.random_range(CALM_MILLIS));
-            let pause = block_on(pause(cluster, number, signal, calm)).context(name)?;
-            eprintln!("    {name}: {}", Unit::Time.show(pause.as_secs_f64()));
-            pauses.push(pause.as_secs_f64());
-            cluster.restart_member(number)?;
+            let leader = cluster.leader()?;
+            let warmup = Duration::from_millis(random.random_range(WARMUP_MILLIS));
+            let outage = block_on(measure_outage(cluster, leader, signal, warmup)).context(name)?;
+            eprintln!("    {name}: {}", Unit::Time.format(outage.as_secs_f64()));
+            outages.push(outage.as_secs_f64());
+            cluster.restart_member(leader)?;
         }
-        let figures = [median(&mut pauses), pauses.into_iter().fold(0.0, f64::max)];
-        column.push((name, figures.map(|seconds| Unit::Time.show(seconds))));
+        let metrics = [median(&mut outages), outages.into_iter().fold(0.0, f64::max)];
+        column.push((name, metrics.map(|seconds| Unit::Time.format(seconds))));
     }
     Ok(column)
 }
 
-/// Makes the log long, so that it shows if a new leader has to search for its followers' ends.
+/// Makes the log long, so that the results show if a new leader has to search for the end of each
+/// follower's log.
 async fn fill_log(endpoint: SocketAddr) -> Result<()> {
     let connection = Connection::open(endpoint).await?;
-    let call = async |_| connection.caller(Rpc::Put)?.call(put(VALUE_BYTES)).await;
-    for _ in 0..ENTRIES / AT_ONCE {
-        let puts = try_join_all((0..AT_ONCE).map(call));
-        timeout(ANSWER_LIMIT, puts).await.context("no answer to a put")??;
+    let call = async |_| connection.unary_client(Rpc::Put)?.call(put(VALUE_BYTES)).await;
+    for _ in 0..ENTRIES / FILL_CONCURRENCY {
+        let puts = try_join_all((0..FILL_CONCURRENCY).map(call));
+        timeout(RESPONSE_TIMEOUT, puts).await.context("no response to a put")??;
     }
     Ok(())
 }
 
-/// Sends `signal` to the leader after the time `calm`; returns the time without writes.
-async fn pause(
+/// Sends `signal` to the leader after `warmup`; returns how long writes were unavailable.
+async fn measure_outage(
     cluster: &mut Cluster,
     leader: usize,
     signal: Signal,
-    calm: Duration,
+    warmup: Duration,
 ) -> Result<Duration> {
     let mut survivors = cluster.endpoints();
     survivors.remove(leader);
-    let mut puts = Puts::to(survivors).await?;
-    let last_before = puts.until_acknowledged(Instant::now() + calm).await?;
+    let mut puts = PutStream::connect(survivors).await?;
+    let last_before = puts.until_acknowledged(Instant::now() + warmup).await?;
     cluster.signal(leader, signal)?;
     let fault = Instant::now();
     if signal != Signal::TERM {
         return Ok(puts.until_acknowledged(fault).await? - fault);
     }
-    // A stopping leader still commits for a while, so the pause can begin at any time.
-    while !cluster.has_ended(leader)? {
-        ensure!(fault.elapsed() < ANSWER_LIMIT, "the leader does not stop");
-        puts.begin_next().await?;
+    // A stopping leader still commits for a while, so the outage can begin at any time.
+    while !cluster.has_exited(leader)? {
+        ensure!(fault.elapsed() < RESPONSE_TIMEOUT, "the leader does not stop");
+        puts.send_next().await?;
     }
     puts.until_acknowledged(Instant::now()).await?;
-    let mut times: Vec<_> = puts.acknowledged.iter().map(|put| put.ended).collect();
+    let mut times: Vec<_> = puts.acknowledged.iter().map(|put| put.completed).collect();
     times.retain(|time| *time >= last_before);
     times.sort();
     times.windows(2).map(|pair| pair[1] - pair[0]).max().context("no acknowledgements")
 }
 
 struct Acknowledged {
-    began: Instant,
-    ended: Instant,
+    started: Instant,
+    completed: Instant,
 }
 
-/// Puts at a fixed rate, at several members by turns. None waits for another or is repeated.
-struct Puts {
+/// Sends puts at a fixed rate, round-robin to several members. No put waits for another, and none
+/// is retried.
+struct PutStream {
     connections: Vec<Connection>,
     timer: Interval,
-    running: JoinSet<Option<Acknowledged>>,
+    in_flight: JoinSet<Option<Acknowledged>>,
     acknowledged: Vec<Acknowledged>,
 }
 
-impl Puts {
-    async fn to(endpoints: Vec<SocketAddr>) -> Result<Puts> {
+impl PutStream {
+    async fn connect(endpoints: Vec<SocketAddr>) -> Result<PutStream> {
         let connections = try_join_all(endpoints.into_iter().map(Connection::open)).await?;
         let mut timer = interval(PUT_INTERVAL);
         timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Ok(Puts { connections, timer, running: JoinSet::new(), acknowledged: Vec::new() })
+        Ok(PutStream { connections, timer, in_flight: JoinSet::new(), acknowledged: Vec::new() })
     }
 
-    /// Begins a put when it is due, and collects those that have ended.
-    async fn begin_next(&mut self) -> Result<()> {
+    /// Sends the next put when it is due, and collects those that have completed.
+    async fn send_next(&mut self) -> Result<()> {
         self.timer.tick().await;
         self.connections.rotate_left(1);
-        let mut caller = self.connections[0].caller(Rpc::Put)?;
-        self.running.spawn_local(async move {
-            let began = Instant::now();
+        let mut rpc_client = self.connections[0].unary_client(Rpc::Put)?;
+        self.in_flight.spawn_local(async move {
+            let started = Instant::now();
             // Puts may fail while there is no leader.
-            caller.call(put(VALUE_BYTES)).await.ok()?;
-            Some(Acknowledged { began, ended: Instant::now() })
+            rpc_client.call(put(VALUE_BYTES)).await.ok()?;
+            Some(Acknowledged { started, completed: Instant::now() })
         });
-        while let Some(outcome) = self.running.try_join_next() {
+        while let Some(outcome) = self.in_flight.try_join_next() {
             self.acknowledged.extend(outcome?);
         }
         Ok(())
     }
 
-    /// Continues until a put that began after `time` is acknowledged; returns when that was.
+    /// Continues until a put that began after `time` is acknowledged; returns the time of the
+    /// acknowledgement.
     async fn until_acknowledged(&mut self, time: Instant) -> Result<Instant> {
         loop {
-            ensure!(time.elapsed() < ANSWER_LIMIT, "no put succeeds for {ANSWER_LIMIT:?}");
-            self.begin_next().await?;
-            let later = self.acknowledged.iter().filter(|put| put.began >= time);
-            if let Some(first) = later.map(|put| put.ended).min() {
+            ensure!(time.elapsed() < RESPONSE_TIMEOUT, "no put succeeds for {RESPONSE_TIMEOUT:?}");
+            self.send_next().await?;
+            let later = self.acknowledged.iter().filter(|put| put.started >= time);
+            if let Some(first) = later.map(|put| put.completed).min() {
                 return Ok(first);
             }
         }

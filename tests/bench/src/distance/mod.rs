@@ -1,11 +1,11 @@
-//! The command `distance`: both systems with a round trip between their members.
+//! The command `distance`: both systems with network delay between their members.
 //!
-//! Members reach each other through a [`crate::relay`] each; clients reach them directly. [`waits`]
-//! measures how long requests take, and [`failover`] how long writes pause when the leader ends.
-//! Only one cluster runs at a time.
+//! Members reach each other through one [`coracle_harness::relay`] per member; clients reach them
+//! directly. [`latency`] measures how long requests take, and [`failover`] how long writes are
+//! unavailable when the leader fails or stops. Only one cluster runs at a time.
 
 mod failover;
-mod waits;
+mod latency;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,28 +17,28 @@ use coracle_api::etcdserverpb::PutRequest;
 
 use crate::client::framed;
 use crate::cluster::{Cluster, Programs, SYSTEMS, System};
-use crate::{machine, report};
+use crate::{document, machine, report};
 
 const ROUND_TRIPS: [u64; 2] = [2, 40];
 const MEMBERS: usize = 3;
 const REPETITIONS: usize = 3;
 const SECONDS: u64 = 3;
-/// A cluster that answers nothing for this time is taken for broken.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+/// A cluster that does not respond for this long is considered broken.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     programs: Programs,
     #[command(flatten)]
-    plan: Plan,
-    /// The file that receives the report if all other options have their defaults.
+    run_options: RunOptions,
+    /// The file to which the report is written if all other options have their defaults.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 
 #[derive(PartialEq, Eq, clap::Args)]
-struct Plan {
+struct RunOptions {
     /// Round trips between the members, in milliseconds.
     #[arg(long, value_delimiter = ',', default_values_t = ROUND_TRIPS)]
     round_trips: Vec<u64>,
@@ -54,14 +54,14 @@ struct Plan {
     /// Failovers: how often each fault happens.
     #[arg(long, default_value_t = REPETITIONS)]
     repetitions: usize,
-    /// Waits: how long each load runs.
+    /// Latency: how long each workload runs.
     #[arg(long, default_value_t = SECONDS)]
     seconds: u64,
 }
 
-impl Default for Plan {
-    fn default() -> Plan {
-        Plan {
+impl Default for RunOptions {
+    fn default() -> RunOptions {
+        RunOptions {
             round_trips: ROUND_TRIPS.into(),
             only: None,
             system: None,
@@ -76,30 +76,34 @@ impl Default for Plan {
 enum Part {
     /// How many round trips requests take.
     Waits,
-    /// The time without writes when the leader ends.
+    /// The failover time when the leader fails or stops.
     Failovers,
 }
 
 impl Options {
     /// Both tables, for both systems and all round trips.
     pub(crate) fn all(programs: &Programs, output: &Path) -> Options {
-        Options { programs: programs.clone(), plan: Plan::default(), output: output.into() }
+        Options {
+            programs: programs.clone(),
+            run_options: RunOptions::default(),
+            output: output.into(),
+        }
     }
 }
 
 /// Measures and prints the tables; writes them if the run was complete.
 pub(crate) fn main(options: &Options) -> Result<()> {
-    let Options { programs, plan, output } = options;
-    ensure!(plan.members >= 3, "--members must be at least 3");
-    ensure!(plan.repetitions > 0, "--repetitions must be at least 1");
-    ensure!(plan.seconds > 0, "--seconds must be at least 1");
-    ensure!(!plan.round_trips.contains(&0), "--round-trips must be at least 1");
+    let Options { programs, run_options, output } = options;
+    ensure!(run_options.members >= 3, "--members must be at least 3");
+    ensure!(run_options.repetitions > 0, "--repetitions must be at least 1");
+    ensure!(run_options.seconds > 0, "--seconds must be at least 1");
+    ensure!(!run_options.round_trips.contains(&0), "--round-trips must be at least 1");
     let (sync, _) = machine::sync_latency(programs.prepare()?)?;
     let load_before = machine::load_average();
-    let systems = plan.system.map_or(SYSTEMS.into(), |system| vec![system]);
-    let mut waits = header("wait, in round trips", &systems, "p99");
+    let systems = run_options.system.map_or(SYSTEMS.into(), |system| vec![system]);
+    let mut latencies = header("wait, in round trips", &systems, "p99");
     let mut failovers = header("failover time after", &systems, "worst");
-    for millis in &plan.round_trips {
+    for millis in &run_options.round_trips {
         let mut columns = (Vec::new(), Vec::new());
         for system in &systems {
             let name = format!("{system} with a round trip of {millis} ms");
@@ -107,52 +111,51 @@ pub(crate) fn main(options: &Options) -> Result<()> {
             let round_trip = Duration::from_millis(*millis);
             columns.extend([measure(options, *system, round_trip).context(name)?]);
         }
-        waits += &rows(*millis, &columns.0);
+        latencies += &rows(*millis, &columns.0);
         failovers += &rows(*millis, &columns.1);
     }
-    let tables = match plan.only {
-        Some(Part::Waits) => waits,
+    let tables = match run_options.only {
+        Some(Part::Waits) => latencies,
         Some(Part::Failovers) => failovers,
-        None => waits + &failovers,
+        None => latencies + &failovers,
     };
     let text = format!(
-        "- Machine: {}; clients, relays and servers share it.\n\
-         - Load average before: {load_before}; after: {}.\n\
+        "- Load average before: {load_before}; after: {}.\n\
          - Disk: an append of 2 KiB with its fdatasync takes {} ms (p50).\n{tables}",
-        machine::description(),
         machine::load_average(),
         report::two_digits(sync)
     );
-    println!("\n{text}");
-    if *plan != Plan::default() {
+    document::print(&text);
+    if *run_options != RunOptions::default() {
         println!("not written to {}: these are not the default loads", output.display());
         return Ok(());
     }
-    report::write(output, report::DISTANCE, &text)
+    document::write(output, report::DISTANCE, &text)
 }
 
-/// One system's part of a table: the name of each row, with the median and a higher figure.
+/// One system's columns of a table: the name of each row, with the median and the p99 or maximum.
 type Column = Vec<(&'static str, [String; 2])>;
 
-/// The waits and the failovers of one cluster.
+/// The latencies and failover times of one cluster.
 fn measure(options: &Options, system: System, round_trip: Duration) -> Result<(Column, Column)> {
-    let Options { programs, plan, .. } = options;
-    let mut cluster = Cluster::start_apart(programs, system, plan.members, round_trip)?;
-    let waits = match plan.only {
+    let Options { programs, run_options, .. } = options;
+    let mut cluster =
+        Cluster::start_with_latency(programs, system, run_options.members, round_trip)?;
+    let latencies = match run_options.only {
         Some(Part::Failovers) => Column::new(),
-        _ => waits::measure(&cluster, round_trip, Duration::from_secs(plan.seconds))?,
+        _ => latency::measure(&cluster, round_trip, Duration::from_secs(run_options.seconds))?,
     };
-    let failovers = match plan.only {
+    let failovers = match run_options.only {
         Some(Part::Waits) => Column::new(),
-        _ => failover::measure(&mut cluster, plan.repetitions)?,
+        _ => failover::measure(&mut cluster, run_options.repetitions)?,
     };
-    Ok((waits, failovers))
+    Ok((latencies, failovers))
 }
 
-fn header(subject: &str, systems: &[System], higher: &str) -> String {
+fn header(subject: &str, systems: &[System], tail_label: &str) -> String {
     let mut text = format!("\n| round trip | {subject} |");
     for system in systems {
-        text += &format!(" {system}, median | {higher} |");
+        text += &format!(" {system}, median | {tail_label} |");
     }
     format!("{text}\n|--:|---|{}\n", "--:|--:|".repeat(systems.len()))
 }
@@ -166,7 +169,7 @@ fn rows(millis: u64, columns: &[Column]) -> String {
     text
 }
 
-/// A framed put of a value with so many bytes.
+/// A framed put of a value of `bytes` bytes.
 fn put(bytes: usize) -> Bytes {
     framed(&PutRequest { key: "key".into(), value: vec![b'v'; bytes].into(), ..Default::default() })
 }

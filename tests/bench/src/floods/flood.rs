@@ -21,7 +21,8 @@ pub(super) const LIST_BYTES: usize = LISTED_KEYS * LISTED_BYTES;
 const LISTED_KEYS: usize = 1_000;
 const LISTED_BYTES: usize = 5_000;
 const WATCHERS_PER_STREAM: usize = 1_500;
-/// Each client of the flood of connections keeps this many, and then replaces its oldest.
+/// Each client of the connection flood keeps this many connections open, and then replaces its
+/// oldest.
 const KEPT_CONNECTIONS: usize = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,7 +56,7 @@ impl Flood {
         }
     }
 
-    /// The clients on each of the flood's 20 connections.
+    /// The number of clients on each of the flood's 20 connections.
     fn clients(self) -> usize {
         match self {
             Flood::SmallPuts | Flood::Leases => 200,
@@ -67,15 +68,15 @@ impl Flood {
 
     pub(super) async fn prepare(self, member: SocketAddr) -> Result<()> {
         if self == Flood::Lists {
-            let mut caller = Connection::open(member).await?.caller(Rpc::Put)?;
+            let mut rpc_client = Connection::open(member).await?.unary_client(Rpc::Put)?;
             for number in 0..LISTED_KEYS {
-                caller.call(put(format!("listed/{number}"), LISTED_BYTES)).await?;
+                rpc_client.call(put(format!("listed/{number}"), LISTED_BYTES)).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns the successful operations a second.
+    /// Returns the successful operations per second.
     pub(super) async fn run(self, from: Ipv4Addr, to: SocketAddr, length: Duration) -> Result<f64> {
         let done = &Cell::new(0);
         let clients = FuturesUnordered::new();
@@ -120,11 +121,11 @@ fn list() -> Bytes {
     })
 }
 
-/// A refused request is sent again at once.
+/// Sends `request` in a loop. A rejected request is retried immediately.
 async fn repeat(connection: &Connection, rpc: Rpc, request: Bytes, done: &Cell<u64>) -> Result<()> {
-    let mut caller = connection.caller(rpc)?;
+    let mut rpc_client = connection.unary_client(rpc)?;
     loop {
-        match async { caller.send(request.clone()).await?.discard().await }.await {
+        match async { rpc_client.send(request.clone()).await?.discard().await }.await {
             Ok(_) => done.set(done.get() + 1),
             Err(error) if error.is::<h2::Error>() => return Err(error),
             Err(_) => {}
@@ -147,10 +148,10 @@ async fn watch(connection: &Connection, done: &Cell<u64>) -> Result<()> {
 async fn connect(from: Ipv4Addr, to: SocketAddr, done: &Cell<u64>) -> Result<()> {
     let read = framed(&RangeRequest { key: "none".into(), ..Default::default() });
     let mut kept = vec![None; KEPT_CONNECTIONS];
-    for place in (0..KEPT_CONNECTIONS).cycle() {
+    for slot in (0..KEPT_CONNECTIONS).cycle() {
         let connection = Connection::open_from(from, to).await?;
-        connection.caller(Rpc::Range)?.call(read.clone()).await?;
-        kept[place] = Some(connection);
+        connection.unary_client(Rpc::Range)?.call(read.clone()).await?;
+        kept[slot] = Some(connection);
         done.set(done.get() + 1);
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! How exactly limits hold, and what they cost.
+//! Measures the accuracy of rate limits, and their memory usage.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use socket2::{Domain, Socket, Type};
 
 use super::flood::{Flood, LARGE_BYTES, LIST_BYTES};
-use super::{OTHER, Options};
+use super::{FLOOD_ADDRESS, Options};
 use crate::cluster::{Cluster, Programs, System};
 use crate::{load, process};
 
@@ -19,20 +19,30 @@ struct Case {
     flood: Flood,
     field: &'static str,
     limit: usize,
-    /// How much of the limit one operation takes.
-    each: usize,
+    /// How much of the limit one operation consumes.
+    cost_per_operation: usize,
 }
 
 const CASES: [Case; 4] = [
-    Case { flood: Flood::SmallPuts, field: "requests-per-second", limit: 500, each: 1 },
+    Case {
+        flood: Flood::SmallPuts,
+        field: "requests-per-second",
+        limit: 500,
+        cost_per_operation: 1,
+    },
     Case {
         flood: Flood::LargePuts,
         field: "bytes-per-second",
         limit: 5_000_000,
-        each: LARGE_BYTES,
+        cost_per_operation: LARGE_BYTES,
     },
-    Case { flood: Flood::Lists, field: "bytes-per-second", limit: 20_000_000, each: LIST_BYTES },
-    Case { flood: Flood::Leases, field: "leases-per-second", limit: 50, each: 1 },
+    Case {
+        flood: Flood::Lists,
+        field: "bytes-per-second",
+        limit: 20_000_000,
+        cost_per_operation: LIST_BYTES,
+    },
+    Case { flood: Flood::Leases, field: "leases-per-second", limit: 50, cost_per_operation: 1 },
 ];
 
 pub(super) fn measure(options: &Options) -> Result<String> {
@@ -40,14 +50,16 @@ pub(super) fn measure(options: &Options) -> Result<String> {
     let mut text =
         "| flood | limit | share of the limit, at the leader | at a follower |\n".to_owned();
     text += "|---|---|--:|--:|\n";
-    for Case { flood, field, limit, each } in CASES {
-        let cluster = start(&options.programs, 3, &format!("address: {OTHER}, {field}: {limit}"))?;
+    for Case { flood, field, limit, cost_per_operation } in CASES {
+        let cluster =
+            start(&options.programs, 3, &format!("address: {FLOOD_ADDRESS}, {field}: {limit}"))?;
         let leader = cluster.leader()?;
         load::block_on(flood.prepare(cluster.endpoints()[leader]))?;
         text += &format!("| {} | `{field}: {limit}` |", flood.name());
         for member in [leader, (leader + 1) % 3] {
-            let rate = load::block_on(flood.run(OTHER, cluster.endpoints()[member], length))?;
-            text += &format!(" {:.0} % |", rate * each as f64 / limit as f64 * 100.0);
+            let rate =
+                load::block_on(flood.run(FLOOD_ADDRESS, cluster.endpoints()[member], length))?;
+            text += &format!(" {:.0} % |", rate * cost_per_operation as f64 / limit as f64 * 100.0);
         }
         text += "\n";
     }
@@ -55,12 +67,13 @@ pub(super) fn measure(options: &Options) -> Result<String> {
 }
 
 fn start(programs: &Programs, members: usize, rule: &str) -> Result<Cluster> {
-    let path = programs.folder().join("limits.yaml");
+    let path = programs.dir().join("limits.yaml");
     fs::write(&path, format!("limits: [{{{rule}}}]"))?;
     super::start(programs, System::Coracle, members, &[format!("--limits-file={}", path.display())])
 }
 
-/// The rate is so low that the member has a reason to remember every caller.
+/// Measures memory as the number of callers grows. The rate limit is so low that the member must
+/// keep state forevery caller.
 fn memory(programs: &Programs) -> Result<String> {
     let member = start(programs, 1, "address: '*', per-caller: true, requests-per-second: 0.01")?;
     let mut megabytes = Vec::new();

@@ -1,4 +1,4 @@
-//! The command `floods`: how a quiet client fares beside one that floods the cluster.
+//! The command `floods`: a quiet client's latency while another client floods the cluster.
 
 mod flood;
 mod limits;
@@ -14,10 +14,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::flood::Flood;
 use crate::cluster::{self, Cluster, Cores, Programs, SYSTEMS, Setup, System};
-use crate::{load, machine, report};
+use crate::{document, load, report};
 
-/// The flood's address.
-const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 7);
+/// The flood's source address, which differs from the quiet client's.
+const FLOOD_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 7);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -35,14 +35,14 @@ pub(crate) struct Options {
 
 /// Where a flood comes from, and where it goes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum Route {
     ToLeader,
     ToFollower,
     FromSameAddress,
 }
 
-struct Figures {
-    quiet: quiet::Figures,
+struct FloodResult {
+    quiet: quiet::QuietStats,
     flood_per_second: f64,
 }
 
@@ -51,19 +51,19 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
     options.programs.prepare()?;
     let is_wanted = |name: &str| options.only.as_ref().is_none_or(|only| name.contains(only));
-    let mut text = format!("- Machine: {}.\n\n", machine::description());
-    text += &format!("Each cell shows {} / Coracle.\n\n", System::Etcd);
+    let mut text = format!("Each cell shows {} / Coracle.\n\n", System::Etcd);
     text += "| flood | operations/s | quiet client: p50, ms | p99, ms | failed requests ";
     text += "| lost leases |\n|---|--:|--:|--:|--:|--:|\n";
-    let ways = [Way::ToFollower, Way::FromSameAddress].map(|way| (Flood::LargePuts, way));
-    for (flood, way) in Flood::ALL.map(|flood| (flood, Way::ToLeader)).into_iter().chain(ways) {
-        let name = match way {
-            Way::ToLeader => flood.name(),
-            Way::ToFollower => "the large puts, at a follower",
-            Way::FromSameAddress => "the large puts, from the quiet client's address",
+    let routes = [Route::ToFollower, Route::FromSameAddress].map(|route| (Flood::LargePuts, route));
+    for (flood, route) in Flood::ALL.map(|flood| (flood, Route::ToLeader)).into_iter().chain(routes)
+    {
+        let name = match route {
+            Route::ToLeader => flood.name(),
+            Route::ToFollower => "the large puts, at a follower",
+            Route::FromSameAddress => "the large puts, from the quiet client's address",
         };
         if is_wanted(name) {
-            let [etcd, coracle] = SYSTEMS.map(|system| measure(options, system, flood, way));
+            let [etcd, coracle] = SYSTEMS.map(|system| measure(options, system, flood, route));
             let line = row(name, &etcd?, &coracle?);
             print!("{line}");
             text += &line;
@@ -72,8 +72,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let limits = if is_wanted("limits") { limits::measure(options)? } else { String::new() };
     println!("\n{limits}");
     if options.only.is_none() {
-        report::write(&options.output, "floods", &text)?;
-        report::write(&options.output, "limits", &limits)?;
+        document::write(&options.output, "floods", &text)?;
+        document::write(&options.output, "limits", &limits)?;
     }
     Ok(())
 }
@@ -83,24 +83,24 @@ fn start(programs: &Programs, system: System, members: usize, flags: &[String]) 
     Cluster::start_with(programs, system, members, setup)
 }
 
-fn measure(options: &Options, system: System, flood: Flood, way: Way) -> Result<Figures> {
+fn measure(options: &Options, system: System, flood: Flood, route: Route) -> Result<FloodResult> {
     // Deleting the last cluster's files keeps the disk busy.
     rustix::fs::sync();
     let cluster = start(&options.programs, system, 3, &[])?;
     let leader = cluster.leader()?;
-    let flooded = cluster.endpoints()[(leader + usize::from(way == Way::ToFollower)) % 3];
-    let from = if way == Way::FromSameAddress { Ipv4Addr::LOCALHOST } else { OTHER };
+    let flooded = cluster.endpoints()[(leader + usize::from(route == Route::ToFollower)) % 3];
+    let from = if route == Route::FromSameAddress { Ipv4Addr::LOCALHOST } else { FLOOD_ADDRESS };
     let length = Duration::from_secs(options.seconds);
     load::block_on(flood.prepare(flooded))?;
     let flooding = thread::spawn(move || load::block_on(flood.run(from, flooded, length)));
     let quiet = load::block_on(quiet::run(cluster.endpoints()[leader], length))?;
     let flood_per_second = flooding.join().map_err(|_| anyhow!("the flood has panicked"))??;
-    Ok(Figures { quiet, flood_per_second })
+    Ok(FloodResult { quiet, flood_per_second })
 }
 
-fn row(name: &str, etcd: &Figures, coracle: &Figures) -> String {
-    let both = |figure: fn(&Figures) -> f64| {
-        [etcd, coracle].map(figure).map(report::two_digits).join(" / ")
+fn row(name: &str, etcd: &FloodResult, coracle: &FloodResult) -> String {
+    let both = |metric: fn(&FloodResult) -> f64| {
+        [etcd, coracle].map(metric).map(report::two_digits).join(" / ")
     };
     let cells = [
         both(|it| it.flood_per_second),

@@ -1,4 +1,5 @@
-//! Clients with small requests and leases, which notice when a large request delays them.
+//! Clients that send small requests and keep leases alive, to measure how much large requests delay
+//! them.
 //!
 //! They have their own thread and connections, so that receiving large responses in this program
 //! does not count as their latency.
@@ -18,7 +19,7 @@ use hdrhistogram::Histogram;
 use tokio::task::spawn_local;
 
 use super::store::Target;
-use crate::client::{CALL_LIMIT, Connection, Rpc};
+use crate::client::{CALL_TIMEOUT, Connection, Rpc};
 use crate::load::{block_on, histogram};
 use crate::schedule::Schedule;
 
@@ -30,8 +31,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const KEY: Bytes = Bytes::from_static(b"/bystander");
 const VALUE: Bytes = Bytes::from_static(&[b'v'; 256]);
 
-/// What the clients have seen.
-pub(super) struct Experience {
+/// The latencies and failures that the clients observed.
+pub(super) struct BystanderStats {
     /// In nanoseconds, from the time when a request was due until its response or its failure.
     pub(super) latency: Histogram<u64>,
     /// Gets and puts that failed.
@@ -45,32 +46,34 @@ pub(super) struct Bystanders {
 }
 
 impl Bystanders {
-    /// Puts the key and grants the leases; [`Bystanders::run`] must follow at once.
+    /// Puts the key and grants the leases; [`Bystanders::run`] must be called immediately
+    /// afterwards.
     pub(super) fn prepare(target: &Target) -> Result<Bystanders> {
-        target.ask::<PutResponse>(Rpc::Put, &put())?;
+        target.unary::<PutResponse>(Rpc::Put, &put())?;
         let grant = |_| {
             let request = LeaseGrantRequest { ttl: TTL, id: 0 };
-            Ok(target.ask::<LeaseGrantResponse>(Rpc::LeaseGrant, &request)?.id)
+            Ok(target.unary::<LeaseGrantResponse>(Rpc::LeaseGrant, &request)?.id)
         };
         let leases = (0..LEASES).map(grant).collect::<Result<_>>()?;
         Ok(Bystanders { endpoint: target.endpoint, leases })
     }
 
     /// Sends requests and renews the leases until the flag is set.
-    pub(super) fn run(&self, is_done: &AtomicBool) -> Result<Experience> {
+    pub(super) fn run(&self, is_done: &AtomicBool) -> Result<BystanderStats> {
         let is_over = || is_done.load(Ordering::Relaxed);
         block_on(async {
             let for_requests = Connection::open(self.endpoint).await?;
             let for_leases = Connection::open(self.endpoint).await?;
-            let leases = self.leases.iter().map(|id| expires(&for_leases, *id, &is_over));
+            let leases =
+                self.leases.iter().map(|id| keep_alive_or_expire(&for_leases, *id, &is_over));
             let (outcomes, expired) = join(send(&for_requests, &is_over), join_all(leases)).await;
             let (mut latency, mut failed) = (histogram()?, 0);
-            for (waited, is_answered) in outcomes? {
-                latency.record(waited.as_nanos() as u64)?;
-                failed += usize::from(!is_answered);
+            for (elapsed, has_succeeded) in outcomes? {
+                latency.record(elapsed.as_nanos() as u64)?;
+                failed += usize::from(!has_succeeded);
             }
             let expired_leases = expired.into_iter().filter(|has_expired| *has_expired).count();
-            Ok(Experience { latency, failed, expired_leases })
+            Ok(BystanderStats { latency, failed, expired_leases })
         })
     }
 }
@@ -79,19 +82,19 @@ fn put() -> PutRequest {
     PutRequest { key: KEY, value: VALUE, ..Default::default() }
 }
 
-/// Sends each request when it is due, in a task of its own. Returns for each how long it took and
+/// Sends each request when it is due, in a separate task. Returns for each how long it took and
 /// whether it succeeded.
 async fn send(
     connection: &Connection,
     is_over: impl Fn() -> bool,
 ) -> Result<Vec<(Duration, bool)>> {
-    let schedule = Schedule::new(Some(RATE), Instant::now(), 2 * CALL_LIMIT);
+    let schedule = Schedule::new(Some(RATE), Instant::now(), 2 * CALL_TIMEOUT);
     let mut calls = Vec::new();
     while let Some(due) = schedule.next().await.filter(|_| !is_over()) {
         let (connection, is_get) = (connection.clone(), calls.len() % 2 == 0);
         calls.push(spawn_local(async move {
-            let is_answered = request(&connection, is_get).await?;
-            anyhow::Ok((due.elapsed(), is_answered))
+            let has_succeeded = request(&connection, is_get).await?;
+            anyhow::Ok((due.elapsed(), has_succeeded))
         }));
     }
     schedule.stop();
@@ -101,22 +104,27 @@ async fn send(
 /// Whether a get or a put succeeded. A wrong value is an error.
 async fn request(connection: &Connection, is_get: bool) -> Result<bool> {
     if !is_get {
-        return Ok(connection.ask::<PutResponse>(Rpc::Put, &put()).await.is_ok());
+        return Ok(connection.unary::<PutResponse>(Rpc::Put, &put()).await.is_ok());
     }
     let get = RangeRequest { key: KEY, ..Default::default() };
-    let Ok(RangeResponse { kvs, .. }) = connection.ask(Rpc::Range, &get).await else {
+    let Ok(RangeResponse { kvs, .. }) = connection.unary(Rpc::Range, &get).await else {
         return Ok(false);
     };
-    ensure!(matches!(&kvs[..], [one] if one.value == VALUE), "a small get brought a wrong value");
+    ensure!(matches!(&kvs[..], [one] if one.value == VALUE), "a small get returned a wrong value");
     Ok(true)
 }
 
-/// Renews a lease until the load is over, and then once more; returns whether it has expired.
-async fn expires(connection: &Connection, id: i64, is_over: impl Fn() -> bool) -> bool {
+/// Renews a lease until the workload has finished, and then once more; returns whether it has
+/// expired.
+async fn keep_alive_or_expire(
+    connection: &Connection,
+    id: i64,
+    is_over: impl Fn() -> bool,
+) -> bool {
     let request = LeaseKeepAliveRequest { id };
     loop {
         let is_last = is_over();
-        match connection.ask::<LeaseKeepAliveResponse>(Rpc::LeaseKeepAlive, &request).await {
+        match connection.unary::<LeaseKeepAliveResponse>(Rpc::LeaseKeepAlive, &request).await {
             Ok(response) if response.ttl <= 0 => return true,
             // A lease whose last renewal fails is not known to be alive.
             outcome if is_last => return outcome.is_err(),

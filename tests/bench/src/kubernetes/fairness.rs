@@ -1,7 +1,7 @@
-//! Whether large lists delay small requests, end leases or cause elections.
+//! Measures whether large lists delay small requests, make leases expire or cause elections.
 //!
 //! The leader of three members serves the large requests and the [`Bystanders`], because it also
-//! keeps the leases and sends the heartbeats. Only one system runs at a time.
+//! manages the leases and sends the heartbeats. Only one system runs at a time.
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -15,43 +15,43 @@ use prost::Message;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::Sizes;
-use super::bystanders::{Bystanders, Experience};
-use super::objects::{PODS, below, count_for};
+use super::bystanders::{BystanderStats, Bystanders};
+use super::objects::{PODS, object_count_for, prefix_range};
 use super::store::{Store, Target, setup};
-use crate::client::{CALL_LIMIT, Rpc, framed};
+use crate::client::{CALL_TIMEOUT, Rpc, framed};
 use crate::cluster::{Programs, SYSTEMS};
 use crate::load::{block_on, quantile};
 use crate::meter::{self, memory_of};
 use crate::report::Unit;
 
 const LISTERS: usize = 10;
-/// The most bytes that the header of a response takes: its tag and length, and four numbers.
-const HEADER_MAX: usize = 2 + 4 * 11;
-/// The pause of a client before it tries again.
-const RETRY: Duration = Duration::from_millis(100);
-/// Longer than an election timeout, and than both systems take to write what they have confirmed.
-const PAUSE: Duration = Duration::from_secs(2);
+/// The maximum encoded size of a response header: its tag and length, and four numbers.
+const MAX_HEADER_BYTES: usize = 2 + 4 * 11;
+/// The delay before a client retries.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Longer than an election timeout, and than both systems take to flush acknowledged writes.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// The large requests of a load.
-struct Work {
+/// The number and total duration of the large requests.
+struct ListStats {
     completed: usize,
     failed: usize,
     time: Duration,
 }
 
-/// One load on one system.
-struct Outcome {
-    work: Work,
-    experience: Experience,
-    /// The highest memory of the member that served the requests.
+/// The results of the workload on one system.
+struct FairnessResult {
+    work: ListStats,
+    bystander_stats: BystanderStats,
+    /// The peak memory of the member that served the requests.
     memory: u64,
-    end: End,
+    leader_outcome: LeaderOutcome,
 }
 
-enum End {
-    /// The member passed the cap after this time.
+enum LeaderOutcome {
+    /// The leader exceeded the memory cap and was killed after this time.
     Killed(Duration),
-    /// The term grew by this number.
+    /// The leader survived, and the term grew by this number.
     Elections(u64),
 }
 
@@ -73,23 +73,23 @@ pub(super) fn measure(programs: &Programs, sizes: &Sizes) -> Result<String> {
     Ok(text)
 }
 
-/// After a kill, the latencies are those until then, and failures, leases and elections say nothing
-/// about the server.
-fn cells(outcome: &Outcome, sizes: &Sizes) -> [String; 7] {
-    let Outcome { work, experience, memory, end } = outcome;
-    let seconds = |time: &Duration| Unit::Time.show(time.as_secs_f64());
-    let [p99, longest] =
-        [0.99, 1.0].map(|share| Unit::Time.show(quantile(&experience.latency, share) / 1e3));
-    let (time, counts, memory) = match end {
-        End::Killed(time) => {
+/// Formats the cells of a row. If the leader was killed, the latencies cover only the time until
+/// then, and failures, expired leases and elections are omitted as meaningless.
+fn cells(outcome: &FairnessResult, sizes: &Sizes) -> [String; 7] {
+    let FairnessResult { work, bystander_stats, memory, leader_outcome } = outcome;
+    let seconds = |time: &Duration| Unit::Time.format(time.as_secs_f64());
+    let [p99, longest] = [0.99, 1.0]
+        .map(|fraction| Unit::Time.format(quantile(&bystander_stats.latency, fraction) / 1e3));
+    let (time, counts, memory) = match leader_outcome {
+        LeaderOutcome::Killed(time) => {
             let cap = sizes.cap_megabytes as f64 / 1e3;
             let memory = format!("over {cap} GB: killed after {}", seconds(time));
             (time, ["–"; 3].map(String::from), memory)
         }
-        End::Elections(elections) => {
-            let failed = work.failed + experience.failed;
-            let counts = [failed as u64, experience.expired_leases as u64, *elections];
-            (&work.time, counts.map(|count| count.to_string()), Unit::Bytes.show(*memory as f64))
+        LeaderOutcome::Elections(elections) => {
+            let failed = work.failed + bystander_stats.failed;
+            let counts = [failed as u64, bystander_stats.expired_leases as u64, *elections];
+            (&work.time, counts.map(|count| count.to_string()), Unit::Bytes.format(*memory as f64))
         }
     };
     let [failed, expired, elections] = counts;
@@ -97,77 +97,81 @@ fn cells(outcome: &Outcome, sizes: &Sizes) -> [String; 7] {
     [large, p99, longest, failed, expired, elections, memory]
 }
 
-fn lists(store: &mut Store, sizes: &Sizes) -> Result<Outcome> {
-    store.fill(count_for(sizes.list_megabytes as f64 * 1e6))?;
+fn lists(store: &mut Store, sizes: &Sizes) -> Result<FairnessResult> {
+    store.fill(object_count_for(sizes.list_megabytes as f64 * 1e6))?;
     let kvs: Vec<_> = store.objects.values().cloned().collect();
     let length = RangeResponse { count: kvs.len() as i64, kvs, ..Default::default() }.encoded_len();
-    observe(store, sizes.cap_megabytes * 1_000_000, |target, is_killed| {
+    run_with_bystanders(store, sizes.cap_megabytes * 1_000_000, |target, is_killed| {
         let (start, completed, failed) = (Instant::now(), Cell::new(0), Cell::new(0));
         let lister = async || {
-            let mut caller = target.connect().await?.caller(Rpc::Range)?;
+            let mut rpc_client = target.connect().await?.unary_client(Rpc::Range)?;
             while start.elapsed().as_secs() < sizes.list_seconds && !is_killed() {
-                let list = async { caller.send(framed(&below(PODS))).await?.discard().await };
-                match tokio::time::timeout(CALL_LIMIT, list).await.context("a list hangs")? {
+                let list =
+                    async { rpc_client.send(framed(&prefix_range(PODS))).await?.discard().await };
+                match tokio::time::timeout(CALL_TIMEOUT, list).await.context("a list hangs")? {
                     Ok(received) => {
-                        let is_right = (length..=length + HEADER_MAX).contains(&received);
-                        ensure!(is_right, "a list has {received} bytes, and its objects {length}");
+                        let is_correct = (length..=length + MAX_HEADER_BYTES).contains(&received);
+                        ensure!(
+                            is_correct,
+                            "a list has {received} bytes, and its objects {length}"
+                        );
                         completed.update(|count| count + 1);
                     }
                     Err(_) => {
                         failed.update(|count| count + 1);
-                        tokio::time::sleep(RETRY).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 }
             }
             Ok(())
         };
         block_on(try_join_all((0..LISTERS).map(|_| lister())))?;
-        Ok(Work { completed: completed.get(), failed: failed.get(), time: start.elapsed() })
+        Ok(ListStats { completed: completed.get(), failed: failed.get(), time: start.elapsed() })
     })
 }
 
-/// Runs `work` against the leader, beside the bystanders, and kills the leader if its memory passes
-/// `cap` bytes. `work` can ask whether this has happened.
-fn observe(
+/// Runs `work` against the leader, while the bystanders run, and kills the leader if its memory
+/// exceeds `cap` bytes. `work` can ask whether this has happened.
+fn run_with_bystanders(
     store: &mut Store,
     cap: u64,
-    work: impl FnOnce(&Target, &dyn Fn() -> bool) -> Result<Work>,
-) -> Result<Outcome> {
-    thread::sleep(PAUSE);
+    work: impl FnOnce(&Target, &dyn Fn() -> bool) -> Result<ListStats>,
+) -> Result<FairnessResult> {
+    thread::sleep(SETTLE_TIME);
     let leader = store.cluster.leader()?;
     let target = Target::plain(store.cluster.endpoints()[leader]);
     let process = store.cluster.processes()[leader];
     let id = Pid::from_raw(process.try_into()?).context("the leader has no process")?;
-    let first_term = term(store)?;
+    let first_term = max_term(store)?;
     let bystanders = Bystanders::prepare(&target)?;
     let (start, killed) = (Instant::now(), OnceLock::new());
     let sample = || {
         let memory = memory_of(process);
         if memory > cap && killed.set(start.elapsed()).is_ok() {
-            // This fails only if the process has already ended.
+            // This fails only if the process has already exited.
             let _ = kill_process(id, Signal::KILL);
         }
         memory
     };
-    let (memory, (experience, work)) = meter::highest(sample, || {
+    let (memory, (bystander_stats, work)) = meter::peak(sample, || {
         let is_killed = || killed.get().is_some();
-        meter::beside(|is_done| bystanders.run(is_done), || work(&target, &is_killed))
+        meter::with_background(|is_done| bystanders.run(is_done), || work(&target, &is_killed))
     });
-    let end = match killed.get() {
-        Some(time) => End::Killed(*time),
+    let leader_outcome = match killed.get() {
+        Some(time) => LeaderOutcome::Killed(*time),
         None => {
             store.cluster.check_running()?;
-            End::Elections(term(store)? - first_term)
+            LeaderOutcome::Elections(max_term(store)? - first_term)
         }
     };
-    Ok(Outcome { work: work?, experience: experience?, memory, end })
+    Ok(FairnessResult { work: work?, bystander_stats: bystander_stats?, memory, leader_outcome })
 }
 
 /// The highest term of all members.
-fn term(store: &Store) -> Result<u64> {
-    let mut highest = 0;
+fn max_term(store: &Store) -> Result<u64> {
+    let mut max = 0;
     for endpoint in store.cluster.endpoints() {
-        highest = highest.max(Target::plain(endpoint).status()?.raft_term);
+        max = max.max(Target::plain(endpoint).status()?.raft_term);
     }
-    Ok(highest)
+    Ok(max)
 }

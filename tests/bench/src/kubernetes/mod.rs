@@ -1,9 +1,9 @@
 //! The command `kubernetes`: both systems with objects of the sizes that Kubernetes stores.
 //!
-//! A [`store::StoreState`] is a cluster and a record of what it must contain, against which
-//! responses are checked. [`loads`] and [`front`] list the loads, [`sides`] runs each on etcd and
-//! then on Coracle, and [`table`] shows the figures. [`fairness`] measures small requests beside
-//! large ones. [`growth`] and [`capacity`] are commands of their own.
+//! A [`store::Store`] is a cluster and a model of what it must contain, against which responses are
+//! checked. [`loads`] and [`front`] list the workloads, [`store_pair`] runs each on etcd and then
+//! on Coracle, and [`table`] formats the results. [`fairness`] measures small requests during large
+//! ones. [`growth`] and [`capacity`] are separate commands.
 
 pub(crate) mod backup;
 mod bystanders;
@@ -14,8 +14,8 @@ pub(crate) mod growth;
 mod loads;
 mod maintenance;
 mod objects;
-mod sides;
 mod store;
+mod store_pair;
 pub(crate) mod table;
 mod watchers;
 
@@ -25,12 +25,12 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::cluster::Programs;
-use crate::{machine, report};
+use crate::{document, machine, report};
 pub(crate) use store::{guarded_put, puts};
 use table::Table;
 
 /// The sizes for which the report is written.
-const DEFAULT: Sizes =
+const DEFAULT_SIZES: Sizes =
     Sizes { objects: 20_000, list_megabytes: 300, list_seconds: 15, cap_megabytes: 1_500 };
 
 #[derive(clap::Args)]
@@ -40,12 +40,12 @@ pub(crate) struct Options {
     /// The h2load binary.
     #[arg(long, default_value = "h2load")]
     h2load: PathBuf,
-    /// Run only these groups of loads.
+    /// Run only these groups of workloads.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Group>,
     #[command(flatten)]
     sizes: Sizes,
-    /// The file that receives the report if all groups run with the default sizes.
+    /// The file to which the report is written if all groups run with the default sizes.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
@@ -53,27 +53,27 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::Args)]
 struct Sizes {
     /// Objects in the store. With fewer than the default, the numbers of requests shrink too.
-    #[arg(long, default_value_t = DEFAULT.objects)]
+    #[arg(long, default_value_t = DEFAULT_SIZES.objects)]
     objects: usize,
     /// Fairness: the size of the values that each client lists.
-    #[arg(long, default_value_t = DEFAULT.list_megabytes)]
+    #[arg(long, default_value_t = DEFAULT_SIZES.list_megabytes)]
     list_megabytes: u64,
-    /// Fairness: how long the clients begin new lists.
-    #[arg(long, default_value_t = DEFAULT.list_seconds)]
+    /// Fairness: for how many seconds the clients start new lists.
+    #[arg(long, default_value_t = DEFAULT_SIZES.list_seconds)]
     list_seconds: u64,
     /// Fairness: the member that serves the lists is killed when it has more memory than this.
-    #[arg(long, default_value_t = DEFAULT.cap_megabytes)]
+    #[arg(long, default_value_t = DEFAULT_SIZES.cap_megabytes)]
     cap_megabytes: u64,
 }
 
 impl Sizes {
     /// A number of requests or objects, reduced in proportion if the store is smaller than usual.
     fn scaled(&self, number: usize) -> usize {
-        (number * self.objects.min(DEFAULT.objects)).div_ceil(DEFAULT.objects)
+        (number * self.objects.min(DEFAULT_SIZES.objects)).div_ceil(DEFAULT_SIZES.objects)
     }
 }
 
-/// Loads that begin with new clusters.
+/// A group of workloads. Each group starts new clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Group {
     /// One member: writes, watches, lists and maintenance.
@@ -84,7 +84,7 @@ enum Group {
     Three,
     /// JSON, TLS and tokens.
     Front,
-    /// Small requests beside large lists.
+    /// Small requests during large lists.
     Fairness,
 }
 
@@ -95,7 +95,7 @@ impl Options {
             programs: programs.clone(),
             h2load: h2load.into(),
             only: Vec::new(),
-            sizes: DEFAULT,
+            sizes: DEFAULT_SIZES,
             output: output.into(),
         }
     }
@@ -112,8 +112,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         match group {
             _ if !only.is_empty() && !only.contains(group) => {}
             Group::Objects => loads::objects(programs, sizes, &mut table)?,
-            Group::Large => loads::large(programs, sizes, &mut table)?,
-            Group::Three => loads::three(programs, sizes, &mut table)?,
+            Group::Large => loads::large_values(programs, sizes, &mut table)?,
+            Group::Three => loads::three_members(programs, sizes, &mut table)?,
             Group::Front => {
                 front::json(programs, h2load, sizes, &mut table)?;
                 front::tls(programs, sizes, &mut table)?;
@@ -122,15 +122,13 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         }
     }
     let text = format!(
-        "- Machine: {}; clients and servers share it.\n\
-         - Load average before: {load_before}; after: {}.\n{table}{fairness}",
-        machine::description(),
+        "- Load average before: {load_before}; after: {}.\n{table}{fairness}",
         machine::load_average()
     );
-    println!("\n{text}");
-    if !only.is_empty() || *sizes != DEFAULT {
+    document::print(&text);
+    if !only.is_empty() || *sizes != DEFAULT_SIZES {
         println!("not written to {}: these are not the default loads", output.display());
         return Ok(());
     }
-    report::write(output, report::KUBERNETES, &text)
+    document::write(output, report::KUBERNETES, &text)
 }

@@ -1,4 +1,5 @@
-//! A cluster and the objects that it must contain: writes them, reads them and checks each answer.
+//! A cluster together with a model of its expected objects, against which reads and watch events
+//! are verified.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,14 +20,14 @@ use prost::Message;
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsConnector;
 
-use super::objects::{Generator, PODS, below, pod};
+use super::objects::{Generator, PODS, pod, prefix_range};
 use super::watchers::{Change, Watcher};
 use crate::client::{Connection, Rpc};
 use crate::cluster::{Cluster, Cores, Programs, QUOTA, Setup, System};
 use crate::load::block_on;
 
-/// Objects that one transaction creates.
-const BATCH: usize = 8;
+/// The number of objects that one transaction creates.
+const OBJECTS_PER_TXN: usize = 8;
 
 /// The settings of all members. Kubernetes' installers set this snapshot count.
 pub(super) fn setup() -> Setup {
@@ -54,34 +55,42 @@ impl Target {
     }
 
     /// Makes one call on a new connection.
-    pub(super) fn ask<R: Message + Default>(&self, rpc: Rpc, request: &impl Message) -> Result<R> {
-        block_on(async { self.connect().await?.ask(rpc, request).await })
+    pub(super) fn unary<R: Message + Default>(
+        &self,
+        rpc: Rpc,
+        request: &impl Message,
+    ) -> Result<R> {
+        block_on(async { self.connect().await?.unary(rpc, request).await })
     }
 
     pub(super) fn status(&self) -> Result<StatusResponse> {
-        self.ask(Rpc::Status, &StatusRequest {})
+        self.unary(Rpc::Status, &StatusRequest {})
     }
 }
 
 /// How updates are sent.
 #[derive(Clone, Copy)]
-pub(super) struct Updates {
+pub(super) struct UpdateOptions {
     /// Bytes per value; `None` gives 2 to 20 kB.
     pub(super) size: Option<usize>,
-    pub(super) at_once: usize,
-    /// The time from one request to the next, if they follow a timetable.
+    pub(super) concurrency: usize,
+    /// The time from one request to the next, if they are sent at a fixed rate.
     pub(super) interval: Option<Duration>,
-    /// Watchers of all objects, spread over the members.
+    /// The number of watchers of all objects, spread over the members.
     pub(super) watchers: usize,
 }
 
-impl Updates {
-    pub(super) const FAST: Updates =
-        Updates { size: None, at_once: 32, interval: None, watchers: 0 };
-    pub(super) const STEADY: Updates =
-        Updates { at_once: 1, interval: Some(Duration::from_millis(10)), ..Updates::FAST };
+impl UpdateOptions {
+    pub(super) const FAST: UpdateOptions =
+        UpdateOptions { size: None, concurrency: 32, interval: None, watchers: 0 };
+    pub(super) const STEADY: UpdateOptions = UpdateOptions {
+        concurrency: 1,
+        interval: Some(Duration::from_millis(10)),
+        ..UpdateOptions::FAST
+    };
 }
 
+/// A running cluster and the objects that it is expected to contain.
 pub(super) struct Store {
     pub(super) cluster: Cluster,
     /// The member that receives the requests; at first, the first one.
@@ -125,10 +134,10 @@ impl Store {
     pub(super) fn fill(&mut self, count: usize) -> Result<()> {
         let objects: Vec<(Bytes, Bytes)> =
             (0..count).map(|number| (pod(number), self.generator.value(None))).collect();
-        let requests = objects.chunks(BATCH).map(|batch| puts(batch.iter().cloned()));
+        let requests = objects.chunks(OBJECTS_PER_TXN).map(|batch| puts(batch.iter().cloned()));
         let revisions =
             block_on(async { transact(&self.target.connect().await?, requests, 8, None).await })?;
-        for (batch, revision) in objects.chunks(BATCH).zip(revisions) {
+        for (batch, revision) in objects.chunks(OBJECTS_PER_TXN).zip(revisions) {
             for (key, value) in batch {
                 self.record(key, value, revision);
             }
@@ -136,30 +145,30 @@ impl Store {
         Ok(())
     }
 
-    /// Updates `count` different objects of those that [`Store::fill`] has created.
-    pub(super) fn update(&mut self, count: usize, how: Updates) -> Result<()> {
+    /// Updates `count` distinct objects among those that [`Store::fill`] has created.
+    pub(super) fn update(&mut self, count: usize, options: UpdateOptions) -> Result<()> {
         let keys = self.generator.choose(count, self.objects.len());
-        self.write(&keys, how)
+        self.write(&keys, options)
     }
 
-    /// Creates or updates each of these different keys as Kubernetes does, and waits until each
+    /// Creates or updates each of these distinct keys as Kubernetes does, and waits until each
     /// watcher has received all changes.
-    pub(super) fn write(&mut self, keys: &[Bytes], how: Updates) -> Result<()> {
-        let values: Vec<Bytes> = keys.iter().map(|_| self.generator.value(how.size)).collect();
+    pub(super) fn write(&mut self, keys: &[Bytes], options: UpdateOptions) -> Result<()> {
+        let values: Vec<Bytes> = keys.iter().map(|_| self.generator.value(options.size)).collect();
         let requests = keys.iter().zip(&values).map(|(key, value)| {
             guarded_put(key, value, self.objects.get(key).map_or(0, |known| known.mod_revision))
         });
         let members = self.cluster.endpoints();
         let (revisions, watched) = block_on(async {
             let mut watchers = Vec::new();
-            for endpoint in members.iter().cycle().take(how.watchers) {
+            for endpoint in members.iter().cycle().take(options.watchers) {
                 // A follower may not have applied the last write yet, so the start is explicit.
                 let connection = Connection::open(*endpoint).await?;
                 let watcher = Watcher::open(&connection, PODS, self.revision + 1).await?;
                 watchers.push(watcher.receive(keys.len()));
             }
             let connection = self.target.connect().await?;
-            let writes = transact(&connection, requests, how.at_once, how.interval);
+            let writes = transact(&connection, requests, options.concurrency, options.interval);
             try_join(writes, try_join_all(watchers)).await
         })?;
         self.changes.clear();
@@ -168,11 +177,14 @@ impl Store {
             self.changes.push(change);
         }
         self.changes.sort();
-        ensure!(watched.iter().all(|seen| *seen == self.changes), "a watcher got wrong events");
+        ensure!(
+            watched.iter().all(|received| *received == self.changes),
+            "a watcher got wrong events"
+        );
         Ok(())
     }
 
-    /// Notes a put that the cluster has confirmed.
+    /// Records an acknowledged put in the model.
     fn record(&mut self, key: &Bytes, value: &Bytes, revision: i64) -> Change {
         let previous = self.objects.get(key);
         let object = KeyValue {
@@ -191,33 +203,33 @@ impl Store {
     }
 
     /// Reads each of these objects.
-    pub(super) fn get(&self, keys: &[Bytes], at_once: usize) -> Result<()> {
-        block_on(async { self.get_on(&self.target.connect().await?, keys, at_once).await })
+    pub(super) fn get(&self, keys: &[Bytes], concurrency: usize) -> Result<()> {
+        block_on(async { self.get_on(&self.target.connect().await?, keys, concurrency).await })
     }
 
-    /// Like [`Store::get`], on the caller's connection.
+    /// Like [`Store::get`], on the given connection.
     pub(super) async fn get_on(
         &self,
         connection: &Connection,
         keys: &[Bytes],
-        at_once: usize,
+        concurrency: usize,
     ) -> Result<()> {
         let get = async |key: &Bytes| {
             let request = RangeRequest { key: key.clone(), ..Default::default() };
-            let response: RangeResponse = connection.ask(Rpc::Range, &request).await?;
+            let response: RangeResponse = connection.unary(Rpc::Range, &request).await?;
             ensure!(response.kvs.iter().eq(self.objects.get(key)), "a wrong object for {key:?}");
             Ok(())
         };
-        stream::iter(keys).map(get).buffer_unordered(at_once).try_collect().await
+        stream::iter(keys).map(get).buffer_unordered(concurrency).try_collect().await
     }
 
-    /// Counts the objects so many times.
+    /// Counts the objects `times` times.
     pub(super) fn count(&self, times: usize) -> Result<()> {
-        let request = RangeRequest { count_only: true, ..below(PODS) };
+        let request = RangeRequest { count_only: true, ..prefix_range(PODS) };
         block_on(async {
             let connection = self.target.connect().await?;
             for _ in 0..times {
-                let RangeResponse { count, .. } = connection.ask(Rpc::Range, &request).await?;
+                let RangeResponse { count, .. } = connection.unary(Rpc::Range, &request).await?;
                 ensure!(count == self.objects.len() as i64, "{count} objects were counted");
             }
             Ok(())
@@ -226,30 +238,31 @@ impl Store {
 
     /// Lists all objects at one revision, in pages of `limit`; 0 means one page.
     pub(super) fn list(&self, limit: i64) -> Result<()> {
-        self.list_at(&self.target, RangeRequest { limit, ..below(PODS) })
+        self.list_at(&self.target, RangeRequest { limit, ..prefix_range(PODS) })
     }
 
-    /// Lists all objects at this member, beginning with this request for the first page.
+    /// Lists all objects from `target`; `request` is the request for the first page.
     pub(super) fn list_at(&self, target: &Target, mut request: RangeRequest) -> Result<()> {
         let mut expected = self.objects.values();
         block_on(async {
             let connection = target.connect().await?;
             loop {
-                let page: RangeResponse = connection.ask(Rpc::Range, &request).await?;
-                let left = expected.len();
-                let length = if request.limit == 0 { left } else { left.min(request.limit as _) };
+                let page: RangeResponse = connection.unary(Rpc::Range, &request).await?;
+                let remaining = expected.len();
+                let length =
+                    if request.limit == 0 { remaining } else { remaining.min(request.limit as _) };
                 let shape = (page.kvs.len(), page.count, page.more);
-                let wanted = (length, left as i64, length < left);
+                let expected_shape = (length, remaining as i64, length < remaining);
                 ensure!(
-                    shape == wanted,
-                    "a page has (keys, count, more) {shape:?}, not {wanted:?}"
+                    shape == expected_shape,
+                    "a page has (keys, count, more) {shape:?}, not {expected_shape:?}"
                 );
                 for (listed, known) in page.kvs.iter().zip(&mut expected) {
-                    let is_right = match request.keys_only {
+                    let is_correct = match request.keys_only {
                         true => *listed == KeyValue { value: Bytes::new(), ..known.clone() },
                         false => listed == known,
                     };
-                    ensure!(is_right, "a wrong object was listed in place of {:?}", known.key);
+                    ensure!(is_correct, "a wrong object was listed in place of {:?}", known.key);
                 }
                 let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(()) };
                 request.key = [&last.key[..], b"\0"].concat().into();
@@ -269,7 +282,8 @@ pub(crate) fn puts(pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> TxnReques
     TxnRequest { success: pairs.into_iter().map(put).collect(), ..Default::default() }
 }
 
-/// Kubernetes' write: puts the value if the key has this revision, and else reads the key.
+/// Kubernetes' compare-and-swap: puts the value if the key's mod revision is `revision`, and
+/// otherwise reads the key.
 pub(crate) fn guarded_put(key: &Bytes, value: &Bytes, revision: i64) -> TxnRequest {
     let unchanged = Compare {
         target: CompareTarget::Mod.into(),
@@ -285,11 +299,11 @@ pub(crate) fn guarded_put(key: &Bytes, value: &Bytes, revision: i64) -> TxnReque
     }
 }
 
-/// Sends transactions, of which each must succeed; returns their revisions in the same order.
+/// Sends transactions, each of which must succeed; returns their revisions in the same order.
 pub(super) async fn transact(
     connection: &Connection,
     requests: impl Iterator<Item = TxnRequest>,
-    at_once: usize,
+    concurrency: usize,
     interval: Option<Duration>,
 ) -> Result<Vec<i64>> {
     let start = Instant::now();
@@ -297,10 +311,10 @@ pub(super) async fn transact(
         if let Some(interval) = interval {
             sleep_until(start + interval * number).await;
         }
-        let response: TxnResponse = connection.ask(Rpc::Txn, &request).await?;
-        let is_done = response.succeeded && response.responses.len() == request.success.len();
-        ensure!(is_done, "a transaction did not succeed");
+        let response: TxnResponse = connection.unary(Rpc::Txn, &request).await?;
+        let has_succeeded = response.succeeded && response.responses.len() == request.success.len();
+        ensure!(has_succeeded, "a transaction did not succeed");
         Ok(response.header.context("a response without header")?.revision)
     };
-    stream::iter(requests.zip(0..)).map(send).buffered(at_once).try_collect().await
+    stream::iter(requests.zip(0..)).map(send).buffered(concurrency).try_collect().await
 }

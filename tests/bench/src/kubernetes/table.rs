@@ -1,20 +1,21 @@
-//! The figures of both systems as Markdown tables, in which bold type marks where etcd is better.
+//! Formats the results of both systems as Markdown tables, in which bold type marks where etcd is
+//! better.
 
 use std::fmt;
 
 use crate::cluster::SYSTEMS;
 use crate::meter::Usage;
-use crate::report::{Unit, is_etcd_better, marked, times_better};
+use crate::report::{Unit, bold_if, improvement_factor, is_etcd_better};
 
-/// A figure of which less is better, and how it is shown.
-pub(crate) struct Figure {
+/// A measured value, for which lower is better, and its formatted text.
+pub(crate) struct Metric {
     pub(crate) value: f64,
     pub(crate) text: String,
 }
 
-impl Figure {
-    pub(crate) fn new(unit: Unit, value: f64) -> Figure {
-        Figure { value, text: unit.show(value) }
+impl Metric {
+    pub(crate) fn new(unit: Unit, value: f64) -> Metric {
+        Metric { value, text: unit.format(value) }
     }
 }
 
@@ -22,63 +23,68 @@ impl Figure {
 #[derive(Default)]
 pub(crate) struct Table {
     loads: Vec<String>,
-    /// The loads for which etcd needs less CPU time.
-    behind: Vec<String>,
+    /// The workloads for which etcd needs less CPU time.
+    etcd_wins: Vec<String>,
     operations: Vec<String>,
-    figures: Vec<String>,
+    metrics: Vec<String>,
 }
 
 impl Table {
-    /// Adds what etcd and Coracle have used for a load.
-    pub(crate) fn add_load(&mut self, name: &str, usage: [Usage; 2]) {
-        let cpu = usage.map(|usage| Figure::new(Unit::Time, usage.mean_cpu()));
-        let memory = usage.map(|usage| Figure::new(Unit::Bytes, usage.memory as f64));
-        if is_behind(&cpu) {
-            self.behind.push(name.into());
+    /// Adds the resource usage of etcd and Coracle for a workload.
+    pub(crate) fn add_workload(&mut self, name: &str, usage: [Usage; 2]) {
+        let cpu = usage.map(|usage| Metric::new(Unit::Time, usage.mean_cpu()));
+        let memory = usage.map(|usage| Metric::new(Unit::Bytes, usage.memory as f64));
+        if is_etcd_lower(&cpu) {
+            self.etcd_wins.push(name.into());
         }
-        let cells = [pair(&cpu), ratio(&cpu), pair(&memory)];
+        let cells = [value_cells(&cpu), ratio_cell(&cpu), value_cells(&memory)];
         let row = format!("| {name} | {} |", cells.join(" | "));
         eprintln!("{row}");
         self.loads.push(row);
     }
 
-    /// Adds the processor time for one operation, and the 99th percentile of its latency.
-    pub(crate) fn add_operation(&mut self, name: &str, cpu: [Figure; 2], p99: [Figure; 2]) {
-        let row = format!("| {name} | {} | {} | {} |", pair(&cpu), ratio(&cpu), pair(&p99));
+    /// Adds the CPU time per operation, and the 99th percentile of its latency.
+    pub(crate) fn add_operation(&mut self, name: &str, cpu: [Metric; 2], p99: [Metric; 2]) {
+        let row = format!(
+            "| {name} | {} | {} | {} |",
+            value_cells(&cpu),
+            ratio_cell(&cpu),
+            value_cells(&p99)
+        );
         eprintln!("{row}");
         self.operations.push(row);
     }
 
-    /// Adds any other figure of etcd and Coracle.
-    pub(crate) fn add_figure(&mut self, name: String, figures: [Figure; 2]) {
-        let row = format!("| {name} | {} | {} |", pair(&figures), ratio(&figures));
+    /// Adds any other metric of etcd and Coracle.
+    pub(crate) fn add_metric(&mut self, name: String, metrics: [Metric; 2]) {
+        let row = format!("| {name} | {} | {} |", value_cells(&metrics), ratio_cell(&metrics));
         eprintln!("{row}");
-        self.figures.push(row);
+        self.metrics.push(row);
     }
 }
 
-fn is_behind([etcd, coracle]: &[Figure; 2]) -> bool {
+fn is_etcd_lower([etcd, coracle]: &[Metric; 2]) -> bool {
     is_etcd_better([etcd.value, coracle.value])
 }
 
-/// Two cells; etcd's is bold if it is visibly better.
-fn pair(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
-    let is_visible = is_behind(figures) && etcd.text != coracle.text;
-    format!("{} | {}", marked(etcd.text.clone(), is_visible), coracle.text)
+/// The cells of etcd and Coracle. etcd's is bold if it is better and the formatted values differ.
+fn value_cells(metrics @ [etcd, coracle]: &[Metric; 2]) -> String {
+    let is_visible = is_etcd_lower(metrics) && etcd.text != coracle.text;
+    format!("{} | {}", bold_if(etcd.text.clone(), is_visible), coracle.text)
 }
 
-fn ratio([etcd, coracle]: &[Figure; 2]) -> String {
-    times_better([etcd.value, coracle.value])
+fn ratio_cell([etcd, coracle]: &[Metric; 2]) -> String {
+    improvement_factor([etcd.value, coracle.value])
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [etcd, coracle] = SYSTEMS;
         if !self.loads.is_empty() {
-            let (behind, all) = (self.behind.len(), self.loads.len());
-            write!(f, "- {etcd} needs less CPU time in {behind} of {all} loads")?;
-            if behind > 0 {
-                write!(f, ": {}", self.behind.join("; "))?;
+            let (etcd_wins, all) = (self.etcd_wins.len(), self.loads.len());
+            write!(f, "- {etcd} needs less CPU time in {etcd_wins} of {all} loads")?;
+            if etcd_wins > 0 {
+                write!(f, ": {}", self.etcd_wins.join("; "))?;
             }
             writeln!(f, ".\n")?;
             writeln!(
@@ -96,9 +102,9 @@ impl fmt::Display for Table {
             )?;
             writeln!(f, "{}", self.operations.join("\n"))?;
         }
-        if !self.figures.is_empty() {
+        if !self.metrics.is_empty() {
             writeln!(f, "\n| | {etcd} | {coracle} | improvement |\n|---|--:|--:|--:|")?;
-            writeln!(f, "{}", self.figures.join("\n"))?;
+            writeln!(f, "{}", self.metrics.join("\n"))?;
         }
         Ok(())
     }
@@ -111,14 +117,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_load_in_which_etcd_is_better_is_named_and_marked() {
+    fn a_workload_in_which_etcd_is_better_is_listed_and_bold() {
         let usage = |runs, seconds| {
             let time = Duration::from_secs(seconds);
             Usage { runs, time, cpu: time, memory: 1 << 20 }
         };
         let mut table = Table::default();
-        table.add_load("get", [usage(1, 4), usage(2, 4)]);
-        table.add_load("hash", [usage(1, 1), usage(1, 4)]);
+        table.add_workload("get", [usage(1, 4), usage(2, 4)]);
+        table.add_workload("hash", [usage(1, 1), usage(1, 4)]);
         let text = table.to_string();
         assert!(text.contains("less CPU time in 1 of 2 loads: hash."), "{text}");
         assert!(text.contains("| get | 4.0 s | 2.0 s | 2.0 | 1.0 MiB | 1.0 MiB |"), "{text}");

@@ -1,4 +1,5 @@
-//! Watchers of a prefix with previous values, as Kubernetes has them, and loads that resume them.
+//! Prefix watchers with `prev_kv`, as Kubernetes uses them, and workloads that resume them from an
+//! old revision.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -9,15 +10,16 @@ use futures_util::future::try_join_all;
 use h2::SendStream;
 use prost::Message;
 
-use super::objects::{PODS, below};
+use super::objects::{PODS, prefix_range};
 use super::store::{Store, puts, transact};
-use crate::client::{CALL_LIMIT, Connection, Messages, Rpc, framed};
+use crate::client::{CALL_TIMEOUT, Connection, Messages, Rpc, framed};
 use crate::load::block_on;
 
-/// Kinds of objects that rarely change. An API server has one watch for each.
+/// The number of object kinds that rarely change. An API server has one watch for each.
 pub(super) const QUIET_KINDS: usize = 60;
 
-/// What is compared of an event. It has no bytes, because those would keep each response in memory.
+/// The fields of an event that are verified. It holds no `Bytes`, because they would keep each
+/// response in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Change {
     revision: i64,
@@ -33,9 +35,9 @@ impl Change {
     }
 }
 
-/// One watch on a stream of its own.
+/// One watch on a dedicated stream.
 pub(super) struct Watcher {
-    /// Dropping it would end the watch.
+    /// The request half of the stream. Dropping it would cancel the watch.
     _requests: SendStream<Bytes>,
     responses: Messages,
 }
@@ -43,7 +45,7 @@ pub(super) struct Watcher {
 impl Watcher {
     /// Watches a prefix from this revision on; returns when the server has confirmed the watch.
     pub(super) async fn open(connection: &Connection, prefix: &str, from: i64) -> Result<Watcher> {
-        let range = below(prefix);
+        let range = prefix_range(prefix);
         let create = RequestUnion::CreateRequest(WatchCreateRequest {
             key: range.key,
             range_end: range.range_end,
@@ -58,7 +60,7 @@ impl Watcher {
         Ok(watcher)
     }
 
-    /// Waits for at least so many events, and ends the watch.
+    /// Waits for at least `events` events, and cancels the watch.
     pub(super) async fn receive(mut self, events: usize) -> Result<Vec<Change>> {
         let mut changes = Vec::with_capacity(events);
         while changes.len() < events {
@@ -71,7 +73,7 @@ impl Watcher {
     }
 
     async fn next(&mut self) -> Result<WatchResponse> {
-        let message = tokio::time::timeout(CALL_LIMIT, self.responses.next())
+        let message = tokio::time::timeout(CALL_TIMEOUT, self.responses.next())
             .await
             .context("events are missing")??;
         let response = WatchResponse::decode(message.context("the server ended a watch")?)?;
@@ -80,18 +82,18 @@ impl Watcher {
     }
 }
 
-/// The revision of the first of the last updates.
-fn first_update(store: &Store) -> Result<i64> {
+/// The first revision of the most recent batch of updates.
+fn first_update_revision(store: &Store) -> Result<i64> {
     Ok(store.changes.first().context("nothing was updated")?.revision)
 }
 
-/// One watcher receives the last updates from the history.
+/// One watcher catches up on the most recent batch of updates from the history.
 pub(super) fn catch_up(store: &Store) -> Result<()> {
     block_on(async {
         let connection = store.target.connect().await?;
-        let watcher = Watcher::open(&connection, PODS, first_update(store)?).await?;
-        let seen = watcher.receive(store.changes.len()).await?;
-        ensure!(seen == store.changes, "a watcher got wrong events");
+        let watcher = Watcher::open(&connection, PODS, first_update_revision(store)?).await?;
+        let received = watcher.receive(store.changes.len()).await?;
+        ensure!(received == store.changes, "a watcher got wrong events");
         Ok(())
     })
 }
@@ -100,7 +102,7 @@ fn quiet_kind(number: usize) -> String {
     format!("/registry/kind{number}/")
 }
 
-/// Puts one key of each quiet kind. Its event shows that a watcher has passed the history.
+/// Puts one key of each quiet kind. Its event shows that a watcher has caught up.
 pub(super) fn touch_quiet_kinds(store: &Store) -> Result<()> {
     let keys = (0..QUIET_KINDS).map(|number| Bytes::from(quiet_kind(number) + "a"));
     let request = puts(keys.map(|key| (key, Bytes::new())));
@@ -109,10 +111,10 @@ pub(super) fn touch_quiet_kinds(store: &Store) -> Result<()> {
     })
 }
 
-/// A watcher of each quiet kind resumes before the last updates, which do not concern it.
-/// [`touch_quiet_kinds`] must have been the next write after these.
+/// Resumes one watcher per quiet kind from the start of the most recent batch of updates, none of
+/// which match its prefix. [`touch_quiet_kinds`] must have been the first write after that batch.
 pub(super) fn resume_quiet_kinds(store: &Store) -> Result<()> {
-    let from = first_update(store)?;
+    let from = first_update_revision(store)?;
     let touch = [Change { revision: store.revision + 1, size: 0, previous: None }];
     block_on(async {
         let connection = store.target.connect().await?;
@@ -121,7 +123,7 @@ pub(super) fn resume_quiet_kinds(store: &Store) -> Result<()> {
             watchers.push(Watcher::open(&connection, &quiet_kind(number), from).await?.receive(1));
         }
         let watched = try_join_all(watchers).await?;
-        ensure!(watched.iter().all(|seen| *seen == touch), "a watcher got wrong events");
+        ensure!(watched.iter().all(|received| *received == touch), "a watcher got wrong events");
         Ok(())
     })
 }

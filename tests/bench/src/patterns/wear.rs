@@ -1,4 +1,4 @@
-//! Counts the bytes that reach a block device, including the file system's journal.
+//! Measures disk wear: the bytes written to a block device, including the file system's journal.
 //!
 //! Each member has an ext4 file system of its own on a loop device, which needs root.
 
@@ -15,57 +15,57 @@ use super::on_both;
 use crate::client::{Connection, Rpc};
 use crate::cluster::{Cluster, Cores, Programs, System};
 use crate::kubernetes::puts;
-use crate::kubernetes::table::{Figure, Table};
+use crate::kubernetes::table::{Metric, Table};
 use crate::load::block_on;
 use crate::report::two_digits;
 
 const VOLUME_BYTES: u64 = 1 << 30;
 const SECTOR_BYTES: u64 = 512;
 /// After this time without requests, both systems have written everything.
-const SETTLE: Duration = Duration::from_secs(7);
-const IDLE: Duration = Duration::from_secs(15);
+const SETTLE_TIME: Duration = Duration::from_secs(7);
+const IDLE_TIME: Duration = Duration::from_secs(15);
 
 /// A mounted file system. Dropping it unmounts and deletes it.
 pub(super) struct Volume {
-    /// Their folder is the mount point.
+    /// The data directory of these programs is the mount point.
     programs: Programs,
 }
 
 impl Volume {
     pub(super) fn mount(programs: &Programs, system: System) -> Result<Volume> {
-        let programs = programs.inside(&format!("volume-{system:?}"));
-        let image = programs.folder().with_extension("img");
-        fs::create_dir_all(programs.folder())?;
+        let programs = programs.with_subdir(&format!("volume-{system:?}"));
+        let image = programs.dir().with_extension("img");
+        fs::create_dir_all(programs.dir())?;
         File::create(&image)?.set_len(VOLUME_BYTES)?;
         // Otherwise the kernel would initialise the file system during the measurement.
-        let eager = "-Elazy_itable_init=0,lazy_journal_init=0";
-        let mounted = run(Command::new("mkfs.ext4").args(["-q", "-b4096", eager]).arg(&image))
-            .and_then(|()| {
-                run(Command::new("mount").arg("-oloop").arg(&image).arg(programs.folder()))
-            });
+        let no_lazy_init = "-Elazy_itable_init=0,lazy_journal_init=0";
+        let mounted = run(Command::new("mkfs.ext4")
+            .args(["-q", "-b4096", no_lazy_init])
+            .arg(&image))
+        .and_then(|()| run(Command::new("mount").arg("-oloop").arg(&image).arg(programs.dir())));
         let volume = mounted.map(|()| Volume { programs });
         // The loop device keeps the file's content until it is unmounted.
         fs::remove_file(image)?;
         volume
     }
 
-    /// The bytes that the device has written, once it has all that the page cache holds.
+    /// The bytes that the device has written, after flushing the page cache.
     fn written(&self) -> Result<u64> {
-        let folder = File::open(self.programs.folder())?;
-        run(Command::new("sync").arg("-f").arg(self.programs.folder()))?;
-        let device = folder.metadata()?.dev();
+        let dir = File::open(self.programs.dir())?;
+        run(Command::new("sync").arg("-f").arg(self.programs.dir()))?;
+        let device = dir.metadata()?.dev();
         let major = rustix::fs::major(device);
         let minor = rustix::fs::minor(device);
-        let figures = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat"))?;
-        let sectors = figures.split_whitespace().nth(6).context("no count of written sectors")?;
+        let stat = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat"))?;
+        let sectors = stat.split_whitespace().nth(6).context("no count of written sectors")?;
         Ok(sectors.parse::<u64>()? * SECTOR_BYTES)
     }
 }
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        if let Err(error) = run(Command::new("umount").arg("-l").arg(self.programs.folder())) {
-            eprintln!("{} is still mounted: {error:#}", self.programs.folder().display());
+        if let Err(error) = run(Command::new("umount").arg("-l").arg(self.programs.dir())) {
+            eprintln!("{} is still mounted: {error:#}", self.programs.dir().display());
         }
     }
 }
@@ -77,32 +77,32 @@ fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Gives both systems the same writes at the same time.
+/// Sends both systems the same writes simultaneously, and adds the bytes written to `table`.
 pub(super) fn measure(volumes: &[Volume; 2], table: &mut Table) -> Result<()> {
     let clusters = on_both(|it| Cluster::start(&volumes[it as usize].programs, it, 1, Cores::All))?;
-    for part in 0..12 {
-        write(&clusters, (0..100).map(|number| format!("/pods/{part}/{number}")), 3_000)?;
+    for batch in 0..12 {
+        write(&clusters, (0..100).map(|number| format!("/pods/{batch}/{number}")), 3_000)?;
     }
-    std::thread::sleep(SETTLE);
+    std::thread::sleep(SETTLE_TIME);
     let mut before = on_both(|system| volumes[system as usize].written())?;
     let mut add_row = |name: &str, writes: u32| {
-        let figures = on_both(|system| {
+        let metrics = on_both(|system| {
             let now = volumes[system as usize].written()?;
             let bytes = now - std::mem::replace(&mut before[system as usize], now);
             let value = bytes as f64 / f64::from(writes);
-            Ok(Figure { value, text: format!("{} kB", two_digits(value / 1e3)) })
+            Ok(Metric { value, text: format!("{} kB", two_digits(value / 1e3)) })
         });
-        figures.map(|figures| table.add_figure(format!("bytes to the disk {name}"), figures))
+        metrics.map(|metrics| table.add_metric(format!("bytes to the disk {name}"), metrics))
     };
-    std::thread::sleep(IDLE);
-    add_row(&format!("in {} s without requests", IDLE.as_secs()), 1)?;
+    std::thread::sleep(IDLE_TIME);
+    add_row(&format!("in {} s without requests", IDLE_TIME.as_secs()), 1)?;
     for (per_second, writes) in [(4, 80), (1, 20)] {
         for number in 0..writes {
             let size = if number % 10 == 0 { 2_500 } else { 500 };
             write(&clusters, [format!("/leases/{}", number % 8)], size)?;
             std::thread::sleep(Duration::from_secs(1) / per_second);
         }
-        std::thread::sleep(SETTLE);
+        std::thread::sleep(SETTLE_TIME);
         add_row(&format!("for a write of 0.7 kB, {per_second} a second"), writes)?;
     }
     Ok(())
@@ -115,7 +115,7 @@ fn write(clusters: &[Cluster], keys: impl IntoIterator<Item = String>, size: usi
     block_on(async {
         for cluster in clusters {
             let connection = Connection::open(cluster.endpoints()[0]).await?;
-            connection.ask::<TxnResponse>(Rpc::Txn, &request).await?;
+            connection.unary::<TxnResponse>(Rpc::Txn, &request).await?;
         }
         Ok(())
     })

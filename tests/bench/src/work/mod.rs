@@ -1,5 +1,5 @@
-//! What a huge deletion, a revocation, many expiries and a change of leader cost three members,
-//! and how long small requests wait meanwhile.
+//! The command `work`: the cost to three members of a bulk deletion, a lease revocation, mass lease
+//! expiry and a leader change, and the latency of small requests meanwhile.
 
 mod probe;
 
@@ -22,13 +22,14 @@ use crate::client::{Connection, Rpc, framed};
 use crate::cluster::{Cluster, Cores, Programs, System};
 use crate::load::block_on;
 use crate::report::{self, Unit};
-use crate::{machine, meter};
+use crate::{document, meter};
 
 const PUTS_PER_TXN: u64 = 125;
 const LONG_TTL: i64 = 3_600;
-/// The members flush a deletion, and a new leader visits its leases, after they have answered.
-const AFTERMATH: Duration = Duration::from_secs(8);
-const HEAD: &str = "| work | system | time | CPU time | peak memory | longest get | put | \
+/// How long CPU time and memory are still measured after the response: the members flush a
+/// deletion, and a new leader scans its leases, only after they have responded.
+const SETTLE_TIME: Duration = Duration::from_secs(8);
+const TABLE_HEADER: &str = "| work | system | time | CPU time | peak memory | longest get | put | \
                     renewal | failed puts | unplanned elections | lost leases |\n\
                     |---|---|---|---|---|---|---|---|---|---|---|\n";
 
@@ -36,49 +37,51 @@ const HEAD: &str = "| work | system | time | CPU time | peak memory | longest ge
 pub(crate) struct Options {
     #[command(flatten)]
     programs: Programs,
-    /// Keys or leases with which both systems are measured; 0 leaves that out.
+    /// The number of keys or leases for the runs of both systems; 0 skips these runs.
     #[arg(long, default_value_t = 100_000)]
     size: u64,
-    /// Those with which only Coracle is measured.
+    /// The number of keys or leases for an additional run of Coracle alone.
     #[arg(long, default_value_t = 1_000_000)]
     large_size: u64,
-    /// Measure only this work.
+    /// Measure only this operation.
     #[arg(long)]
-    only: Option<Work>,
-    /// The document that gets the table.
+    only: Option<BulkOperation>,
+    /// The document to which the table is written.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Work {
+enum BulkOperation {
     Deletion,
     Revocation,
     Expiry,
     Leader,
 }
 
-/// A member, as its status describes it.
+/// The relevant fields of a member's status response.
 #[derive(Clone, Copy)]
-struct Member {
+struct MemberStatus {
     endpoint: SocketAddr,
     id: u64,
-    leads: bool,
+    is_leader: bool,
     term: u64,
 }
 
 pub(crate) fn main(options: &Options) -> Result<()> {
     options.programs.prepare()?;
-    let mut table = HEAD.to_owned();
+    let mut table = TABLE_HEADER.to_owned();
     let runs = [
         (System::Etcd, options.size),
         (System::Coracle, options.size),
         (System::Coracle, options.large_size),
     ];
-    for work in Work::value_variants().iter().filter(|it| options.only.is_none_or(|w| w == **it)) {
+    for operation in
+        BulkOperation::value_variants().iter().filter(|it| options.only.is_none_or(|w| w == **it))
+    {
         for (system, size) in runs.into_iter().filter(|(_, size)| *size > 0) {
             let cluster = Cluster::start(&options.programs, system, 3, Cores::All)?;
-            let row = measure(&cluster, *work, size)?;
+            let row = measure(&cluster, *operation, size)?;
             eprintln!("{row}");
             writeln!(table, "{row}")?;
         }
@@ -86,79 +89,78 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     println!("\n{table}");
     match options.only {
         Some(_) => Ok(()),
-        None => {
-            let text = format!("- Machine: {}.\n\n{table}", machine::description());
-            report::write(&options.output, report::WORK, &text)
-        }
+        None => document::write(&options.output, report::WORK, &table),
     }
 }
 
-/// Returns a row of the table.
-fn measure(cluster: &Cluster, work: Work, size: u64) -> Result<String> {
-    let leader = |members: &[Member]| members.iter().copied().find(|it| it.leads);
-    let filled = leader(&members(cluster)?).context("no leader")?;
-    block_on(prepare(filled.endpoint, work, size))?;
+/// Runs one bulk operation under load, and returns its table row.
+fn measure(cluster: &Cluster, operation: BulkOperation, size: u64) -> Result<String> {
+    let leader = |members: &[MemberStatus]| members.iter().copied().find(|it| it.is_leader);
+    let initial_leader = leader(&members(cluster)?).context("no leader")?;
+    block_on(prepare(initial_leader.endpoint, operation, size))?;
     let before = members(cluster)?;
     let leader = leader(&before).context("no leader")?;
-    let successor = before.iter().copied().find(|it| !it.leads).context("no follower")?;
-    let probed = if work == Work::Leader { successor } else { leader };
+    let successor = before.iter().copied().find(|it| !it.is_leader).context("no follower")?;
+    let probed = if operation == BulkOperation::Leader { successor } else { leader };
     let is_done = AtomicBool::new(false);
     let endpoints = cluster.endpoints();
-    let (usage, waits, failed) = thread::scope(|scope| {
-        let load = scope.spawn(|| probe::load(&endpoints, &is_done));
+    let (usage, latencies, failed) = thread::scope(|scope| {
+        let load = scope.spawn(|| probe::background_puts(&endpoints, &is_done));
         let probe = scope.spawn(|| probe::run(probed.endpoint, &is_done));
         thread::sleep(Duration::from_millis(200));
-        let carry_out = || block_on(carry_out(leader.endpoint, work, size, successor.id));
-        let usage = meter::measure(&cluster.roster(), AFTERMATH, carry_out);
+        let execute = || block_on(execute(leader.endpoint, operation, size, successor.id));
+        let usage = meter::measure(&cluster.pids(), SETTLE_TIME, execute);
         is_done.store(true, Ordering::Relaxed);
-        let waits = probe.join().map_err(|_| anyhow!("the probe has panicked"))??;
-        anyhow::Ok((usage?, waits, load.join().map_err(|_| anyhow!("the load has panicked"))??))
+        let latencies = probe.join().map_err(|_| anyhow!("the probe has panicked"))??;
+        anyhow::Ok((usage?, latencies, load.join().map_err(|_| anyhow!("the load has panicked"))??))
     })?;
     let term = members(cluster)?.iter().map(|member| member.term).max().unwrap_or_default();
-    let elections = (term - leader.term).saturating_sub(u64::from(work == Work::Leader));
-    let name = match work {
-        Work::Deletion => format!("delete {size} keys"),
-        Work::Revocation => format!("revoke a lease with {size} keys"),
-        Work::Expiry => format!("{size} leases expire"),
-        Work::Leader => format!("change the leader of {size} leases"),
+    let elections =
+        (term - leader.term).saturating_sub(u64::from(operation == BulkOperation::Leader));
+    let name = match operation {
+        BulkOperation::Deletion => format!("delete {size} keys"),
+        BulkOperation::Revocation => format!("revoke a lease with {size} keys"),
+        BulkOperation::Expiry => format!("{size} leases expire"),
+        BulkOperation::Leader => format!("change the leader of {size} leases"),
     };
-    let time = |time: Duration| Unit::Time.show(time.as_secs_f64());
-    let memory = Unit::Bytes.show(usage.memory as f64 / 3.0);
+    let time = |time: Duration| Unit::Time.format(time.as_secs_f64());
+    let memory = Unit::Bytes.format(usage.memory as f64 / 3.0);
     let [took, cpu, get, put, renewal] =
-        [usage.time, usage.cpu, waits.get, waits.put, waits.renewal].map(time);
-    let (system, lost) = (cluster.system(), u8::from(waits.has_lost_lease));
+        [usage.time, usage.cpu, latencies.get, latencies.put, latencies.renewal].map(time);
+    let (system, lost) = (cluster.system(), u8::from(latencies.has_lost_lease));
     Ok(format!(
         "| {name} | {system} | {took} | {cpu} | {memory} | {get} | {put} | {renewal} | \
          {failed} | {elections} | {lost} |"
     ))
 }
 
-fn members(cluster: &Cluster) -> Result<Vec<Member>> {
-    let ask = async |endpoint| {
+fn members(cluster: &Cluster) -> Result<Vec<MemberStatus>> {
+    let status_of = async |endpoint| {
         let connection = Connection::open(endpoint).await?;
-        let status: pb::StatusResponse = connection.ask(Rpc::Status, &pb::StatusRequest {}).await?;
+        let status: pb::StatusResponse =
+            connection.unary(Rpc::Status, &pb::StatusRequest {}).await?;
         let id = status.header.context("a status without a header")?.member_id;
-        Ok(Member { endpoint, id, leads: status.leader == id, term: status.raft_term })
+        Ok(MemberStatus { endpoint, id, is_leader: status.leader == id, term: status.raft_term })
     };
-    cluster.endpoints().into_iter().map(|endpoint| block_on(ask(endpoint))).collect()
+    cluster.endpoints().into_iter().map(|endpoint| block_on(status_of(endpoint))).collect()
 }
 
 /// Creates the keys or leases, and returns when the members have stored them.
-async fn prepare(endpoint: SocketAddr, work: Work, size: u64) -> Result<()> {
+async fn prepare(endpoint: SocketAddr, operation: BulkOperation, size: u64) -> Result<()> {
     let connection = Connection::open(endpoint).await?;
     let grant = |id: u64, ttl| framed(&pb::LeaseGrantRequest { id: id as i64, ttl });
-    match work {
-        Work::Deletion | Work::Revocation => {
-            connection.caller(Rpc::LeaseGrant)?.call(grant(1, LONG_TTL)).await?;
-            let lease = i64::from(work == Work::Revocation);
+    match operation {
+        BulkOperation::Deletion | BulkOperation::Revocation => {
+            connection.unary_client(Rpc::LeaseGrant)?.call(grant(1, LONG_TTL)).await?;
+            let lease = i64::from(operation == BulkOperation::Revocation);
             let puts = move |part| puts(part, size, lease);
-            repeat(&connection, Rpc::Txn, size.div_ceil(PUTS_PER_TXN), 8, puts).await?;
+            send_all(&connection, Rpc::Txn, size.div_ceil(PUTS_PER_TXN), 8, puts).await?;
         }
-        Work::Leader => {
+        BulkOperation::Leader => {
             let grant = move |number| grant(number + 1, LONG_TTL);
-            repeat(&connection, Rpc::LeaseGrant, size, 500, grant).await?;
+            send_all(&connection, Rpc::LeaseGrant, size, 500, grant).await?;
         }
-        Work::Expiry => return grant_expiring(&connection, size).await,
+        BulkOperation::Expiry => return grant_expiring(&connection, size).await,
     }
     sleep(Duration::from_secs(3)).await;
     Ok(())
@@ -174,43 +176,45 @@ fn puts(part: u64, size: u64, lease: i64) -> Bytes {
     framed(&pb::TxnRequest { success, ..Default::default() })
 }
 
-/// Grants leases that end within the same two seconds, and returns at their beginning. The key
-/// `last` has a lease that ends after them.
+/// Grants leases that all expire within the same two seconds, and returns when that window starts.
+/// The lease of the key `last` expires after all of them.
 async fn grant_expiring(connection: &Connection, size: u64) -> Result<()> {
     // Random IDs would make the grants slower as the store grows.
     let grant = |number, ttl| framed(&pb::LeaseGrantRequest { id: number as i64 + 2, ttl });
-    let began = Instant::now();
-    repeat(connection, Rpc::LeaseGrant, size / 50, 500, move |number| {
+    let started = Instant::now();
+    send_all(connection, Rpc::LeaseGrant, size / 50, 500, move |number| {
         grant(size + number, LONG_TTL)
     })
     .await?;
-    // A fiftieth has taken this long, and the rest may be granted half as fast.
-    let end = Instant::now() + began.elapsed() * 110 + Duration::from_secs(5);
-    let left = move || end.saturating_duration_since(Instant::now()).as_secs() as i64 + 1;
-    repeat(connection, Rpc::LeaseGrant, size, 500, move |number| grant(number, left())).await?;
-    ensure!(left() > 2, "the grants have become slower, and took too long");
-    let last = pb::LeaseGrantRequest { id: 1, ttl: left() + 2 };
-    connection.ask::<()>(Rpc::LeaseGrant, &last).await?;
+    // Estimates the duration of the grants from that of a fiftieth of them, allowing for half the
+    // rate.
+    let end = Instant::now() + started.elapsed() * 110 + Duration::from_secs(5);
+    let remaining_ttl = move || end.saturating_duration_since(Instant::now()).as_secs() as i64 + 1;
+    send_all(connection, Rpc::LeaseGrant, size, 500, move |number| grant(number, remaining_ttl()))
+        .await?;
+    ensure!(remaining_ttl() > 2, "the grants have become slower, and took too long");
+    let last = pb::LeaseGrantRequest { id: 1, ttl: remaining_ttl() + 2 };
+    connection.unary::<()>(Rpc::LeaseGrant, &last).await?;
     let put = pb::PutRequest { key: "last".into(), lease: last.id, ..Default::default() };
-    connection.ask::<()>(Rpc::Put, &put).await?;
+    connection.unary::<()>(Rpc::Put, &put).await?;
     tokio::time::sleep_until(end.into()).await;
     Ok(())
 }
 
-/// Makes `count` calls, `width` at a time.
-async fn repeat(
+/// Sends `count` requests, `concurrency` at a time.
+async fn send_all(
     connection: &Connection,
     rpc: Rpc,
     count: u64,
-    width: usize,
+    concurrency: usize,
     request: impl Fn(u64) -> Bytes + Copy + Send + 'static,
 ) -> Result<()> {
     let mut clients = JoinSet::new();
-    for first in 0..width as u64 {
-        let mut caller = connection.caller(rpc)?;
+    for first in 0..concurrency as u64 {
+        let mut rpc_client = connection.unary_client(rpc)?;
         clients.spawn(async move {
-            for number in (first..count).step_by(width) {
-                caller.call(request(number)).await?;
+            for number in (first..count).step_by(concurrency) {
+                rpc_client.call(request(number)).await?;
             }
             anyhow::Ok(())
         });
@@ -218,32 +222,38 @@ async fn repeat(
     clients.join_all().await.into_iter().collect()
 }
 
-async fn carry_out(leader: SocketAddr, work: Work, size: u64, successor: u64) -> Result<()> {
+async fn execute(
+    leader: SocketAddr,
+    operation: BulkOperation,
+    size: u64,
+    successor: u64,
+) -> Result<()> {
     let connection = Connection::open(leader).await?;
     let count = async |key: &'static str, end: &'static str| {
         let (key, range_end) = (key.into(), end.into());
         let range = pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
-        connection.ask::<pb::RangeResponse>(Rpc::Range, &range).await.map(|found| found.count)
+        connection.unary::<pb::RangeResponse>(Rpc::Range, &range).await.map(|found| found.count)
     };
-    match work {
-        Work::Deletion => {
+    match operation {
+        BulkOperation::Deletion => {
             let (key, range_end) = ("/old/".into(), "/old0".into());
             let delete = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
-            let answer: pb::DeleteRangeResponse = connection.ask(Rpc::DeleteRange, &delete).await?;
-            ensure!(answer.deleted as u64 == size, "{} keys were deleted", answer.deleted);
+            let response: pb::DeleteRangeResponse =
+                connection.unary(Rpc::DeleteRange, &delete).await?;
+            ensure!(response.deleted as u64 == size, "{} keys were deleted", response.deleted);
         }
-        Work::Revocation => {
-            connection.ask::<()>(Rpc::LeaseRevoke, &pb::LeaseRevokeRequest { id: 1 }).await?;
+        BulkOperation::Revocation => {
+            connection.unary::<()>(Rpc::LeaseRevoke, &pb::LeaseRevokeRequest { id: 1 }).await?;
             ensure!(count("/old/", "/old0").await? == 0, "the lease's keys are still there");
         }
-        Work::Expiry => {
+        BulkOperation::Expiry => {
             while count("last", "").await? > 0 {
                 sleep(Duration::from_millis(100)).await;
             }
         }
-        Work::Leader => {
+        BulkOperation::Leader => {
             let request = pb::MoveLeaderRequest { target_id: successor };
-            connection.ask::<()>(Rpc::MoveLeader, &request).await?;
+            connection.unary::<()>(Rpc::MoveLeader, &request).await?;
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! The command `backup`: what a continuous backup costs three members, how large it is, and how
+//! The command `backup`: the overhead of a continuous backup on three members, its size, and how
 //! long restores take.
 
-mod distance;
+mod remote;
 mod size;
 
 use std::io::{Read, Write};
@@ -16,15 +16,15 @@ use rustix::process::Signal;
 
 use super::growth::evict;
 use super::maintenance::run_utility;
-use super::objects::count_for;
-use super::store::{Store, Updates, setup};
+use super::objects::object_count_for;
+use super::store::{Store, UpdateOptions, setup};
 use crate::cluster::{self, Cluster, Programs, Setup, System};
-use crate::load::{self, Load, Operation};
+use crate::load::{self, Operation, Workload};
 use crate::overhead::{self, Variant};
 use crate::report::{self, Unit};
-use crate::{machine, meter, process};
+use crate::{document, meter, process};
 
-const STEADY_PUTS: Load = Load {
+const STEADY_PUTS: Workload = Workload {
     operation: Operation::Put,
     clients: 200,
     connections: 10,
@@ -34,11 +34,12 @@ const STEADY_PUTS: Load = Load {
     keys: 100_000,
     value_size: 256,
 };
-/// The time after a load in which a member writes its state.
-const SETTLE: Duration = Duration::from_millis(200);
-/// A turn has two uploads, of which the second follows the load.
-const LOAD: Load = Load { rate: None, length: Duration::from_millis(7_500), ..STEADY_PUTS };
-const DEFAULT: [f64; 2] = [1.0, 10.0];
+/// The time after a workload for a member to flush its state.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
+/// The measured workload. Each run covers two uploads, the second of which happens after the
+/// workload.
+const LOAD: Workload = Workload { rate: None, length: Duration::from_millis(7_500), ..STEADY_PUTS };
+const DEFAULT_GIGABYTES: [f64; 2] = [1.0, 10.0];
 const KEY_FILE: &str = "tests/data/backups/format-2.key";
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -56,22 +57,22 @@ pub(crate) struct Options {
     /// The S3 server `weed`.
     #[arg(long)]
     seaweedfs: PathBuf,
-    /// The folder with Kubernetes' programs.
+    /// The directory with the Kubernetes binaries.
     #[arg(long)]
     kubernetes: PathBuf,
     /// The tables to measure.
     #[arg(long, value_delimiter = ',', default_value = "cost,size,restores,distance")]
     only: Vec<Part>,
-    /// How often a new cluster of each kind gets the load.
+    /// The number of rounds, each with a new cluster per variant.
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u8).range(2..))]
     rounds: u8,
-    /// The size of all values of each restored store.
-    #[arg(long, value_delimiter = ',', default_values_t = DEFAULT)]
+    /// The total size of the values in each restored store.
+    #[arg(long, value_delimiter = ',', default_values_t = DEFAULT_GIGABYTES)]
     gigabytes: Vec<f64>,
-    /// About how many logs are restored from a distance. Writing each takes half a second.
+    /// About how many logs are restored from remote storage. Writing each takes half a second.
     #[arg(long, default_value_t = 600)]
     logs: u64,
-    /// The file that receives the report if the sizes are the default.
+    /// The file to which the report is written if the sizes are the default.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
@@ -82,12 +83,11 @@ pub(crate) fn main(options: &Options) -> Result<()> {
             Part::Cost => ("cost", cost(options)?),
             Part::Size => ("size", size::table(options)?),
             Part::Restores => ("restores", restores(options)?),
-            Part::Distance => ("distance", distance::table(options)?),
+            Part::Distance => ("distance", remote::table(options)?),
         };
-        let text = format!("- Machine: {}.\n\n{table}", machine::description());
-        println!("\n{text}");
-        if options.gigabytes == DEFAULT {
-            report::write(&options.output, &format!("{}-{name}", report::BACKUP), &text)?;
+        document::print(&table);
+        if options.gigabytes == DEFAULT_GIGABYTES {
+            document::write(&options.output, &format!("{}-{name}", report::BACKUP), &table)?;
         }
     }
     options.programs.prepare().map(drop)
@@ -100,16 +100,16 @@ fn run(command: &mut Command) -> Result<String> {
 }
 
 fn wait_until(what: &str, condition: impl Fn() -> bool) -> Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     while !condition() {
-        ensure!(began.elapsed() < Duration::from_secs(600), "waited in vain for {what}");
+        ensure!(started.elapsed() < Duration::from_secs(600), "timed out waiting for {what}");
         thread::sleep(Duration::from_secs(1));
     }
     Ok(())
 }
 
 /// The flags for a compressed and encrypted backup.
-fn encoded_flags() -> Result<Vec<String>> {
+fn compress_and_encrypt_flags() -> Result<Vec<String>> {
     let text = fs::read_to_string(KEY_FILE).context(KEY_FILE)?;
     let key =
         text.lines().find_map(|line| line.strip_prefix("# public key: ")).context(KEY_FILE)?;
@@ -117,11 +117,14 @@ fn encoded_flags() -> Result<Vec<String>> {
 }
 
 fn cost(options: &Options) -> Result<String> {
-    let to = format!("--backup-to={}/backup", options.programs.folder().display());
+    let to = format!("--backup-to={}/backup", options.programs.dir().display());
     let variants = [
         Variant { name: "none", flags: Vec::new() },
         Variant { name: "plain", flags: vec![to.clone()] },
-        Variant { name: "compressed and encrypted", flags: [vec![to], encoded_flags()?].concat() },
+        Variant {
+            name: "compressed and encrypted",
+            flags: [vec![to], compress_and_encrypt_flags()?].concat(),
+        },
     ];
     overhead::table("backup", &variants, options.rounds, |flags| {
         options.programs.prepare()?;
@@ -132,7 +135,7 @@ fn cost(options: &Options) -> Result<String> {
         thread::sleep(Duration::from_millis(3_500));
         let before = process::cpu(&cluster.processes())?;
         let mut outcome = load::run(&LOAD, &cluster.endpoints(), &[])?;
-        thread::sleep(SETTLE * 5);
+        thread::sleep(SETTLE_TIME * 5);
         wait_for_backup(&cluster)?;
         outcome.server_cpu = process::cpu(&cluster.processes())? - before;
         Ok(outcome)
@@ -151,8 +154,8 @@ fn restores(options: &Options) -> Result<String> {
 
 /// Restores a snapshot and a log that updates a tenth of its objects, and checks each object.
 fn restore(programs: &Programs, gigabytes: f64) -> Result<String> {
-    let (backup, objects) = (programs.prepare()?.join("backup"), count_for(gigabytes * 1e9));
-    // A file in place of the folder delays the first snapshot until the store is filled.
+    let (backup, objects) = (programs.prepare()?.join("backup"), object_count_for(gigabytes * 1e9));
+    // A file in place of the directory delays the first snapshot until the store is filled.
     fs::write(&backup, "")?;
     let flags = vec![
         format!("--backup-to={}", backup.display()),
@@ -160,43 +163,44 @@ fn restore(programs: &Programs, gigabytes: f64) -> Result<String> {
     ];
     let quota = cluster::QUOTA.max((gigabytes * 3e9) as u64);
     let mut store = Store::start(programs, System::Coracle, 1, Setup { flags, quota, ..setup() })?;
-    let member = meter::measure(&store.cluster.roster(), SETTLE, || store.fill(objects))?;
+    let member = meter::measure(&store.cluster.pids(), SETTLE_TIME, || store.fill(objects))?;
     fs::remove_file(&backup)?;
     wait_for_backup(&store.cluster)?;
-    store.update(objects.div_ceil(10), Updates::FAST)?;
+    store.update(objects.div_ceil(10), UpdateOptions::FAST)?;
     wait_for_backup(&store.cluster)?;
-    store.cluster.end(Signal::KILL)?;
+    store.cluster.stop_all(Signal::KILL)?;
     fs::remove_dir_all(store.cluster.data_dir())?;
     evict(&backup)?;
     let mut command = programs.utility(System::Coracle);
     command.args(["backup", "restore", "--name=m0", "--initial-cluster=m0=http://localhost:2380"]);
     command.arg(&backup).arg("--data-dir").arg(store.cluster.data_dir());
-    let usage = run_utility(&mut command, &programs.folder().join("restore.log"))?;
+    let usage = run_utility(&mut command, &programs.dir().join("restore.log"))?;
     // The restored member needs no backup of its own.
     fs::remove_dir_all(&backup).and_then(|()| fs::write(&backup, ""))?;
-    store.cluster.resume()?;
+    store.cluster.start_all()?;
     store.list(500)?;
     let times = [usage.mean_time(), usage.mean_time() / gigabytes, usage.mean_cpu() / gigabytes];
-    let times = times.map(|seconds| Unit::Time.show(seconds)).join(" | ");
+    let times = times.map(|seconds| Unit::Time.format(seconds)).join(" | ");
     let memory =
-        [usage.memory, member.memory].map(|bytes| Unit::Bytes.show(bytes as f64)).join(" | ");
+        [usage.memory, member.memory].map(|bytes| Unit::Bytes.format(bytes as f64)).join(" | ");
     Ok(format!("| {gigabytes} GB | {times} | {memory} |\n"))
 }
 
 fn wait_for_backup(cluster: &Cluster) -> Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let (mut stream, mut page) = (TcpStream::connect(cluster.endpoints()[0])?, String::new());
+        let (mut stream, mut metrics) =
+            (TcpStream::connect(cluster.endpoints()[0])?, String::new());
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        stream.read_to_string(&mut page)?;
-        if page
+        stream.read_to_string(&mut metrics)?;
+        if metrics
             .lines()
             .filter_map(|it| it.strip_prefix("coracle_backup_lag_seconds "))
             .all(|lag| lag == "0")
         {
             return Ok(());
         }
-        ensure!(began.elapsed() < Duration::from_secs(3_600), "the backup does not catch up");
-        thread::sleep(SETTLE);
+        ensure!(started.elapsed() < Duration::from_secs(3_600), "the backup does not catch up");
+        thread::sleep(SETTLE_TIME);
     }
 }

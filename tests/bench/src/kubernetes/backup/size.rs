@@ -7,26 +7,28 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use coracle_harness::running::{Running, free_address};
+use coracle_harness::subprocess::{ChildGuard, free_address};
 
-use super::{Options, encoded_flags, run, setup, wait_for_backup, wait_until};
+use super::{Options, compress_and_encrypt_flags, run, setup, wait_for_backup, wait_until};
 use crate::cluster::{Cluster, Setup, System};
 use crate::report::two_digits;
 
 const MANIFEST: &str = "tests/data/backups/shop.yaml";
 const NAMESPACES: usize = 100;
-/// The manifest leads to so many pods in each namespace.
-const PODS: usize = 10;
+/// The number of pods that the manifest creates in each namespace.
+const PODS_PER_NAMESPACE: usize = 10;
 const SNAPSHOT_SECONDS: u64 = 20;
 
 pub(super) fn table(options: &Options) -> Result<String> {
     let mut text = "| files | last snapshot | all logs |\n|---|--:|--:|\n".to_owned();
-    for (name, flags) in [("plain", Vec::new()), ("compressed and encrypted", encoded_flags()?)] {
+    for (name, flags) in
+        [("plain", Vec::new()), ("compressed and encrypted", compress_and_encrypt_flags()?)]
+    {
         let backup = options.programs.prepare()?.join("backup");
         fill(options, &backup, flags)?;
-        let history = fs::read_dir(&backup)?.next().context("a history")??.path();
-        let snapshot = sizes(&history.join("snapshot"))?.pop().context("a snapshot")?;
-        let logs: u64 = sizes(&history.join("log"))?.iter().sum();
+        let generation = fs::read_dir(&backup)?.next().context("a backup generation")??.path();
+        let snapshot = sizes(&generation.join("snapshot"))?.pop().context("a snapshot")?;
+        let logs: u64 = sizes(&generation.join("log"))?.iter().sum();
         let [snapshot, logs] = [snapshot, logs].map(|bytes| bytes as f64 / 1e6);
         let [snapshot, logs] = [snapshot, logs].map(two_digits);
         text += &format!("| {name} | {snapshot} MB | {logs} MB |\n");
@@ -34,9 +36,9 @@ pub(super) fn table(options: &Options) -> Result<String> {
     Ok(text)
 }
 
-/// The sizes of the files in `folder`, the oldest first.
-fn sizes(folder: &Path) -> Result<Vec<u64>> {
-    let mut files = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
+/// The sizes of the files in `dir`, the oldest first.
+fn sizes(dir: &Path) -> Result<Vec<u64>> {
+    let mut files = fs::read_dir(dir)?.collect::<Result<Vec<_>, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);
     files.iter().map(|file| Ok(file.metadata()?.len())).collect()
 }
@@ -46,17 +48,17 @@ fn fill(options: &Options, backup: &Path, mut flags: Vec<String>) -> Result<()> 
     flags.push(format!("--backup-snapshot-interval={SNAPSHOT_SECONDS}s"));
     let cluster =
         Cluster::start_with(&options.programs, System::Coracle, 1, Setup { flags, ..setup() })?;
-    let folder = options.programs.folder();
+    let dir = options.programs.dir();
     let path = format!("{}:{}", options.kubernetes.display(), std::env::var("PATH")?);
     let shell = |line: &str| {
         let mut command = Command::new("bash");
-        command.current_dir(folder).env("PATH", &path).env("HOME", folder).env("NO_PROXY", "*");
+        command.current_dir(dir).env("PATH", &path).env("HOME", dir).env("NO_PROXY", "*");
         command.env("KUBECONFIG", "config").args(["-ec", line]);
         command
     };
     let spawn = |name: &str, flags: &str| {
-        let log = File::create(folder.join(format!("{name}.log")))?;
-        anyhow::Ok(Running(shell(&format!("exec {name} {flags}")).stderr(log).spawn()?))
+        let log = File::create(dir.join(format!("{name}.log")))?;
+        anyhow::Ok(ChildGuard(shell(&format!("exec {name} {flags}")).stderr(log).spawn()?))
     };
     let address = free_address()?;
     run(&mut shell(&format!(
@@ -86,7 +88,7 @@ fn fill(options: &Options, backup: &Path, mut flags: Vec<String>) -> Result<()> 
         manifest.display()
     )))?;
     let pods = || run(&mut shell("kubectl get pods -A -o name")).unwrap_or_default();
-    wait_until("the pods", || pods().lines().count() >= NAMESPACES * PODS)?;
+    wait_until("the pods", || pods().lines().count() >= NAMESPACES * PODS_PER_NAMESPACE)?;
     thread::sleep(Duration::from_secs(SNAPSHOT_SECONDS + 10));
     wait_for_backup(&cluster)
 }

@@ -1,4 +1,4 @@
-//! Members that join a cluster or return to it.
+//! Measures how fast members catch up when they join or rejoin a cluster.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -16,15 +16,15 @@ use super::{Check, require_disk, with_quota};
 use crate::client::Rpc;
 use crate::cluster::{self, Cluster, Programs, QUOTA, SYSTEMS, System};
 use crate::kubernetes::store::Target;
-use crate::kubernetes::table::{Figure, Table};
+use crate::kubernetes::table::{Metric, Table};
 use crate::load::block_on;
 use crate::meter;
 use crate::report::{Unit, two_digits};
 
 const VALUE_BYTES: usize = 100_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const POLL_LIMIT: Duration = Duration::from_secs(1);
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(600);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
 const GOAL_KEYS: f64 = 50_000.0;
 const GOAL_PUTS_PER_SECOND: f64 = 500.0;
@@ -32,14 +32,14 @@ const GOAL_COMPACTION_INTERVAL: Duration = Duration::from_secs(15);
 const GOAL_OUTAGE: Duration = Duration::from_secs(30);
 const GOAL_ROUND_TRIP: Duration = Duration::from_millis(40);
 /// The member that takes the writes. It stays up.
-const ENTRY: usize = 0;
+const INGRESS_MEMBER: usize = 0;
 
-/// Adds the row for a learner that receives a snapshot over a long link.
+/// Adds the row for a learner that receives a snapshot over a high-latency link.
 pub(super) fn compare(programs: &Programs, table: &mut Table) -> Result<()> {
     let [etcd, coracle] =
         SYSTEMS.map(|system| join(programs, system).with_context(|| format!("against {system}")));
-    let figures = [etcd?, coracle?].map(|time| Figure::new(Unit::Time, time.as_secs_f64()));
-    table.add_figure("a learner receives 200 MB over a 100 ms round trip".into(), figures);
+    let metrics = [etcd?, coracle?].map(|time| Metric::new(Unit::Time, time.as_secs_f64()));
+    table.add_metric("a learner receives 200 MB over a 100 ms round trip".into(), metrics);
     Ok(())
 }
 
@@ -51,39 +51,40 @@ fn join(programs: &Programs, system: System) -> Result<Duration> {
         Cluster::launch(programs, system, 1, setup, Some(Duration::from_millis(100)))?;
     let endpoint = cluster.endpoints()[0];
     Keys::pods(2_000, VALUE_BYTES).fill(endpoint, 1)?;
-    // Both keep 5,000 entries before a snapshot.
+    // Both systems keep 5,000 entries before a snapshot.
     Keys::leases(1).fill(endpoint, 6_000)?;
     let revision = cluster::revision(endpoint)?;
     let learner = cluster.add(|url| {
         let request = MemberAddRequest { peer_ur_ls: vec![url], is_learner: true };
-        Target::plain(endpoint).ask::<MemberAddResponse>(Rpc::MemberAdd, &request).map(drop)
+        Target::plain(endpoint).unary::<MemberAddResponse>(Rpc::MemberAdd, &request).map(drop)
     })?;
-    let time = await_revision(&mut cluster, learner, || revision)?;
+    let time = wait_for_revision(&mut cluster, learner, || revision)?;
     ensure!(snapshots_received(&cluster, 1) > 0, "the learner has not received a snapshot");
     Ok(time)
 }
 
-/// Waits until the member has applied the revision that is `wanted` at that time.
-fn await_revision(
+/// Waits until the member has applied the revision that `target_revision` currently returns.
+/// Returns the time that this took.
+fn wait_for_revision(
     cluster: &mut Cluster,
     member: SocketAddr,
-    wanted: impl Fn() -> i64,
+    target_revision: impl Fn() -> i64,
 ) -> Result<Duration> {
     let request = RangeRequest { key: "none".into(), serializable: true, ..Default::default() };
     let applied = async || {
         let connection = Target::plain(member).connect().await.ok()?;
-        Some(connection.ask::<RangeResponse>(Rpc::Range, &request).await.ok()?.header?.revision)
+        Some(connection.unary::<RangeResponse>(Rpc::Range, &request).await.ok()?.header?.revision)
     };
     let start = Instant::now();
     block_on(async {
         loop {
-            let wanted = wanted();
-            let answer = tokio::time::timeout(POLL_LIMIT, applied()).await;
-            if answer.ok().flatten().is_some_and(|revision| revision >= wanted) {
+            let target_revision = target_revision();
+            let response = tokio::time::timeout(POLL_TIMEOUT, applied()).await;
+            if response.ok().flatten().is_some_and(|revision| revision >= target_revision) {
                 return Ok(start.elapsed());
             }
             cluster.check_running()?;
-            ensure!(start.elapsed() < CATCH_UP_LIMIT, "the member at {member} does not catch up");
+            ensure!(start.elapsed() < CATCH_UP_TIMEOUT, "the member at {member} does not catch up");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     })
@@ -93,23 +94,23 @@ fn snapshots_received(cluster: &Cluster, member: usize) -> usize {
     cluster.log(member).matches("receiving database snapshot").count()
 }
 
-/// Takes members of a busy cluster, which are 40 ms apart, down, one after the other.
+/// Takes down the members of a busy cluster one at a time. The round trip between members is 40 ms.
 pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
     // The log is only kept while each database can still grow to its quota.
     require_disk(programs, 20e9 + 35e9 * fraction)?;
     let setup = with_quota(16 << 30);
     let mut cluster = Cluster::launch(programs, System::Coracle, 3, setup, Some(GOAL_ROUND_TRIP))?;
-    let (endpoint, roster) = (cluster.endpoints()[ENTRY], cluster.roster());
+    let (endpoint, pids) = (cluster.endpoints()[INGRESS_MEMBER], cluster.pids());
     let keys = Keys::pods((GOAL_KEYS * fraction) as usize, VALUE_BYTES);
-    move_leader(&cluster, ENTRY)?;
+    move_leader(&cluster, INGRESS_MEMBER)?;
     keys.fill(endpoint, 1)?;
     let writer = Writer { endpoint, keys, per_second: GOAL_PUTS_PER_SECOND, revisions: None };
-    let memory = || roster.get().into_iter().map(meter::memory_of).max().unwrap_or(0);
-    let (memory, outcome) = meter::highest(memory, || {
-        writer.beside(|newest| {
+    let memory = || pids.get().into_iter().map(meter::memory_of).max().unwrap_or(0);
+    let (memory, outcome) = meter::peak(memory, || {
+        writer.run_during(|newest| {
             let interval = GOAL_COMPACTION_INTERVAL.mul_f64(fraction);
             let compactor = |is_done: &_| compact_every(interval, endpoint, newest, is_done);
-            meter::beside(compactor, || outages(&mut cluster, newest, fraction)).1
+            meter::with_background(compactor, || outages(&mut cluster, newest, fraction)).1
         })
     });
     let (written, mut checks) = outcome?;
@@ -117,11 +118,11 @@ pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
     let megabytes = written.per_second() * VALUE_BYTES as f64 / 1e6;
     let has_same_data = has_same_data(&cluster)?;
     checks.extend([
-        Check::new("MB per second", two_digits(megabytes)).against(50, megabytes >= 49.0),
+        Check::new("MB per second", two_digits(megabytes)).with_threshold(50, megabytes >= 49.0),
         Check::new("failed puts, including the leader's crash", written.failed),
-        Check::new("peak anonymous memory of a member", Unit::Bytes.show(memory as f64)),
+        Check::new("peak anonymous memory of a member", Unit::Bytes.format(memory as f64)),
         Check::new("members have the same hash", if has_same_data { "yes" } else { "no" })
-            .against("yes", has_same_data),
+            .with_threshold("yes", has_same_data),
     ]);
     Ok(checks)
 }
@@ -130,39 +131,47 @@ pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
 fn outages(cluster: &mut Cluster, newest: &AtomicI64, fraction: f64) -> Result<Vec<Check>> {
     let outage = GOAL_OUTAGE.mul_f64(fraction);
     // A member has caught up when it lags by less than a second of writes.
-    let wanted = || newest.load(Ordering::Relaxed) - GOAL_PUTS_PER_SECOND as i64;
+    let target_revision = || newest.load(Ordering::Relaxed) - GOAL_PUTS_PER_SECOND as i64;
     let mut checks = Vec::new();
-    for (member, role, leader) in [(1, "follower", ENTRY), (2, "leader", 2)] {
+    for (member, role, leader) in [(1, "follower", INGRESS_MEMBER), (2, "leader", 2)] {
         move_leader(cluster, leader)?;
         sleep(outage);
         let before = snapshots_received(cluster, member);
         cluster.kill_member(member);
         sleep(outage);
-        cluster.resume_member(member)?;
-        let time = await_revision(cluster, cluster.endpoints()[member], wanted)?;
+        cluster.start_killed_member(member)?;
+        let time = wait_for_revision(cluster, cluster.endpoints()[member], target_revision)?;
         let is_from_log = snapshots_received(cluster, member) == before;
         let source = if is_from_log { "the log" } else { "a snapshot" };
         let name = format!("the {role} returns after {} s", outage.as_secs());
-        let measured = format!("{}, from {source}", Unit::Time.show(time.as_secs_f64()));
-        checks.push(Check::new(&name, measured).against("from the log", is_from_log));
+        let measured = format!("{}, from {source}", Unit::Time.format(time.as_secs_f64()));
+        checks.push(Check::new(&name, measured).with_threshold("from the log", is_from_log));
     }
-    move_leader(cluster, ENTRY)?;
+    move_leader(cluster, INGRESS_MEMBER)?;
     cluster.wipe_member(1)?;
-    cluster.resume_member(1)?;
-    let time = await_revision(cluster, cluster.endpoints()[1], wanted)?;
+    cluster.start_killed_member(1)?;
+    let time = wait_for_revision(cluster, cluster.endpoints()[1], target_revision)?;
     let name = "a wiped member returns";
-    checks.push(Check::new(name, Unit::Time.show(time.as_secs_f64())).against("catches up", true));
+    checks.push(
+        Check::new(name, Unit::Time.format(time.as_secs_f64())).with_threshold("catches up", true),
+    );
     Ok(checks)
 }
 
-/// A compaction fails while there is no leader; the next one removes its revisions too.
-fn compact_every(interval: Duration, at: SocketAddr, newest: &AtomicI64, is_done: &AtomicBool) {
+/// Compacts periodically. A compaction fails while there is no leader; the next one removes its
+/// revisions too.
+fn compact_every(
+    interval: Duration,
+    endpoint: SocketAddr,
+    newest: &AtomicI64,
+    is_done: &AtomicBool,
+) {
     let mut last = Instant::now();
     while !is_done.load(Ordering::Relaxed) {
         sleep(POLL_INTERVAL);
         if last.elapsed() >= interval {
             last = Instant::now();
-            if let Err(error) = compact(at, newest.load(Ordering::Relaxed), false) {
+            if let Err(error) = compact(endpoint, newest.load(Ordering::Relaxed), false) {
                 eprintln!("a compaction failed: {error:#}");
             }
         }
@@ -174,7 +183,7 @@ fn move_leader(cluster: &Cluster, to: usize) -> Result<()> {
     if leader != to {
         let header = Target::plain(endpoints[to]).status()?.header;
         let request = MoveLeaderRequest { target_id: header.context("no header")?.member_id };
-        Target::plain(endpoints[leader]).ask::<MoveLeaderResponse>(Rpc::MoveLeader, &request)?;
+        Target::plain(endpoints[leader]).unary::<MoveLeaderResponse>(Rpc::MoveLeader, &request)?;
     }
     Ok(())
 }
@@ -183,7 +192,7 @@ fn has_same_data(cluster: &Cluster) -> Result<bool> {
     let hash = |endpoint| {
         // The linearizable read lets the member apply everything first.
         let request = HashKvRequest { revision: cluster::revision(endpoint)? };
-        Ok(Target::plain(endpoint).ask::<HashKvResponse>(Rpc::HashKv, &request)?.hash)
+        Ok(Target::plain(endpoint).unary::<HashKvResponse>(Rpc::HashKv, &request)?.hash)
     };
     let hashes: Vec<u32> = cluster.endpoints().into_iter().map(hash).collect::<Result<_>>()?;
     Ok(hashes.iter().all(|hash| *hash == hashes[0]))

@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 
 use super::table::Table;
 use crate::cluster::{Programs, Setup};
-use crate::{machine, report};
+use crate::{document, report};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -25,7 +25,7 @@ pub(crate) struct Options {
     /// Reduces the store and the durations of a goal to this fraction. The rates stay the same.
     #[arg(long, default_value_t = 1.0, requires = "goal")]
     fraction: f64,
-    /// The file that receives the report of a full-size run.
+    /// The file to which the report is written of a full-size run.
     #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
@@ -41,42 +41,42 @@ impl Options {
 enum Goal {
     /// One member with 10 million objects in 32 GB takes 13,000 lease updates/s for 30 minutes.
     Leases,
-    /// Members return to a cluster that stores 5 GB and takes 50 MB/s.
+    /// Members rejoin a cluster that stores 5 GB and takes 50 MB/s.
     CatchUp,
 }
 
-/// One figure of a goal.
+/// One measured value of a goal, and its target.
 struct Check {
     name: String,
     measured: String,
-    /// `None` for a figure that only gives context.
-    limit: Option<Limit>,
+    /// `None` for a value that is only informational.
+    threshold: Option<Threshold>,
 }
 
-struct Limit {
+struct Threshold {
     text: String,
     is_met: bool,
 }
 
 impl Check {
     fn new(name: &str, measured: impl ToString) -> Check {
-        let check = Check { name: name.into(), measured: measured.to_string(), limit: None };
+        let check = Check { name: name.into(), measured: measured.to_string(), threshold: None };
         eprintln!("{name}: {}", check.measured);
         check
     }
 
-    fn against(self, text: impl ToString, is_met: bool) -> Check {
-        Check { limit: Some(Limit { text: text.to_string(), is_met }), ..self }
+    fn with_threshold(self, text: impl ToString, is_met: bool) -> Check {
+        Check { threshold: Some(Threshold { text: text.to_string(), is_met }), ..self }
     }
 
     fn is_missed(&self) -> bool {
-        self.limit.as_ref().is_some_and(|limit| !limit.is_met)
+        self.threshold.as_ref().is_some_and(|threshold| !threshold.is_met)
     }
 
     fn row(&self) -> String {
-        let limit = self.limit.as_ref().map_or("", |limit| &limit.text);
+        let threshold = self.threshold.as_ref().map_or("", |threshold| &threshold.text);
         let missed = if self.is_missed() { " (missed)" } else { "" };
-        format!("| {} | {} | {limit}{missed} |\n", self.name, self.measured)
+        format!("| {} | {} | {threshold}{missed} |\n", self.name, self.measured)
     }
 }
 
@@ -85,8 +85,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let Options { programs, goal, fraction, output } = options;
     ensure!((0.02..=1.0).contains(fraction), "--fraction must be between 0.02 and 1");
     programs.prepare()?;
-    let mut text =
-        format!("- Machine: {}; clients and servers share it.\n", machine::description());
+    let mut text = String::new();
     let Some(goal) = goal else {
         let mut table = Table::default();
         for nodes in [5_000, 50_000] {
@@ -94,8 +93,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         }
         catch_up::compare(programs, &mut table)?;
         text += &table.to_string();
-        println!("\n{text}");
-        return report::write(output, report::CAPACITY, &text);
+        document::print(&text);
+        return document::write(output, report::CAPACITY, &text);
     };
     let (part, checks) = match goal {
         Goal::Leases => (report::LEASES_GOAL, compaction::goal(programs, *fraction)?),
@@ -103,9 +102,9 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     };
     text += "\n| | measured | goal |\n|---|--:|--:|\n";
     text.extend(checks.iter().map(Check::row));
-    println!("\n{text}");
+    document::print(&text);
     if *fraction == 1.0 {
-        report::write(output, part, &text)?;
+        document::write(output, part, &text)?;
     }
     ensure!(!checks.iter().any(Check::is_missed), "a goal was missed");
     Ok(())
@@ -113,7 +112,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
 
 /// Fails unless the volume of the members' data has this many free bytes.
 fn require_disk(programs: &Programs, needed: f64) -> Result<()> {
-    let disk = rustix::fs::statvfs(programs.folder())?;
+    let disk = rustix::fs::statvfs(programs.dir())?;
     let (free, needed) = (disk.f_bavail as f64 * disk.f_frsize as f64 / 1e9, needed / 1e9);
     ensure!(needed < free, "this goal needs {needed:.0} GB of disk, and {free:.0} GB are free");
     Ok(())

@@ -21,15 +21,16 @@ use crate::meter;
 /// The limits of one transaction of a fill.
 const BATCH_KEYS: usize = 125;
 const BATCH_BYTES: usize = 1_000_000;
-/// Updates in flight, by count and by size. Later ones wait, which counts as their latency.
-const AT_ONCE: usize = 2_000;
-const AT_ONCE_BYTES: usize = 20_000_000;
+/// The maximum number of updates in flight, by count and by size. Later ones wait, which counts as
+/// their latency.
+const MAX_IN_FLIGHT: usize = 2_000;
+const MAX_IN_FLIGHT_BYTES: usize = 20_000_000;
 const CONNECTIONS: usize = 4;
 
 /// Keys of 36 bytes with values of one size. Consecutive numbers give keys that are far apart.
 #[derive(Clone, Copy)]
 pub(super) struct Keys {
-    /// 28 bytes.
+    /// The key prefix, of 28 bytes.
     pub(super) prefix: &'static str,
     pub(super) count: usize,
     pub(super) value_bytes: usize,
@@ -71,7 +72,7 @@ impl Keys {
     }
 }
 
-/// Updates keys in turn, each in a request of its own.
+/// Updates keys round-robin, one per request.
 pub(super) struct Writer {
     pub(super) endpoint: SocketAddr,
     pub(super) keys: Keys,
@@ -80,18 +81,18 @@ pub(super) struct Writer {
     pub(super) revisions: Option<Vec<i64>>,
 }
 
-/// What a [`Writer`] saw.
+/// The statistics of a [`Writer`]'s run.
 #[derive(Default)]
-pub(super) struct Written {
+pub(super) struct WriterStats {
     pub(super) acknowledged: u64,
     pub(super) failed: u64,
     pub(super) first_error: Option<String>,
-    /// Counted from the time at which the request was due.
+    /// The maximum latency, measured from each request's scheduled time.
     pub(super) longest: Duration,
     pub(super) elapsed: Duration,
 }
 
-impl Written {
+impl WriterStats {
     pub(super) fn per_second(&self) -> f64 {
         self.acknowledged as f64 / self.elapsed.as_secs_f64()
     }
@@ -99,23 +100,23 @@ impl Written {
 
 impl Writer {
     /// Writes while `work` runs, which can read the newest acknowledged revision.
-    pub(super) fn beside<T>(
+    pub(super) fn run_during<T>(
         self,
         work: impl FnOnce(&AtomicI64) -> Result<T>,
-    ) -> Result<(Written, T)> {
+    ) -> Result<(WriterStats, T)> {
         let newest = AtomicI64::new(crate::cluster::revision(self.endpoint)?);
         let write = |is_done: &AtomicBool| block_on(self.run(is_done, &newest));
-        let (written, outcome) = meter::beside(write, || work(&newest));
+        let (written, outcome) = meter::with_background(write, || work(&newest));
         Ok((written?, outcome?))
     }
 
-    async fn run(mut self, is_done: &AtomicBool, newest: &AtomicI64) -> Result<Written> {
+    async fn run(mut self, is_done: &AtomicBool, newest: &AtomicI64) -> Result<WriterStats> {
         let Writer { keys, per_second, .. } = self;
         let connections = connect(&[self.endpoint], CONNECTIONS).await?;
         let revisions = self.revisions.as_deref_mut();
         let revisions = revisions.map(|all| Cell::from_mut(all).as_slice_of_cells());
         let (generator, written) =
-            (RefCell::new(Generator::new()), RefCell::new(Written::default()));
+            (RefCell::new(Generator::new()), RefCell::new(WriterStats::default()));
         let start = Instant::now();
         let due = |number: usize| start + Duration::from_secs_f64(number as f64 / per_second);
         let update = async |number: usize| {
@@ -127,7 +128,7 @@ impl Writer {
                 None => puts([(key, value)]),
             };
             let connection = &connections[number % connections.len()];
-            let outcome = connection.ask(Rpc::Txn, &request).await.and_then(revision_of);
+            let outcome = connection.unary(Rpc::Txn, &request).await.and_then(revision_of);
             let mut written = written.borrow_mut();
             written.longest = written.longest.max(due(number).elapsed());
             match outcome {
@@ -148,22 +149,22 @@ impl Writer {
             }
             number
         };
-        let at_once = AT_ONCE.min(AT_ONCE_BYTES / keys.value_bytes).min(keys.count);
+        let concurrency = MAX_IN_FLIGHT.min(MAX_IN_FLIGHT_BYTES / keys.value_bytes).min(keys.count);
         let numbers = stream::iter(0..).take_while(|_| ready(!is_done.load(Ordering::Relaxed)));
-        numbers.then(wait).for_each_concurrent(at_once, update).await;
-        Ok(Written { elapsed: start.elapsed(), ..written.into_inner() })
+        numbers.then(wait).for_each_concurrent(concurrency, update).await;
+        Ok(WriterStats { elapsed: start.elapsed(), ..written.into_inner() })
     }
 }
 
 fn revision_of(response: TxnResponse) -> Result<i64> {
-    anyhow::ensure!(response.succeeded, "a key has another revision than its last update");
+    anyhow::ensure!(response.succeeded, "a key does not have the revision of its last update");
     Ok(response.header.context("a response without header")?.revision)
 }
 
 /// Compacts, and waits until this member has removed the old revisions if `physical` is set.
 pub(super) fn compact(endpoint: SocketAddr, revision: i64, physical: bool) -> Result<()> {
     let request = CompactionRequest { revision, physical };
-    Target::plain(endpoint).ask::<CompactionResponse>(Rpc::Compact, &request).map(drop)
+    Target::plain(endpoint).unary::<CompactionResponse>(Rpc::Compact, &request).map(drop)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The load `watch-get`: many watchers read a key's past, while one client gets that key.
+//! The workload `watch-get`: many watchers replay a key's history while one client reads that key.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -13,10 +13,10 @@ use futures_util::future::try_join_all;
 use hdrhistogram::Histogram;
 use prost::Message;
 
-use super::calls::measured;
-use crate::client::{CALL_LIMIT, Connection, Rpc, framed};
+use super::requests::measured;
+use crate::client::{CALL_TIMEOUT, Connection, Rpc, framed};
 use crate::cluster::Cluster;
-use crate::load::{Outcome, block_on, connect, histogram};
+use crate::load::{RunResult, block_on, connect, histogram};
 
 const KEY: &str = "watched";
 const STREAMS: usize = 10;
@@ -26,21 +26,22 @@ const EVENTS: usize = 8;
 const GETS: u32 = 1_000;
 const GET_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The operations of the outcome are watchers, and its latencies are those of the gets.
-pub(super) fn run(cluster: &Cluster) -> Result<Outcome> {
-    let endpoints = cluster.endpoints_from_leader()?;
+/// Runs the workload. Each watcher counts as one operation; the latencies are those of the gets.
+pub(super) fn run(cluster: &Cluster) -> Result<RunResult> {
+    let endpoints = cluster.endpoints_leader_first()?;
     block_on(async {
         let connections = connect(&endpoints, STREAMS).await?;
         let put = PutRequest { key: KEY.into(), value: "value".into(), ..Default::default() };
         for _ in 0..EVENTS {
-            connections[0].ask::<PutResponse>(Rpc::Put, &put).await?;
+            connections[0].unary::<PutResponse>(Rpc::Put, &put).await?;
         }
         let all = async {
-            // On a thread of their own, the gets do not wait while this one decodes events.
+            // The gets run on a separate thread, so that decoding events on this one does not delay
+            // them.
             let endpoint = endpoints[0];
             let gets = std::thread::spawn(move || block_on(get(endpoint)));
             let watchers = try_join_all(connections.iter().map(watch));
-            tokio::time::timeout(CALL_LIMIT, watchers).await.context("events are missing")??;
+            tokio::time::timeout(CALL_TIMEOUT, watchers).await.context("events are missing")??;
             gets.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         };
         measured(cluster, (STREAMS * WATCHERS_PER_STREAM) as u64, all).await
@@ -52,11 +53,11 @@ async fn get(endpoint: SocketAddr) -> Result<Histogram<u64>> {
     let request = RangeRequest { key: KEY.into(), serializable: true, ..Default::default() };
     let mut latency = histogram()?;
     for _ in 0..GETS {
-        let begun = Instant::now();
-        let found: RangeResponse = connection.ask(Rpc::Range, &request).await?;
+        let started = Instant::now();
+        let found: RangeResponse = connection.unary(Rpc::Range, &request).await?;
         ensure!(found.count == 1, "the watched key is missing");
-        latency.record(begun.elapsed().as_nanos() as u64)?;
-        tokio::time::sleep_until((begun + GET_INTERVAL).into()).await;
+        latency.record(started.elapsed().as_nanos() as u64)?;
+        tokio::time::sleep_until((started + GET_INTERVAL).into()).await;
     }
     Ok(latency)
 }

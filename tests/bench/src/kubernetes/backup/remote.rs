@@ -1,4 +1,4 @@
-//! The times of a restore and of a verification from a real S3 server that is 50 ms away.
+//! Measures restore and verification times from a real S3 server with a 50 ms round trip.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
@@ -8,69 +8,76 @@ use std::time::Duration;
 
 use anyhow::Result;
 use coracle_harness::relay::{Relay, RoundTrip};
-use coracle_harness::running::{Running, free_address};
+use coracle_harness::subprocess::{ChildGuard, free_address};
 
 use super::super::maintenance::run_utility;
 use super::{
-    KEY_FILE, Options, STEADY_PUTS, encoded_flags, run, setup, wait_for_backup, wait_until,
+    KEY_FILE, Options, STEADY_PUTS, compress_and_encrypt_flags, run, setup, wait_for_backup,
+    wait_until,
 };
 use crate::cluster::{Cluster, Setup, System};
-use crate::load::{self, Load};
+use crate::load::{self, Workload};
 use crate::report::Unit;
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
-/// With the default flags, a cluster writes at most so many logs in six hours, and in a week.
-const SIX_HOURS: f64 = 5_400.0;
-const WEEK: f64 = 151_200.0;
-const KEYS: [(&str, &str); 2] =
+/// With the default flags, a cluster writes at most this many logs in six hours, and in a week.
+const LOGS_PER_SIX_HOURS: f64 = 5_400.0;
+const LOGS_PER_WEEK: f64 = 151_200.0;
+const S3_CREDENTIALS: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "bench"), ("AWS_SECRET_ACCESS_KEY", "bench")];
 
 pub(super) fn table(options: &Options) -> Result<String> {
-    let folder = options.programs.prepare()?;
-    write_logs(options, &folder.join("backup"))?;
+    let dir = options.programs.prepare()?;
+    write_logs(options, &dir.join("backup"))?;
     let (_server, address) = start_server(options)?;
-    let logs = upload(&folder.join("backup"), address)?;
+    let logs = upload(&dir.join("backup"), address)?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let far = listener.local_addr()?;
+    let relay_address = listener.local_addr()?;
     let _relay = Relay::start(listener, address, RoundTrip(ROUND_TRIP))?;
     let mut text = format!(
         "| command | {logs} logs | per log | extrapolated | memory |\n|---|--:|--:|--:|--:|\n"
     );
-    let snapshot = format!("--snapshot={}", folder.join("restored.db").display());
-    for (words, count, period) in
-        [(vec!["restore", &snapshot], SIX_HOURS, "six hours"), (vec!["verify"], WEEK, "a week")]
-    {
+    let snapshot = format!("--snapshot={}", dir.join("restored.db").display());
+    for (arguments, count, period) in [
+        (vec!["restore", &snapshot], LOGS_PER_SIX_HOURS, "six hours"),
+        (vec!["verify"], LOGS_PER_WEEK, "a week"),
+    ] {
         let mut command = options.programs.utility(System::Coracle);
-        command.arg("backup").args(&words).args(["s3://backups", "--identity", KEY_FILE]);
-        command.envs(KEYS).env("AWS_ENDPOINT_URL", format!("http://{far}")).env("NO_PROXY", "*");
-        let usage = run_utility(&mut command, &folder.join("utility.log"))?;
-        let each = usage.mean_time() / logs as f64;
-        let [all, each, projected] =
-            [usage.mean_time(), each, each * count].map(|seconds| Unit::Time.show(seconds));
-        let memory = Unit::Bytes.show(usage.memory as f64);
-        text +=
-            &format!("| `{}` | {all} | {each} | {projected} for {period} | {memory} |\n", words[0]);
+        command.arg("backup").args(&arguments).args(["s3://backups", "--identity", KEY_FILE]);
+        command
+            .envs(S3_CREDENTIALS)
+            .env("AWS_ENDPOINT_URL", format!("http://{relay_address}"))
+            .env("NO_PROXY", "*");
+        let usage = run_utility(&mut command, &dir.join("utility.log"))?;
+        let per_log = usage.mean_time() / logs as f64;
+        let [all, per_log, projected] =
+            [usage.mean_time(), per_log, per_log * count].map(|seconds| Unit::Time.format(seconds));
+        let memory = Unit::Bytes.format(usage.memory as f64);
+        text += &format!(
+            "| `{}` | {all} | {per_log} | {projected} for {period} | {memory} |\n",
+            arguments[0]
+        );
     }
     Ok(text)
 }
 
-/// With the smallest `--backup-max-lag`, a member writes about two logs a second.
+/// With the smallest `--backup-max-lag`, a member writes about two logs per second.
 fn write_logs(options: &Options, backup: &Path) -> Result<()> {
-    let mut flags = encoded_flags()?;
+    let mut flags = compress_and_encrypt_flags()?;
     flags.extend([format!("--backup-to={}", backup.display()), "--backup-max-lag=1s".to_owned()]);
     let cluster =
         Cluster::start_with(&options.programs, System::Coracle, 1, Setup { flags, ..setup() })?;
     let length = Duration::from_millis(options.logs * 500);
-    let load = Load { rate: Some(50.0), clients: 1, connections: 1, length, ..STEADY_PUTS };
+    let load = Workload { rate: Some(50.0), clients: 1, connections: 1, length, ..STEADY_PUTS };
     load::run(&load, &cluster.endpoints(), &[])?;
     wait_for_backup(&cluster)
 }
 
-fn start_server(options: &Options) -> Result<(Running, SocketAddr)> {
-    let folder = options.programs.folder().join("s3");
-    fs::create_dir(&folder)?;
+fn start_server(options: &Options) -> Result<(ChildGuard, SocketAddr)> {
+    let dir = options.programs.dir().join("s3");
+    fs::create_dir(&dir)?;
     let mut command = Command::new(&options.seaweedfs);
-    command.current_dir(&folder).envs(KEYS).env("NO_PROXY", "*");
+    command.current_dir(&dir).envs(S3_CREDENTIALS).env("NO_PROXY", "*");
     command.args([
         "server",
         "-s3",
@@ -84,8 +91,8 @@ fn start_server(options: &Options) -> Result<(Running, SocketAddr)> {
         command.arg(format!("-{service}.port={}", pair[0].port()));
         command.arg(format!("-{service}.port.grpc={}", pair[1].port()));
     }
-    let log = File::create(folder.with_extension("log"))?;
-    let server = Running(command.stdout(log.try_clone()?).stderr(log).spawn()?);
+    let log = File::create(dir.with_extension("log"))?;
+    let server = ChildGuard(command.stdout(log.try_clone()?).stderr(log).spawn()?);
     let bucket = format!("http://{}/backups", addresses[0]);
     wait_until("the S3 server", || run(curl().args(["-X", "PUT", &bucket])).is_ok())?;
     Ok((server, addresses[0]))
@@ -98,7 +105,7 @@ fn curl() -> Command {
     command
 }
 
-/// Copies the folder `backup` to the bucket. Returns the number of logs.
+/// Copies the directory `backup` to the bucket. Returns the number of logs.
 fn upload(backup: &Path, server: SocketAddr) -> Result<usize> {
     let names = run(Command::new("find").arg(backup).args(["-type", "f", "-printf", "%P\n"]))?;
     for name in names.lines() {
