@@ -1,10 +1,10 @@
 //! Tests a member without its object: the rows are in a map.
 
+mod hibernation;
 mod leases;
 mod limits;
-mod sleep;
 mod upload;
-mod waking;
+mod wake_cost;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -13,14 +13,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let endpoints = cluster.endpoints();
     println!("endpoints: {}", endpoints.join(","));
 
-    // Keys and values are base64 in etcd's JSON: greeting, hello.
+    // etcd's JSON API encodes keys and values in base64. These are `greeting` and `hello`.
     post(&endpoints[0], "/v3/kv/put", r#"{"key": "Z3JlZXRpbmc=", "value": "aGVsbG8="}"#)?;
     cluster.members[0].stop();
     println!("{}", post(&endpoints[1], "/v3/kv/range", r#"{"key": "Z3JlZXRpbmc="}"#)?);
     Ok(())
 }
 
-/// A request to the JSON gateway. A real program would use a client such as `etcd-client`.
+/// Sends a request to the JSON gateway. A real program would use a client such as `etcd-client`.
 fn post(endpoint: &str, path: &str, json: &str) -> Result<String, Box<dyn Error>> {
     let mut stream = TcpStream::connect(endpoint.trim_start_matches("http://"))?;
     write!(stream, "POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{json}", json.len())?;

@@ -1,5 +1,5 @@
 // Tests the calls of `window.coracle` that read the state, and those that wait for a condition.
-// `tests/tests/in_process/looks.rs` and `lab_clients.rs` test their results natively.
+// `tests/tests/in_process/queries.rs` and `lab_clients.rs` test their results natively.
 import { test } from "node:test";
 import { assert, lab } from "./harness.mjs";
 import { openSite } from "./tabs.mjs";

@@ -1,41 +1,38 @@
-//! etcdctl's recorded sessions, replayed in the laboratory's page: see
+//! Replays etcdctl's recorded sessions in the web UI's laboratory: see
 //! [`coracle_tests::transcript`].
 
 use std::env;
 use std::fs;
 
 use coracle_tests::transcript::{
-    Page, differences, expected_of_page, play_in_page, without_outputs,
+    Page, differences, expected_for_ctl, play_in_page, without_outputs,
 };
 
-/// Beginnings of the names of transcripts that make no sense in a page, each with the reason.
-const NOT_IN_A_PAGE: [(&str, &str); 2] = [
+/// Name prefixes of the transcripts that cannot run in a browser, each with the reason.
+const NOT_IN_BROWSER: [(&str, &str); 2] = [
     ("lock", "it runs a program while it holds the lock"),
     ("watch_exec", "it runs a program for each event"),
 ];
 
-/// Steps whose output rightly differs in a page, each with the reason.
-const DIFFERENT_IN_A_PAGE: [(&str, &str, &str); 8] = [
-    ("endpoint", "127.0.0.1:1 ", "no node of the page has this address, and it says so"),
+/// Steps whose output is expected to differ in a browser: transcript, substring of the step,
+/// reason.
+const DIFFERENT_IN_BROWSER: [(&str, &str, &str); 8] = [
+    ("endpoint", "127.0.0.1:1 ", "the error says that no simulated node has this address"),
     ("hashkv", "endpoint hashkv -w json", "etcdctl 3.5 does not know the field `hash_revision`"),
-    ("json", "endpoint status -w json", "nor the fields that 3.6 added to a status"),
-    ("json", "endpoint hashkv -w json", "nor `hash_revision`"),
-    ("lease_expiry", "lease grant 1\n", "the least TTL follows from the election timeout"),
-    (
-        "member_learner",
-        "add another",
-        "a cluster in a page takes as many learners as it has room for",
-    ),
-    ("member_learner", "member list", "so this one is listed"),
+    ("json", "endpoint status -w json", "etcdctl 3.5 lacks the status fields of 3.6"),
+    ("json", "endpoint hashkv -w json", "etcdctl 3.5 lacks `hash_revision`"),
+    ("lease_expiry", "lease grant 1\n", "the minimum TTL depends on the election timeout"),
+    ("member_learner", "add another", "the laboratory accepts learners up to its node limit"),
+    ("member_learner", "member list", "the additional learner is listed"),
     ("snapshot", "snapshot save <tmp>", "etcdctl prints the server's version since 3.6"),
 ];
 
 /// The transcript without the outputs of steps that may differ.
 fn comparable(name: &str, text: &str) -> String {
     let differs = |step: &str| {
-        // A part that ends with a line break matches only the end of a step.
+        // A substring that ends with a line break matches only the end of a step.
         let step = format!("{step}\n");
-        DIFFERENT_IN_A_PAGE
+        DIFFERENT_IN_BROWSER
             .iter()
             .any(|(transcript, part, _)| *transcript == name && step.contains(part))
     };
@@ -44,11 +41,11 @@ fn comparable(name: &str, text: &str) -> String {
 
 #[test]
 #[ignore = "needs a browser: cargo xtask test browser"]
-fn commands_in_the_page_print_what_etcdctl_prints() {
+fn commands_in_the_browser_print_what_etcdctl_prints() {
     let mut names: Vec<String> = fs::read_dir("data/transcripts")
         .unwrap()
         .filter_map(|entry| entry.unwrap().path().file_stem()?.to_str().map(str::to_owned))
-        .filter(|name| !NOT_IN_A_PAGE.iter().any(|(beginning, _)| name.starts_with(beginning)))
+        .filter(|name| !NOT_IN_BROWSER.iter().any(|(prefix, _)| name.starts_with(prefix)))
         .filter(|name| env::var("TRANSCRIPT").map_or(true, |only| only == *name))
         .collect();
     names.sort();
@@ -58,7 +55,7 @@ fn commands_in_the_page_print_what_etcdctl_prints() {
     for name in names {
         println!("{name}");
         let text = fs::read_to_string(format!("data/transcripts/{name}.txt")).unwrap();
-        let expected = comparable(&name, &expected_of_page(&text));
+        let expected = comparable(&name, &expected_for_ctl(&text));
         let played = play_in_page(&mut page, &text).map(|actual| comparable(&name, &actual));
         match played {
             Ok(actual) if actual == expected => {}

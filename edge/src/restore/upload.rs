@@ -6,8 +6,8 @@
 //! | `/restore/part?upload=ID&offset=BYTES` | stores the body; a part may be sent again |
 //! | `/restore/finish?upload=ID` | restores the snapshot |
 //!
-//! One member receives all parts (`js/routing.js`). An upload survives that member's restart, and
-//! ends when it expires, when it is finished, or when another upload or restore starts. Its ID
+//! One member receives all parts (`js/routing.js`). An upload survives that member's restart. It is
+//! deleted when it expires, when it is finished, or when another upload or restore starts. Its ID
 //! becomes the ID of the restore, so a retried `finish` can recognise the restored state.
 
 use std::io;
@@ -99,7 +99,7 @@ pub(super) async fn add_part(
     context.disk.stop_deferring();
     Upload::find(&staging, id)?.renew(context, &staging).map_err(reject)?;
     while let Some(data) = next_chunk(&mut body).await? {
-        // The upload may have ended during the wait.
+        // The upload may have expired, finished or been replaced during the wait.
         let Upload { size, .. } = Upload::find(&staging, id)?;
         let file = staging.open(SNAPSHOT_FILE, true).map_err(reject)?;
         let received = file.len().map_err(reject)?;

@@ -1,18 +1,19 @@
-//! Reaches the limits that `docs/edge.md` states for leases, events and memory.
+//! Tests the limits that `docs/edge.md` states for leases, events and memory.
 
 use super::*;
 
-const PER_TXN: usize = 100;
+const KEYS_PER_TXN: usize = 100;
 
 /// A store with any number of members.
-trait Served {
+trait StoreClient {
     fn post(&mut self, path: &str, body: Value) -> (u16, Value);
 
-    /// Writes keys of 30 bytes. Returns the first refusal, with the number of its first key.
+    /// Writes keys of 30 bytes. Returns the number of the first key in the first rejected
+    /// transaction, and the error.
     fn fill(&mut self, numbers: Range<usize>, lease: u64) -> Option<(usize, Value)> {
         let put = |number| json!({ "request_put": { "key": key(number), "lease": lease } });
-        numbers.clone().step_by(PER_TXN).find_map(|first| {
-            let puts: Vec<_> = (first..numbers.end.min(first + PER_TXN)).map(put).collect();
+        numbers.clone().step_by(KEYS_PER_TXN).find_map(|first| {
+            let puts: Vec<_> = (first..numbers.end.min(first + KEYS_PER_TXN)).map(put).collect();
             let (status, response) = self.post("/v3/kv/txn", json!({ "success": puts }));
             (status != 200).then_some((first, response))
         })
@@ -32,7 +33,7 @@ fn second_line(text: &[u8]) -> Option<Value> {
     Some(serde_json::from_slice::<Value>(line).unwrap()["result"].take())
 }
 
-impl Served for TestStore {
+impl StoreClient for TestStore {
     fn post(&mut self, path: &str, body: Value) -> (u16, Value) {
         self.call(path, "", body)
     }
@@ -58,7 +59,7 @@ impl Served for TestStore {
     }
 }
 
-impl Served for TestCluster {
+impl StoreClient for TestCluster {
     fn post(&mut self, path: &str, body: Value) -> (u16, Value) {
         let call = self.send_request(0, path, body.to_string().as_bytes());
         while !self.responses.contains_key(&call) {
@@ -82,87 +83,93 @@ impl Served for TestCluster {
     }
 }
 
-fn group() -> TestCluster {
-    let mut group = TestCluster::start();
-    group.leader();
-    group
+fn start_cluster() -> TestCluster {
+    let mut cluster = TestCluster::start();
+    cluster.leader();
+    cluster
 }
 
 fn watch_all() -> Value {
     json!({ "create_request": { "key": "AA==", "range_end": "AA==" } })
 }
 
-fn check_keys_of_lease(mut store: impl Served, documented: usize) {
+fn check_keys_per_lease(mut store: impl StoreClient, documented: usize) {
     store.post("/v3/lease/grant", json!({ "TTL": 100_000, "ID": 7 }));
-    let (keys, rejection) = store.fill(0..2 * documented, 7).expect("a refusal");
+    let (keys, rejection) = store.fill(0..2 * documented, 7).expect("a rejection");
     assert!((documented..documented + 1_100).contains(&keys), "{keys}");
     assert_eq!(rejection["code"], 8);
     assert!(rejection["message"].as_str().unwrap().contains("use another lease"), "{rejection}");
     assert_eq!(store.fill(keys..keys + 1, 0), None);
-    // Watchers get the end of the fullest lease.
-    let told = store.watch(watch_all(), "/v3/lease/revoke", json!({ "ID": 7 }));
-    assert_eq!(told["events"].as_array().map(Vec::len), Some(keys), "{}", told["cancel_reason"]);
+    // Watchers receive all the deletions when a lease with the maximum number of keys is revoked.
+    let response = store.watch(watch_all(), "/v3/lease/revoke", json!({ "ID": 7 }));
+    assert_eq!(
+        response["events"].as_array().map(Vec::len),
+        Some(keys),
+        "{}",
+        response["cancel_reason"]
+    );
 }
 
 #[test]
-fn a_lease_takes_the_documented_number_of_keys() {
-    check_keys_of_lease(TestStore::start(""), 28_000);
-    check_keys_of_lease(group(), 16_000);
+fn a_lease_accepts_the_documented_number_of_keys() {
+    check_keys_per_lease(TestStore::start(""), 28_000);
+    check_keys_per_lease(start_cluster(), 16_000);
 }
 
-fn check_events_of_revision(mut store: impl Served, documented: usize) {
+fn check_events_per_revision(mut store: impl StoreClient, documented: usize) {
     let mut delete = |keys: usize| {
         assert_eq!(store.fill(0..keys, 0), None);
         let all = json!({ "key": "AA==", "range_end": "AA==" });
         store.watch(watch_all(), "/v3/kv/deleterange", all)
     };
-    let told = delete(documented);
-    assert_eq!(told["events"].as_array().map(Vec::len), Some(documented));
-    let told = delete(documented + 1);
-    assert!(told["canceled"] == true && told["compact_revision"].is_string(), "{told}");
+    let response = delete(documented);
+    assert_eq!(response["events"].as_array().map(Vec::len), Some(documented));
+    let response = delete(documented + 1);
+    assert!(response["canceled"] == true && response["compact_revision"].is_string(), "{response}");
 }
 
 #[test]
 fn watchers_get_the_documented_number_of_changes_in_one_revision() {
-    check_events_of_revision(TestStore::start(""), 65_536);
-    check_events_of_revision(group(), 16_384);
+    check_events_per_revision(TestStore::start(""), 65_536);
+    check_events_per_revision(start_cluster(), 16_384);
 }
 
 #[test]
 fn a_store_beyond_its_limit_deletes_only_after_a_compaction() {
-    let mut group = group();
-    assert_eq!(group.fill(0..3, 0), None);
+    let mut cluster = start_cluster();
+    assert_eq!(cluster.fill(0..3, 0), None);
     LIVE_BYTES.set(30 << 20);
     for number in 0..3 {
-        let (_, rejection) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
+        let (_, rejection) = cluster.post("/v3/kv/deleterange", json!({ "key": key(number) }));
         let advice = format!("compact to revision {}, and try again", number + 2);
         assert!(rejection["message"].as_str().unwrap().ends_with(&advice), "{rejection}");
-        assert_eq!(group.post("/v3/kv/compaction", json!({ "revision": number + 2 })).0, 200);
-        let (_, response) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
+        assert_eq!(cluster.post("/v3/kv/compaction", json!({ "revision": number + 2 })).0, 200);
+        let (_, response) = cluster.post("/v3/kv/deleterange", json!({ "key": key(number) }));
         assert_eq!(response["deleted"], "1");
     }
 }
 
 #[test]
-fn no_member_adds_data_while_the_isolate_of_another_has_no_room() {
-    let mut group = group();
+fn all_members_reject_puts_while_one_isolate_is_out_of_memory() {
+    let mut cluster = start_cluster();
     let put = put("MQ==").to_string();
-    let put_at = |group: &mut TestCluster, index| {
-        let call = group.send_request(index, "/v3/kv/put", put.as_bytes());
-        group.await_response(call).1
+    let put_at = |cluster: &mut TestCluster, index| {
+        let call = cluster.send_request(index, "/v3/kv/put", put.as_bytes());
+        cluster.await_response(call).1
     };
-    for crowded in 0..3 {
-        group.members[crowded].set_allowance(Some(0));
-        group.step();
-        let end = group.now + 10_000;
-        while group.now < end {
-            let rejected = (0..3).filter(|index| put_at(&mut group, *index)["code"] == 14).count();
+    for full in 0..3 {
+        cluster.members[full].set_allowance(Some(0));
+        cluster.step();
+        let end = cluster.now + 10_000;
+        while cluster.now < end {
+            let rejected =
+                (0..3).filter(|index| put_at(&mut cluster, *index)["code"] == 14).count();
             assert_eq!(rejected, 3);
         }
-        group.retry_until_ok((crowded + 1) % 3, "/v3/kv/deleterange", &json!({ "key": "YQ==" }));
-        group.members[crowded].set_allowance(None);
+        cluster.retry_until_ok((full + 1) % 3, "/v3/kv/deleterange", &json!({ "key": "YQ==" }));
+        cluster.members[full].set_allowance(None);
         for index in 0..3 {
-            let (_, took) = group.retry_until_ok(index, "/v3/kv/put", &json!({ "key": "YQ==" }));
+            let (_, took) = cluster.retry_until_ok(index, "/v3/kv/put", &json!({ "key": "YQ==" }));
             assert!(took < 3_000, "{took} ms");
         }
     }

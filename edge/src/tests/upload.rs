@@ -1,4 +1,4 @@
-//! Restorations in parts, and the limits of all restorations.
+//! Tests multipart restores, and the limits that apply to all restores.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ impl Response {
     }
 
     #[track_caller]
-    fn rejected(self, status: u16, text: &str) {
+    fn assert_rejected(self, status: u16, text: &str) {
         assert!(self.status == status && self.json.to_string().contains(text), "{}", self.json);
     }
 }
@@ -54,7 +54,7 @@ impl TestStore {
         begun["upload"].as_str().unwrap().to_owned()
     }
 
-    fn part(&mut self, id: &str, offset: usize, data: &[u8]) -> Response {
+    fn upload_part(&mut self, id: &str, offset: usize, data: &[u8]) -> Response {
         self.post(&format!("/restore/part?upload={id}&offset={offset}"), data)
     }
 
@@ -66,8 +66,8 @@ impl TestStore {
         self.rows.0.lock().files.keys().any(|name| is_staged(name))
     }
 
-    /// Runs the member until it sleeps.
-    fn settle(&mut self) {
+    /// Runs the member until it hibernates.
+    fn run_until_idle(&mut self) {
         while let Some(next) = self.member.step(self.now) {
             self.now = next;
         }
@@ -84,17 +84,17 @@ fn store_and_snapshot() -> (TestStore, Vec<u8>) {
 }
 
 #[test]
-fn an_upload_survives_restarts_and_accepts_repeated_requests() {
+fn an_upload_survives_restarts_and_accepts_retries() {
     let (mut store, snapshot) = store_and_snapshot();
     let id = store.begin_upload(snapshot.len());
     for (number, part) in snapshot.chunks(5_000).enumerate() {
-        // The first attempt breaks off.
-        store.part(&id, number * 5_000, &part[..part.len() / 2]).ok();
+        // The first attempt is interrupted.
+        store.upload_part(&id, number * 5_000, &part[..part.len() / 2]).ok();
         store.restart();
-        store.part(&id, number * 5_000, part).ok();
+        store.upload_part(&id, number * 5_000, part).ok();
         store.restart();
     }
-    store.part(&id, 0, &snapshot[..5_000]).ok();
+    store.upload_part(&id, 0, &snapshot[..5_000]).ok();
     assert_eq!(store.get("YQ=="), "dHdv");
     let (_, last) = store.call("/v3/kv/put", "", put("dHdv"));
     store.finish(&id).ok();
@@ -111,23 +111,25 @@ fn an_upload_survives_restarts_and_accepts_repeated_requests() {
 }
 
 #[test]
-fn a_wrong_upload_changes_nothing() {
+fn an_invalid_upload_changes_nothing() {
     let (mut store, snapshot) = store_and_snapshot();
-    store.post("/restore/begin", b"").rejected(400, "size must be a number");
-    store.post("/restore/begin?size=4096", b"").rejected(400, "no hash");
-    store.post("/restore/begin?size=544&bump-revision=x", b"").rejected(400, "bump-revision");
+    store.post("/restore/begin", b"").assert_rejected(400, "size must be a number");
+    store.post("/restore/begin?size=4096", b"").assert_rejected(400, "no hash");
+    store
+        .post("/restore/begin?size=544&bump-revision=x", b"")
+        .assert_rejected(400, "bump-revision");
     let replaced = store.begin_upload(snapshot.len());
     let id = store.begin_upload(snapshot.len());
-    store.part(&replaced, 0, &snapshot).rejected(404, "replaced");
-    store.part(&id, 0, &snapshot[..100]).ok();
-    store.part(&id, 101, &snapshot[101..]).rejected(400, "continue at offset 100");
-    store.part(&id, 100, &snapshot).rejected(400, "beyond the upload's size");
-    store.finish(&id).rejected(400, "continue at offset 100");
-    store.part(&id, 100, &snapshot[100..]).ok();
-    store.part(&id, 5_000, &[!snapshot[5_000]]).ok();
-    store.finish(&id).rejected(400, "another hash");
+    store.upload_part(&replaced, 0, &snapshot).assert_rejected(404, "replaced");
+    store.upload_part(&id, 0, &snapshot[..100]).ok();
+    store.upload_part(&id, 101, &snapshot[101..]).assert_rejected(400, "continue at offset 100");
+    store.upload_part(&id, 100, &snapshot).assert_rejected(400, "beyond the upload's size");
+    store.finish(&id).assert_rejected(400, "continue at offset 100");
+    store.upload_part(&id, 100, &snapshot[100..]).ok();
+    store.upload_part(&id, 5_000, &[!snapshot[5_000]]).ok();
+    store.finish(&id).assert_rejected(400, "another hash");
     assert!(!store.has_staged_files());
-    store.finish(&id).rejected(404, "upload the snapshot again");
+    store.finish(&id).assert_rejected(404, "upload the snapshot again");
     assert_eq!(store.get("YQ=="), "dHdv");
 }
 
@@ -135,12 +137,12 @@ fn a_wrong_upload_changes_nothing() {
 fn a_snapshot_above_the_limit_is_rejected_before_its_first_byte() {
     let mut store = TestStore::start("");
     store.begin_upload(LIMIT - 512 + 32);
-    store.post(&format!("/restore/begin?size={}", LIMIT + 32), b"").rejected(400, "256 MiB");
+    store.post(&format!("/restore/begin?size={}", LIMIT + 32), b"").assert_rejected(400, "256 MiB");
     store.member.start_request(
         100,
         RequestHead { length: Some((LIMIT + 32).to_string()), ..head("/restore") },
     );
-    store.response().rejected(400, "256 MiB");
+    store.response().assert_rejected(400, "256 MiB");
 }
 
 #[test]
@@ -149,9 +151,9 @@ fn each_request_of_an_upload_needs_credentials() {
     let id = store.begin_upload(snapshot.len());
     store.settings.secret = "sesame".to_owned();
     store.restart();
-    store.post("/restore/begin?size=544", b"").rejected(401, "secret");
-    store.part(&id, 0, &snapshot).rejected(401, "secret");
-    store.finish(&id).rejected(401, "secret");
+    store.post("/restore/begin?size=544", b"").assert_rejected(401, "secret");
+    store.upload_part(&id, 0, &snapshot).assert_rejected(401, "secret");
+    store.finish(&id).assert_rejected(401, "secret");
     for (path, body) in [
         ("/v3/auth/user/add", json!({ "name": "root", "password": "a" })),
         ("/v3/auth/user/add", json!({ "name": "ada", "password": "a" })),
@@ -171,19 +173,19 @@ fn an_alarm_deletes_an_abandoned_upload() {
     let (mut store, _) = store_and_snapshot();
     let id = store.begin_upload(1_000_000 / 512 * 512 + 32);
     store.now += 3_000_000;
-    store.part(&id, 0, &[7; 900_000]).ok();
+    store.upload_part(&id, 0, &[7; 900_000]).ok();
     let sent_at = store.now;
-    store.settle();
+    store.run_until_idle();
     let (alarm, pages) = (store.member.alarm_at().unwrap(), store.rows.0.lock().pages.len());
     assert!((3_599_000..=3_601_000).contains(&(alarm - sent_at)), "{alarm}");
     assert!(store.has_staged_files());
     store.now = alarm;
     store.restart();
     store.member.start();
-    store.settle();
+    store.run_until_idle();
     assert!(!store.has_staged_files() && store.rows.0.lock().pages.len() < pages - 200);
     assert_eq!(store.member.alarm_at(), None);
-    store.part(&id, 0, b"a").rejected(404, "expired");
+    store.upload_part(&id, 0, b"a").assert_rejected(404, "expired");
 }
 
 #[test]
@@ -195,7 +197,7 @@ fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
         store.member.step(store.now);
         assert!(store.has_staged_files());
         if call == 100 {
-            store.response().rejected(504, "deadline");
+            store.response().assert_rejected(504, "deadline");
         } else {
             store.member.cancel(call);
             store.member.step(store.now);
@@ -206,14 +208,14 @@ fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
 
 /// Values stay on disk, so their size must not decide whether a snapshot fits.
 #[test]
-fn a_snapshot_with_large_values_is_restored_next_to_other_stores() {
+fn a_snapshot_with_large_values_is_restored_in_a_shared_isolate() {
     let mut source = TestStore::start("");
     for _ in 0..16 {
         assert_eq!(source.call("/v3/kv/put", "", put(&"AAAB".repeat(300_000))).0, 200);
     }
     let (mut store, snapshot) = (TestStore::start(""), source.snapshot());
     store.member.set_allowance(Some(8 << 20));
-    store.post("/restore", &snapshot).rejected(503, "other stores");
+    store.post("/restore", &snapshot).assert_rejected(503, "other stores");
     store.member.set_allowance(Some(20 << 20));
     store.post("/restore", &snapshot).ok();
     store.restart();
@@ -225,49 +227,51 @@ fn a_snapshot_with_large_values_is_restored_next_to_other_stores() {
 #[test]
 fn three_members_restore_an_upload_and_delete_the_files_of_an_interrupted_one() {
     let (_, snapshot) = store_and_snapshot();
-    let mut group = TestCluster::start();
-    group.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
-    let upload = |group: &mut TestCluster| {
+    let mut cluster = TestCluster::start();
+    cluster.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
+    let upload = |cluster: &mut TestCluster| {
         let begin = format!("/restore/begin?size={}", snapshot.len());
         let id =
-            group.retry_until_ok(0, &begin, &json!({})).0["upload"].as_str().unwrap().to_owned();
-        let part = group.send_request(0, &format!("/restore/part?upload={id}&offset=0"), &snapshot);
-        assert_eq!(group.await_response(part).0, 200);
+            cluster.retry_until_ok(0, &begin, &json!({})).0["upload"].as_str().unwrap().to_owned();
+        let part =
+            cluster.send_request(0, &format!("/restore/part?upload={id}&offset=0"), &snapshot);
+        assert_eq!(cluster.await_response(part).0, 200);
         format!("/restore/finish?upload={id}")
     };
-    let has_staged_files = |group: &TestCluster, index: usize| {
-        group.rows[index].0.lock().files.keys().any(|name| is_staged(name))
+    let has_staged_files = |cluster: &TestCluster, index: usize| {
+        cluster.rows[index].0.lock().files.keys().any(|name| is_staged(name))
     };
-    // The first member is lost after its first piece, and then a client leaves after a conversion.
+    // In the first round, the coordinator restarts after sending its first chunk. In the second,
+    // the client disconnects after another member has converted the snapshot.
     for file in ["restored-snapshot", "restored-ready-"] {
-        let finish = upload(&mut group);
-        let call = group.send_request(0, &finish, b"");
+        let finish = upload(&mut cluster);
+        let call = cluster.send_request(0, &finish, b"");
         for index in (0..3).cycle() {
-            group.members[index].step(group.now);
-            let outputs = group.members[index].outputs();
-            outputs.into_iter().for_each(|output| group.deliver(index, output));
-            if group.rows[1].0.lock().files.keys().any(|name| name.starts_with(file)) {
+            cluster.members[index].step(cluster.now);
+            let outputs = cluster.members[index].outputs();
+            outputs.into_iter().for_each(|output| cluster.deliver(index, output));
+            if cluster.rows[1].0.lock().files.keys().any(|name| name.starts_with(file)) {
                 break;
             }
-            group.now += 1;
+            cluster.now += 1;
         }
         match file {
-            "restored-snapshot" => group.restart_member(0),
-            _ => group.members[0].cancel(call),
+            "restored-snapshot" => cluster.restart_member(0),
+            _ => cluster.members[0].cancel(call),
         }
-        let end = group.now + 100_000;
-        while group.now < end {
-            group.step();
+        let end = cluster.now + 100_000;
+        while cluster.now < end {
+            cluster.step();
         }
-        assert!((0..3).all(|index| !has_staged_files(&group, index)), "{file}");
+        assert!((0..3).all(|index| !has_staged_files(&cluster, index)), "{file}");
     }
 
-    let finish = upload(&mut group);
+    let finish = upload(&mut cluster);
     for _ in 0..2 {
-        group.retry_until_ok(0, &finish, &json!({}));
+        cluster.retry_until_ok(0, &finish, &json!({}));
     }
     for index in 0..3 {
-        let (found, _) = group.retry_until_ok(index, "/v3/kv/range", &json!({ "key": "YQ==" }));
+        let (found, _) = cluster.retry_until_ok(index, "/v3/kv/range", &json!({ "key": "YQ==" }));
         assert_eq!(found["kvs"][0]["value"], "b25l");
     }
 }

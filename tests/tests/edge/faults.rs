@@ -1,23 +1,24 @@
-//! Faults of members under load. No acknowledged write is lost, leases expire in time, and watchers
-//! that reconnect miss and repeat no event.
+//! Injects member faults under load. No acknowledged write is lost, leases expire on time, and
+//! watchers that reconnect neither miss nor duplicate events.
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
-use coracle_tests::extent::is_long;
 use coracle_tests::http::HttpClient;
+use coracle_tests::scale::is_long;
 use coracle_tests::wait::eventually_async;
 use http::Method;
 use serde_json::json;
 
-use super::load::{KeptLease, Load, Watcher};
+use super::load::{Load, RenewedLease, Watcher};
 
-/// The number of faults in a store of one member.
-fn repetitions() -> usize {
+/// The number of faults to inject into a one-member store.
+fn fault_count() -> usize {
     if is_long() { 20 } else { 3 }
 }
 
-/// The number of lost leaders in a store of three members. Each takes an election timeout.
-fn lost_leaders() -> usize {
+/// The number of leader failures to inject into a three-member store. Each takes an election
+/// timeout.
+fn failover_count() -> usize {
     if is_long() { 20 } else { 2 }
 }
 
@@ -25,34 +26,34 @@ fn lost_leaders() -> usize {
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_process_is_killed() -> Result<()> {
     let mut store = EdgeStore::start_in_real_time(1, "").await?;
-    let mut lease = KeptLease::grant(&store).await?;
+    let mut lease = RenewedLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
-    for _ in 0..repetitions() {
-        watcher.read_on(&store).await?;
+    for _ in 0..fault_count() {
+        watcher.receive_events(&store).await?;
         lease.renew(&store).await?;
         store.restart().await?;
-        load.check("").await.with_context(|| store.said())?;
+        load.check("").await.with_context(|| store.log_text())?;
     }
-    watcher.read_on(&store).await?;
-    lease.ends().await
+    watcher.receive_events(&store).await?;
+    lease.await_expiry().await
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
     let store = EdgeStore::start_in_real_time(1, "").await?;
-    let mut lease = KeptLease::grant(&store).await?;
+    let mut lease = RenewedLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
-    for _ in 0..repetitions() {
-        watcher.read_on(&store).await?;
+    for _ in 0..fault_count() {
+        watcher.receive_events(&store).await?;
         lease.renew(&store).await?;
         // The platform does not evict an object with an open connection.
-        watcher.leave();
-        store.treat("evict", 1).await?;
-        load.check("").await.with_context(|| store.said())?;
+        watcher.disconnect();
+        store.inject_fault("evict", 1).await?;
+        load.check("").await.with_context(|| store.log_text())?;
     }
-    watcher.read_on(&store).await?;
-    lease.ends().await
+    watcher.receive_events(&store).await?;
+    lease.await_expiry().await
 }
 
 #[tokio::test]
@@ -60,16 +61,16 @@ async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
 async fn nothing_is_lost_when_the_object_fails() -> Result<()> {
     let store = EdgeStore::start_in_real_time(1, "").await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
-    for _ in 0..repetitions() {
-        watcher.read_on(&store).await?;
-        store.treat("break", 1).await?;
-        load.check("").await.with_context(|| store.said())?;
+    for _ in 0..fault_count() {
+        watcher.receive_events(&store).await?;
+        store.inject_fault("break", 1).await?;
+        load.check("").await.with_context(|| store.log_text())?;
     }
-    watcher.read_on(&store).await
+    watcher.receive_events(&store).await
 }
 
 /// Waits for a leader, and returns its number.
-async fn leader_of(store: &EdgeStore) -> Result<u8> {
+async fn await_leader(store: &EdgeStore) -> Result<u8> {
     let mut client = store.client();
     eventually_async("a leader", async || {
         let status = client.post("/v3/maintenance/status", "{}").await?.json();
@@ -84,27 +85,27 @@ async fn leader_of(store: &EdgeStore) -> Result<u8> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn three_members_go_on_without_their_leader() -> Result<()> {
+async fn three_members_survive_the_loss_of_their_leader() -> Result<()> {
     let store = EdgeStore::start_in_real_time(3, "").await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
-    for round in 0..lost_leaders() {
-        watcher.read_on(&store).await?;
-        let leader = leader_of(&store).await?;
+    for round in 0..failover_count() {
+        watcher.receive_events(&store).await?;
+        let leader = await_leader(&store).await?;
         let is_evicted = round % 2 == 1;
         if is_evicted {
-            // The watcher may be connected to the leader, and an open connection prevents this.
-            watcher.leave();
+            // The watcher may be connected to the leader, and an open connection prevents eviction.
+            watcher.disconnect();
         }
-        store.treat(if is_evicted { "evict" } else { "break" }, leader).await?;
-        load.check("").await.with_context(|| store.said())?;
+        store.inject_fault(if is_evicted { "evict" } else { "break" }, leader).await?;
+        load.check("").await.with_context(|| store.log_text())?;
     }
-    watcher.read_on(&store).await
+    watcher.receive_events(&store).await
 }
 
-/// A leader that does not know of its successor must not answer linearizable reads.
+/// A leader that does not know of its successor must not serve linearizable reads.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_leader_that_is_cut_off_answers_no_stale_read() -> Result<()> {
+async fn an_isolated_leader_serves_no_stale_read() -> Result<()> {
     let store = EdgeStore::start(3, "").await?;
     let mut client = store.client();
     let put = async |client: &mut HttpClient, member: u8, value: &str| {
@@ -112,20 +113,20 @@ async fn a_leader_that_is_cut_off_answers_no_stale_read() -> Result<()> {
         let reply = client.post(&format!("/v3/kv/put?member={member}"), &put).await?;
         anyhow::Ok(reply.status.is_success())
     };
-    let leader = leader_of(&store).await?;
+    let leader = await_leader(&store).await?;
     ensure!(put(&mut client, leader, "MQ==").await?, "a put");
-    store.treat("cut", leader).await?;
+    store.inject_fault("cut", leader).await?;
     let other = leader % 3 + 1;
     eventually_async("a write without the old leader", async || {
         put(&mut client, other, "Mg==").await
     })
     .await?;
     let (read, range) = (format!("/v3/kv/range?member={leader}"), r#"{"key":"YQ=="}"#);
-    let soon = [("grpc-timeout", "2S")];
-    let refused = client.ask(Method::POST, &read, &soon, range).await?;
-    ensure!(!refused.status.is_success(), "a read without a quorum: {}", refused.text());
-    store.treat("mend", leader).await?;
-    eventually_async("an answer of the old leader", async || {
+    let short_timeout = [("grpc-timeout", "2S")];
+    let rejected = client.send(Method::POST, &read, &short_timeout, range).await?;
+    ensure!(!rejected.status.is_success(), "a read without a quorum: {}", rejected.text());
+    store.inject_fault("mend", leader).await?;
+    eventually_async("a response from the old leader", async || {
         let reply = client.post(&read, range).await?;
         let value = reply.json()["kvs"][0]["value"].clone();
         ensure!(!reply.status.is_success() || value == "Mg==", "{}", reply.text());

@@ -1,5 +1,5 @@
-//! Clients for tests of faults: writers, readers, a watcher and the owner of a lease. Each of them
-//! detects errors in its responses.
+//! Clients for fault injection tests: writers, readers, a watcher and a lease holder. Each one
+//! validates its responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,24 +17,24 @@ use tokio::time::{sleep, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::socket;
+use super::open_socket;
 
-/// Clients that write.
+/// The number of writing clients.
 const WRITERS: usize = 8;
-/// Events between two faults.
-const EVENTS_BETWEEN: i64 = 60;
+/// The number of watch events to receive between two faults.
+const EVENTS_BETWEEN_FAULTS: i64 = 60;
 /// The pause after a failed request.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// A key whose value is a growing number.
+/// A key whose value is an increasing number.
 #[derive(Clone)]
-struct Counted {
+struct Counter {
     key: String,
     /// The last acknowledged number.
     acknowledged: Arc<AtomicU64>,
 }
 
-impl Counted {
+impl Counter {
     /// The number in the store, from a linearizable read; `None` if the read fails.
     async fn read(&self, client: &mut HttpClient, query: &str) -> Option<u64> {
         let range = json!({ "key": self.key }).to_string();
@@ -48,29 +48,29 @@ impl Counted {
 /// Clients that continuously write to one key each, and a reader for each key.
 pub(crate) struct Load {
     address: String,
-    keys: Vec<Counted>,
-    ended: Arc<AtomicBool>,
+    keys: Vec<Counter>,
+    stopped: Arc<AtomicBool>,
     /// A stale read, if there was one.
     stale: Arc<Mutex<Option<String>>>,
 }
 
 impl Load {
     pub(crate) fn start(store: &EdgeStore) -> Load {
-        let counted =
-            |number| Counted { key: format!("a{number:03}"), acknowledged: Arc::default() };
-        let (ended, stale) = Default::default();
+        let counter =
+            |number| Counter { key: format!("a{number:03}"), acknowledged: Arc::default() };
+        let (stopped, stale) = Default::default();
         let load = Load {
             address: store.address(),
-            keys: (0..WRITERS).map(counted).collect(),
-            ended,
+            keys: (0..WRITERS).map(counter).collect(),
+            stopped,
             stale,
         };
         for key in &load.keys {
-            tokio::spawn(write(load.address.clone(), key.clone(), load.ended.clone()));
+            tokio::spawn(write(load.address.clone(), key.clone(), load.stopped.clone()));
             tokio::spawn(read(
                 load.address.clone(),
                 key.clone(),
-                load.ended.clone(),
+                load.stopped.clone(),
                 load.stale.clone(),
             ));
         }
@@ -84,7 +84,7 @@ impl Load {
             let last = key.acknowledged.load(Ordering::Relaxed);
             // The first reads may fail while the member starts.
             let read = async || Ok(key.read(&mut client, query).await);
-            let found = eventually_async("an answer", read).await?;
+            let found = eventually_async("a response", read).await?;
             ensure!(found >= last, "{} is {found} after {last}", key.key);
         }
         match self.stale.lock().take() {
@@ -96,15 +96,15 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.ended.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
     }
 }
 
 /// Writes increasing numbers.
-async fn write(address: String, key: Counted, ended: Arc<AtomicBool>) {
+async fn write(address: String, key: Counter, stopped: Arc<AtomicBool>) {
     let mut client = HttpClient::new(&address);
     for number in 1.. {
-        if ended.load(Ordering::Relaxed) {
+        if stopped.load(Ordering::Relaxed) {
             return;
         }
         // Eight digits are six bytes in base64.
@@ -113,7 +113,7 @@ async fn write(address: String, key: Counted, ended: Arc<AtomicBool>) {
             Ok(reply) if reply.status.is_success() => {
                 key.acknowledged.store(number, Ordering::Relaxed);
             }
-            _ => sleep(PAUSE).await,
+            _ => sleep(RETRY_DELAY).await,
         }
     }
 }
@@ -121,12 +121,12 @@ async fn write(address: String, key: Counted, ended: Arc<AtomicBool>) {
 /// Reads continuously, and reports a number that is smaller than the last acknowledged one.
 async fn read(
     address: String,
-    key: Counted,
-    ended: Arc<AtomicBool>,
+    key: Counter,
+    stopped: Arc<AtomicBool>,
     stale: Arc<Mutex<Option<String>>>,
 ) {
     let mut client = HttpClient::new(&address);
-    while !ended.load(Ordering::Relaxed) {
+    while !stopped.load(Ordering::Relaxed) {
         let last = key.acknowledged.load(Ordering::Relaxed);
         match key.read(&mut client, "").await {
             Some(found) if found < last => {
@@ -135,39 +135,38 @@ async fn read(
                 return;
             }
             // The pause leaves most of the capacity to the writers.
-            _ => sleep(PAUSE).await,
+            _ => sleep(RETRY_DELAY).await,
         }
     }
 }
 
-/// A watcher for all keys. After a disconnection it continues after the last received event. It
-/// checks that no event is missing or repeated.
+/// A watcher of all keys. After a disconnection it resumes after the last received event. It checks
+/// that no event is missing or duplicated.
 pub(crate) struct Watcher {
-    seen: i64,
+    last_revision: i64,
     socket: Option<WebSocketStream<TcpStream>>,
 }
 
 impl Watcher {
     pub(crate) fn new() -> Watcher {
-        Watcher { seen: 1, socket: None }
+        Watcher { last_revision: 1, socket: None }
     }
 
-    /// Disconnects.
-    pub(crate) fn leave(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.socket = None;
     }
 
-    /// Receives [`EVENTS_BETWEEN`] events, and reconnects as often as necessary.
-    pub(crate) async fn read_on(&mut self, store: &EdgeStore) -> Result<()> {
-        let (enough, start) = (self.seen + EVENTS_BETWEEN, Instant::now());
-        while self.seen < enough {
-            ensure!(start.elapsed() < DEADLINE, "no event came after {}", self.seen);
+    /// Receives [`EVENTS_BETWEEN_FAULTS`] events, and reconnects as often as necessary.
+    pub(crate) async fn receive_events(&mut self, store: &EdgeStore) -> Result<()> {
+        let (target, start) = (self.last_revision + EVENTS_BETWEEN_FAULTS, Instant::now());
+        while self.last_revision < target {
+            ensure!(start.elapsed() < DEADLINE, "no event came after {}", self.last_revision);
             let Some(socket) = &mut self.socket else {
                 self.socket = self.connect(store).await.ok();
                 continue;
             };
             match timeout(DEADLINE, socket.next()).await.context("the watch is silent")? {
-                Some(Ok(text)) if text.is_text() => self.take(text.to_text()?)?,
+                Some(Ok(text)) if text.is_text() => self.check_events(text.to_text()?)?,
                 _ => self.socket = None,
             }
         }
@@ -175,82 +174,88 @@ impl Watcher {
     }
 
     async fn connect(&self, store: &EdgeStore) -> Result<WebSocketStream<TcpStream>> {
-        let mut socket = socket(store, "/v3/watch").await?;
-        let create = json!({ "key": "AA==", "range_end": "AA==", "start_revision": self.seen + 1 });
+        let mut socket = open_socket(store, "/v3/watch").await?;
+        let create =
+            json!({ "key": "AA==", "range_end": "AA==", "start_revision": self.last_revision + 1 });
         socket.send(Message::text(json!({ "create_request": create }).to_string())).await?;
         Ok(socket)
     }
 
-    fn take(&mut self, text: &str) -> Result<()> {
+    fn check_events(&mut self, text: &str) -> Result<()> {
         let line: Value = serde_json::from_str(text)?;
         for event in line["result"]["events"].as_array().into_iter().flatten() {
             let revision = event["kv"]["mod_revision"].as_str().unwrap_or("0").parse::<i64>()?;
-            ensure!(revision == self.seen + 1, "{revision} after {}", self.seen);
-            self.seen = revision;
+            ensure!(revision == self.last_revision + 1, "{revision} after {}", self.last_revision);
+            self.last_revision = revision;
         }
         Ok(())
     }
 }
 
 /// A lease with a key, and the client that renews it.
-pub(crate) struct KeptLease {
+pub(crate) struct RenewedLease {
     client: HttpClient,
-    /// The time before the last successful renewal.
-    renewed: Instant,
+    /// When the last successful renewal was sent.
+    renewed_at: Instant,
 }
 
-impl KeptLease {
+impl RenewedLease {
     const TTL: Duration = Duration::from_secs(3);
     /// `lease` in base64.
     const KEY: &str = "bGVhc2U=";
 
-    pub(crate) async fn grant(store: &EdgeStore) -> Result<KeptLease> {
-        // The lease may rightly expire before the key is attached.
+    pub(crate) async fn grant(store: &EdgeStore) -> Result<RenewedLease> {
+        // The lease may legitimately expire before the key is attached.
         eventually_async("a lease with a key", async || {
-            let (mut client, renewed) = (store.client(), Instant::now());
+            let (mut client, renewed_at) = (store.client(), Instant::now());
             let lease = json!({ "TTL": Self::TTL.as_secs(), "ID": 7 }).to_string();
             let reply = client.post("/v3/lease/grant", &lease).await?;
             ensure!(reply.status.is_success(), "{}", reply.text());
             let put = json!({ "key": Self::KEY, "lease": 7 }).to_string();
             let reply = client.post("/v3/kv/put", &put).await?;
             let is_attached = reply.status.is_success();
-            ensure!(is_attached || renewed.elapsed() >= Self::TTL, "{}", reply.text());
-            Ok(is_attached.then_some(KeptLease { client, renewed }))
+            ensure!(is_attached || renewed_at.elapsed() >= Self::TTL, "{}", reply.text());
+            Ok(is_attached.then_some(RenewedLease { client, renewed_at }))
         })
         .await
     }
 
-    /// Renews the lease. It may have expired only if the last renewal is too old.
+    /// Renews the lease, or grants it again if it has expired. Fails if it expired less than a TTL
+    /// after the last renewal.
     pub(crate) async fn renew(&mut self, store: &EdgeStore) -> Result<()> {
-        let (mut left, mut before) = (None, Instant::now());
-        eventually_async("an answer about the lease", async || {
-            before = Instant::now();
+        let (mut ttl, mut sent_at) = (None, Instant::now());
+        eventually_async("a keep-alive response", async || {
+            sent_at = Instant::now();
             let Ok(reply) = self.client.post("/v3/lease/keepalive", r#"{"ID":7}"#).await else {
                 return Ok(false);
             };
-            let answer = reply.json();
-            left = answer["result"]["TTL"].as_str().map(str::to_owned);
-            Ok(reply.status.is_success() && answer["result"]["ID"] == "7")
+            let response = reply.json();
+            ttl = response["result"]["TTL"].as_str().map(str::to_owned);
+            Ok(reply.status.is_success() && response["result"]["ID"] == "7")
         })
         .await?;
-        if left.is_some() {
-            self.renewed = before;
+        if ttl.is_some() {
+            self.renewed_at = sent_at;
             return Ok(());
         }
-        ensure!(self.renewed.elapsed() >= Self::TTL, "the lease ended early: {}", store.said());
-        *self = KeptLease::grant(store).await?;
+        ensure!(
+            self.renewed_at.elapsed() >= Self::TTL,
+            "the lease expired early: {}",
+            store.log_text()
+        );
+        *self = RenewedLease::grant(store).await?;
         Ok(())
     }
 
     /// Waits until the lease expires.
-    pub(crate) async fn ends(mut self) -> Result<()> {
+    pub(crate) async fn await_expiry(mut self) -> Result<()> {
         let range = json!({ "key": Self::KEY }).to_string();
-        eventually_async("the end of the lease", async || {
+        eventually_async("the expiry of the lease", async || {
             let reply = self.client.post("/v3/kv/range", &range).await?;
             Ok(reply.status.is_success() && reply.json()["count"].is_null())
         })
         .await?;
-        ensure!(self.renewed.elapsed() >= Self::TTL, "the lease ended early");
+        ensure!(self.renewed_at.elapsed() >= Self::TTL, "the lease expired early");
         Ok(())
     }
 }

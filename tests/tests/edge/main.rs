@@ -1,13 +1,13 @@
-//! The edge host in the real `workerd`: the answers of the native server, and nothing lost.
+//! Tests the edge host in the real `workerd`: it responds like the native server and loses no data.
 
 mod faults;
+mod hibernation;
 mod isolate;
 mod load;
 mod memory;
 mod package;
 mod pages;
 mod released;
-mod sleep;
 mod stores;
 mod tls;
 mod upload;
@@ -19,16 +19,16 @@ use std::{env, fs, thread};
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use coracle_core::sync::Mutex;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::conformance::gateways;
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::etcd3gw;
-use coracle_tests::extent::is_long;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::scale::is_long;
 use coracle_tests::side_by_side::{FLAGS, comparable, differences};
-use coracle_tests::transcript::{self, expected_of_page, play_at_edge, without_outputs};
+use coracle_tests::transcript::{self, expected_for_ctl, play_at_edge, without_outputs};
 use coracle_tests::wait::eventually_async;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
@@ -43,22 +43,22 @@ fn base64(text: String) -> String {
 }
 
 /// Sends a request that must succeed, and returns the response.
-async fn ok(client: &mut HttpClient, path: &str, request: Value) -> Result<Value> {
+async fn post_ok(client: &mut HttpClient, path: &str, request: Value) -> Result<Value> {
     let reply = client.post(path, &request.to_string()).await?;
     ensure!(reply.status.is_success(), "{path}: {}", reply.text());
     Ok(reply.json())
 }
 
-/// The member table is the one thing that a store at the edge does not change.
+/// The exception is membership changes, which a store at the edge does not support.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn unary_calls_are_answered_as_by_the_native_server() -> Result<()> {
+async fn unary_responses_match_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let native = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut native = HttpClient::new(&native.client_address(0));
     let is_served = |path: &str| !path.starts_with("/v3/cluster/");
     let differences = differences(&mut native, &mut store.client(), is_served).await?;
-    ensure!(differences.is_empty(), "{}\n{}", differences.join("\n"), store.said());
+    ensure!(differences.is_empty(), "{}\n{}", differences.join("\n"), store.log_text());
     let mut client = store.client();
     let members = client.post("/v3/cluster/member/list", "{}").await?.json();
     assert_eq!(members["members"][0]["name"], "member-1");
@@ -68,14 +68,15 @@ async fn unary_calls_are_answered_as_by_the_native_server() -> Result<()> {
     Ok(())
 }
 
-/// Beginnings of the names of transcripts that make no sense at the edge, each with the reason.
-const NOT_AT_EDGE: [(&str, &str); 1] = [("member", "the members are set where it is deployed")];
-/// Steps whose output rightly differs at the edge, each with the reason.
+/// Name prefixes of the transcripts that do not apply to the edge, each with the reason.
+const NOT_AT_EDGE: [(&str, &str); 1] =
+    [("member", "membership is fixed by the deployment's settings")];
+/// Steps whose output is expected to differ at the edge: transcript, substring of the step, reason.
 const DIFFERENT_AT_EDGE: [(&str, &str, &str); 5] = [
-    ("endpoint", "127.0.0.1:1 ", "our command says first why it cannot connect"),
+    ("endpoint", "127.0.0.1:1 ", "`coracle ctl` first prints why it cannot connect"),
     ("hashkv", "endpoint hashkv -w json", "etcdctl 3.5 does not know the field `hash_revision`"),
-    ("json", "endpoint status -w json", "nor the fields that 3.6 added to a status"),
-    ("json", "endpoint hashkv -w json", "nor `hash_revision`"),
+    ("json", "endpoint status -w json", "etcdctl 3.5 lacks the status fields of 3.6"),
+    ("json", "endpoint hashkv -w json", "etcdctl 3.5 lacks `hash_revision`"),
     ("snapshot", "snapshot save <tmp>", "etcdctl prints the server's version since 3.6"),
 ];
 
@@ -86,9 +87,9 @@ fn transcripts() -> Result<Vec<PathBuf>> {
     for entry in fs::read_dir("data/transcripts")? {
         let path = entry?.path();
         let name = path.file_stem().context("a name")?.to_string_lossy().into_owned();
-        let is_left_out = NOT_AT_EDGE.iter().any(|(beginning, _)| name.starts_with(beginning))
+        let is_skipped = NOT_AT_EDGE.iter().any(|(prefix, _)| name.starts_with(prefix))
             || fs::read_to_string(&path)?.lines().any(|line| line.starts_with("cluster "));
-        if !is_left_out && only.as_ref().is_none_or(|only| *only == name) {
+        if !is_skipped && only.as_ref().is_none_or(|only| *only == name) {
             paths.push(path);
         }
     }
@@ -96,8 +97,9 @@ fn transcripts() -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Plays a transcript with our own commands, which speak JSON there; tells where it differs.
-fn play(path: &Path) -> Result<()> {
+/// Replays a transcript with `coracle ctl`, which uses the JSON gateway at the edge. Fails with the
+/// differences if the output does not match.
+fn replay(path: &Path) -> Result<()> {
     let name = path.file_stem().context("a name")?.to_string_lossy();
     let text = fs::read_to_string(path)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -106,36 +108,37 @@ fn play(path: &Path) -> Result<()> {
         let mut steps = DIFFERENT_AT_EDGE.iter();
         steps.any(|(transcript, part, _)| *transcript == name && step.contains(part))
     };
-    let expected = without_outputs(&expected_of_page(&text), differs);
+    let expected = without_outputs(&expected_for_ctl(&text), differs);
     let actual = without_outputs(&play_at_edge(store, &text)?, differs);
     ensure!(actual == expected, "{}", transcript::differences(&expected, &actual));
     Ok(())
 }
 
-/// How many transcripts are played at once: they wait for processes more than they compute.
+/// How many transcripts are replayed in parallel. They spend most of their time waiting for
+/// processes.
 const PARALLEL: usize = 4;
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn random_operations_are_answered_as_by_the_native_server() -> Result<()> {
+async fn responses_to_random_operations_match_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let native = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let addresses = [native.client_address(0), store.address()];
     let addresses = [&addresses[0], &addresses[1]].map(String::as_str);
     let operations = if is_long() { 10_000 } else { 300 };
-    gateways::compare(addresses, 19, operations).await.with_context(|| store.said())
+    gateways::compare(addresses, 19, operations).await.with_context(|| store.log_text())
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_secret_is_asked_for_and_may_change() -> Result<()> {
+async fn the_secret_is_required_and_can_be_rotated() -> Result<()> {
     let mut store = EdgeStore::start(1, "sesame").await?;
     let put = r#"{"key":"YQ==","value":"MQ=="}"#;
     let mut client = store.client();
     assert_eq!(client.post("/v3/kv/put", put).await?.status.as_u16(), 401);
     let ask = async |client: &mut HttpClient, path, secret, body: &str| {
         let headers = [("authorization", secret)];
-        client.ask(Method::POST, path, &headers, body.to_owned()).await
+        client.send(Method::POST, path, &headers, body.to_owned()).await
     };
     assert_eq!(ask(&mut client, "/v3/kv/put", "sesame", put).await?.status.as_u16(), 200);
     store.set_secret("other");
@@ -148,16 +151,16 @@ async fn a_secret_is_asked_for_and_may_change() -> Result<()> {
     Ok(())
 }
 
-/// Runs a program to its end, which must be a good one.
+/// Runs a program to completion, and fails unless it exits successfully.
 fn run(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {stderr}");
     Ok(())
 }
 
-/// All that there is, without the header, which is the server's own.
-async fn everything(client: &mut HttpClient) -> Result<Value> {
+/// Reads all keys. The header is specific to the server, so only its revision is kept.
+async fn read_all_keys(client: &mut HttpClient) -> Result<Value> {
     let range = r#"{"key":"AA==","range_end":"AA=="}"#;
     let reply = client.post("/v3/kv/range", range).await?;
     let mut found = reply.json();
@@ -168,9 +171,9 @@ async fn everything(client: &mut HttpClient) -> Result<Value> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn snapshots_go_in_and_out() -> Result<()> {
+async fn snapshots_are_restored_from_etcd_and_saved_for_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let etcd = Cluster::start(Kind::Etcd, 1)?;
+    let etcd = Cluster::start(ServerKind::Etcd, 1)?;
     let mut client = HttpClient::new(&etcd.client_address(0));
     for (path, request) in [
         ("/v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#),
@@ -182,20 +185,20 @@ async fn snapshots_go_in_and_out() -> Result<()> {
     ] {
         ensure!(client.post(path, request).await?.status.is_success(), "{path}");
     }
-    let expected = everything(&mut client).await?;
-    let snapshot = store.folder().join("etcd.db");
+    let expected = read_all_keys(&mut client).await?;
+    let snapshot = store.dir().join("etcd.db");
     let mut save = commands::etcdctl(EtcdctlRelease::V35)?;
     save.args(["--endpoints", &etcd.endpoint(0), "snapshot", "save"]);
     run(save.arg(&snapshot))?;
-    let restored = store.client().ask(Method::POST, "/restore", &[], fs::read(&snapshot)?).await?;
+    let restored = store.client().send(Method::POST, "/restore", &[], fs::read(&snapshot)?).await?;
     ensure!(restored.status.is_success(), "{}", restored.text());
-    assert_eq!(everything(&mut store.client()).await?, expected);
+    assert_eq!(read_all_keys(&mut store.client()).await?, expected);
 
-    let snapshot = store.folder().join("edge.db");
+    let snapshot = store.dir().join("edge.db");
     let endpoint = format!("--endpoints=http://{}", store.address());
     let mut save = commands::coracle_ctl()?;
     run(save.args([&endpoint, "snapshot", "save"]).arg(&snapshot))?;
-    let native = Cluster::start_prepared(Kind::Coracle, 1, &[], |cluster, index| {
+    let native = Cluster::start_prepared(ServerKind::Coracle, 1, &[], |cluster, index| {
         let mut restore = Command::new(programs::coracle()?);
         restore.args(["utl", "snapshot", "restore"]).arg(&snapshot);
         restore.args(["--name", cluster.name(index), "--data-dir"]).arg(cluster.data_dir(index));
@@ -203,18 +206,18 @@ async fn snapshots_go_in_and_out() -> Result<()> {
         let peer = format!("http://{}", cluster.peer_address(index));
         run(restore.args(["--initial-advertise-peer-urls", &peer]))
     })?;
-    assert_eq!(everything(&mut HttpClient::new(&native.client_address(0))).await?, expected);
+    assert_eq!(read_all_keys(&mut HttpClient::new(&native.client_address(0))).await?, expected);
     Ok(())
 }
 
 /// Changing the number of members starts a separate store, and a snapshot transfers the data.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_snapshot_moves_a_store_to_three_members() -> Result<()> {
+async fn a_snapshot_migrates_a_store_to_three_members() -> Result<()> {
     let mut store = EdgeStore::start(1, "").await?;
     let (put, range) = (r#"{"key":"YQ==","value":"MQ=="}"#, r#"{"key":"YQ=="}"#);
     ensure!(store.client().post("/v3/kv/put", put).await?.status.is_success(), "a put");
-    let file = store.folder().join("one.db");
+    let file = store.dir().join("one.db");
     let mut save = commands::coracle_ctl()?;
     save.args([&format!("--endpoints=http://{}", store.address()), "snapshot", "save"]);
     run(save.arg(&file))?;
@@ -225,15 +228,15 @@ async fn a_snapshot_moves_a_store_to_three_members() -> Result<()> {
     let mut client = store.client();
     let found = client.post("/v3/kv/range", range).await?.json();
     ensure!(found["count"].is_null(), "three members are another store: {found}");
-    let mut broken = snapshot.clone();
-    broken[5_000] ^= 1;
-    let refused = client.ask(Method::POST, "/restore", &[], broken).await?;
-    assert_eq!(refused.status.as_u16(), 400, "{}", refused.text());
+    let mut corrupt = snapshot.clone();
+    corrupt[5_000] ^= 1;
+    let rejected = client.send(Method::POST, "/restore", &[], corrupt).await?;
+    assert_eq!(rejected.status.as_u16(), 400, "{}", rejected.text());
     ensure!(client.post("/v3/kv/put", r#"{"key":"Yg=="}"#).await?.status.is_success(), "a put");
-    let restored = client.ask(Method::POST, "/restore", &[], snapshot).await?;
-    ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
+    let restored = client.send(Method::POST, "/restore", &[], snapshot).await?;
+    ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.log_text());
     for member in 1..=3 {
-        eventually_async("what was restored", async || {
+        eventually_async("the restored key", async || {
             let reply = client.post(&format!("/v3/kv/range?member={member}"), range).await?;
             ensure!(!reply.status.is_success() || reply.json()["count"] == "1", "{}", reply.text());
             Ok(reply.status.is_success())
@@ -245,58 +248,58 @@ async fn a_snapshot_moves_a_store_to_three_members() -> Result<()> {
     store.set_members(1);
     store.restart().await?;
     let found = store.client().post("/v3/kv/range", range).await?.json();
-    assert_eq!(found["kvs"][0]["version"], "1", "one member has its own data still");
+    assert_eq!(found["kvs"][0]["version"], "1", "the one-member store still has its own data");
     Ok(())
 }
 
-/// An election by the gateway of the server at `address`: what each request is answered.
-async fn election(address: &str) -> Result<Vec<Value>> {
+/// Runs an election through the JSON gateway at `address`, and returns the responses.
+async fn run_election(address: &str) -> Result<Vec<Value>> {
     let mut client = HttpClient::new(address);
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let mut observer = client.post_stream("/v3/election/observe").await?;
-    observer.say(r#"{"name":"ZQ=="}"#).await?;
+    observer.send(r#"{"name":"ZQ=="}"#).await?;
     observer.end();
     client.post("/v3/lease/grant", r#"{"TTL":100,"ID":5}"#).await?;
     let campaign = r#"{"name":"ZQ==","lease":5,"value":"MQ=="}"#;
     let leader = client.post("/v3/election/campaign", campaign).await?.json();
-    answers.push(observer.line().await?.context("the first leader")?);
+    responses.push(observer.line().await?.context("the first leader")?);
     let proclaim = json!({ "leader": leader["leader"], "value": "Mg==" }).to_string();
-    answers.push(leader.clone());
-    answers.push(client.post("/v3/election/proclaim", &proclaim).await?.json());
-    answers.push(observer.line().await?.context("what it proclaims")?);
-    answers.push(client.post("/v3/election/leader", r#"{"name":"ZQ=="}"#).await?.json());
+    responses.push(leader.clone());
+    responses.push(client.post("/v3/election/proclaim", &proclaim).await?.json());
+    responses.push(observer.line().await?.context("what it proclaims")?);
+    responses.push(client.post("/v3/election/leader", r#"{"name":"ZQ=="}"#).await?.json());
     let resign = json!({ "leader": leader["leader"] }).to_string();
-    answers.push(client.post("/v3/election/resign", &resign).await?.json());
-    answers.push(client.post("/v3/election/leader", r#"{"name":"ZQ=="}"#).await?.json());
-    Ok(answers.iter().map(comparable).collect())
+    responses.push(client.post("/v3/election/resign", &resign).await?.json());
+    responses.push(client.post("/v3/election/leader", r#"{"name":"ZQ=="}"#).await?.json());
+    Ok(responses.iter().map(comparable).collect())
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn elections_are_held_as_by_the_native_server() -> Result<()> {
+async fn election_responses_match_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
-    let expected = election(&native.client_address(0)).await?;
-    assert_eq!(election(&store.address()).await?, expected, "{}", store.said());
+    let native = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
+    let expected = run_election(&native.client_address(0)).await?;
+    assert_eq!(run_election(&store.address()).await?, expected, "{}", store.log_text());
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn etcd3gw_passes_its_own_tests() -> Result<()> {
+async fn etcd3gw_run_test_suite() -> Result<()> {
     let store = EdgeStore::start_in_real_time(1, "").await?;
-    etcd3gw::passes_its_own_tests(&store.address()).with_context(|| store.said())
+    etcd3gw::run_test_suite(&store.address()).with_context(|| store.log_text())
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn streams_go_on_while_requests_come() -> Result<()> {
+async fn watch_streams_deliver_events_between_other_requests() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
     let mut client = store.client();
     let mut watch = client.post_stream("/v3/watch").await?;
-    watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
+    watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     assert!(watch.line().await?.is_some_and(|line| line["result"]["created"] == true));
-    let mut socket = socket(&store, "/v3/watch").await?;
+    let mut socket = open_socket(&store, "/v3/watch").await?;
     socket.send(Message::text(r#"{"create_request":{"key":"YQ=="}}"#)).await?;
     let created = socket.next().await.context("the socket was closed")??;
     assert!(created.to_text()?.contains("created"), "{created}");
@@ -306,13 +309,13 @@ async fn streams_go_on_while_requests_come() -> Result<()> {
         let version = &line["result"]["events"][0]["kv"]["version"];
         assert_eq!(version, &json!((number + 1).to_string()), "{line}");
         let text = socket.next().await.context("the socket was closed")??;
-        let told: Value = serde_json::from_str(text.to_text()?)?;
-        assert_eq!(told, line);
+        let response: Value = serde_json::from_str(text.to_text()?)?;
+        assert_eq!(response, line);
     }
     Ok(())
 }
 
-async fn socket(store: &EdgeStore, path: &str) -> Result<WebSocketStream<TcpStream>> {
+async fn open_socket(store: &EdgeStore, path: &str) -> Result<WebSocketStream<TcpStream>> {
     let request = format!("ws://{}{path}", store.address()).into_client_request()?;
     let stream = TcpStream::connect(store.address()).await?;
     Ok(tokio_tungstenite::client_async(request, stream).await?.0)
@@ -328,17 +331,17 @@ async fn a_disconnected_client_leaves_the_queue_of_a_lock() -> Result<()> {
     let queue = r#"{"key":"bC8=","range_end":"bDA=","count_only":true}"#;
     let mut length =
         async || anyhow::Ok(other.post("/v3/kv/range", queue).await?.json()["count"].clone());
-    let mut waiting = socket(&store, "/v3/lock/lock").await?;
+    let mut waiting = open_socket(&store, "/v3/lock/lock").await?;
     waiting.send(Message::text(lock)).await?;
     eventually_async("the second in the queue", async || Ok(length().await? == "2")).await?;
     drop(waiting);
-    eventually_async("the end of its place", async || Ok(length().await? == "1")).await?;
+    eventually_async("its removal from the queue", async || Ok(length().await? == "1")).await?;
     let unlock = json!({ "key": first["key"] }).to_string();
     assert_eq!(client.post("/v3/lock/unlock", &unlock).await?.status.as_u16(), 200);
     Ok(())
 }
 
-/// This starts a store for each transcript.
+/// Slow, because it starts a store for each transcript.
 mod long {
     use super::*;
 
@@ -352,7 +355,7 @@ mod long {
             for _ in 0..PARALLEL {
                 scope.spawn(|| {
                     while let Some(path) = next() {
-                        if let Err(error) = play(&path) {
+                        if let Err(error) = replay(&path) {
                             let failure = format!("{}:\n{error:#}", path.display());
                             failures.lock().push(failure);
                         }

@@ -1,19 +1,20 @@
-//! Compares the HTTP pages of a member at the edge with those of a native one.
+//! Compares the HTTP endpoints (health checks, version, metrics) of an edge member with those of a
+//! native one.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::HttpClient;
 use coracle_tests::side_by_side::FLAGS;
 use http::Method;
 
-/// Compares status, headers and content of a page.
+/// Compares the status, headers and body of both responses.
 async fn compare(clients: &mut [HttpClient; 2], method: Method, path: &str) -> Result<()> {
     let mut pages = Vec::new();
     for client in clients {
-        let reply = client.ask(method.clone(), path, &[], "").await?;
+        let reply = client.send(method.clone(), path, &[], "").await?;
         let types = ["content-type", "allow", "x-content-type-options"];
         let headers = types.map(|name| reply.header(name).to_owned());
         pages.push((reply.status, headers, reply.text()));
@@ -26,7 +27,7 @@ async fn compare(clients: &mut [HttpClient; 2], method: Method, path: &str) -> R
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn health_checks_and_documents_equal_those_of_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let native = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut clients = [HttpClient::new(&native.client_address(0)), store.client()];
     let corrupt = r#"{"action":"ACTIVATE","memberID":"5","alarm":"CORRUPT"}"#;
     for alarm in [None, Some(corrupt)] {
@@ -60,7 +61,7 @@ async fn health_checks_and_documents_equal_those_of_the_native_server() -> Resul
     Ok(())
 }
 
-/// Metrics that are missing at the edge: the beginnings or ends of their names, and the reasons.
+/// Metrics that are missing at the edge: a prefix or suffix of the name, and the reason.
 const NOT_AT_EDGE: [(&str, &str); 15] = [
     ("coracle_audit_", "the edge has no audit log"),
     ("coracle_dry_run_", "a store at the edge neither joins nor starts from a backup"),
@@ -79,8 +80,8 @@ const NOT_AT_EDGE: [(&str, &str); 15] = [
     ("coracle_disk_free_bytes", "the platform does not tell an object its free space"),
 ];
 
-/// Metrics with equal values after equal requests.
-const COUNTED: [&str; 24] = [
+/// Metrics that must have the same values on both hosts after the same requests.
+const COMPARED_METRICS: [&str; 24] = [
     "etcd_cluster_version",
     "etcd_debugging_lease_granted_total",
     "etcd_debugging_lease_revoked_total",
@@ -107,26 +108,26 @@ const COUNTED: [&str; 24] = [
     "grpc_server_msg_sent_total",
 ];
 
-/// The samples of a page, grouped by metric.
-fn families(page: &str) -> BTreeMap<String, Vec<String>> {
-    let mut families: BTreeMap<String, Vec<String>> = BTreeMap::new();
+/// Groups the samples of a `/metrics` response by metric family.
+fn metric_families(page: &str) -> BTreeMap<String, Vec<String>> {
+    let mut metric_families: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut current = String::new();
     for line in page.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
             declared.clone_into(&mut current);
-            families.entry(current.clone()).or_default();
+            metric_families.entry(current.clone()).or_default();
         } else if !line.starts_with('#') {
-            families.entry(current.clone()).or_default().push(line.to_owned());
+            metric_families.entry(current.clone()).or_default().push(line.to_owned());
         }
     }
-    families
+    metric_families
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn metrics_equal_those_of_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let native = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut pages = Vec::new();
     for address in [native.client_address(0), store.address()] {
         let mut client = HttpClient::new(&address);
@@ -144,24 +145,25 @@ async fn metrics_equal_those_of_the_native_server() -> Result<()> {
         ] {
             client.post(path, request).await?;
         }
-        pages.push(families(&client.get("/metrics").await?.text()));
+        pages.push(metric_families(&client.get("/metrics").await?.text()));
     }
-    let is_told = |family: &str| {
+    let is_expected_at_edge = |family: &str| {
         let name = family.split(' ').next().unwrap_or_default();
         let mut absent = NOT_AT_EDGE.iter();
-        // The clock runs while a member waits for another one.
+        // The platform's clock does advance while a member waits for a peer, so network durations
+        // are measured.
         name.starts_with("etcd_network_")
             || !absent.any(|(part, _)| name.starts_with(part) || name.ends_with(part))
     };
     let missing: Vec<_> = pages[0]
         .keys()
-        .filter(|family| is_told(family) && !pages[1].contains_key(*family))
+        .filter(|family| is_expected_at_edge(family) && !pages[1].contains_key(*family))
         .collect();
     ensure!(missing.is_empty(), "missing at the edge: {missing:#?}");
     let unknown: Vec<_> =
         pages[1].keys().filter(|family| !pages[0].contains_key(*family)).collect();
     ensure!(unknown == ["coracle_memory_live_bytes gauge"], "only at the edge: {unknown:#?}");
-    for name in COUNTED {
+    for name in COMPARED_METRICS {
         let found = pages[1].iter().find(|(family, _)| family.starts_with(&format!("{name} ")));
         let (family, samples) = found.with_context(|| format!("{name} is on neither page"))?;
         ensure!(samples.is_empty() == pages[0][family].is_empty(), "{name} is empty on one page");

@@ -1,5 +1,5 @@
-//! Starts the store on workerd's data folders of released versions (`tests/data/released`), and
-//! makes such folders.
+//! Starts the store on workerd data directories from released versions (`tests/data/released`), and
+//! creates such directories.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -13,11 +13,11 @@ use coracle_tests::wait::eventually_async;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::memory::Shape;
+use super::memory::KvSizes;
 
 /// The revision up to which [`fill`] compacts, and the revision after its last write.
-const COMPACTED: usize = 4;
-const NEWEST: usize = 9;
+const COMPACT_REVISION: usize = 4;
+const LAST_REVISION: usize = 9;
 const LEASE: u64 = 7;
 /// About 95 years, so that the stored lease does not expire.
 const TTL: u64 = 3_000_000_000;
@@ -26,12 +26,12 @@ const TTL: u64 = 3_000_000_000;
 async fn call(store: &EdgeStore, member: u8, path: &str, request: Value) -> Result<Value> {
     let path = format!("/v3/{path}?member={member}");
     let reply = store.client().post(&path, &request.to_string()).await?;
-    ensure!(reply.status.is_success(), "{path}: {}\n{}", reply.text(), store.said());
+    ensure!(reply.status.is_success(), "{path}: {}\n{}", reply.text(), store.log_text());
     Ok(reply.json())
 }
 
-/// Writes versions of the keys `a` to `d`, among them a value larger than a page of the database
-/// and a key with a lease; deletes one and compacts a part.
+/// Writes versions of the keys `a` to `d`, including a value larger than a database page and a key
+/// with a lease. Deletes one key and compacts part of the history.
 async fn fill(store: &EdgeStore) -> Result<()> {
     let txn = json!({ "success": [
         { "request_put": { "key": "YQ==", "value": "AP8A" } },
@@ -44,8 +44,8 @@ async fn fill(store: &EdgeStore) -> Result<()> {
         ("lease/grant", json!({ "ID": LEASE, "TTL": TTL })),
         ("kv/put", json!({ "key": "Yw==", "value": "MQ==", "lease": LEASE })),
         ("kv/put", json!({ "key": "ZA==", "value": "eHh4".repeat(2_000) })),
-        ("kv/compaction", json!({ "revision": COMPACTED, "physical": true })),
-        // Writes the database, so that the log is not the only copy of the keys.
+        ("kv/compaction", json!({ "revision": COMPACT_REVISION, "physical": true })),
+        // Flushes the backend, so that the WAL is not the only copy of the keys.
         ("maintenance/defragment", json!({})),
         ("kv/put", json!({ "key": "ZA==" })),
         ("kv/txn", txn),
@@ -58,39 +58,43 @@ async fn fill(store: &EdgeStore) -> Result<()> {
 
 /// Describes a member's data: the keys at each available revision, the hash, leases and members.
 async fn describe(store: &EdgeStore, member: u8) -> Result<String> {
-    let ask = async |path: &str, request: Value| call(store, member, path, request).await;
+    let request_member =
+        async |path: &str, request: Value| call(store, member, path, request).await;
     eventually_async("a read", async || {
-        Ok(ask("kv/range", json!({ "key": "YQ==" })).await.is_ok())
+        Ok(request_member("kv/range", json!({ "key": "YQ==" })).await.is_ok())
     })
     .await?;
-    let hash = ask("maintenance/hashkv", json!({})).await?;
+    let hash = request_member("maintenance/hashkv", json!({})).await?;
     let (newest, compacted) = (&hash["header"]["revision"], &hash["compact_revision"]);
     let mut text = format!("revision {newest}, compacted {compacted}, hash {}\n", hash["hash"]);
-    for revision in COMPACTED..=NEWEST {
+    for revision in COMPACT_REVISION..=LAST_REVISION {
         writeln!(text, "keys at {revision}:")?;
         let all = json!({ "key": "AA==", "range_end": "AA==", "revision": revision });
-        for kv in ask("kv/range", all).await?["kvs"].as_array().context("no keys")? {
+        for kv in request_member("kv/range", all).await?["kvs"].as_array().context("no keys")? {
             let fields = ["key", "value", "create_revision", "mod_revision", "version", "lease"];
-            writeln!(text, "  {}", shown(kv, &fields))?;
+            writeln!(text, "  {}", format_fields(kv, &fields))?;
         }
     }
-    for lease in ask("lease/leases", json!({})).await?["leases"].as_array().context("no lease")? {
-        let lease = ask("lease/timetolive", json!({ "ID": lease["ID"], "keys": true })).await?;
-        writeln!(text, "lease {}", shown(&lease, &["ID", "grantedTTL", "keys"]))?;
+    for lease in
+        request_member("lease/leases", json!({})).await?["leases"].as_array().context("no lease")?
+    {
+        let lease =
+            request_member("lease/timetolive", json!({ "ID": lease["ID"], "keys": true })).await?;
+        writeln!(text, "lease {}", format_fields(&lease, &["ID", "grantedTTL", "keys"]))?;
     }
-    let list = ask("cluster/member/list", json!({})).await?;
+    let list = request_member("cluster/member/list", json!({})).await?;
     for member in list["members"].as_array().context("no members")? {
-        writeln!(text, "member {}", shown(member, &["ID", "peerURLs"]))?;
+        writeln!(text, "member {}", format_fields(member, &["ID", "peerURLs"]))?;
     }
     Ok(text)
 }
 
-fn shown(object: &Value, fields: &[&str]) -> String {
+fn format_fields(object: &Value, fields: &[&str]) -> String {
     fields.iter().map(|name| format!("{name} {}", object[name])).collect::<Vec<_>>().join(", ")
 }
 
-/// Stores the data folder of a killed store in `release`, with its description.
-async fn make(release: &Path, members: u8) -> Result<()> {
+/// Saves a killed store's data directory and its description in `release`.
+async fn create_fixture(release: &Path, members: u8) -> Result<()> {
     let stored = release.join(format!("edge-{members}"));
     let mut store = EdgeStore::start(members, "").await?;
     fill(&store).await?;
@@ -100,9 +104,9 @@ async fn make(release: &Path, members: u8) -> Result<()> {
     Ok(fs::write(stored.with_extension("txt"), description)?)
 }
 
-/// Starts a copy of a stored folder. Every member must have the stored data, and new writes must
-/// continue it.
-async fn open(release: &Path, members: u8) -> Result<()> {
+/// Starts a copy of a saved data directory. Every member must have the saved data, and new writes
+/// must continue from its revision.
+async fn check_fixture(release: &Path, members: u8) -> Result<()> {
     let stored = release.join(format!("edge-{members}"));
     let mut store = EdgeStore::new(members, "")?;
     unpack(&stored, &store.data_dir())?;
@@ -118,7 +122,7 @@ async fn open(release: &Path, members: u8) -> Result<()> {
     let found = call(&store, members, "kv/range", all).await?;
     assert_eq!(found["count"], "3", "the lease's key is deleted: {found}");
     assert_eq!(found["kvs"][0]["value"], "Mw==");
-    assert_eq!(found["kvs"][0]["mod_revision"], (NEWEST + 2).to_string());
+    assert_eq!(found["kvs"][0]["mod_revision"], (LAST_REVISION + 2).to_string());
     Ok(())
 }
 
@@ -127,7 +131,7 @@ async fn open(release: &Path, members: u8) -> Result<()> {
 async fn stores_of_released_versions_are_read_completely() -> Result<()> {
     for release in RELEASES {
         for members in [1, 3] {
-            open(Path::new(release), members).await.context(release)?;
+            check_fixture(Path::new(release), members).await.context(release)?;
         }
     }
     Ok(())
@@ -136,21 +140,21 @@ async fn stores_of_released_versions_are_read_completely() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn stores_of_this_version_are_read_completely() -> Result<()> {
-    let folder = TempDir::with_prefix("coracle-released-")?;
-    let release = destination(folder.path());
+    let directory = TempDir::with_prefix("coracle-released-")?;
+    let release = destination(directory.path());
     for members in [1, 3] {
-        make(&release, members).await?;
-        open(&release, members).await?;
+        create_fixture(&release, members).await?;
+        check_fixture(&release, members).await?;
     }
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() -> Result<()> {
+async fn a_released_store_with_too_many_keys_keeps_all_of_them_and_can_be_emptied() -> Result<()> {
     const KEYS: usize = 4_000;
-    const PART: usize = 200;
-    let (mut store, shape) = (EdgeStore::new(3, "")?, Shape(4_000, 0));
+    const BATCH: usize = 200;
+    let (mut store, sizes) = (EdgeStore::new(3, "")?, KvSizes(4_000, 0));
     unpack(Path::new("data/released/0387762/edge-3-full"), &store.data_dir())?;
     store.launch()?;
     let all = json!({ "key": "AA==", "range_end": "AA==", "count_only": true });
@@ -161,22 +165,22 @@ async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() ->
     }
     let put = async || store.client().post("/v3/kv/put", r#"{"key":"YQ=="}"#).await;
     ensure!(put().await?.text().contains("delete some, and compact"), "the store is not full");
-    // The store has no room for all tombstones beside its history.
-    let part = |first| json!({ "key": shape.key(first), "range_end": shape.key(first + PART) });
-    let mut parts = (0..KEYS).step_by(PART).peekable();
-    let refused = loop {
-        let range = part(*parts.peek().context("no deletion was refused")?).to_string();
-        let answer = store.client().post("/v3/kv/deleterange", &range).await?;
-        if !answer.status.is_success() {
-            break answer.text();
+    // The store does not have enough memory for all the tombstones in addition to its history.
+    let batch = |first| json!({ "key": sizes.key(first), "range_end": sizes.key(first + BATCH) });
+    let mut batches = (0..KEYS).step_by(BATCH).peekable();
+    let rejection = loop {
+        let range = batch(*batches.peek().context("no deletion was rejected")?).to_string();
+        let reply = store.client().post("/v3/kv/deleterange", &range).await?;
+        if !reply.status.is_success() {
+            break reply.text();
         }
-        parts.next();
+        batches.next();
     };
-    let (_, advice) = refused.split_once("compact to revision ").context(refused.clone())?;
+    let (_, advice) = rejection.split_once("compact to revision ").context(rejection.clone())?;
     call(&store, 1, "kv/compaction", json!({ "revision": advice.split(',').next() })).await?;
-    for first in parts {
-        let deleted = call(&store, 1, "kv/deleterange", part(first)).await?;
-        assert_eq!(deleted["deleted"], PART.to_string());
+    for first in batches {
+        let deleted = call(&store, 1, "kv/deleterange", batch(first)).await?;
+        assert_eq!(deleted["deleted"], BATCH.to_string());
         let compaction = json!({ "revision": deleted["header"]["revision"], "physical": true });
         call(&store, 1, "kv/compaction", compaction).await?;
     }

@@ -1,4 +1,4 @@
-//! The settings of a deployment, and the addresses of its stores and members.
+//! Tests a deployment's settings, and the URLs of its stores and members.
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::commands;
@@ -9,7 +9,7 @@ use http::Method;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{ok, run, socket};
+use super::{open_socket, post_ok, run};
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
@@ -19,16 +19,17 @@ async fn each_name_has_its_own_store() -> Result<()> {
         let stores = [("", "MQ=="), ("/store/tenant-7", "Mg=="), ("/store/a%2Fb%20%C3%A4", "Mw==")];
         for (path, value) in stores {
             let put = json!({ "key": "YQ==", "value": value });
-            ok(&mut store.client(), &format!("{path}/v3/kv/put"), put).await?;
+            post_ok(&mut store.client(), &format!("{path}/v3/kv/put"), put).await?;
         }
         store.restart().await?;
         for (path, value) in stores {
             let range = format!("{path}/v3/kv/range");
-            let found = ok(&mut store.client(), &range, json!({ "key": "YQ==" })).await?;
+            let found = post_ok(&mut store.client(), &range, json!({ "key": "YQ==" })).await?;
             assert_eq!(found["kvs"][0]["value"], value, "{path}");
         }
-        let of_member = store.client().post("/store/member-2-of-3/v3/kv/range", "{}").await?;
-        assert_eq!(of_member.status.as_u16(), 400);
+        let member_name_reply =
+            store.client().post("/store/member-2-of-3/v3/kv/range", "{}").await?;
+        assert_eq!(member_name_reply.status.as_u16(), 400);
     }
     Ok(())
 }
@@ -55,23 +56,23 @@ async fn commands_reach_each_member_at_its_own_url() -> Result<()> {
     run(transfer.args(["--endpoints", &urls.join(","), "move-leader", &format!("{next:x}")]))
 }
 
-/// Each renewal at a follower is a call to the leader and back.
+/// Each lease renewal at a follower takes a round trip to the leader.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn messages_between_members_do_not_add_to_the_depth_of_calls() -> Result<()> {
+async fn peer_messages_do_not_increase_the_call_depth() -> Result<()> {
     let store = EdgeStore::start(3, "").await?;
     let mut client = store.client();
-    ok(&mut client, "/v3/lease/grant", json!({ "TTL": 60, "ID": 7 })).await?;
+    post_ok(&mut client, "/v3/lease/grant", json!({ "TTL": 60, "ID": 7 })).await?;
     for round in 0..60 {
         let path = format!("/member/{}/v3/lease/keepalive", round % 3 + 1);
-        assert_eq!(ok(&mut client, &path, json!({ "ID": 7 })).await?["result"]["TTL"], "60");
+        assert_eq!(post_ok(&mut client, &path, json!({ "ID": 7 })).await?["result"]["TTL"], "60");
     }
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_wrong_setting_is_named_in_each_answer() -> Result<()> {
+async fn responses_name_an_invalid_setting() -> Result<()> {
     for (name, value) in [
         ("CORACLE_MEMBERS", "5"),
         ("CORACLE_LOCATIONS", "weur,enam"),
@@ -99,7 +100,7 @@ async fn three_members_with_locations_compact_automatically() -> Result<()> {
     store.restart().await?;
     let mut client = store.client();
     for _ in 0..3 {
-        ok(&mut client, "/v3/kv/put", json!({ "key": "YQ==" })).await?;
+        post_ok(&mut client, "/v3/kv/put", json!({ "key": "YQ==" })).await?;
     }
     eventually_async("the compaction", async || {
         let reply = client.post("/v3/kv/range", r#"{"key":"YQ==","revision":2}"#).await?;
@@ -110,21 +111,22 @@ async fn three_members_with_locations_compact_automatically() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_restore_ends_watches_with_an_error() -> Result<()> {
+async fn a_restore_closes_watches_with_an_error() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let file = store.folder().join("snapshot.db");
+    let file = store.dir().join("snapshot.db");
     let mut save = commands::coracle_ctl()?;
     save.args([&format!("--endpoints=http://{}", store.address()), "snapshot", "save"]);
     run(save.arg(&file))?;
     let create = r#"{"create_request":{"key":"YQ=="}}"#;
     let mut client = store.client();
     let mut plain = client.post_stream("/v3/watch").await?;
-    plain.say(create).await?;
+    plain.send(create).await?;
     plain.line().await?.context("the watch is created")?;
-    let mut socket = socket(&store, "/v3/watch").await?;
+    let mut socket = open_socket(&store, "/v3/watch").await?;
     socket.send(Message::text(create)).await?;
     socket.next().await.context("the watch is created")??;
-    let restored = store.client().ask(Method::POST, "/restore", &[], std::fs::read(&file)?).await?;
+    let restored =
+        store.client().send(Method::POST, "/restore", &[], std::fs::read(&file)?).await?;
     ensure!(restored.status.is_success(), "{}", restored.text());
     let line = plain.line().await?.context("an error")?;
     assert_eq!(line["error"]["code"], 14, "{line}");
@@ -135,7 +137,7 @@ async fn a_restore_ends_watches_with_an_error() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn enabling_users_opens_nothing_to_anonymous_callers() -> Result<()> {
+async fn enabling_auth_gives_anonymous_callers_no_access() -> Result<()> {
     let store = EdgeStore::start(1, "sesame").await?;
     let (mut client, secret) = (store.client(), [("authorization", "sesame")]);
     for (path, body) in [
@@ -143,14 +145,14 @@ async fn enabling_users_opens_nothing_to_anonymous_callers() -> Result<()> {
         ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
         ("/v3/auth/enable", "{}"),
     ] {
-        let reply = client.ask(Method::POST, path, &secret, body).await?;
+        let reply = client.send(Method::POST, path, &secret, body).await?;
         ensure!(reply.status.is_success(), "{path}: {}", reply.text());
     }
     ensure!(client.get("/metrics").await?.status.is_client_error(), "the metrics are open");
-    ensure!(client.ask(Method::GET, "/metrics", &secret, "").await?.status.is_success(), "closed");
-    let mut anonymous = socket(&store, "/v3/watch").await?;
-    let refusal = anonymous.next().await.context("a refusal")??;
-    ensure!(refusal.to_text()?.contains("user name is empty"), "{refusal}");
+    ensure!(client.send(Method::GET, "/metrics", &secret, "").await?.status.is_success(), "closed");
+    let mut anonymous = open_socket(&store, "/v3/watch").await?;
+    let rejection = anonymous.next().await.context("a rejection")??;
+    ensure!(rejection.to_text()?.contains("user name is empty"), "{rejection}");
     ensure!(anonymous.next().await.context("the end")??.is_close(), "the socket stays open");
     // Another name has no users, and the request must not create its store.
     assert_eq!(client.get("/store/other/health").await?.status.as_u16(), 200);

@@ -1,5 +1,5 @@
-//! `coracle ctl` with a store behind TLS. A proxy in this process terminates TLS in front of
-//! `workerd`, with a certificate from the test's own authority.
+//! Tests `coracle ctl` against a store behind TLS. A proxy in this process terminates TLS in front
+//! of `workerd`, with a certificate from the test's own CA.
 
 use std::convert::Infallible;
 use std::fs;
@@ -29,7 +29,7 @@ const COLD_START: Duration = Duration::from_millis(1500);
 
 /// Starts a TLS proxy for the store, which negotiates these protocols. Returns its port.
 async fn proxy(pki: &Pki, store: String, protocols: &[&str]) -> Result<u16> {
-    let file = |name| fs::read(pki.folder().join(name));
+    let file = |name| fs::read(pki.dir().join(name));
     let certificate = CertificateDer::from_pem_slice(&file("server.pem")?)?;
     let key = PrivateKeyDer::from_pem_slice(&file("server.key")?)?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -81,7 +81,7 @@ async fn forward(client: TlsStream<TcpStream>, store: &str) -> Result<()> {
 async fn commands_reach_a_store_behind_tls() -> Result<()> {
     let store = EdgeStore::start(1, "sesame").await?;
     let pki = Pki::new()?;
-    let authority = pki.fill("--cacert=$D/ca.pem");
+    let ca_flag = pki.expand("--cacert=$D/ca.pem");
     for protocols in [&[][..], &["http/1.1"], &["h2", "http/1.1"]] {
         let port = proxy(&pki, store.address(), protocols).await?;
         let run = |arguments: &[&str]| {
@@ -97,17 +97,17 @@ async fn commands_reach_a_store_behind_tls() -> Result<()> {
             (&["put", "greeting", &value][..], "OK\n".to_owned()),
             (&["get", "greeting", "--print-value-only"], format!("{value}\n")),
         ] {
-            let (printed, complaint) = run(&[&[&*authority], arguments].concat())?;
-            ensure!(printed == expected, "{protocols:?} {arguments:?}: {printed}{complaint}");
-            assert_eq!(complaint, "The server does not support gRPC; using its JSON gateway.\n");
+            let (stdout, stderr) = run(&[&[&*ca_flag], arguments].concat())?;
+            ensure!(stdout == expected, "{protocols:?} {arguments:?}: {stdout}{stderr}");
+            assert_eq!(stderr, "The server does not support gRPC; using its JSON gateway.\n");
         }
-        let file = store.folder().join("snapshot.db");
-        let (printed, complaint) = run(&[&authority, "snapshot", "save", &file.to_string_lossy()])?;
-        ensure!(printed.starts_with("Snapshot saved"), "{printed}{complaint}");
-        let (printed, complaint) = run(&["watch", "greeting", "--command-timeout=100ms"])?;
-        ensure!(printed.is_empty() && complaint.contains("certificate"), "{printed}{complaint}");
-        let (printed, complaint) = run(&["get", "greeting", "--command-timeout=5s"])?;
-        ensure!(printed.is_empty() && complaint.contains("certificate"), "{printed}{complaint}");
+        let file = store.dir().join("snapshot.db");
+        let (stdout, stderr) = run(&[&ca_flag, "snapshot", "save", &file.to_string_lossy()])?;
+        ensure!(stdout.starts_with("Snapshot saved"), "{stdout}{stderr}");
+        let (stdout, stderr) = run(&["watch", "greeting", "--command-timeout=100ms"])?;
+        ensure!(stdout.is_empty() && stderr.contains("certificate"), "{stdout}{stderr}");
+        let (stdout, stderr) = run(&["get", "greeting", "--command-timeout=5s"])?;
+        ensure!(stdout.is_empty() && stderr.contains("certificate"), "{stdout}{stderr}");
     }
     Ok(())
 }

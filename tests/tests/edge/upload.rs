@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::HttpClient;
 use coracle_tests::{commands, programs};
@@ -13,15 +13,15 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::memory::Shape;
+use super::memory::KvSizes;
 
 const SECRET: &str = "--auth-jwt-token=sesame";
 const LIMIT: u64 = 256 * 1024 * 1024;
 
-/// Runs a command, and returns its output. Its error has what the command has printed.
-fn ctl(endpoint: &str, words: &[&str]) -> Result<String> {
-    let output = commands::coracle_ctl()?.args(["--endpoints", endpoint]).args(words).output()?;
-    ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
+/// Runs `coracle ctl` and returns its stdout. If it fails, the error contains its stderr.
+fn ctl(endpoint: &str, args: &[&str]) -> Result<String> {
+    let output = commands::coracle_ctl()?.args(["--endpoints", endpoint]).args(args).output()?;
+    ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
@@ -33,10 +33,10 @@ fn hash(endpoint: &str, flags: &[&str]) -> Result<u64> {
 
 /// Fills a native member with `keys` values of 100 kB, and saves its snapshot. Returns its hash.
 async fn make_snapshot(keys: usize, file: &str) -> Result<u64> {
-    let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(20, 100_000));
+    let (native, sizes) = (Cluster::start(ServerKind::Coracle, 1)?, KvSizes(20, 100_000));
     let mut client = HttpClient::new(&native.client_address(0));
     for first in (0..keys).step_by(10) {
-        let reply = client.post("/v3/kv/txn", &shape.txn(first..first + 10)).await?;
+        let reply = client.post("/v3/kv/txn", &sizes.txn(first..first + 10)).await?;
         ensure!(reply.status.is_success(), "{}", reply.text());
     }
     ctl(&native.endpoint(0), &["snapshot", "save", file])?;
@@ -47,7 +47,7 @@ async fn make_snapshot(keys: usize, file: &str) -> Result<u64> {
 /// restores the result in a scratch store.
 async fn round_trip(members: u8, keys: usize, bytes: u64) -> Result<()> {
     let store = EdgeStore::start(members, "sesame").await?;
-    let file = &*store.folder().join("snapshot.db").to_string_lossy().into_owned();
+    let file = &*store.dir().join("snapshot.db").to_string_lossy().into_owned();
     let expected = make_snapshot(keys, file).await?;
     let url = format!("http://{}", store.address());
     for endpoint in [url.clone(), format!("{url}/store/scratch")] {
@@ -55,7 +55,7 @@ async fn round_trip(members: u8, keys: usize, bytes: u64) -> Result<()> {
         ensure!(size >= bytes, "the snapshot has {size} bytes");
         let printed = ctl(&endpoint, &[SECRET, "snapshot", "upload", file])?;
         assert_eq!(printed, format!("Snapshot restored at {endpoint}\n"));
-        assert_eq!(hash(&endpoint, &[SECRET])?, expected, "{}", store.said());
+        assert_eq!(hash(&endpoint, &[SECRET])?, expected, "{}", store.log_text());
         if endpoint == url {
             ctl(&endpoint, &[SECRET, "snapshot", "save", file])?;
         }
@@ -73,9 +73,9 @@ async fn a_snapshot_of_several_parts_is_restored_in_three_members() -> Result<()
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn unusable_uploads_are_rejected_at_once() -> Result<()> {
     let store = EdgeStore::start(1, "sesame").await?;
-    let (url, file) = (format!("http://{}", store.address()), store.folder().join("sparse.db"));
+    let (url, file) = (format!("http://{}", store.address()), store.dir().join("sparse.db"));
     File::create(&file)?.set_len(LIMIT + 32)?;
-    let native = Cluster::start(Kind::Coracle, 1)?;
+    let native = Cluster::start(ServerKind::Coracle, 1)?;
     let expect = |endpoint: &str, secret, file: &Path, text| {
         let result = ctl(endpoint, &[secret, "snapshot", "upload", &file.to_string_lossy()]);
         ensure!(result.as_ref().is_err_and(|it| it.to_string().contains(text)), "{result:?}");
@@ -83,7 +83,7 @@ async fn unusable_uploads_are_rejected_at_once() -> Result<()> {
     };
     expect(&url, SECRET, &file, "at most 256 MiB")?;
     expect(&url, "--auth-jwt-token=wrong", &file, "secret is expected")?;
-    expect(&url, SECRET, store.folder(), "not a regular file")?;
+    expect(&url, SECRET, store.dir(), "not a regular file")?;
     expect(&format!("{url}/stores/scratch"), SECRET, &file, "selects no store")?;
     expect(&format!("{url}/store/"), SECRET, &file, "selects no store")?;
     expect(&format!("{url},{url}"), SECRET, &file, "exactly one endpoint")?;
@@ -115,7 +115,7 @@ fn test_snapshot(store: &EdgeStore, path: &str, login: &str, after_save: &str) -
     );
     let url = format!("http://{}", store.address());
     let mut bash = commands::isolated("bash");
-    bash.args(["-c", &script]).current_dir(store.folder()).envs(commands::timeout_variables());
+    bash.args(["-c", &script]).current_dir(store.dir()).envs(commands::timeout_variables());
     bash.env("PROGRAM", programs::coracle()?).env("AFTER_SAVE", after_save).env("LOGIN", login);
     let output = bash.env("STORE", url.clone() + path).env("URL", url).env("SECRET", "sesame");
     let Output { status, stdout, stderr } = output.output()?;
@@ -130,8 +130,8 @@ async fn the_manuals_check_accepts_only_a_snapshot_of_the_named_store() -> Resul
     let store = EdgeStore::start(1, "sesame").await?;
     let url = format!("http://{}", store.address());
     let run = |path: &str, line: &str| {
-        let words = Vec::from_iter([SECRET].into_iter().chain(line.split(' ')));
-        ctl(&format!("{url}{path}"), &words)
+        let args = Vec::from_iter([SECRET].into_iter().chain(line.split(' ')));
+        ctl(&format!("{url}{path}"), &args)
     };
     run("", "put a default")?;
     run("/store/shop", "put a shop")?;
@@ -144,7 +144,8 @@ async fn the_manuals_check_accepts_only_a_snapshot_of_the_named_store() -> Resul
     let swap = r#"at "$URL" snapshot save backup.db"#;
     assert!(test_snapshot(&store, "/store/shop", "", swap).is_err());
 
-    // At a compacted revision, only the original has the hash from that compaction.
+    // At a compacted revision, only the original store has the hash that was computed by that
+    // compaction.
     run("/store/shop", "put a new")?;
     run("/store/shop", "compact --physical 3")?;
     test_snapshot(&store, "/store/shop", "", "")?;

@@ -1,7 +1,7 @@
-//! Tests the history checker: correct histories pass, and every fault that is inserted is found.
+//! Tests the history checker: correct histories pass, and every injected fault is detected.
 //!
-//! [`Scribe`] is a small sequential store that writes a correct history of concurrent clients: each
-//! operation takes effect at its own time, begins before it and ends after it.
+//! [`HistoryGenerator`] is a small sequential store that generates a correct history of concurrent
+//! clients: each operation takes effect at a distinct instant between its start and its end.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -12,8 +12,8 @@ use bytes::Bytes;
 use coracle_core::api::mvccpb::event::EventType;
 use coracle_core::api::mvccpb::{Event, KeyValue};
 use coracle_tests::check::{
-    Answer, Final, Guard, History, Kind, Operation, Outcome, Request, Timeline, WatchLog,
-    WatchResponse, Write, check, in_range,
+    Answer, FinalState, Guard, History, Operation, Outcome, Request, Timeline, ViolationKind,
+    WatchLog, WatchResponse, Write, check, in_range,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -21,12 +21,12 @@ use rand::{RngExt, SeedableRng};
 const KEYS: usize = 4;
 const OPERATIONS: usize = 300;
 
-struct Scribe {
+struct HistoryGenerator {
     random: StdRng,
     revision: i64,
     state: BTreeMap<Bytes, KeyValue>,
     /// The state at each revision, in order; the first is that of revision 1.
-    past: Vec<BTreeMap<Bytes, KeyValue>>,
+    snapshots: Vec<BTreeMap<Bytes, KeyValue>>,
     events: Vec<Event>,
     operations: Vec<Operation>,
 }
@@ -35,21 +35,21 @@ fn range(state: &BTreeMap<Bytes, KeyValue>, key: &[u8], range_end: &[u8]) -> Vec
     state.values().filter(|kv| in_range(&kv.key, key, range_end)).cloned().collect()
 }
 
-impl Scribe {
+impl HistoryGenerator {
     /// A correct history of random operations.
     fn history(seed: u64) -> History {
-        let mut scribe = Scribe {
+        let mut generator = HistoryGenerator {
             random: StdRng::seed_from_u64(seed),
             revision: 1,
             state: BTreeMap::new(),
-            past: vec![BTreeMap::new()],
+            snapshots: vec![BTreeMap::new()],
             events: Vec::new(),
             operations: Vec::new(),
         };
         for number in 0..OPERATIONS {
-            scribe.step(number);
+            generator.step(number);
         }
-        scribe.finish()
+        generator.finish()
     }
 
     fn step(&mut self, number: usize) {
@@ -60,11 +60,11 @@ impl Scribe {
         let is_unknown = self.random.random_ratio(1, 10);
         let outcome = if is_unknown {
             if self.random.random_bool(0.5) {
-                self.perform(&request);
+                self.apply(&request);
             }
             Outcome::Unknown
         } else {
-            self.perform(&request)
+            self.apply(&request)
         };
         let process = Some(number as u64 % 3);
         let client = format!("c{}", number % 5);
@@ -92,7 +92,7 @@ impl Scribe {
             8 => Request::Read { key, range_end: Bytes::new(), serializable: true },
             9 => {
                 let at = self.random.random_range(1..=self.revision);
-                Request::ReadPast { key: "k".into(), range_end: "l".into(), at }
+                Request::ReadAtRevision { key: "k".into(), range_end: "l".into(), at }
             }
             _ => Request::Read {
                 key: Bytes::from_static(b"\0"),
@@ -106,17 +106,17 @@ impl Scribe {
         format!("k{}", self.random.random_range(0..KEYS)).into()
     }
 
-    fn perform(&mut self, request: &Request) -> Outcome {
+    fn apply(&mut self, request: &Request) -> Outcome {
         let answer = match request {
             Request::Read { key, range_end, .. } => {
                 let kvs: Vec<KeyValue> = self.range(key, range_end);
                 Answer::Read { count: kvs.len() as i64, kvs }
             }
-            Request::ReadPast { key, range_end, at } => {
-                let kvs = range(&self.past[*at as usize - 1], key, range_end);
+            Request::ReadAtRevision { key, range_end, at } => {
+                let kvs = range(&self.snapshots[*at as usize - 1], key, range_end);
                 Answer::Read { count: kvs.len() as i64, kvs }
             }
-            Request::Write { guard: Some(guard), .. } if !self.holds(guard) => {
+            Request::Write { guard: Some(guard), .. } if !self.guard_holds(guard) => {
                 Answer::GuardFailed { current: self.state.get(&guard.key).cloned() }
             }
             Request::Write { writes, .. } => Answer::Written { previous: self.write(writes) },
@@ -124,7 +124,7 @@ impl Scribe {
         Outcome::Answered { revision: self.revision, answer }
     }
 
-    fn holds(&self, guard: &Guard) -> bool {
+    fn guard_holds(&self, guard: &Guard) -> bool {
         self.state.get(&guard.key).map_or(0, |kv| kv.mod_revision) == guard.mod_revision
     }
 
@@ -154,31 +154,31 @@ impl Scribe {
         }
         if self.events.last().is_some_and(|event| revision_of(event) == revision) {
             self.revision = revision;
-            self.past.push(self.state.clone());
+            self.snapshots.push(self.state.clone());
         }
         previous
     }
 
     fn put(&mut self, revision: i64, key: &Bytes, value: &Bytes) {
-        let former = self.state.get(key).cloned();
+        let old = self.state.get(key).cloned();
         let kv = KeyValue {
             key: key.clone(),
             value: value.clone(),
-            create_revision: former.as_ref().map_or(revision, |former| former.create_revision),
+            create_revision: old.as_ref().map_or(revision, |old| old.create_revision),
             mod_revision: revision,
-            version: former.as_ref().map_or(0, |former| former.version) + 1,
+            version: old.as_ref().map_or(0, |old| old.version) + 1,
             lease: 0,
         };
         self.state.insert(key.clone(), kv.clone());
         let r#type = EventType::Put as i32;
-        self.events.push(Event { r#type, kv: Some(kv), prev_kv: former });
+        self.events.push(Event { r#type, kv: Some(kv), prev_kv: old });
     }
 
     fn delete(&mut self, revision: i64, key: &Bytes) {
-        let former = self.state.remove(key);
+        let old = self.state.remove(key);
         let kv = KeyValue { key: key.clone(), mod_revision: revision, ..Default::default() };
         let r#type = EventType::Delete as i32;
-        self.events.push(Event { r#type, kv: Some(kv), prev_kv: former });
+        self.events.push(Event { r#type, kv: Some(kv), prev_kv: old });
     }
 
     fn finish(mut self) -> History {
@@ -187,14 +187,14 @@ impl Scribe {
             self.watch("one key", b"k1", b"", 2, false),
             self.watch("late", b"k", b"l", 50, true),
         ];
-        let last = |member: &str| Final {
+        let last = |member: &str| FinalState {
             member: member.to_string(),
             revision: self.revision,
             events: self.events.clone(),
             kvs: self.state.values().cloned().collect(),
         };
-        let finals = vec![last("n1"), last("n2"), last("n3")];
-        History { operations: self.operations, watches, finals }
+        let final_states = vec![last("n1"), last("n2"), last("n3")];
+        History { operations: self.operations, watches, final_states }
     }
 
     /// A watcher that received the events in random batches of whole revisions, and some progress
@@ -254,32 +254,33 @@ fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().unwrap().mod_revision
 }
 
-/// Inserts a fault into a correct history; returns the kinds of violations that the checker finds.
-fn kinds_after(plant: impl FnOnce(&mut History)) -> Vec<Kind> {
-    let mut history = Scribe::history(7);
-    plant(&mut history);
+/// Injects a fault into a correct history, and returns the kinds of violations that the checker
+/// finds.
+fn violations_after(inject: impl FnOnce(&mut History)) -> Vec<ViolationKind> {
+    let mut history = HistoryGenerator::history(7);
+    inject(&mut history);
     match check(&history) {
-        Ok(report) => panic!("the planted fault was not found: {report}"),
+        Ok(report) => panic!("the injected fault was not found: {report}"),
         Err(violations) => violations.iter().map(|violation| violation.kind).collect(),
     }
 }
 
 #[track_caller]
-fn assert_found(kind: Kind, plant: impl FnOnce(&mut History)) {
-    let kinds = kinds_after(plant);
+fn assert_found(kind: ViolationKind, inject: impl FnOnce(&mut History)) {
+    let kinds = violations_after(inject);
     assert!(kinds.contains(&kind), "{kind:?} is not among {kinds:?}");
 }
 
-/// The first acknowledged operation from index `from` on whose response `accepts`.
+/// The first acknowledged operation at or after index `from` that satisfies `predicate`.
 fn find(
     history: &mut History,
     from: usize,
-    accepts: impl Fn(&Request, &Answer) -> bool,
+    predicate: impl Fn(&Request, &Answer) -> bool,
 ) -> &mut Operation {
     history.operations[from..]
         .iter_mut()
         .find(|operation| match &operation.outcome {
-            Outcome::Answered { answer, .. } => accepts(&operation.request, answer),
+            Outcome::Answered { answer, .. } => predicate(&operation.request, answer),
             _ => false,
         })
         .unwrap()
@@ -295,7 +296,7 @@ fn is_read_of_all(request: &Request, _: &Answer) -> bool {
     matches!(request, Request::Read { range_end, .. } if !range_end.is_empty())
 }
 
-fn revision_answered(operation: &mut Operation) -> &mut i64 {
+fn response_revision(operation: &mut Operation) -> &mut i64 {
     match &mut operation.outcome {
         Outcome::Answered { revision, .. } => revision,
         _ => unreachable!("find() returns answered operations"),
@@ -315,7 +316,7 @@ fn long_response(log: &WatchLog, count: usize) -> usize {
 #[test]
 fn correct_histories_pass() {
     for seed in 0..200 {
-        let history = Scribe::history(seed);
+        let history = HistoryGenerator::history(seed);
         let report = check(&history).unwrap_or_else(|violations| {
             let lines: Vec<String> = violations.iter().map(ToString::to_string).collect();
             panic!("seed {seed}:\n{}", lines.join("\n"));
@@ -329,22 +330,22 @@ fn correct_histories_pass() {
 
 #[test]
 fn an_empty_store_passes() {
-    let last = Final { member: "n1".to_string(), revision: 1, ..Default::default() };
-    let history = History { finals: vec![last], ..Default::default() };
+    let last = FinalState { member: "n1".to_string(), revision: 1, ..Default::default() };
+    let history = History { final_states: vec![last], ..Default::default() };
     assert_eq!(check(&history).unwrap().revisions, 1);
 }
 
 #[test]
 fn a_history_without_final_states_is_rejected() {
-    assert_found(Kind::BrokenTimeline, |history| history.finals.clear());
+    assert_found(ViolationKind::BrokenTimeline, |history| history.final_states.clear());
 }
 
 #[test]
 fn lost_write_at_the_end() {
     // The last write is missing everywhere, as after a crash that lost it.
-    assert_found(Kind::LostWrite, |history| {
-        let newest = history.finals[0].revision;
-        for last in &mut history.finals {
+    assert_found(ViolationKind::LostWrite, |history| {
+        let newest = history.final_states[0].revision;
+        for last in &mut history.final_states {
             last.events.retain(|event| revision_of(event) < newest);
             last.revision = newest - 1;
             let timeline = Timeline::replay(&last.events).unwrap();
@@ -377,7 +378,7 @@ fn lost_write_at_the_end() {
 #[test]
 fn lost_write_in_the_middle() {
     // The history contains another value at the revision of an acknowledged put.
-    assert_found(Kind::LostWrite, |history| {
+    assert_found(ViolationKind::LostWrite, |history| {
         let operation = find(history, 100, is_put);
         if let Request::Write { writes, .. } = &mut operation.request
             && let Write::Put { value, .. } = &mut writes[0]
@@ -389,7 +390,7 @@ fn lost_write_in_the_middle() {
 
 #[test]
 fn write_acknowledged_twice_at_one_revision() {
-    assert_found(Kind::TwoWriters, |history| {
+    assert_found(ViolationKind::TwoWriters, |history| {
         let operation = find(history, 100, is_put).clone();
         history.operations.push(operation);
     });
@@ -397,15 +398,15 @@ fn write_acknowledged_twice_at_one_revision() {
 
 #[test]
 fn write_without_a_request() {
-    assert_found(Kind::PhantomWrite, |history| {
+    assert_found(ViolationKind::PhantomWrite, |history| {
         find(history, 100, is_put).outcome = Outcome::Refused;
     });
 }
 
 #[test]
-fn write_of_unknown_outcome_carried_out_twice() {
-    // The same put took effect at two revisions, like a repeated request that was not idempotent.
-    assert_found(Kind::PhantomWrite, |history| {
+fn write_of_unknown_outcome_applied_twice() {
+    // The same put took effect at two revisions, like a retry of a request that is not idempotent.
+    assert_found(ViolationKind::PhantomWrite, |history| {
         let operation = find(history, 100, is_put);
         operation.outcome = Outcome::Unknown;
         let repeated = operation.request.clone();
@@ -416,10 +417,11 @@ fn write_of_unknown_outcome_carried_out_twice() {
 }
 
 #[test]
-fn past_read_of_another_revision() {
-    assert_found(Kind::WrongAnswer, |history| {
-        let read = find(history, 100, |request, _| matches!(request, Request::ReadPast { .. }));
-        if let Request::ReadPast { at, .. } = &mut read.request {
+fn historical_read_returns_another_revision() {
+    assert_found(ViolationKind::WrongAnswer, |history| {
+        let read =
+            find(history, 100, |request, _| matches!(request, Request::ReadAtRevision { .. }));
+        if let Request::ReadAtRevision { at, .. } = &mut read.request {
             *at = 1;
         }
     });
@@ -429,7 +431,7 @@ fn past_read_of_another_revision() {
 fn stale_read() {
     // The read began after a later write had been acknowledged, but returns the state before that
     // write.
-    assert_found(Kind::StaleRead, |history| {
+    assert_found(ViolationKind::StaleRead, |history| {
         let read = find(history, 100, is_read_of_all);
         let length = read.ended - read.started;
         read.started += Duration::from_millis(500);
@@ -438,17 +440,17 @@ fn stale_read() {
 }
 
 #[test]
-fn serializable_read_may_be_stale_but_not_on_the_same_process_as_before() {
+fn serializable_reads_may_be_stale_but_are_monotonic_on_each_process() {
     let is_serializable =
         |request: &Request, _: &Answer| matches!(request, Request::Read { serializable: true, .. });
-    let mut history = Scribe::history(7);
+    let mut history = HistoryGenerator::history(7);
     let read = find(&mut history, 100, is_serializable);
     read.started += Duration::from_millis(500);
     read.ended += Duration::from_millis(500);
     read.process = Some(99);
     check(&history).unwrap();
 
-    assert_found(Kind::SerializableWentBack, |history| {
+    assert_found(ViolationKind::SerializableWentBack, |history| {
         let read = find(history, 100, is_serializable);
         read.started += Duration::from_millis(500);
         read.ended += Duration::from_millis(500);
@@ -457,7 +459,7 @@ fn serializable_read_may_be_stale_but_not_on_the_same_process_as_before() {
 
 #[test]
 fn revision_going_backwards() {
-    assert_found(Kind::RevisionWentBack, |history| {
+    assert_found(ViolationKind::RevisionWentBack, |history| {
         let write = find(history, 100, is_put);
         write.started += Duration::from_millis(500);
         write.ended += Duration::from_millis(500);
@@ -465,24 +467,24 @@ fn revision_going_backwards() {
 }
 
 #[test]
-fn change_seen_before_it_was_asked_for() {
-    assert_found(Kind::SeenBeforeWritten, |history| {
+fn event_received_before_its_write_was_sent() {
+    assert_found(ViolationKind::SeenBeforeWritten, |history| {
         let response = &mut watch(history).responses[20];
         response.received = Duration::from_millis(1);
     });
 }
 
 #[test]
-fn answer_from_a_revision_that_is_gone() {
-    assert_found(Kind::UnknownRevision, |history| {
+fn response_from_an_unknown_revision() {
+    assert_found(ViolationKind::UnknownRevision, |history| {
         let read = find(history, 100, is_read_of_all);
-        *revision_answered(read) = 1_000_000;
+        *response_revision(read) = 1_000_000;
     });
 }
 
 #[test]
 fn wrong_value_in_a_read() {
-    assert_found(Kind::WrongAnswer, |history| {
+    assert_found(ViolationKind::WrongAnswer, |history| {
         let read = find(history, 100, is_read_of_all);
         if let Outcome::Answered { answer: Answer::Read { kvs, .. }, .. } = &mut read.outcome {
             kvs[0].value = "wrong".into();
@@ -493,7 +495,7 @@ fn wrong_value_in_a_read() {
 #[test]
 fn read_that_is_not_atomic() {
     // One key is from an earlier revision than the others.
-    assert_found(Kind::WrongAnswer, |history| {
+    assert_found(ViolationKind::WrongAnswer, |history| {
         let read = find(history, 150, is_read_of_all);
         if let Outcome::Answered { answer: Answer::Read { kvs, count }, .. } = &mut read.outcome {
             kvs.remove(0);
@@ -504,7 +506,7 @@ fn read_that_is_not_atomic() {
 
 #[test]
 fn wrong_previous_value_of_a_put() {
-    assert_found(Kind::WrongAnswer, |history| {
+    assert_found(ViolationKind::WrongAnswer, |history| {
         let put = find(history, 100, is_put);
         if let Outcome::Answered { answer: Answer::Written { previous }, .. } = &mut put.outcome {
             previous[0].clear();
@@ -514,7 +516,7 @@ fn wrong_previous_value_of_a_put() {
 
 #[test]
 fn guard_that_should_have_been_true() {
-    assert_found(Kind::WrongAnswer, |history| {
+    assert_found(ViolationKind::WrongAnswer, |history| {
         let operation = find(history, 50, |_, answer| {
             matches!(answer, Answer::GuardFailed { current: Some(_) })
         });
@@ -529,29 +531,29 @@ fn guard_that_should_have_been_true() {
 }
 
 #[test]
-fn members_that_differ() {
-    assert_found(Kind::MembersDiffer, |history| {
-        let Final { events, kvs, .. } = &mut history.finals[1];
+fn members_that_diverge() {
+    assert_found(ViolationKind::MembersDiffer, |history| {
+        let FinalState { events, kvs, .. } = &mut history.final_states[1];
         let event =
             events.iter_mut().find(|event| revision_of(event) == kvs[0].mod_revision).unwrap();
         kvs[0].value = "only here".into();
         event.kv = Some(kvs[0].clone());
     });
-    assert_found(Kind::MembersDiffer, |history| {
-        history.finals[2].kvs.pop();
+    assert_found(ViolationKind::MembersDiffer, |history| {
+        history.final_states[2].kvs.pop();
     });
 }
 
 #[test]
 fn history_with_a_gap() {
-    assert_found(Kind::BrokenTimeline, |history| {
-        history.finals[0].events.remove(50);
+    assert_found(ViolationKind::BrokenTimeline, |history| {
+        history.final_states[0].events.remove(50);
     });
 }
 
 #[test]
 fn duplicated_event() {
-    assert_found(Kind::DuplicateEvent, |history| {
+    assert_found(ViolationKind::DuplicateEvent, |history| {
         let log = watch(history);
         let repeated = log.responses[10].clone();
         log.responses.insert(11, repeated);
@@ -560,7 +562,7 @@ fn duplicated_event() {
 
 #[test]
 fn event_repeated_after_a_reconnect() {
-    assert_found(Kind::DuplicateEvent, |history| {
+    assert_found(ViolationKind::DuplicateEvent, |history| {
         let log = watch(history);
         let at = log.responses.windows(2).position(|pair| pair[0].connection != pair[1].connection);
         let at = at.unwrap();
@@ -572,7 +574,7 @@ fn event_repeated_after_a_reconnect() {
 
 #[test]
 fn missing_event() {
-    assert_found(Kind::MissingEvent, |history| {
+    assert_found(ViolationKind::MissingEvent, |history| {
         let log = watch(history);
         let at = long_response(log, 1);
         log.responses[at].events.remove(0);
@@ -581,14 +583,14 @@ fn missing_event() {
 
 #[test]
 fn missing_last_event() {
-    assert_found(Kind::MissingEvent, |history| {
+    assert_found(ViolationKind::MissingEvent, |history| {
         watch(history).responses.last_mut().unwrap().events.pop();
     });
 }
 
 #[test]
-fn progress_before_the_event() {
-    assert_found(Kind::MissingEvent, |history| {
+fn progress_notification_before_its_event() {
+    assert_found(ViolationKind::MissingEvent, |history| {
         let log = watch(history);
         let mut progress = log.responses[10].clone();
         progress.events.clear();
@@ -598,7 +600,7 @@ fn progress_before_the_event() {
 
 #[test]
 fn reordered_events() {
-    assert_found(Kind::ReorderedEvent, |history| {
+    assert_found(ViolationKind::ReorderedEvent, |history| {
         let log = watch(history);
         let at = long_response(log, 1);
         log.responses[at].events.reverse();
@@ -606,8 +608,8 @@ fn reordered_events() {
 }
 
 #[test]
-fn revision_in_two_responses() {
-    assert_found(Kind::SplitRevision, |history| {
+fn revision_split_across_two_responses() {
+    assert_found(ViolationKind::SplitRevision, |history| {
         let log = watch(history);
         let at = log.responses.iter().position(|response| {
             response.events.len() > 1
@@ -623,7 +625,7 @@ fn revision_in_two_responses() {
 
 #[test]
 fn wrong_value_in_an_event() {
-    assert_found(Kind::WrongEvent, |history| {
+    assert_found(ViolationKind::WrongEvent, |history| {
         let event = &mut watch(history).responses[10].events[0];
         event.kv.as_mut().unwrap().value = "wrong".into();
     });
@@ -631,7 +633,7 @@ fn wrong_value_in_an_event() {
 
 #[test]
 fn event_that_never_happened() {
-    assert_found(Kind::WrongEvent, |history| {
+    assert_found(ViolationKind::WrongEvent, |history| {
         let event = &mut watch(history).responses[10].events[0];
         event.kv.as_mut().unwrap().key = "no such key".into();
     });
@@ -639,7 +641,7 @@ fn event_that_never_happened() {
 
 #[test]
 fn wrong_prev_kv() {
-    assert_found(Kind::WrongPrevKv, |history| {
+    assert_found(ViolationKind::WrongPrevKv, |history| {
         let events = watch(history).responses.iter_mut().flat_map(|response| &mut response.events);
         let event = events.skip(20).find(|event| event.prev_kv.is_some()).unwrap();
         event.prev_kv.as_mut().unwrap().value = "wrong".into();
@@ -648,7 +650,7 @@ fn wrong_prev_kv() {
 
 #[test]
 fn header_older_than_its_events() {
-    assert_found(Kind::WrongWatchHeader, |history| {
+    assert_found(ViolationKind::WrongWatchHeader, |history| {
         watch(history).responses[10].header_revision = 3;
     });
 }

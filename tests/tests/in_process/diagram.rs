@@ -1,5 +1,5 @@
-//! Compares the diagram's verdict on simulated histories with a search through all orders, which
-//! knows only the printed values and the times.
+//! Compares the history diagram's linearizability verdict on simulated histories with an exhaustive
+//! search of all orders, which uses only the printed values and the times.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +12,17 @@ use serde_json::Value;
 
 #[derive(Clone, Debug)]
 struct Call {
-    begun: f64,
-    /// Infinite without an answer.
+    started: f64,
+    /// Infinite if there was no response.
     ended: f64,
     key: usize,
-    writes: bool,
+    is_write: bool,
     /// 0 if the key does not exist.
     value: u32,
 }
 
-/// Overlapping commands during faults. Every second run has serializable reads, and every fifth
-/// loses writes.
+/// Runs overlapping commands during faults, and returns the diagram. Every second seed has
+/// serializable reads, and every fifth loses writes.
 fn simulate(seed: u64) -> Value {
     let (mut lab, mut random) = (Laboratory::with_pictures(settings(3, seed)), SplitMix64(seed));
     lab.leader();
@@ -57,27 +57,27 @@ fn simulate(seed: u64) -> Value {
     serde_json::from_str(&diagram.json).expect("JSON")
 }
 
-fn call(operation: &Value) -> Call {
+fn parse_call(operation: &Value) -> Call {
     let words: Vec<&str> = operation["label"].as_str().expect("a label").split(' ').collect();
     let result = operation["result"].as_str().unwrap_or_default();
     let value = if words[0] == "put" { Some(words[2]) } else { result.split('=').nth(1) };
     let ended = operation["ended_ms"].as_f64().filter(|_| operation["revision"] != "0");
     Call {
-        begun: operation["begun_ms"].as_f64().expect("a time"),
+        started: operation["begun_ms"].as_f64().expect("a time"),
         ended: ended.unwrap_or(f64::INFINITY),
         key: words[1].parse().expect("a key"),
-        writes: words[0] != "get" && result != "0 deleted",
+        is_write: words[0] != "get" && result != "0 deleted",
         value: value.and_then(|it| it.parse().ok()).unwrap_or(0),
     }
 }
 
-/// The calls that are carried out, as bits, and the values of both keys.
+/// A bit set of the calls that have been applied, and the values of both keys.
 type State = (u64, [u32; 2]);
 
-fn step(calls: &[Call], (done, mut values): State, next: usize) -> Option<State> {
+fn apply_call(calls: &[Call], (done, mut values): State, next: usize) -> Option<State> {
     let (call, is_done) = (&calls[next], |at: usize| done >> at & 1 == 1);
-    let is_due = (0..calls.len()).all(|at| is_done(at) || calls[at].ended >= call.begun);
-    let fits = call.writes || values[call.key] == call.value && call.ended.is_finite();
+    let is_due = (0..calls.len()).all(|at| is_done(at) || calls[at].ended >= call.started);
+    let fits = call.is_write || values[call.key] == call.value && call.ended.is_finite();
     values[call.key] = call.value;
     (is_due && fits && !is_done(next)).then_some((done | 1 << next, values))
 }
@@ -86,44 +86,52 @@ fn is_complete(calls: &[Call], (done, _): State) -> bool {
     (0..calls.len()).all(|at| done >> at & 1 == 1 || calls[at].ended.is_infinite())
 }
 
-fn search(calls: &[Call], state: State, tried: &mut BTreeSet<State>) -> bool {
-    let mut next = (0..calls.len()).filter_map(|at| step(calls, state, at));
-    is_complete(calls, state) || tried.insert(state) && next.any(|it| search(calls, it, tried))
+fn is_linearizable(calls: &[Call], state: State, visited: &mut BTreeSet<State>) -> bool {
+    let mut next = (0..calls.len()).filter_map(|at| apply_call(calls, state, at));
+    is_complete(calls, state)
+        || visited.insert(state) && next.any(|it| is_linearizable(calls, it, visited))
 }
 
 #[test]
-fn the_verdict_is_right_for_100_histories() {
-    let (mut faulty, mut only_by_revisions) = (0, 0);
+fn the_verdict_is_correct_for_100_histories() {
+    let (mut violations, mut only_by_revisions) = (0, 0);
     for seed in 1..=100 {
         let run = simulate(seed);
-        let calls: Vec<Call> = run["operations"].as_array().unwrap().iter().map(call).collect();
-        let place = |number: &Value| number.as_u64().unwrap() as usize;
+        let calls: Vec<Call> =
+            run["operations"].as_array().unwrap().iter().map(parse_call).collect();
+        let index = |number: &Value| number.as_u64().unwrap() as usize;
         let (kind, found) = run["verdict"].as_object().unwrap().iter().next().unwrap();
         if let Some(order) = found.as_array() {
-            let end = order.iter().try_fold(State::default(), |it, at| step(&calls, it, place(at)));
+            let end =
+                order.iter().try_fold(State::default(), |it, at| apply_call(&calls, it, index(at)));
             assert!(end.is_some_and(|end| is_complete(&calls, end)), "seed {seed}: {run}");
             continue;
         }
         assert!(seed % 2 == 0 || seed % 5 == 0, "seed {seed} has broken no rule: {run}");
-        faulty += 1;
-        // Linearizability is decided for each key alone.
+        violations += 1;
+        // Linearizability is checked for each key separately.
         let has_order = |key| {
             let calls: Vec<Call> = calls.iter().filter(|it| it.key == key).cloned().collect();
-            search(&calls, State::default(), &mut BTreeSet::new())
+            is_linearizable(&calls, State::default(), &mut BTreeSet::new())
         };
         if has_order(0) && has_order(1) {
-            // The values hide the fault, so the revisions in the answers must prove it.
+            // The values do not show the violation, so the revisions in the responses must prove
+            // it.
             let first =
-                place(if found["link"].is_null() { &found["earlier"] } else { &found["link"] });
-            let later = place(&found["later"]);
+                index(if found["link"].is_null() { &found["earlier"] } else { &found["link"] });
+            let later = index(&found["later"]);
             let revision = |at: usize| -> i64 {
                 run["operations"][at]["revision"].as_str().unwrap().parse().unwrap()
             };
-            let goes_back = revision(later) < revision(first) + i64::from(kind == "reused");
-            assert!(calls[first].ended < calls[later].begun && goes_back, "seed {seed}: {run}");
+            let revision_decreases =
+                revision(later) < revision(first) + i64::from(kind == "reused");
+            assert!(
+                calls[first].ended < calls[later].started && revision_decreases,
+                "seed {seed}: {run}"
+            );
             only_by_revisions += 1;
         }
     }
-    println!("{faulty} histories are faulty, {only_by_revisions} of them only by their revisions");
-    assert!(faulty - only_by_revisions >= 20);
+    println!("{violations} violations, {only_by_revisions} of them visible only in the revisions");
+    assert!(violations - only_by_revisions >= 20);
 }

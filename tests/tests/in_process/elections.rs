@@ -5,23 +5,23 @@ use coracle_lab::protocol::{Action, Fault, Network, NodeNumber, Settings};
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 
 /// A leader must be elected within this multiple of the election timeout, in virtual time.
-const TIMEOUTS: u64 = 20;
-/// A node that does not hear of changes, and one that is replaced meanwhile.
+const MAX_ELECTION_TIMEOUTS: u64 = 20;
+/// A node that misses membership changes, and one that is replaced in the meantime.
 const LAGGING: NodeNumber = 1;
 const REPLACED: NodeNumber = 3;
 
-struct Slow {
+struct Timing {
     heartbeat_ms: u32,
     election_ms: u32,
-    /// The delay in one direction.
+    /// The one-way network delay.
     delay_ms: u32,
     sync_ms: u32,
 }
 
 /// Starts three members, stops their leader, waits for the next one, and writes before and after.
-fn elects_twice(slow: &Slow, seed: u64) {
-    let Slow { heartbeat_ms, election_ms, delay_ms, sync_ms } = *slow;
-    let what = format!(
+fn assert_elects_twice(timing: &Timing, seed: u64) {
+    let Timing { heartbeat_ms, election_ms, delay_ms, sync_ms } = *timing;
+    let context = format!(
         "seed {seed}, election timeout {election_ms} ms, delay {delay_ms} ms, sync {sync_ms} ms"
     );
     let network = Network { delay_us: delay_ms * 1_000, jitter_us: 4_000, ..Network::default() };
@@ -32,44 +32,44 @@ fn elects_twice(slow: &Slow, seed: u64) {
         disk_latency_us: sync_ms * 1_000,
         ..settings(3, seed)
     });
-    let patience = TIMEOUTS * u64::from(election_ms);
-    let first = format!("{what}: the first leader");
-    lab.run_until(patience, &first, |lab| leader_of(lab).is_some());
+    let deadline_ms = MAX_ELECTION_TIMEOUTS * u64::from(election_ms);
+    let first = format!("{context}: the first leader");
+    lab.run_until(deadline_ms, &first, |lab| leader_of(lab).is_some());
     let put = lab.exec("put a 1 --command-timeout=60s", None);
-    assert_eq!(put.stdout, "OK\n", "{what}: {put:?}");
+    assert_eq!(put.stdout, "OK\n", "{context}: {put:?}");
     let leader = lab.leader();
     lab.act(Action::Crash(leader));
-    let second = format!("{what}: the second leader");
-    lab.run_until(patience, &second, |lab| leader_of(lab).is_some_and(|next| next != leader));
+    let second = format!("{context}: the second leader");
+    lab.run_until(deadline_ms, &second, |lab| leader_of(lab).is_some_and(|next| next != leader));
     let put = lab.exec("put a 2 --command-timeout=60s", None);
-    assert_eq!(put.stdout, "OK\n", "{what}: {put:?}");
-    assert_eq!(lab.state().violations, [""; 0], "{what}");
+    assert_eq!(put.stdout, "OK\n", "{context}: {put:?}");
+    assert_eq!(lab.state().violations, [""; 0], "{context}");
 }
 
 #[test]
 fn a_leader_is_elected_on_slow_networks_and_disks() {
     let seeds = if std::env::var_os("CORACLE_LONG").is_some() { 40 } else { 5 };
     let etcds_defaults =
-        |delay_ms, sync_ms| Slow { heartbeat_ms: 100, election_ms: 1_000, delay_ms, sync_ms };
+        |delay_ms, sync_ms| Timing { heartbeat_ms: 100, election_ms: 1_000, delay_ms, sync_ms };
     for seed in 0..seeds {
-        for slow in [
+        for timing in [
             etcds_defaults(0, 250),
             etcds_defaults(120, 1),
             etcds_defaults(120, 250),
             etcds_defaults(250, 100),
             etcds_defaults(400, 1),
-            Slow { heartbeat_ms: 100, election_ms: 600, delay_ms: 65, sync_ms: 1 },
-            Slow { heartbeat_ms: 10, election_ms: 50, delay_ms: 10, sync_ms: 5 },
-            Slow { heartbeat_ms: 500, election_ms: 5_000, delay_ms: 1_000, sync_ms: 500 },
+            Timing { heartbeat_ms: 100, election_ms: 600, delay_ms: 65, sync_ms: 1 },
+            Timing { heartbeat_ms: 10, election_ms: 50, delay_ms: 10, sync_ms: 5 },
+            Timing { heartbeat_ms: 500, election_ms: 5_000, delay_ms: 1_000, sync_ms: 500 },
         ] {
-            elects_twice(&slow, seed);
+            assert_elects_twice(&timing, seed);
         }
     }
 }
 
-/// The leader's disk is replaced by an older copy at the moment when a paused member continues and
-/// stands for election. Both lack acknowledged writes and are together a majority. Only the third
-/// member has all writes, and it must become the leader.
+/// The leader's disk is rolled back to an older copy just as a paused member resumes and campaigns.
+/// Both lack acknowledged writes, and together they form a majority. Only the third member has all
+/// writes, and it must become the leader.
 #[test]
 fn a_member_that_lost_entries_does_not_elect_one_without_them() {
     for seed in 0..20 {
@@ -95,7 +95,7 @@ fn a_member_that_lost_entries_does_not_elect_one_without_them() {
     }
 }
 
-/// A member that lags still knows the member that was replaced, by the same name and peer URLs.
+/// A lagging member still lists the replaced member, which has the same name and peer URLs.
 #[test]
 fn a_replaced_member_does_not_take_its_predecessor_s_identity() {
     let mut lab = Laboratory::new(settings(5, 3));

@@ -1,10 +1,11 @@
-//! The operator's tools in the laboratory's terminal, and the applications that show their effect.
+//! Tests the operator's tools in the laboratory's terminal, and the simulated applications that
+//! show their effect.
 
 use coracle_lab::protocol::{Action, ClientStatus, LabResponse, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use serde_json::{Value, json};
 
-fn add(lab: &mut Laboratory, client: Value) {
+fn add_client(lab: &mut Laboratory, client: Value) {
     lab.act(Action::AddClient(serde_json::from_value(client).expect("a client")));
 }
 
@@ -12,13 +13,13 @@ fn add(lab: &mut Laboratory, client: Value) {
 fn with_shop(seed: u64) -> Laboratory {
     let mut lab = Laboratory::new(settings(3, seed));
     lab.leader();
-    add(&mut lab, json!({"name": "shop", "does": {"orders": {"prefix": "/orders/"}}}));
-    until(&mut lab, ClientStatus::Served);
+    add_client(&mut lab, json!({"name": "shop", "does": {"orders": {"prefix": "/orders/"}}}));
+    wait_for_status(&mut lab, ClientStatus::Served);
     lab
 }
 
 /// Waits until the newest client has this status.
-fn until(lab: &mut Laboratory, status: ClientStatus) {
+fn wait_for_status(lab: &mut Laboratory, status: ClientStatus) {
     lab.run_until(30_000, &format!("{status:?}"), |lab| {
         lab.clients.last().is_some_and(|client| client.status == status)
     });
@@ -54,21 +55,21 @@ fn a_restored_snapshot_lacks_later_orders_and_the_application_notices() {
         let restore = format!("etcdutl --data-dir new snapshot restore {file}");
         run(&mut lab, &["stop shop node1 node2 node3", "wipe node1 node2 node3", &restore]);
         run(&mut lab, &["start node1 node2 node3 shop"]);
-        until(&mut lab, status);
+        wait_for_status(&mut lab, status);
     }
     assert!(run(&mut lab, &["logs shop"]).contains("confirmed orders lost"));
     assert_replays(&mut lab);
 }
 
 #[test]
-fn a_survivor_continues_alone_and_gets_new_members() {
+fn a_survivor_forces_a_new_cluster_and_gets_new_members() {
     let mut lab = with_shop(2);
-    let refused = lab.exec("restart node1 --force-new-cluster", None).stderr;
-    assert!(refused.contains("stop all other nodes"), "{refused}");
+    let stderr = lab.exec("restart node1 --force-new-cluster", None).stderr;
+    assert!(stderr.contains("stop all other nodes"), "{stderr}");
     run(&mut lab, &["stop node2 node3", "wipe node2 node3"]);
-    until(&mut lab, ClientStatus::Failing);
+    wait_for_status(&mut lab, ClientStatus::Failing);
     run(&mut lab, &["restart node1 --force-new-cluster"]);
-    until(&mut lab, ClientStatus::Served);
+    wait_for_status(&mut lab, ClientStatus::Served);
     run(&mut lab, &["member add node4 --peer-urls=http://node4:2380", "start node4"]);
     lab.run(8_000);
     let state = lab.state();
@@ -79,45 +80,45 @@ fn a_survivor_continues_alone_and_gets_new_members() {
 }
 
 #[test]
-fn logs_and_metrics_show_what_a_node_experiences() {
+fn logs_and_metrics_show_a_nodes_faults() {
     let mut lab = with_shop(3);
     let leader = lab.leader();
-    let (slow, deaf) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let (slow, blocked) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let logs = |lab: &mut Laboratory, node| run(lab, &[&format!("logs node{node}")]);
     assert!(!logs(&mut lab, leader).contains("warn"), "{}", logs(&mut lab, leader));
     lab.act(Action::SlowDisk(slow, 400.0));
-    lab.act(Action::CutOneWay(leader, deaf));
-    until(&mut lab, ClientStatus::Slow);
+    lab.act(Action::CutOneWay(leader, blocked));
+    wait_for_status(&mut lab, ClientStatus::Slow);
     lab.run(3_000);
-    let silent = format!(r#""remote-peer-id":"{:x}""#, lab.node(deaf).member);
-    assert!(logs(&mut lab, leader).contains(&silent));
-    for line in logs(&mut lab, deaf).lines() {
+    let peer_id_field = format!(r#""remote-peer-id":"{:x}""#, lab.node(blocked).member);
+    assert!(logs(&mut lab, leader).contains(&peer_id_field));
+    for line in logs(&mut lab, blocked).lines() {
         assert!(serde_json::from_str::<Value>(line).expect(line)["msg"].is_string());
     }
     assert!(logs(&mut lab, leader).contains("rejected MsgPreVote"));
-    let metrics = run(&mut lab, &[&format!("metrics node{deaf} has_leader")]);
+    let metrics = run(&mut lab, &[&format!("metrics node{blocked} has_leader")]);
     assert_eq!(metrics, "etcd_server_has_leader 0\n");
     let sum = run(&mut lab, &[&format!("metrics node{slow} fsync_duration_seconds_sum")]);
     let seconds: f64 = sum.split_whitespace().last().unwrap().parse().unwrap();
     assert!(seconds >= 0.4, "{sum}");
-    let rules = run(&mut lab, &[&format!("firewall node{deaf} --flush")]);
+    let rules = run(&mut lab, &[&format!("firewall node{blocked} --flush")]);
     assert_eq!(rules, format!("removed: drop all packets from node{leader}\n"));
-    until(&mut lab, ClientStatus::Served);
+    wait_for_status(&mut lab, ClientStatus::Served);
 
-    let name = format!("node{deaf}");
+    let name = format!("node{blocked}");
     run(&mut lab, &[&format!("stop {name}"), &format!("wipe {name}"), &format!("start {name}")]);
     lab.run(2_000);
-    assert!(logs(&mut lab, deaf).contains("has already been bootstrapped"));
+    assert!(logs(&mut lab, blocked).contains("has already been bootstrapped"));
     lab.act(Action::SlowDisk(slow, 1_500.0));
     lab.run(5_000);
     assert!(logs(&mut lab, slow).contains(r#""msg":"slow fdatasync","took":"1.5s""#));
 }
 
 #[test]
-fn wrong_command_lines_get_a_sentence() {
+fn invalid_command_lines_print_an_error() {
     let mut lab = with_shop(4);
     assert!(run(&mut lab, &["help"]).contains("metrics NODE"));
-    for (line, sentence) in [
+    for (line, message) in [
         ("logs", "needs a name"),
         ("metrics node7", "there is no node node7"),
         ("start node1", "already running"),
@@ -128,21 +129,24 @@ fn wrong_command_lines_get_a_sentence() {
         ("snapshot restore none.db", "there is no file none.db"),
     ] {
         let output = lab.exec(line, None);
-        assert!(output.code == 1 && output.stderr.contains(sentence), "{line}: {output:?}");
+        assert!(output.code == 1 && output.stderr.contains(message), "{line}: {output:?}");
     }
 }
 
 #[test]
-fn a_cache_stays_behind_a_compaction_until_it_reads_all_keys() {
+fn a_cache_that_is_behind_a_compaction_recovers_only_by_reading_all_keys() {
     let mut lab = Laboratory::new(settings(1, 5));
     lab.leader();
     run(&mut lab, &["put /at 1", "put /a/x 1", "put /a/x 2", "compaction 4"]);
-    add(&mut lab, json!({"does": {"cache": {"of": "/a/", "into": "/b/", "progress": "/at"}}}));
-    until(&mut lab, ClientStatus::Failing);
+    add_client(
+        &mut lab,
+        json!({"does": {"cache": {"of": "/a/", "into": "/b/", "progress": "/at"}}}),
+    );
+    wait_for_status(&mut lab, ClientStatus::Failing);
     run(&mut lab, &["put /at 4"]);
-    until(&mut lab, ClientStatus::Stale);
+    wait_for_status(&mut lab, ClientStatus::Stale);
     run(&mut lab, &["del /at"]);
-    until(&mut lab, ClientStatus::Served);
+    wait_for_status(&mut lab, ClientStatus::Served);
     assert_eq!(run(&mut lab, &["get /b/x"]), "/b/x\n2\n");
 }
 
@@ -151,9 +155,9 @@ fn a_filtered_watcher_gets_only_its_kind_of_events() {
     let mut lab = Laboratory::new(settings(1, 6));
     lab.leader();
     for events in ["puts", "deletes"] {
-        add(&mut lab, json!({"does": {"watch_only": {"events": events, "prefix": "/a"}}}));
+        add_client(&mut lab, json!({"does": {"watch_only": {"events": events, "prefix": "/a"}}}));
     }
-    until(&mut lab, ClientStatus::Watching);
+    wait_for_status(&mut lab, ClientStatus::Watching);
     run(&mut lab, &["put /a 1", "del /a"]);
     lab.run(500);
     let lines: Vec<_> = lab.state().clients.into_iter().map(|client| client.lines).collect();
@@ -161,7 +165,7 @@ fn a_filtered_watcher_gets_only_its_kind_of_events() {
 }
 
 #[test]
-fn a_node_that_is_added_while_another_is_down_says_why_it_waits_and_gets_its_vote() {
+fn a_node_added_while_another_is_down_shows_as_joining_and_later_becomes_a_voter() {
     let mut lab = Laboratory::with_pictures(settings(3, 1));
     let follower = lab.leader() % 3 + 1;
     lab.run(3_000);

@@ -1,4 +1,5 @@
-//! What the laboratory reports for its picture: applied values, stalls, and the commit line.
+//! Tests the state that the laboratory reports to the web UI: applied values, election stalls, and
+//! the highest commit index.
 
 use coracle_core::trace::{Event, Role};
 use coracle_lab::protocol::{
@@ -51,16 +52,16 @@ fn a_node_that_does_not_campaign_has_a_reason_and_no_expired_timer() {
     let follower = leader % 5 + 1;
     lab.act(Action::Isolate(leader));
     lab.act(Action::Isolate(follower));
-    let mut has_asked = false;
+    let mut has_pre_voted = false;
     for _ in 0..100 {
         lab.run(50);
         let Lab { time, nodes, election_ms, .. } = lab.state();
         let grace = u64::from(election_ms) * 200_000;
         let mut deadlines = nodes.iter().filter_map(|node| node.election).map(|(_, end)| end);
         assert!(deadlines.all(|end| time <= end + grace), "{nodes:?}");
-        has_asked |= lab.node(follower).stall == Some(ElectionStall::PreVote);
+        has_pre_voted |= lab.node(follower).stall == Some(ElectionStall::PreVote);
     }
-    assert!(has_asked);
+    assert!(has_pre_voted);
     let former = lab.node(leader);
     assert_eq!((former.stall, former.election), (Some(ElectionStall::SteppedDown), None));
 
@@ -86,7 +87,7 @@ fn healing_the_network_repairs_nothing_else() {
 }
 
 #[test]
-fn the_highest_commit_index_survives_restarts_but_no_restore() {
+fn the_highest_commit_index_survives_restarts_but_not_a_restore() {
     let mut lab = Laboratory::new(settings(3, 1));
     lab.leader();
     run(&mut lab, &["snapshot save old.db --endpoints=node1:2379"]);
@@ -115,11 +116,11 @@ fn a_frame_after_a_long_run_keeps_its_elections_and_writes() {
     lab.run(20_000);
     let frame = lab.frame();
     assert!(frame.omitted > 0);
-    let has = |is_it: fn(&Event) -> bool| {
+    let has = |predicate: fn(&Event) -> bool| {
         frame
             .records
             .iter()
-            .any(|record| matches!(&record.what, TraceEventKind::Node(it) if is_it(it)))
+            .any(|record| matches!(&record.what, TraceEventKind::Node(it) if predicate(it)))
     };
     assert!(has(|event| matches!(event, Event::Role { role: Role::Leader, .. })));
     assert!(has(|event| matches!(event, Event::Applied { revision: 2, .. })));

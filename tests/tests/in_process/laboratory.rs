@@ -1,4 +1,4 @@
-//! The laboratory's engine without a browser: real nodes in virtual time.
+//! Tests the laboratory without a browser: real nodes in virtual time.
 
 use coracle_core::trace::Event;
 use coracle_lab::conductor::BootConfig;
@@ -31,10 +31,10 @@ fn a_leader_is_elected_and_a_write_is_read_everywhere() {
 
 #[test]
 fn the_trace_does_not_depend_on_the_length_of_the_rounds() {
-    let run = |strides: &[u64]| {
+    let run = |durations: &[u64]| {
         let mut lab = Laboratory::new(settings(3, 42));
-        for stride in strides {
-            lab.run(*stride);
+        for duration in durations {
+            lab.run(*duration);
         }
         lab.act(Action::Crash(1));
         lab.run(3_000);
@@ -67,16 +67,16 @@ fn a_killed_leader_is_replaced_and_catches_up() {
     assert!(hashes(&state).windows(2).all(|pair| pair[0] == pair[1]), "{state:#?}");
 }
 
-/// The page shows when each node will stand for election. openraft has a timer of its own, which is
-/// switched off: if an update brings it back, elections begin at other times than the shown ones.
+/// The web UI shows when each node will campaign. openraft's own election timer is disabled. If an
+/// update enables it again, elections start at other times than those shown.
 #[test]
-fn an_election_begins_when_the_shown_time_is_over() {
+fn an_election_starts_when_the_displayed_timer_expires() {
     for seed in 1..=5 {
         let mut lab = Laboratory::new(settings(3, seed));
         let old = lab.leader();
         lab.run(1_000);
         lab.act(Action::Crash(old));
-        // Longer than the last messages of the leader take.
+        // Long enough for the leader's last messages to arrive.
         lab.run(50);
         let state = lab.state();
         let waiting = state.nodes.iter().filter(|node| node.id != old);
@@ -101,8 +101,8 @@ fn a_minority_serves_stale_data_only() {
     lab.act(Action::Partition(vec![vec![leader], others.clone()]));
     lab.run(3_000);
     assert_eq!(lab.exec("put a new", Some(others[0])).stdout, "OK\n");
-    let refused = lab.exec("get a --command-timeout=2s", Some(leader));
-    assert_ne!(refused.code, 0, "{refused:?}");
+    let rejected = lab.exec("get a --command-timeout=2s", Some(leader));
+    assert_ne!(rejected.code, 0, "{rejected:?}");
     let stale = lab.exec("get a --consistency=s", Some(leader));
     assert_eq!(stale.stdout, "a\nold\n");
     lab.act(Action::Heal(true));
@@ -149,17 +149,17 @@ fn a_lost_disk_is_replaced_by_a_new_member() {
 }
 
 #[test]
-fn lost_disks_stay_lost_when_the_page_is_loaded_again() {
+fn lost_disks_stay_lost_after_a_page_reload() {
     let mut lab = Laboratory::new(settings(3, 6));
     lab.leader();
     lab.exec("put a 1", None);
     lab.run(500);
     lab.act(Action::LoseDisk(1));
     lab.act(Action::LoseDisk(2));
-    let refused = lab.try_act(Action::Restart(1)).unwrap_err();
+    let rejected = lab.try_act(Action::Restart(1)).unwrap_err();
     assert!(
-        refused.starts_with("node 1 has lost its disk: it will start once a majority"),
-        "{refused}"
+        rejected.starts_with("node 1 has lost its disk: it will start once a majority"),
+        "{rejected}"
     );
     lab.run(5_000);
     assert!(lab.state().nodes[..2].iter().all(|node| node.disk_lost));
@@ -203,9 +203,9 @@ fn nodes_are_added_promoted_and_removed() {
     assert_eq!(lab.exec("put a 2", None).stdout, "OK\n");
 }
 
-/// It would grant leases whose identifiers there have been.
+/// With the same random numbers, it would grant lease IDs that have been used before.
 #[test]
-fn a_node_that_replaces_a_removed_one_has_other_random_numbers() {
+fn a_node_that_replaces_a_removed_one_has_a_different_random_seed() {
     let mut lab = Laboratory::new(settings(1, 6));
     lab.leader();
     let mut leases = Vec::new();
@@ -236,19 +236,19 @@ fn a_node_that_replaces_a_removed_one_has_no_cut_links() {
 }
 
 #[test]
-fn a_node_that_replaces_a_removed_one_stays_although_the_answer_to_the_removal_was_lost() {
+fn a_node_that_replaces_a_removed_one_stays_even_if_the_removal_response_was_lost() {
     let mut lab = Laboratory::new(settings(4, 6));
     lab.run(6_000);
     let removed = lab.leader() % 4 + 1;
     lab.frame();
     lab.act(Action::RemoveNode(removed));
-    // Each answer is two messages. The first answer is the list of members.
-    let mut answers = Vec::new();
-    while answers.len() < 4 {
+    // Each response consists of two messages. The first response is the member list.
+    let mut responses = Vec::new();
+    while responses.len() < 4 {
         lab.run(1);
-        answers.extend(lab.frame().sent.into_iter().filter(|flight| flight.to == 0));
+        responses.extend(lab.frame().sent.into_iter().filter(|message| message.to == 0));
     }
-    answers[2..].iter().for_each(|answer| lab.act(Action::DropMessage(answer.id)));
+    responses[2..].iter().for_each(|response| lab.act(Action::DropMessage(response.id)));
     lab.run_until(30_000, "the node left", |lab| lab.nodes.len() == 3);
     lab.act(Action::AddNode(true));
     lab.run(30_000);
@@ -257,16 +257,16 @@ fn a_node_that_replaces_a_removed_one_stays_although_the_answer_to_the_removal_w
 
 #[test]
 fn cl_03_a_cluster_shrinks_to_one_member_and_grows_again() {
-    for (seed, leader_goes) in [(18, false), (19, true), (20, false), (21, true)] {
+    for (seed, removes_leader) in [(18, false), (19, true), (20, false), (21, true)] {
         let mut lab = Laboratory::new(settings(3, seed));
         for size in [2, 1] {
-            // Members are removed from a cluster that has been connected for a while.
+            // A member can be removed only after the cluster has been connected for a while.
             lab.run(6_000);
             let leader = lab.leader();
             let nodes = lab.state().nodes;
             let follower = nodes.iter().map(|node| node.id).find(|id| *id != leader);
-            let goes = if leader_goes { leader } else { follower.expect("a follower") };
-            lab.act(Action::RemoveNode(goes));
+            let removed = if removes_leader { leader } else { follower.expect("a follower") };
+            lab.act(Action::RemoveNode(removed));
             lab.run_until(30_000, "the node left", |lab| {
                 lab.nodes.len() == size && leader_of(lab).is_some()
             });
@@ -282,7 +282,7 @@ fn cl_03_a_cluster_shrinks_to_one_member_and_grows_again() {
 fn mnt_08_a_new_leader_can_transfer_its_leadership_immediately() {
     for wait in (0..100).step_by(5) {
         let mut lab = Laboratory::new(settings(3, 1));
-        // The first leader is still writing the first members into the log.
+        // The first leader is still writing the initial members to the log.
         let target = lab.leader() % 3 + 1;
         lab.run(wait);
         lab.act(Action::Transfer(target));
@@ -294,12 +294,13 @@ fn mnt_08_a_new_leader_can_transfer_its_leadership_immediately() {
 fn a_joining_node_asks_members_until_one_knows_it() {
     let mut lab = Laboratory::new(settings(3, 14));
     let leader = lab.leader();
-    // The lowest number is asked first; it must not be the one that knows.
+    // The joining node asks node 1 first, which must not know of it yet and so must not be the
+    // leader.
     if leader == 1 {
         lab.act(Action::Transfer(2));
         lab.run_until(10_000, "another leader", |lab| leader_of(lab) == Some(2));
     }
-    // It is healthy, and hears of the new member long after that has begun to ask.
+    // Node 1 is healthy, but learns of the new member long after that member has started asking.
     let slow = NetworkChange { delay_ms: Some(300.0), ..NetworkChange::default() };
     for other in [2, 3] {
         lab.act(Action::Link(1, other, slow));
@@ -320,9 +321,10 @@ fn kv_07_reads_and_writes_succeed_on_a_slow_network() {
         let mut lab = Laboratory::new(settings(3, 19));
         let leader = lab.leader();
         lab.act(Action::Network(NetworkChange { delay_ms: Some(delay), ..Default::default() }));
-        // Longer than the leases and timers after which a leader without responses steps down.
+        // Longer than the leader lease and the timeouts after which a leader without responses
+        // steps down.
         lab.run(5_000);
-        assert_eq!(lab.leader(), leader, "a delay of {delay} ms costs no leader its place");
+        assert_eq!(lab.leader(), leader, "a delay of {delay} ms causes no leader change");
         for node in 1..=3 {
             let put = lab.exec(&format!("put a {node}"), Some(node));
             assert_eq!(put.stdout, "OK\n", "at node {node} with {delay} ms: {put:?}");
@@ -373,8 +375,8 @@ fn kv_07_requests_time_out_if_a_round_trip_exceeds_five_election_timeouts() {
     assert_eq!(lab.exec("get a", None).stdout, "a\n1\n");
 }
 
-/// A run with a bit of everything in it, which any host must be able to repeat.
-fn eventful() -> Laboratory {
+/// A run with many kinds of commands and faults, which every host must be able to reproduce.
+fn run_with_many_faults() -> Laboratory {
     let mut lab = Laboratory::new(settings(3, 2026));
     let change = NetworkChange {
         loss: Some(0.05),
@@ -403,27 +405,27 @@ fn eventful() -> Laboratory {
     lab
 }
 
-const HASH_FROM_ANOTHER_PROCESS: &str = "CORACLE_PRINT_TRACE_HASH";
+const PRINT_HASH_VARIABLE: &str = "CORACLE_PRINT_TRACE_HASH";
 
 #[test]
 fn two_processes_give_the_same_trace() {
-    let hash = eventful().trace_hash();
-    if std::env::var_os(HASH_FROM_ANOTHER_PROCESS).is_some() {
+    let hash = run_with_many_faults().trace_hash();
+    if std::env::var_os(PRINT_HASH_VARIABLE).is_some() {
         println!("trace hash: {hash}.");
         return;
     }
     let mut again = std::process::Command::new(std::env::current_exe().expect("this test"));
     again.args(["--exact", "laboratory::two_processes_give_the_same_trace", "--nocapture"]);
-    let output = again.env(HASH_FROM_ANOTHER_PROCESS, "1").output().expect("it runs");
+    let output = again.env(PRINT_HASH_VARIABLE, "1").output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains(&format!("trace hash: {hash}.")), "not {hash}: {text}");
 }
 
-/// The browser's tests load this experiment: there the nodes are wasm, and the hash is the same.
+/// The browser tests load this experiment, run its nodes in wasm, and expect the same trace hash.
 /// xtask passes the file's path in `CORACLE_EXPERIMENT`.
 #[test]
 fn an_experiment_is_saved_for_the_browser_tests() {
-    let mut lab = eventful();
+    let mut lab = run_with_many_faults();
     let saved = lab.text(|id| Request::Save { id });
     if let Some(path) = std::env::var_os("CORACLE_EXPERIMENT") {
         std::fs::write(path, &saved).expect("a writable file");
@@ -477,7 +479,7 @@ fn leases_expire_on_all_nodes() {
 }
 
 #[test]
-fn a_watch_from_the_past_streams_until_it_is_interrupted() {
+fn a_watch_from_an_old_revision_streams_until_it_is_interrupted() {
     let mut lab = Laboratory::new(settings(3, 8));
     lab.leader();
     for value in 1..=3 {
@@ -501,7 +503,7 @@ fn a_watch_continues_at_another_node_after_a_lost_disk() {
     let watch = lab.start("watch a", None, false);
     lab.run(500);
     lab.exec("put a 1", None);
-    // The first node that runs is asked.
+    // The watch is connected to the first running node.
     lab.act(Action::LoseDisk(1));
     lab.run_until(30_000, "node 1 is back as a learner or a voter", |lab| {
         lab.nodes[0].condition == Condition::Up
@@ -514,7 +516,7 @@ fn a_watch_continues_at_another_node_after_a_lost_disk() {
 }
 
 #[test]
-fn errors_are_etcds() {
+fn error_messages_match_etcd() {
     let mut lab = Laboratory::new(settings(3, 9));
     lab.leader();
     for value in 1..=3 {
@@ -536,7 +538,7 @@ fn errors_are_etcds() {
 }
 
 #[test]
-fn a_damaged_log_is_rejected_and_an_interrupted_write_repaired() {
+fn a_corrupt_log_is_rejected_and_a_torn_write_is_repaired() {
     let mut lab = Laboratory::new(settings(3, 10));
     lab.leader();
     for value in 1..=5 {
@@ -545,7 +547,7 @@ fn a_damaged_log_is_rejected_and_an_interrupted_write_repaired() {
     lab.run(1_000);
     lab.act(Action::TearLog(2));
     lab.act(Action::Restart(2));
-    lab.run_until(10_000, "the torn log is mended", |lab| {
+    lab.run_until(10_000, "the torn log is repaired", |lab| {
         lab.nodes[1].condition == Condition::Up && lab.nodes[1].revision == 6
     });
     lab.act(Action::CorruptLog(3));
@@ -558,7 +560,7 @@ fn a_damaged_log_is_rejected_and_an_interrupted_write_repaired() {
         lab.nodes[2].condition == Condition::Up && lab.nodes[2].revision == 6
     });
     lab.run(5_000);
-    // The put goes on when a follower stops; a leader that stopped would take it with it.
+    // Node 2 must be a follower: the put survives if a follower stops, but not if the leader does.
     if lab.leader() == 2 {
         lab.act(Action::Transfer(1));
         lab.run_until(10_000, "another leader", |lab| leader_of(lab) == Some(1));
@@ -587,14 +589,15 @@ fn messages_can_be_dropped_and_delayed() {
     });
     let sent = frame.expect("a frame").sent;
     let now = lab.state().time;
-    let flight = sent.iter().rev().find(|flight| flight.arrives > now).expect("one is under way");
-    lab.act(Action::DelayMessage(flight.id, 1_000.0));
-    lab.act(Action::DropMessage(flight.id));
-    assert!(lab.try_act(Action::DropMessage(flight.id)).is_err());
+    let message =
+        sent.iter().rev().find(|message| message.arrives > now).expect("one is in flight");
+    lab.act(Action::DelayMessage(message.id, 1_000.0));
+    lab.act(Action::DropMessage(message.id));
+    assert!(lab.try_act(Action::DropMessage(message.id)).is_err());
 }
 
 #[test]
-fn a_saved_experiment_takes_the_same_course_again() {
+fn a_saved_experiment_replays_with_the_same_trace() {
     let mut lab = Laboratory::new(settings(3, 12));
     lab.leader();
     lab.exec("put a 1", None);
@@ -618,7 +621,7 @@ fn a_saved_experiment_takes_the_same_course_again() {
 }
 
 #[test]
-fn an_experiment_that_takes_another_course_is_loaded_and_says_so() {
+fn an_experiment_whose_replay_diverges_is_loaded_with_a_warning() {
     let mut lab = Laboratory::new(settings(3, 12));
     lab.leader();
     lab.exec("put a 1", None);
@@ -629,17 +632,17 @@ fn an_experiment_that_takes_another_course_is_loaded_and_says_so() {
         change(&mut experiment);
         let experiment = experiment.to_string();
         let mut other = Laboratory::new(settings(1, 1));
-        let answer = other.ask(|id| Request::Load { id, experiment });
-        let Ok(LabResponse::OtherCourse(course)) = answer else { panic!("{answer:?}") };
+        let response = other.ask(|id| Request::Load { id, experiment });
+        let Ok(LabResponse::OtherCourse(divergence)) = response else { panic!("{response:?}") };
         assert_eq!(other.exec("get a", None).stdout, "a\n1\n");
-        course.to_string()
+        divergence.to_string()
     };
-    // As after a change of timing: all can be repeated, and what follows is not the same.
-    let sentence = loaded(|experiment| experiment["trace_hash"] = "of another version".into());
-    assert!(sentence.contains("took another course"), "{sentence}");
-    assert!(!sentence.contains("left out"), "{sentence}");
-    // There is no node 9 here, and neither that message nor those commands.
-    let sentence = loaded(|experiment| {
+    // Simulates a release with other timing: every action can be replayed, but the trace differs.
+    let warning = loaded(|experiment| experiment["trace_hash"] = "of another version".into());
+    assert!(warning.contains("took another course"), "{warning}");
+    assert!(!warning.contains("left out"), "{warning}");
+    // These actions refer to a node, a message and commands that do not exist.
+    let warning = loaded(|experiment| {
         let exec = |id, node| json!({"exec": {"id": id, "line": "put b 1", "node": node}});
         let impossible = [
             json!({"promote": 9}),
@@ -654,13 +657,13 @@ fn an_experiment_that_takes_another_course_is_loaded_and_says_so() {
         let actions = experiment["actions"].as_array_mut().expect("a list");
         actions.extend(impossible.map(|action| json!([until, action])));
     });
-    assert!(sentence.ends_with("left out: 4."), "{sentence}");
+    assert!(warning.ends_with("left out: 4."), "{warning}");
 }
 
 #[test]
-fn commands_that_are_sent_together_begin_together_in_a_repetition_too() {
-    let still = Network { delay_us: 0, jitter_us: 0, ..Network::default() };
-    let quick = Settings { network: still, disk_latency_us: 0, ..settings(3, 16) };
+fn commands_that_are_sent_together_also_start_together_in_a_replay() {
+    let no_latency = Network { delay_us: 0, jitter_us: 0, ..Network::default() };
+    let quick = Settings { network: no_latency, disk_latency_us: 0, ..settings(3, 16) };
     let mut lab = Laboratory::new(quick);
     lab.leader();
     let begin = lab.state().time;
@@ -683,10 +686,10 @@ fn commands_that_are_sent_together_begin_together_in_a_repetition_too() {
 }
 
 #[test]
-fn writes_of_one_moment_share_their_rounds_and_syncs() {
+fn simultaneous_writes_share_steps_and_syncs() {
     const WRITES: u64 = 32;
-    let still = Network { delay_us: 0, jitter_us: 0, ..Network::default() };
-    let quick = Settings { network: still, disk_latency_us: 0, ..settings(3, 18) };
+    let no_latency = Network { delay_us: 0, jitter_us: 0, ..Network::default() };
+    let quick = Settings { network: no_latency, disk_latency_us: 0, ..settings(3, 18) };
     let mut lab = Laboratory::new(quick);
     let leader = lab.leader();
     lab.conductor.reports(true);
@@ -725,18 +728,18 @@ fn a_command_gets_its_input_and_an_invalid_line_fails() {
     };
     let done = ask(&mut lab, 1_000_001, "txn", &["version(\"a\") = \"0\"", "", "put a 1", "", ""]);
     assert_eq!(done.stdout, "SUCCESS\n\nOK\n");
-    let senseless = ask(&mut lab, 1_000_002, "put 'a", &[]);
+    let invalid = ask(&mut lab, 1_000_002, "put 'a", &[]);
     assert_eq!(
-        (senseless.code, senseless.stderr.as_str()),
+        (invalid.code, invalid.stderr.as_str()),
         (128, "Error: unmatched '; close the quote\n")
     );
     let time = lab.state().time;
     lab.work();
-    assert_eq!(lab.state().time, time, "time stands still again");
+    assert_eq!(lab.state().time, time, "time is paused again");
 }
 
 #[test]
-fn a_reloaded_page_finds_its_cluster_on_the_disks() {
+fn a_reloaded_page_recovers_its_cluster_from_the_disks() {
     let mut lab = Laboratory::new(settings(3, 13));
     lab.leader();
     lab.exec("put a 1", None);

@@ -1,4 +1,4 @@
-//! Runs as links, and runs that are repeated.
+//! Tests sharing laboratory runs as links, and replaying them.
 
 use std::io::Write;
 
@@ -12,8 +12,8 @@ use flate2::Compression;
 use flate2::write::DeflateEncoder;
 use serde_json::{Value, json};
 
-/// Thirty actions of a visitor, as a class would share them.
-fn lesson() -> Laboratory {
+/// A run with thirty user actions, typical of one that is shared in a class.
+fn classroom_run() -> Laboratory {
     let mut lab = Laboratory::new(settings(3, 4711));
     for round in 0..5 {
         let leader = lab.leader();
@@ -30,20 +30,20 @@ fn lesson() -> Laboratory {
     lab
 }
 
-/// Characters of a text in a link: compressed, in base64.
-fn linked(text: &str) -> usize {
+/// The length of `text` in a link, where it is compressed and base64-encoded.
+fn encoded_length(text: &str) -> usize {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
-    encoder.write_all(text.as_bytes()).expect("memory takes it");
-    encoder.finish().expect("memory takes it").len().div_ceil(3) * 4
+    encoder.write_all(text.as_bytes()).expect("writing to a Vec cannot fail");
+    encoder.finish().expect("writing to a Vec cannot fail").len().div_ceil(3) * 4
 }
 
 #[test]
 fn a_link_with_thirty_actions_is_short_and_gives_the_same_run() {
-    let mut lab = lesson();
+    let mut lab = classroom_run();
     let link = lab.text(|id| Request::Link { id, until: None });
     let actions = link.matches("],[").count() + 1;
     assert_eq!(actions, 30, "{link}");
-    assert!(linked(&link) < 1_900, "{} characters: {link}", linked(&link));
+    assert!(encoded_length(&link) < 1_900, "{} characters: {link}", encoded_length(&link));
     let mut other = Laboratory::new(settings(1, 1));
     let loaded = other.ask(|id| Request::Load { id, experiment: link });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
@@ -66,13 +66,15 @@ fn a_link_to_an_earlier_moment_ends_there() {
     assert_eq!(other.state(), state);
 }
 
-/// The laboratory of the next visit, which continues with the disks of this one.
+/// Simulates the user's next visit to the site: a new laboratory that boots from the disks of
+/// `lab`.
 fn next_visit(lab: &Laboratory) -> Laboratory {
     let (memory, disks) = (lab.memory.clone(), lab.images());
     Laboratory::boot(BootConfig { settings: settings(3, 1), memory, disks })
 }
 
-/// Opens a link to the present moment in another laboratory, and returns both.
+/// Creates a link to the current state, opens it in another laboratory, and returns the link and
+/// that laboratory.
 #[track_caller]
 fn share(lab: &mut Laboratory) -> (String, Laboratory) {
     let link = lab.text(|id| Request::Link { id, until: None });
@@ -99,7 +101,11 @@ fn links_of_a_returning_visitor_give_the_same_run_and_keys() {
         let (link, mut other) = share(&mut lab);
         let keys = other.exec("get /visit/ --prefix --print-value-only", None).stdout;
         assert_eq!(keys, "hello\n".repeat(visit));
-        assert!(linked(&link) < 2_500 + 1_500 * visit, "visit {visit}: {}", linked(&link));
+        assert!(
+            encoded_length(&link) < 2_500 + 1_500 * visit,
+            "visit {visit}: {}",
+            encoded_length(&link)
+        );
         // Releases that read only version 1 open the links without disks, and reject the others.
         assert!(link.contains(if visit == 1 { r#""version":1"# } else { r#""version":2"# }));
         // The receiver of a link can share the run again.
@@ -131,15 +137,15 @@ fn a_cluster_that_began_with_too_much_data_is_shared_as_a_file() {
     assert_eq!(lab.exec(&format!("put /large {value}"), None).code, 0);
     let mut lab = next_visit(&lab);
     lab.leader();
-    let refused = lab.ask(|id| Request::Link { id, until: None }).unwrap_err();
-    assert!(refused.contains("save the experiment as a file"), "{refused}");
+    let error = lab.ask(|id| Request::Link { id, until: None }).unwrap_err();
+    assert!(error.contains("save the experiment as a file"), "{error}");
     let experiment = lab.text(|id| Request::Save { id });
     let loaded = Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
 }
 
 #[test]
-fn a_repeated_run_shows_its_commands_and_delays_other_requests() {
+fn a_replay_shows_its_commands_and_delays_other_requests() {
     let mut lab = Laboratory::new(settings(3, 2));
     lab.leader();
     lab.exec("put /a 1", Some(2));
@@ -154,14 +160,16 @@ fn a_repeated_run_shows_its_commands_and_delays_other_requests() {
     other.conductor.request(Request::Act { id: 1_000_001, action: Action::Crash(1) });
     other.work();
     let reports = other.take_reports();
-    let place = |wanted: &dyn Fn(&Report) -> bool| reports.iter().position(wanted).expect("told");
-    let loaded = place(&|report| matches!(report, Report::Done { id: 1_000_000, result: Ok(_) }));
-    let crashed = place(&|report| {
+    let index_of =
+        |wanted: &dyn Fn(&Report) -> bool| reports.iter().position(wanted).expect("a report");
+    let loaded =
+        index_of(&|report| matches!(report, Report::Done { id: 1_000_000, result: Ok(_) }));
+    let crashed = index_of(&|report| {
         matches!(report, Report::Done { id: 1_000_001, result: Ok(LabResponse::Nothing) })
     });
-    assert!(loaded < crashed, "the visitor acts at the end");
+    assert!(loaded < crashed, "the user's action runs after the replay");
     let Report::Done { result: Ok(LabResponse::Text(hash)), .. } = &reports[loaded] else {
-        panic!("another course: {:?}", reports[loaded]);
+        panic!("the replay diverged: {:?}", reports[loaded]);
     };
     assert_eq!(*hash, lab.trace_hash());
     let lines: Vec<(u64, &str)> = reports
@@ -177,14 +185,14 @@ fn a_repeated_run_shows_its_commands_and_delays_other_requests() {
     );
     let printed = |id: u64| {
         let output = reports.iter().filter_map(|report| match report {
-            Report::Output { id: of, data, .. } if *of == id => Some(&data[..]),
+            Report::Output { id: command, data, .. } if *command == id => Some(&data[..]),
             _ => None,
         });
         String::from_utf8_lossy(&output.collect::<Vec<_>>().concat()).into_owned()
     };
     assert_eq!(printed(lines[0].0), "OK\n");
     assert_eq!(printed(lines[1].0), lab.output(watch).stdout);
-    // The watch goes on, and hears the visitor.
+    // The replayed watch keeps running, and the user can interrupt it.
     other.interrupt(lines[1].0);
     other.run(1);
     assert_eq!(other.finished(lines[1].0).map(|output| output.code), Some(130));
@@ -200,25 +208,25 @@ fn a_run_can_continue_from_an_earlier_moment() {
     lab.act(Action::Crash(first));
     lab.run(3_000);
     assert_ne!(lab.state(), state);
-    let gone = lab.ask(|id| Request::GoBack { id, until: state.time });
-    assert_eq!(gone, Ok(LabResponse::Text(hash)));
+    let rewound = lab.ask(|id| Request::GoBack { id, until: state.time });
+    assert_eq!(rewound, Ok(LabResponse::Text(hash)));
     assert_eq!(lab.state(), state);
     assert_eq!(lab.exec("put /a 2", Some(first)).code, 0);
     let later = lab.ask(|id| Request::GoBack { id, until: u64::MAX });
     assert!(later.unwrap_err().contains("still in the future"));
 }
 
-/// A link to the present moment.
-fn link_of(lab: &mut Laboratory) -> Value {
+/// A link to the current state, as JSON.
+fn current_link(lab: &mut Laboratory) -> Value {
     serde_json::from_str(&lab.text(|id| Request::Link { id, until: None })).expect("JSON")
 }
 
-/// Opens a link as a release would whose trace differs.
+/// Opens a link as if in a release that produces a different trace.
 fn outcome_in_another_release(mut link: Value) -> ReplayOutcome {
     link["trace_hash"] = "another".into();
     let experiment = link.to_string();
     match Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment }) {
-        Ok(LabResponse::OtherCourse(course)) => course.outcome,
+        Ok(LabResponse::OtherCourse(divergence)) => divergence.outcome,
         other => panic!("{other:?}"),
     }
 }
@@ -249,7 +257,7 @@ fn a_run_with_other_delays_has_the_same_outcome() {
     lab.act(Action::Crash(2));
     lab.run(500);
     let saved: Value = serde_json::from_str(&lab.text(|id| Request::Save { id })).expect("JSON");
-    let link = link_of(&mut lab);
+    let link = current_link(&mut lab);
     assert_eq!(saved["outcome"], link["outcome"]);
     for mut run in [saved, link] {
         run["settings"]["network"] = json!({ "delay_us": 9_000 });
@@ -260,11 +268,11 @@ fn a_run_with_other_delays_has_the_same_outcome() {
 }
 
 #[test]
-fn another_leader_key_running_node_or_cut_changes_the_outcome() {
+fn the_outcome_depends_on_the_leader_keys_running_nodes_and_partitions() {
     let mut lab = led_by_node_1(5);
     let until = lab.state().time;
     lab.run(1_000);
-    let link = link_of(&mut lab);
+    let link = current_link(&mut lab);
     let exec = |line| json!({ "exec": { "id": 9, "line": line, "node": null } });
     for action in [
         json!({ "transfer": 2 }),
@@ -302,9 +310,9 @@ fn terms_revisions_leases_and_a_lagging_follower_do_not_change_the_outcome() {
     busy.act(Action::Link(1, 3, slow));
     assert_ne!(with_lock(&mut busy), plain_key);
     assert!(busy.node(3).revision < busy.node(1).revision);
-    let digest = link_of(&mut plain)["outcome"].clone();
-    assert_eq!(link_of(&mut busy)["outcome"], digest);
-    // Links that were shared contain such digests.
+    let digest = current_link(&mut plain)["outcome"].clone();
+    assert_eq!(current_link(&mut busy)["outcome"], digest);
+    // Links that users have already shared contain these digests, so the value must not change.
     assert_eq!(digest, "57f6bf1e");
 }
 
@@ -312,35 +320,39 @@ fn terms_revisions_leases_and_a_lagging_follower_do_not_change_the_outcome() {
 fn a_cluster_without_a_running_node_has_an_outcome() {
     let mut lab = led_by_node_1(5);
     (1..=3).for_each(|node| lab.act(Action::Crash(node)));
-    assert_eq!(outcome_in_another_release(link_of(&mut lab)), ReplayOutcome::Same);
+    assert_eq!(outcome_in_another_release(current_link(&mut lab)), ReplayOutcome::Same);
 }
 
 #[test]
 fn a_link_without_a_digest_is_doubtful_if_an_action_is_impossible_or_names_a_message() {
-    let older = |lab: &mut Laboratory| {
-        let mut link = link_of(lab);
+    let link_without_digest = |lab: &mut Laboratory| {
+        let mut link = current_link(lab);
         link.as_object_mut().expect("an object").remove("outcome").expect("a digest");
         link
     };
     let mut lab = led_by_node_1(5);
-    let link = older(&mut lab);
+    let link = link_without_digest(&mut lab);
     assert_eq!(outcome_in_another_release(link.clone()), ReplayOutcome::ProbablySame);
     let impossible = with_action(link, json!({ "restart": 1 }));
     assert_eq!(outcome_in_another_release(impossible), ReplayOutcome::Doubtful);
-    for naming in [Action::DropMessage, |id| Action::DelayMessage(id, 1.0)] {
+    for message_action in [Action::DropMessage, |id| Action::DelayMessage(id, 1.0)] {
         let mut lab = led_by_node_1(5);
         lab.start("put /a 2", None, false);
         lab.run(1);
-        let message = lab.frame().sent.last().expect("the request is under way").id;
-        lab.act(naming(message));
-        assert_eq!(outcome_in_another_release(older(&mut lab)), ReplayOutcome::Doubtful);
+        let message = lab.frame().sent.last().expect("the request is in flight").id;
+        lab.act(message_action(message));
+        assert_eq!(
+            outcome_in_another_release(link_without_digest(&mut lab)),
+            ReplayOutcome::Doubtful
+        );
     }
 }
 
-/// Released pages refuse another version and other actions, but ignore an unknown field at the top.
+/// Released versions of the site reject an unknown link version or action, but ignore an unknown
+/// top-level field.
 #[test]
-fn the_digest_is_one_more_field_in_the_same_version() {
-    let link = link_of(&mut led_by_node_1(5));
+fn the_digest_adds_a_field_without_changing_the_link_version() {
+    let link = current_link(&mut led_by_node_1(5));
     let fields = Vec::from_iter(link.as_object().expect("an object").keys().map(String::as_str));
     let known = ["actions", "release", "settings", "trace_hash", "until", "version"];
     assert_eq!(Vec::from_iter(fields.into_iter().filter(|it| !known.contains(it))), ["outcome"]);

@@ -9,6 +9,6 @@ mod lab_tools;
 mod lab_views;
 mod laboratory;
 mod links;
-mod looks;
+mod member_recovery;
 mod power_loss;
-mod rounds;
+mod queries;

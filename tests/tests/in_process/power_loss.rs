@@ -7,14 +7,14 @@
 //! count its syncs. Then it runs once for each of these syncs, with a power loss at that sync:
 //!
 //! ```text
-//!   play ──► power goes at sync k ──► recover (maybe losing power again) ──► compare ──► play on
+//!   run ──► power loss at sync k ──► recover (maybe losing power again) ──► compare ──► continue
 //! ```
 //!
 //! After each recovery, the following must hold:
 //!
 //! - the log is a prefix of the script's commands that contains every acknowledged one;
-//! - the backend's state belongs to the applied index that it names, so that with the remaining log
-//!   entries it equals the model's: revision, compact revision, keys and hash;
+//! - the backend's state matches its stored applied index, so that after replaying the rest of the
+//!   log it equals the model's: revision, compact revision, keys and hash;
 //! - the member continues and reaches the same final state as one without faults.
 //!
 //! With `CORACLE_LONG=1`, 1,000 scripts run instead of 50; `POWER_LOSS_SEED` repeats the script of
@@ -48,9 +48,9 @@ const SEGMENT_BYTES: u64 = 1024;
 const COMMANDS: usize = 24;
 const KEYS: u64 = 6;
 /// The backend's key for the index of the last applied entry.
-const APPLIED: &[u8] = b"applied";
-/// The highest number of power losses in one run.
-const MAX_LOSSES: usize = 4;
+const APPLIED_INDEX_KEY: &[u8] = b"applied";
+/// The maximum number of power losses in one run.
+const MAX_POWER_LOSSES: usize = 4;
 
 #[test]
 fn power_loss_at_every_sync() -> Result<()> {
@@ -59,7 +59,7 @@ fn power_loss_at_every_sync() -> Result<()> {
         for sync in 0..syncs {
             let disk = FaultyDisk::default();
             disk.inject(Fault::PowerLoss, sync);
-            play(script, disk, script.seed.wrapping_mul(1_000_003) + sync)
+            run_script(script, disk, script.seed.wrapping_mul(1_000_003) + sync)
                 .with_context(|| format!("power loss at sync {sync} of {syncs}"))?;
         }
         Ok(syncs)
@@ -75,7 +75,7 @@ fn failed_sync_then_restart_then_power_loss() -> Result<()> {
         for sync in 0..syncs {
             let disk = FaultyDisk::default();
             disk.inject(Fault::SyncError, sync);
-            play(script, disk, script.seed.wrapping_mul(1_000_003) + sync)
+            run_script(script, disk, script.seed.wrapping_mul(1_000_003) + sync)
                 .with_context(|| format!("failed sync {sync} of {syncs}"))?;
         }
         Ok(syncs)
@@ -102,15 +102,15 @@ fn for_each_script(test: impl Fn(&Script) -> Result<u64>) -> Result<()> {
 }
 
 /// Runs `script` on a disk with an injected fault, recovers and compares, until the script ends.
-fn play(script: &Script, disk: FaultyDisk, seed: u64) -> Result<()> {
+fn run_script(script: &Script, disk: FaultyDisk, seed: u64) -> Result<()> {
     let mut random = SplitMix64(seed);
     let mut disk = disk;
     let mut progress = Progress::default();
-    for loss in 0..=MAX_LOSSES {
+    for loss in 0..=MAX_POWER_LOSSES {
         let end = Member::open(&disk).map_err(anyhow::Error::from).and_then(|mut member| {
             member.compare(script, &progress)?;
             progress.written = member.applied;
-            member.play(script, &mut progress, &mut random)?;
+            member.run_script(script, &mut progress, &mut random)?;
             member.compare(script, &progress)
         });
         match end {
@@ -122,19 +122,19 @@ fn play(script: &Script, disk: FaultyDisk, seed: u64) -> Result<()> {
             // The member stopped because of the injected fault. Later failures must also come from
             // injected faults.
             Err(error) => ensure!(
-                loss < MAX_LOSSES && is_injected(&error),
+                loss < MAX_POWER_LOSSES && is_injected(&error),
                 "the member stopped without a fault: {error:#}"
             ),
         }
-        // Sometimes only the process ends, and the kernel keeps what was written.
+        // Sometimes only the process crashes, and the kernel keeps what was written.
         if !random.chance(20) || disk.list().is_err() {
             disk = disk.crash(random.next_u64());
         }
-        if loss + 1 < MAX_LOSSES && random.chance(50) {
+        if loss + 1 < MAX_POWER_LOSSES && random.chance(50) {
             disk.inject(Fault::PowerLoss, random.below(12));
         }
     }
-    Err(anyhow!("faults beyond the last one"))
+    Err(anyhow!("the member failed after the last injected fault"))
 }
 
 /// Whether the error contains the text of an injected fault.
@@ -143,7 +143,7 @@ fn is_injected(error: &anyhow::Error) -> bool {
     ["lost its power", "has no power", "injected sync error"].iter().any(|word| text.contains(word))
 }
 
-/// How far the script has come, as numbers of commands.
+/// The script's progress, counted in commands.
 #[derive(Debug, Default)]
 struct Progress {
     /// Written to the WAL: these commands may survive.
@@ -165,9 +165,9 @@ enum Action {
     Purge,
 }
 
-/// The state after a number of commands without faults.
+/// The state of the key space, for comparison with the model after the same number of commands.
 #[derive(PartialEq)]
-struct Expected {
+struct StoreState {
     revision: i64,
     compact_revision: i64,
     hash: u32,
@@ -179,7 +179,7 @@ struct Script {
     commands: Vec<Command>,
     actions: Vec<Action>,
     /// The state after each command; the first is the empty store.
-    expected: Vec<Expected>,
+    expected: Vec<StoreState>,
 }
 
 impl Script {
@@ -192,7 +192,7 @@ impl Script {
             seed,
             commands: Vec::new(),
             actions: Vec::new(),
-            expected: vec![Expected::of(&store)?],
+            expected: vec![StoreState::read(&store)?],
         };
         while script.commands.len() < COMMANDS {
             let count = 1 + random.below(4) as usize;
@@ -200,7 +200,7 @@ impl Script {
                 let command = random_command(&mut random, script.commands.len() as u64, &store);
                 apply_command(&store, &command)?;
                 script.commands.push(command);
-                script.expected.push(Expected::of(&store)?);
+                script.expected.push(StoreState::read(&store)?);
             }
             script.actions.push(Action::Commands(count));
             script.actions.push(match random.below(10) {
@@ -219,21 +219,21 @@ impl Script {
         let disk = FaultyDisk::default();
         let mut progress = Progress::default();
         let mut member = Member::open(&disk)?;
-        member.play(self, &mut progress, &mut SplitMix64(self.seed))?;
+        member.run_script(self, &mut progress, &mut SplitMix64(self.seed))?;
         member.compare(self, &progress)?;
         drop(member);
         Ok(disk.syncs())
     }
 }
 
-impl Expected {
-    fn of(store: &Store) -> Result<Expected> {
+impl StoreState {
+    fn read(store: &Store) -> Result<StoreState> {
         let all = RangeRequest {
             key: Bytes::from_static(b"\0"),
             range_end: Bytes::from_static(b"\0"),
             ..Default::default()
         };
-        Ok(Expected {
+        Ok(StoreState {
             revision: store.current_revision(),
             compact_revision: store.compact_revision(),
             hash: store.hash_kv(0)??.hash,
@@ -243,7 +243,7 @@ impl Expected {
 
     /// The whole state, with the lengths of the values instead of the values.
     fn summary(&self) -> String {
-        let Expected { revision, compact_revision, hash, kvs } = self;
+        let StoreState { revision, compact_revision, hash, kvs } = self;
         let kvs = kvs.iter();
         let kvs = kvs.map(|kv| format!("{:?}@{}/{}", kv.key, kv.mod_revision, kv.value.len()));
         let kvs = kvs.collect::<Vec<_>>().join(" ");
@@ -336,12 +336,12 @@ struct Member {
 }
 
 impl Member {
-    /// Starts with the content of the disk: opens the backend and applies the log's newer entries.
+    /// Recovers from the disk: opens the backend and applies the newer entries of the log.
     fn open(disk: &FaultyDisk) -> Result<Member, Fatal> {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let backend = Arc::new(Backend::open(disk.clone(), options())?);
         let (store, _) = Store::open(backend.clone())?;
-        let applied = match backend.get(Bucket::Meta, APPLIED)? {
+        let applied = match backend.get(Bucket::Meta, APPLIED_INDEX_KEY)? {
             Some(bytes) => decode_index(&bytes)?,
             None => 0,
         };
@@ -369,7 +369,7 @@ impl Member {
             let detail = format!("purged to {purged}, but the backend is at {applied}");
             return Err(Fatal::Invariant(detail));
         }
-        let applying = member.backend.batch();
+        let backend_batch = member.backend.batch();
         for (index, command) in entries.range(applied + 1..) {
             if *index != member.applied + 1 {
                 return Err(Fatal::Invariant(format!("no entry {}", member.applied + 1)));
@@ -378,8 +378,8 @@ impl Member {
             member.applied = *index;
         }
         let applied = encode_index(member.applied);
-        member.backend.put(Bucket::Meta, Bytes::from_static(APPLIED), applied.into());
-        applying.end();
+        member.backend.put(Bucket::Meta, Bytes::from_static(APPLIED_INDEX_KEY), applied.into());
+        backend_batch.end();
         Ok(member)
     }
 
@@ -387,8 +387,8 @@ impl Member {
     fn compare(&self, script: &Script, progress: &Progress) -> Result<()> {
         let applied = self.applied;
         ensure!(applied >= progress.acknowledged, "{progress:?}, but {applied} survived");
-        ensure!(applied <= progress.written, "{progress:?}, but {applied} came back");
-        let found = Expected::of(&self.store)?;
+        ensure!(applied <= progress.written, "{progress:?}, but {applied} were recovered");
+        let found = StoreState::read(&self.store)?;
         let expected = &script.expected[applied];
         ensure!(
             found == *expected,
@@ -400,7 +400,7 @@ impl Member {
     }
 
     /// Runs the remaining actions of the script.
-    fn play(
+    fn run_script(
         &mut self,
         script: &Script,
         progress: &mut Progress,
@@ -422,7 +422,7 @@ impl Member {
             match action {
                 Action::Commands(count) => {
                     let end = (self.applied + count).min(script.commands.len());
-                    self.commands(script, end, progress)?;
+                    self.write_and_apply(script, end, progress)?;
                 }
                 Action::Flush => self.backend.flush()?,
                 Action::Defragment => {
@@ -432,10 +432,10 @@ impl Member {
                 Action::Purge => self.purge(random)?,
             }
         }
-        self.commands(script, script.commands.len(), progress)
+        self.write_and_apply(script, script.commands.len(), progress)
     }
 
-    fn commands(
+    fn write_and_apply(
         &mut self,
         script: &Script,
         end: usize,
@@ -458,14 +458,18 @@ impl Member {
         let positions = indices.zip(batch.positions());
         self.segments.extend(positions.map(|(index, (_, position))| (index, position.segment)));
         self.wal.sync()?;
-        let applying = self.backend.batch();
+        let backend_batch = self.backend.batch();
         for command in &script.commands[self.applied..end] {
             apply_command(&self.store, command)?;
         }
         self.applied = end;
         progress.acknowledged = end;
-        self.backend.put(Bucket::Meta, Bytes::from_static(APPLIED), encode_index(end).into());
-        applying.end();
+        self.backend.put(
+            Bucket::Meta,
+            Bytes::from_static(APPLIED_INDEX_KEY),
+            encode_index(end).into(),
+        );
+        backend_batch.end();
         Ok(())
     }
 
@@ -479,9 +483,9 @@ impl Member {
         self.wal.write(&mut batch, || encode_index(before))?;
         self.wal.sync()?;
         self.purged = purged;
-        let here = batch.positions().map(|(_, position)| position.segment).next();
+        let purge_segment = batch.positions().map(|(_, position)| position.segment).next();
         let oldest_needed = self.segments.range(purged + 1..).map(|(_, segment)| *segment).next();
-        if let Some(segment) = oldest_needed.or(here) {
+        if let Some(segment) = oldest_needed.or(purge_segment) {
             self.wal.remove_before(segment)?;
         }
         Ok(())

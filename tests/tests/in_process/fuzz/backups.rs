@@ -1,4 +1,5 @@
-//! The files of a backup: their names, end markers, logs of commands, and both encodings.
+//! Fuzzes the files of a backup: their names, end markers, command logs, compression and
+//! encryption.
 
 use std::fs;
 use std::io::{self, Cursor, Read};
@@ -19,7 +20,7 @@ use crc32c::{crc32c, crc32c_append};
 use prost::Message;
 use serde_json::Value;
 
-use super::{Cost, MB, Mutator, Search, alone, runtime, within};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess, run_with_limit, runtime};
 
 const HEADER: &str = "coracle backup 1\n";
 const WRITES: [(&str, &str); 7] = [
@@ -44,13 +45,13 @@ struct Log {
     commands: Vec<Command>,
 }
 
-fn name_of(Position { index, command, revision, unix_millis }: Position) -> String {
+fn position_name(Position { index, command, revision, unix_millis }: Position) -> String {
     format!("{index:012}-{command:016x}-{revision}-{unix_millis}")
 }
 
 impl Log {
     fn name(&self) -> String {
-        format!("{}_{}.log", name_of(self.span.from), name_of(self.span.to))
+        format!("{}_{}.log", position_name(self.span.from), position_name(self.span.to))
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -75,8 +76,8 @@ impl Log {
     }
 
     fn mutate(&mut self, mutator: &mut Mutator) {
-        let place = mutator.below(self.commands.len());
-        match (mutator.below(10), self.commands.get_mut(place)) {
+        let index = mutator.below(self.commands.len());
+        match (mutator.below(10), self.commands.get_mut(index)) {
             (0, _) | (_, None) => mutator.list(&mut self.commands),
             (1, _) => mutate_position(mutator, &mut self.span.from),
             (2, _) => mutate_position(mutator, &mut self.span.to),
@@ -94,7 +95,7 @@ fn mutate_position(mutator: &mut Mutator, position: &mut Position) {
     }
 }
 
-/// A history with one snapshot.
+/// A backup generation with one snapshot.
 #[derive(Clone)]
 struct Backup {
     marker: Value,
@@ -106,12 +107,13 @@ struct Backup {
 impl Backup {
     /// Lets a member write a backup of [`WRITES`].
     fn new() -> Backup {
-        let folder = tempfile::tempdir().unwrap();
-        let destination = Address::Directory(folder.path().to_owned()).open(&[]).unwrap();
-        let member = Member::start(&[&format!("--backup-to={}", folder.path().display())]).unwrap();
-        let has_begun = |all: Vec<Catalog>| all[0].end_marker.is_some();
+        let directory = tempfile::tempdir().unwrap();
+        let destination = Address::Directory(directory.path().to_owned()).open(&[]).unwrap();
+        let member =
+            Member::start(&[&format!("--backup-to={}", directory.path().display())]).unwrap();
+        let has_end_marker = |all: Vec<Catalog>| all[0].end_marker.is_some();
         eventually("a backup", || {
-            Ok(Catalog::read_all_with_data(&*destination).is_ok_and(has_begun))
+            Ok(Catalog::read_all_with_data(&*destination).is_ok_and(has_end_marker))
         })
         .unwrap();
         let mut client = HttpClient::new(member.endpoint().trim_start_matches("http://"));
@@ -121,7 +123,7 @@ impl Backup {
                 assert!(reply.json()["header"].is_object(), "{}", reply.text());
             }
         });
-        // A member that stops backs its last writes up.
+        // On shutdown, the member backs up its last writes.
         drop(member);
         let catalog = Catalog::read_all_with_data(&*destination).unwrap().remove(0);
         let position = catalog.snapshots[0];
@@ -133,16 +135,16 @@ impl Backup {
         Backup {
             marker: serde_json::to_value(&catalog.end_marker).unwrap(),
             position,
-            snapshot: fs::read(folder.path().join(catalog.snapshot_name(position))).unwrap(),
+            snapshot: fs::read(directory.path().join(catalog.snapshot_name(position))).unwrap(),
             logs,
         }
     }
 
     fn mutated(&self, mutator: &mut Mutator) -> Backup {
         let mut backup = self.clone();
-        for _ in mutator.times(2) {
-            let place = mutator.below(backup.logs.len());
-            match (mutator.below(10), backup.logs.get_mut(place)) {
+        for _ in mutator.mutation_rounds(2) {
+            let index = mutator.below(backup.logs.len());
+            match (mutator.below(10), backup.logs.get_mut(index)) {
                 (0, _) | (_, None) => mutator.list(&mut backup.logs),
                 (1, _) => mutate_position(mutator, &mut backup.position),
                 (2..5, _) => mutator.json(&mut backup.marker),
@@ -152,18 +154,18 @@ impl Backup {
         backup
     }
 
-    /// Replaces the history in `root`.
+    /// Replaces the backup generation in `root`.
     fn write(&self, root: &Path) {
-        let history = root.join("0000000000000001");
-        _ = fs::remove_dir_all(&history);
-        let put = |folder: &str, name: &str, bytes: &[u8]| {
-            fs::create_dir_all(history.join(folder)).unwrap();
-            fs::write(history.join(folder).join(name), bytes).unwrap();
+        let generation = root.join("0000000000000001");
+        _ = fs::remove_dir_all(&generation);
+        let put = |directory: &str, name: &str, bytes: &[u8]| {
+            fs::create_dir_all(generation.join(directory)).unwrap();
+            fs::write(generation.join(directory).join(name), bytes).unwrap();
         };
         let marker = format!("{HEADER}{}\n", self.marker);
         let marker = format!("{marker}{:08x}\n", crc32c(marker.as_bytes()));
         put("end", "0000000000000002", marker.as_bytes());
-        put("snapshot", &format!("{}.db", name_of(self.position)), &self.snapshot);
+        put("snapshot", &format!("{}.db", position_name(self.position)), &self.snapshot);
         self.logs.iter().for_each(|log| put("log", &log.name(), &log.encode()));
     }
 }
@@ -180,12 +182,12 @@ fn is_complete(root: &Path) -> bool {
 
 /// `backup verify` restores the snapshot, and applies the commands.
 #[test]
-fn verify_accepts_or_refuses_a_mutated_backup() {
-    alone(|| {
+fn verify_accepts_or_rejects_a_mutated_backup() {
+    in_subprocess(|| {
         let backup = Backup::new();
         let root = tempfile::tempdir().unwrap();
         let verify = ["backup", "verify", root.path().to_str().unwrap()].map(str::to_owned);
-        Search { cases: 5, limit: Cost { bytes: 64 * MB, allocations: 500_000 } }.run(
+        Fuzzer { cases: 5, limit: Cost { bytes: 64 * MB, allocations: 500_000 } }.run(
             |mutator| backup.mutated(mutator).write(root.path()),
             |()| {
                 is_complete(root.path())
@@ -195,8 +197,8 @@ fn verify_accepts_or_refuses_a_mutated_backup() {
     });
 }
 
-/// A log as it is stored.
-struct Stored {
+/// A log file after compression and encryption.
+struct EncodedLog {
     span: Span,
     layers: EncodingLayers,
     bytes: Vec<u8>,
@@ -204,8 +206,8 @@ struct Stored {
 
 #[test]
 #[expect(deprecated, reason = "X25519 is the kind of key that `age-keygen` makes by default")]
-fn mutated_logs_are_read_or_refused_in_each_encoding() {
-    alone(|| {
+fn mutated_logs_are_read_or_rejected_in_each_encoding() {
+    in_subprocess(|| {
         let backup = Backup::new();
         let key = age::x25519::Identity::generate();
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -213,42 +215,42 @@ fn mutated_logs_are_read_or_refused_in_each_encoding() {
         let identity = Identity::read(file.path().to_str().unwrap()).unwrap();
         let make = |mutator: &mut Mutator| {
             let mut log = mutator.pick(&backup.logs).clone();
-            mutator.times(2).for_each(|_| log.mutate(mutator));
+            mutator.mutation_rounds(2).for_each(|_| log.mutate(mutator));
             let layers = EncodingLayers {
                 is_compressed: mutator.one_in(2),
                 is_encrypted: mutator.one_in(50),
             };
-            let mut damaged = |mut bytes: Vec<u8>| {
+            let mut maybe_corrupt = |mut bytes: Vec<u8>| {
                 if mutator.one_in(3) {
                     mutator.bytes(&mut bytes);
                 }
                 bytes
             };
-            let mut bytes = damaged(log.encode());
+            let mut bytes = maybe_corrupt(log.encode());
             if layers.is_compressed {
-                bytes = damaged(zstd::encode_all(&bytes[..], 1).unwrap());
+                bytes = maybe_corrupt(zstd::encode_all(&bytes[..], 1).unwrap());
             }
             if layers.is_encrypted {
-                bytes = damaged(age::encrypt(&key.to_public(), &bytes).unwrap());
+                bytes = maybe_corrupt(age::encrypt(&key.to_public(), &bytes).unwrap());
             }
-            Stored { span: log.span, layers, bytes }
+            EncodedLog { span: log.span, layers, bytes }
         };
-        let read = |Stored { span, layers, bytes }| {
+        let read = |EncodedLog { span, layers, bytes }| {
             let plain = layers.decode(Box::new(Cursor::new(bytes)), Some(&identity));
             plain.and_then(|file| Log::read(span, file)).is_ok()
         };
-        Search { cases: 300, limit: Cost { bytes: 8 * MB, allocations: 100_000 } }.run(make, read);
+        Fuzzer { cases: 300, limit: Cost { bytes: 8 * MB, allocations: 100_000 } }.run(make, read);
     });
 }
 
-/// 130 kB of zstd contain 4 GB of zeros.
+/// The length must be checked first, because 130 kB of zstd can expand to 4 GB of zeros.
 #[test]
-fn a_command_that_is_longer_than_any_request_is_refused_before_it_is_read() {
-    alone(|| {
+fn a_command_that_is_longer_than_any_request_is_rejected_before_it_is_read() {
+    in_subprocess(|| {
         let span = Span { from: Position::default(), to: Position { index: 1, ..<_>::default() } };
         let start = [HEADER.as_bytes(), &1_u64.to_le_bytes(), &u32::MAX.to_le_bytes()].concat();
         let file = Box::new(Cursor::new(start).chain(io::repeat(0)));
-        let read = within(Cost { bytes: MB, allocations: 100 }, || Log::read(span, file));
+        let read = run_with_limit(Cost { bytes: MB, allocations: 100 }, || Log::read(span, file));
         assert!(read.is_err_and(|error| error.to_string().contains("too long")));
     });
 }

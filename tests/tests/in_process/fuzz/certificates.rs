@@ -1,4 +1,4 @@
-//! Chains of X.509 certificates that a client presents, and lists of revoked certificates.
+//! Fuzzes clients' X.509 certificate chains, and certificate revocation lists (CRLs).
 //!
 //! Each certificate is signed again after its mutation, so the checks of the whole chain run too.
 
@@ -23,7 +23,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::mutator::Element;
-use super::{Cost, MB, Mutator, Search, alone, runtime};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess, runtime};
 
 const SEQUENCE: u8 = 0x30;
 
@@ -31,8 +31,8 @@ fn sequence(parts: &[&[u8]]) -> Vec<u8> {
     Element { tag: SEQUENCE, content: parts.concat() }.encode()
 }
 
-/// The parameters of a certificate with a policy.
-fn named(name: &str) -> CertificateParams {
+/// The parameters of a certificate with this common name and a certificate policy.
+fn params_with_name(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.use_authority_key_identifier_extension = true;
@@ -41,9 +41,9 @@ fn named(name: &str) -> CertificateParams {
     params
 }
 
-/// An authority with every extension that constrains the certificates below it.
+/// An intermediate CA with every extension that constrains the certificates below it.
 fn intermediate() -> CertificateParams {
-    let mut params = named("intermediate");
+    let mut params = params_with_name("intermediate");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params.name_constraints = Some(NameConstraints {
@@ -63,7 +63,7 @@ fn intermediate() -> CertificateParams {
 }
 
 fn leaf() -> CertificateParams {
-    let mut params = named("leaf");
+    let mut params = params_with_name("leaf");
     params.subject_alt_names = vec![
         SanType::DnsName("*.a.example".try_into().unwrap()),
         SanType::Rfc822Name("b@a.example".try_into().unwrap()),
@@ -77,16 +77,17 @@ fn leaf() -> CertificateParams {
 }
 
 /// A certificate, and the key that signs it.
-struct Signed {
+struct SignedCertificate {
     der: Vec<u8>,
     issuer: KeyPair,
 }
 
-impl Signed {
+impl SignedCertificate {
     fn mutated(&self, mutator: &mut Mutator) -> Vec<u8> {
-        let mut parts = Element::all(&Element::all(&self.der).unwrap()[0].content).unwrap();
+        let mut parts =
+            Element::parse_all(&Element::parse_all(&self.der).unwrap()[0].content).unwrap();
         mutator.der(&mut parts[0].content);
-        // The first byte of a string of bits is the number of unused ones.
+        // The first byte of a BIT STRING is the number of unused bits.
         parts[2].content = [vec![0], self.issuer.sign(&parts[0].encode()).unwrap()].concat();
         let mut der = sequence(&[&parts[0].encode(), &parts[1].encode(), &parts[2].encode()]);
         if mutator.one_in(10) {
@@ -97,61 +98,63 @@ impl Signed {
 }
 
 /// A server that requires certificates, and the chain of a client that it accepts.
-struct Parties {
+struct MtlsFixture {
     pki: Pki,
     acceptor: Acceptor,
-    chain: [Signed; 2],
+    chain: [SignedCertificate; 2],
     key: KeyPair,
-    revoked: Vec<u8>,
+    crl: Vec<u8>,
 }
 
-impl Parties {
-    fn new() -> Parties {
+impl MtlsFixture {
+    fn new() -> MtlsFixture {
         let pki = Pki::new().unwrap();
-        let [root_key, middle_key, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
-        let mut root = named("root");
+        let [root_key, intermediate_key, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let mut root = params_with_name("root");
         root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        fs::write(pki.fill("$D/trusted.pem"), root.self_signed(&root_key).unwrap().pem()).unwrap();
-        let middle = intermediate().signed_by(&middle_key, &Issuer::new(root, &root_key)).unwrap();
-        let leaf = leaf().signed_by(&key, &Issuer::new(intermediate(), &middle_key)).unwrap();
+        fs::write(pki.expand("$D/trusted.pem"), root.self_signed(&root_key).unwrap().pem())
+            .unwrap();
+        let intermediate_ca =
+            intermediate().signed_by(&intermediate_key, &Issuer::new(root, &root_key)).unwrap();
+        let leaf = leaf().signed_by(&key, &Issuer::new(intermediate(), &intermediate_key)).unwrap();
         let flags = TlsFlags {
-            cert_file: pki.fill("$D/server.pem"),
-            key_file: pki.fill("$D/server.key"),
-            trusted_ca_file: pki.fill("$D/trusted.pem"),
-            crl_file: pki.fill("$D/crl.der"),
+            cert_file: pki.expand("$D/server.pem"),
+            key_file: pki.expand("$D/server.key"),
+            trusted_ca_file: pki.expand("$D/trusted.pem"),
+            crl_file: pki.expand("$D/crl.der"),
             client_cert_auth: true,
             allowed_hostnames: vec!["host.a.example".to_owned()],
             ..TlsFlags::default()
         };
-        Parties {
+        MtlsFixture {
             acceptor: Acceptor::new(&flags, ListenerKind::Clients, &TlsPolicy::default()).unwrap(),
             chain: [
-                Signed { der: leaf.der().to_vec(), issuer: middle_key },
-                Signed { der: middle.der().to_vec(), issuer: root_key },
+                SignedCertificate { der: leaf.der().to_vec(), issuer: intermediate_key },
+                SignedCertificate { der: intermediate_ca.der().to_vec(), issuer: root_key },
             ],
             key,
-            revoked: fs::read(&flags.crl_file).unwrap(),
+            crl: fs::read(&flags.crl_file).unwrap(),
             pki,
         }
     }
 
-    /// Writes the server's list of revoked certificates, and returns the client's configuration.
+    /// Writes the server's CRL, and returns the client's configuration. Either may be mutated.
     fn mutated(&self, mutator: &mut Mutator) -> ClientConfig {
         let mut chain = Vec::from_iter(self.chain.iter().map(|signed| signed.der.clone()));
-        let mut revoked = self.revoked.clone();
-        for _ in mutator.times(2) {
-            let place = mutator.below(chain.len());
+        let mut crl = self.crl.clone();
+        for _ in mutator.mutation_rounds(2) {
+            let index = mutator.below(chain.len());
             match mutator.below(10) {
-                0 | 1 => mutator.der(&mut revoked),
-                2 => chain.extend(vec![chain[place].clone(); mutator.below(40)]),
-                _ => chain[place] = self.chain[place.min(1)].mutated(mutator),
+                0 | 1 => mutator.der(&mut crl),
+                2 => chain.extend(vec![chain[index].clone(); mutator.below(40)]),
+                _ => chain[index] = self.chain[index.min(1)].mutated(mutator),
             }
         }
-        fs::write(self.pki.fill("$D/crl.der"), revoked).unwrap();
+        fs::write(self.pki.expand("$D/crl.der"), crl).unwrap();
         let key = any_supported_type(&PrivateKeyDer::Pkcs8(self.key.serialize_der().into()));
         let identity = CertifiedKey::new(chain.into_iter().map(Into::into).collect(), key.unwrap());
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(self.pki.fill("$D/ca.pem")).unwrap()).unwrap();
+        roots.add(CertificateDer::from_pem_file(self.pki.expand("$D/ca.pem")).unwrap()).unwrap();
         ClientConfig::builder_with_provider(default_provider().into())
             .with_safe_default_protocol_versions()
             .unwrap()
@@ -160,23 +163,24 @@ impl Parties {
     }
 
     /// Whether the server accepts the client.
-    async fn shake_hands(&self, client: ClientConfig) -> bool {
-        let (near, far) = UnixStream::pair().unwrap();
+    async fn handshake(&self, client: ClientConfig) -> bool {
+        let (client_stream, server_stream) = UnixStream::pair().unwrap();
         let connector = TlsConnector::from(Arc::new(client));
-        let connected = connector.connect("localhost".try_into().unwrap(), near);
-        let (_, accepted) = tokio::join!(connected, self.acceptor.accept(PlainStream::Unix(far)));
-        accepted.inspect_err(|error| eprintln!("refused: {error}")).is_ok()
+        let connected = connector.connect("localhost".try_into().unwrap(), client_stream);
+        let (_, accepted) =
+            tokio::join!(connected, self.acceptor.accept(PlainStream::Unix(server_stream)));
+        accepted.inspect_err(|error| eprintln!("rejected: {error}")).is_ok()
     }
 }
 
 #[test]
-fn mutated_certificates_are_accepted_or_refused() {
-    alone(|| {
-        let parties = Parties::new();
+fn mutated_certificates_are_accepted_or_rejected() {
+    in_subprocess(|| {
+        let fixture = MtlsFixture::new();
         let runtime = runtime();
-        Search { cases: 100, limit: Cost { bytes: 8 * MB, allocations: 200_000 } }.run(
-            |mutator| parties.mutated(mutator),
-            |client| runtime.block_on(parties.shake_hands(client)),
+        Fuzzer { cases: 100, limit: Cost { bytes: 8 * MB, allocations: 200_000 } }.run(
+            |mutator| fixture.mutated(mutator),
+            |client| runtime.block_on(fixture.handshake(client)),
         );
     });
 }

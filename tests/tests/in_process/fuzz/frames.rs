@@ -1,4 +1,4 @@
-//! The bytes of a connection between members: frames, the Hello, and the first requests.
+//! Fuzzes the bytes of a peer connection: frames, the Hello, and the first requests.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
@@ -13,11 +13,11 @@ use coracle_server::embed::Member;
 use coracle_tests::wait::DEADLINE;
 use prost::Message;
 
-use super::{Cost, MB, Mutator, Search, alone};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess};
 
 const HELLO: u8 = 0;
 const REQUEST: u8 = 1;
-/// A frame's length, the ID of its request, and its kind.
+/// The size of a frame header: the frame's length, its request ID and its kind.
 const HEADER_BYTES: usize = 13;
 
 #[derive(Clone)]
@@ -33,26 +33,26 @@ impl Frame {
     }
 }
 
-/// Sends the bytes, and returns all that the member answers before it closes the connection.
+/// Sends the bytes, and returns everything that the member sends before it closes the connection.
 fn exchange(socket: &Path, bytes: &[u8], awaits_hello: bool) -> Vec<u8> {
     let mut stream = UnixStream::connect(socket).unwrap();
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     // These fail if the member has closed the connection already.
     _ = stream.write_all(bytes);
-    let mut answer = vec![0; usize::from(awaits_hello)];
-    _ = stream.read_exact(&mut answer);
+    let mut response = vec![0; usize::from(awaits_hello)];
+    _ = stream.read_exact(&mut response);
     _ = stream.shutdown(Shutdown::Write);
-    if let Err(error) = stream.read_to_end(&mut answer) {
+    if let Err(error) = stream.read_to_end(&mut response) {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     }
-    answer
+    response
 }
 
-/// The Hello of the member, with which it greets a process that has no cluster.
-fn greeting(socket: &Path) -> Hello {
+/// The Hello that the member sends to a peer that has no cluster ID.
+fn member_hello(socket: &Path) -> Hello {
     let newest_protocol = protocol::NEWEST;
-    let stranger = Hello { protocol: protocol::OLDEST, newest_protocol, ..Hello::default() };
-    let frame = Frame { kind: HELLO, payload: stranger.encode_to_vec() };
+    let unknown_peer = Hello { protocol: protocol::OLDEST, newest_protocol, ..Hello::default() };
+    let frame = Frame { kind: HELLO, payload: unknown_peer.encode_to_vec() };
     Hello::decode(&exchange(socket, &frame.encode(), true)[HEADER_BYTES..]).unwrap()
 }
 
@@ -67,16 +67,16 @@ fn mutated(mutator: &mut Mutator, hello: &Hello) -> Vec<u8> {
     ] {
         frames.push(Frame { kind: REQUEST, payload: PeerRequest::new(request).encode_to_vec() });
     }
-    for _ in mutator.times(2) {
-        let place = mutator.below(frames.len());
-        match (mutator.below(6), frames.get_mut(place)) {
+    for _ in mutator.mutation_rounds(2) {
+        let index = mutator.below(frames.len());
+        match (mutator.below(6), frames.get_mut(index)) {
             (0, _) | (_, None) => mutator.list(&mut frames),
             (1, Some(frame)) => frame.kind = mutator.below(4) as u8,
             (_, Some(frame)) => mutator.protobuf(&mut frame.payload),
         }
     }
     let mut bytes = Vec::from_iter(frames.iter().flat_map(Frame::encode));
-    // The same port answers a few requests in HTTP.
+    // The peer port also serves a few HTTP requests.
     if mutator.one_in(10) {
         bytes = b"GET /members HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n".to_vec();
     }
@@ -87,20 +87,20 @@ fn mutated(mutator: &mut Mutator, hello: &Hello) -> Vec<u8> {
 }
 
 #[test]
-fn a_member_answers_mutated_frames_or_closes_the_connection() {
-    alone(|| {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = folder.path().join("peer");
+fn a_member_responds_to_mutated_frames_or_closes_the_connection() {
+    in_subprocess(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("peer");
         let flags = ["listen-peer-urls", "initial-advertise-peer-urls"]
             .map(|flag| format!("--{flag}=unix://{}", socket.display()));
         let member = Member::start(&flags.each_ref().map(String::as_str)).unwrap();
-        let hello = greeting(&socket);
-        let search = Search { cases: 500, limit: Cost { bytes: 8 * MB, allocations: 200_000 } };
-        search.run(
+        let hello = member_hello(&socket);
+        let fuzzer = Fuzzer { cases: 500, limit: Cost { bytes: 8 * MB, allocations: 200_000 } };
+        fuzzer.run(
             |mutator| mutated(mutator, &hello),
             |bytes| !exchange(&socket, &bytes, false).is_empty(),
         );
         assert!(member.is_running());
-        assert_eq!(greeting(&socket), hello);
+        assert_eq!(member_hello(&socket), hello);
     });
 }

@@ -1,13 +1,13 @@
-//! Lessons in Markdown, with their blocks of YAML. The page reads those of other sites.
+//! Fuzzes Markdown lessons and their YAML blocks. The web UI loads lessons from other sites.
 
 use std::fs;
 
 use coracle_lessons::read::{json, read};
 
-use super::{Cost, MB, Mutator, Search, alone, within};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess, run_with_limit};
 
 const FRONT_MATTER: &str = "---\ntitle: A\nminutes: 1\nabout: B\n---\n\n";
-/// For a lesson of the greatest size.
+/// The cost limit for a lesson of the maximum size.
 const LIMIT: Cost = Cost { bytes: 64 * MB, allocations: 2_000_000 };
 
 /// Each step of the course, as a lesson of its own.
@@ -23,12 +23,12 @@ fn steps() -> Vec<String> {
 }
 
 #[test]
-fn mutated_lessons_are_read_or_refused() {
-    alone(|| {
+fn mutated_lessons_are_read_or_rejected() {
+    in_subprocess(|| {
         let steps = steps();
         let make = |mutator: &mut Mutator| {
             let mut lesson = mutator.pick(&steps).clone();
-            for _ in mutator.times(3) {
+            for _ in mutator.mutation_rounds(3) {
                 let mut lines = Vec::from_iter(lesson.split_inclusive('\n').map(str::to_owned));
                 let mut options =
                     Vec::from_iter(lines.iter_mut().filter(|it| it.starts_with("#|")));
@@ -42,8 +42,8 @@ fn mutated_lessons_are_read_or_refused() {
             }
             lesson
         };
-        let search = Search { cases: 200, limit: Cost { bytes: 16 * MB, allocations: 500_000 } };
-        search.run(make, |lesson| read(&lesson).map(|lesson| json(&lesson)).is_ok());
+        let fuzzer = Fuzzer { cases: 200, limit: Cost { bytes: 16 * MB, allocations: 500_000 } };
+        fuzzer.run(make, |lesson| read(&lesson).map(|lesson| json(&lesson)).is_ok());
     });
 }
 
@@ -52,63 +52,63 @@ fn with_block(language: &str, content: &str) -> String {
 }
 
 #[track_caller]
-fn assert_refused(lesson: &str, advice: &str) {
-    let problems = within(LIMIT, || read(lesson)).unwrap_err();
+fn assert_rejected(lesson: &str, advice: &str) {
+    let problems = run_with_limit(LIMIT, || read(lesson)).unwrap_err();
     assert!(problems.iter().any(|it| it.text.contains(advice)), "{:.300}", problems[0].text);
 }
 
 #[test]
-fn aliases_that_repeat_too_much_are_refused() {
-    alone(|| {
+fn yaml_aliases_that_expand_too_far_are_rejected() {
+    in_subprocess(|| {
         let aliases = "*a,".repeat(10_000);
         for anchor in [format!("[{}]", "1,".repeat(10_000)), "x".repeat(100_000)] {
             let yaml = format!("[&a {anchor}, !tag [{aliases}]]");
-            assert_refused(&with_block("coracle", &format!("#| do: {yaml}")), "fewer aliases");
-            assert_refused(&with_block("act", &format!("Label: {yaml}")), "fewer aliases");
+            assert_rejected(&with_block("coracle", &format!("#| do: {yaml}")), "fewer aliases");
+            assert_rejected(&with_block("act", &format!("Label: {yaml}")), "fewer aliases");
         }
         read(&with_block("coracle", "#| step: a\n#| do: [&put put a 1, *put, *put]")).unwrap();
     });
 }
 
-/// The parser's time grows with the square of the depth, before it applies its own limit.
+/// The parser takes time quadratic in the nesting depth before it applies its own limit.
 #[test]
-fn deeply_nested_yaml_is_refused_before_it_is_parsed() {
-    alone(|| {
+fn deeply_nested_yaml_is_rejected_before_it_is_parsed() {
+    in_subprocess(|| {
         for level in ["[", "{a: ", r#"["]","#] {
             let yaml = format!("#| do: {}", level.repeat(40_000));
-            assert_refused(&with_block("coracle", &yaml), "brackets");
+            assert_rejected(&with_block("coracle", &yaml), "brackets");
         }
     });
 }
 
 #[test]
-fn a_long_name_of_a_node_is_not_copied_for_each_command() {
-    alone(|| {
+fn a_long_node_name_is_not_copied_for_each_command() {
+    in_subprocess(|| {
         let language = format!("etcdctl {}", "n".repeat(100_000));
-        assert_refused(&with_block(&language, &"a\n".repeat(50_000)), "is not a node");
+        assert_rejected(&with_block(&language, &"a\n".repeat(50_000)), "is not a node");
     });
 }
 
 #[test]
-fn a_challenge_whose_moves_expand_too_far_is_refused() {
-    alone(|| {
+fn a_challenge_whose_moves_expand_too_far_is_rejected() {
+    in_subprocess(|| {
         let choices = Vec::from_iter((0..60).map(|it| it.to_string())).join(",");
         let long_script = format!("{{say: A, for: [{choices}], do: [{}]}}", "a,".repeat(50_000));
         let long_word =
             format!("{{say: A, for: [{}], do: {}}}", "w".repeat(200_000), "$1".repeat(2_000));
         for group in [long_script, long_word] {
             let yaml = format!("#| step: a\n#| challenge: {{turn_ms: 1, moves: {{m: {group}}}}}");
-            assert_refused(&with_block("coracle", &yaml), "a shorter");
+            assert_rejected(&with_block("coracle", &yaml), "a shorter");
         }
     });
 }
 
 #[test]
-fn names_that_json_cannot_hold_are_refused() {
-    alone(|| {
+fn map_keys_that_are_invalid_in_json_are_rejected() {
+    in_subprocess(|| {
         let condition = "#| step: a\n#| do: {until: {holds: {keys: {[a]: 1}}}}";
-        assert_refused(&with_block("coracle", condition), "a word before each");
+        assert_rejected(&with_block("coracle", condition), "a word before each");
         let action = "Label: {add_client: {does: {watch: {[a]: 1}}}}";
-        assert_refused(&with_block("act", action), "a word before each");
+        assert_rejected(&with_block("act", action), "a word before each");
     });
 }

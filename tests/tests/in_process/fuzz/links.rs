@@ -1,4 +1,4 @@
-//! Links and saved experiments, from the address to the end of the repeated run.
+//! Fuzzes links and saved experiments, from decoding the URL to the end of the replay.
 
 use std::io::{Read, Write};
 use std::mem::ManuallyDrop;
@@ -14,10 +14,10 @@ use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use serde_json::{Value, json};
 
-use super::{Cost, MB, Mutator, Search, alone, within};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess, run_with_limit};
 
-/// A run may be as long as its author likes, and the page shows its progress. So the cost is only
-/// bounded for each second of it, and the mutated runs end here.
+/// The virtual time at which mutated runs end. A real run may be arbitrarily long, and the web UI
+/// shows its progress, so the cost is bounded only per second of virtual time.
 const END: u64 = 600 * MILLISECOND;
 const LIMIT: Cost = Cost { bytes: 128 * MB, allocations: 5_000_000 };
 
@@ -52,7 +52,8 @@ fn actions() -> Vec<Value> {
     actions
 }
 
-/// An experiment on empty disks with all its settings, and a link with the disks of a cluster.
+/// The inputs to mutate: an experiment on empty disks with all its settings, and a link that
+/// contains a cluster's disks.
 fn originals() -> [Value; 2] {
     let mut lab = Laboratory::new(settings(2, 1));
     let saved = lab.text(|id| Request::Save { id });
@@ -70,8 +71,9 @@ fn pack(bytes: &[u8]) -> Value {
     STANDARD_NO_PAD.encode(encoder.finish().unwrap()).into()
 }
 
-/// Changes what is inside a text of the experiment, and encodes it again.
-fn mutate_inside(mutator: &mut Mutator, run: &mut Value) {
+/// Decodes a string field of the experiment, mutates its content, and encodes it again. Mutates the
+/// settings if no such field is chosen.
+fn mutate_encoded_field(mutator: &mut Mutator, run: &mut Value) {
     let memory = run["memory"].as_str().and_then(|text| serde_json::from_str(text).ok());
     let packed = run["packed_disks"].as_str().and_then(|text| STANDARD_NO_PAD.decode(text).ok());
     if let Some(mut memory) = memory.filter(|_| mutator.one_in(2)) {
@@ -79,7 +81,8 @@ fn mutate_inside(mutator: &mut Mutator, run: &mut Value) {
         run["memory"] = memory.to_string().into();
     } else if let Some(packed) = packed {
         let mut bytes = Vec::new();
-        // An earlier mutation may have damaged the text, which leaves a part of the bytes.
+        // An earlier mutation may have corrupted the string, in which case only some of the bytes
+        // are decoded.
         _ = DeflateDecoder::new(&packed[..]).read_to_end(&mut bytes);
         mutator.bytes(&mut bytes);
         run["packed_disks"] = pack(&bytes);
@@ -90,14 +93,14 @@ fn mutate_inside(mutator: &mut Mutator, run: &mut Value) {
 
 fn mutated(mutator: &mut Mutator, originals: &[Value], actions: &[Value]) -> String {
     let mut run = mutator.pick(originals).clone();
-    let timed = (1..=6).map(|place| json!([place * END / 8, mutator.pick(actions)]));
+    let timed = (1..=6).map(|index| json!([index * END / 8, mutator.pick(actions)]));
     run["actions"] = timed.collect();
     run["until"] = END.into();
-    for _ in mutator.times(3) {
+    for _ in mutator.mutation_rounds(3) {
         match mutator.below(5) {
             0 => mutator.json(&mut run),
             1 | 2 => mutator.json(&mut run["actions"]),
-            _ => mutate_inside(mutator, &mut run),
+            _ => mutate_encoded_field(mutator, &mut run),
         }
     }
     let mut text = run.to_string();
@@ -111,11 +114,11 @@ fn mutated(mutator: &mut Mutator, originals: &[Value], actions: &[Value]) -> Str
     fragment
 }
 
-/// The run, with no time after [`END`].
-fn shortened(text: String) -> String {
+/// Clamps all times in the run to [`END`].
+fn clamp_times(text: String) -> String {
     let Ok(mut run) = serde_json::from_str::<Value>(&text) else { return text };
     let count = run["actions"].as_array().map_or(0, Vec::len);
-    let times = (0..count).map(|place| format!("/actions/{place}/0")).chain(["/until".to_owned()]);
+    let times = (0..count).map(|index| format!("/actions/{index}/0")).chain(["/until".to_owned()]);
     for pointer in times {
         if let Some(time) = run.pointer_mut(&pointer).filter(|time| time.as_u64() > Some(END)) {
             *time = END.into();
@@ -125,50 +128,50 @@ fn shortened(text: String) -> String {
 }
 
 fn load(experiment: String) -> Result<LabResponse, String> {
-    // After a panic it is not dropped, which could panic again.
+    // Skip the destructor after a panic, because it could panic again.
     let mut lab = ManuallyDrop::new(Laboratory::with_pictures(settings(1, 1)));
-    let answer = lab.ask(|id| Request::Load { id, experiment });
+    let response = lab.ask(|id| Request::Load { id, experiment });
     lab.frame();
     drop(ManuallyDrop::into_inner(lab));
-    answer
+    response
 }
 
 #[test]
-fn mutated_links_are_repeated_or_refused() {
-    alone(|| {
+fn mutated_links_are_replayed_or_rejected() {
+    in_subprocess(|| {
         let originals = originals();
         let actions = actions();
-        Search { cases: 30, limit: LIMIT }.run(
+        Fuzzer { cases: 30, limit: LIMIT }.run(
             |mutator| mutated(mutator, &originals, &actions),
-            |fragment| from_fragment(&fragment).is_some_and(|run| load(shortened(run)).is_ok()),
+            |fragment| from_fragment(&fragment).is_some_and(|run| load(clamp_times(run)).is_ok()),
         );
     });
 }
 
-/// The error for a short run with these further fields.
+/// The error from loading a short run with these additional fields.
 #[track_caller]
-fn refusal(fields: Value) -> String {
+fn load_error(fields: Value) -> String {
     let mut run =
         json!({ "version": 2, "settings": {}, "actions": [], "until": END, "trace_hash": "" });
     run.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    within(LIMIT, || load(run.to_string())).unwrap_err()
+    run_with_limit(LIMIT, || load(run.to_string())).unwrap_err()
 }
 
 #[test]
-fn disks_with_millions_of_empty_files_are_refused() {
-    alone(|| {
+fn disks_with_millions_of_empty_files_are_rejected() {
+    in_subprocess(|| {
         // Ten million files, eight zeros, and the number of further zeros: three for each file.
         let mut packed = Vec::new();
         prost::encoding::encode_varint(10_000_000, &mut packed);
         packed.extend([0; 8]);
         prost::encoding::encode_varint(30_000_000, &mut packed);
-        assert!(refusal(json!({ "packed_disks": pack(&packed) })).contains("corrupt"));
+        assert!(load_error(json!({ "packed_disks": pack(&packed) })).contains("corrupt"));
     });
 }
 
 #[test]
-fn values_that_no_page_saves_are_refused() {
-    alone(|| {
+fn values_that_the_laboratory_never_saves_are_rejected() {
+    in_subprocess(|| {
         let memory = |boots: u64, numbers: &[u8], initial: &[u8]| {
             let node = |number| {
                 json!({
@@ -189,15 +192,15 @@ fn values_that_no_page_saves_are_refused() {
             action(json!({ "burst": [{ "skew_clock": [1, 0] }] })),
             action(json!({ "burst": [exec] })),
             action(exec),
-            // The conductor would wait for ever for the earlier time.
+            // The times are out of order, so the conductor would wait forever for the earlier one.
             json!({
                 "actions": [[END, { "crash": 1 }], [1, { "restart": 1 }], [2, { "crash": 1 }]]
             }),
             action(json!({ "input": { "id": u64::MAX, "line": null } })),
             action(json!({ "interrupt": { "id": u64::MAX } })),
         ] {
-            let refusal = refusal(fields.clone());
-            assert!(refusal.contains("ask for a new copy"), "{fields}: {refusal}");
+            let error = load_error(fields.clone());
+            assert!(error.contains("ask for a new copy"), "{fields}: {error}");
         }
     });
 }

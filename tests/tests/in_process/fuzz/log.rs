@@ -1,4 +1,4 @@
-//! The segments of the log, from their records to a node that has started and applied them.
+//! Fuzzes WAL segments, from decoding their records to starting a node and applying them.
 
 use std::mem::ManuallyDrop;
 
@@ -11,12 +11,13 @@ use coracle_tests::laboratory::{Laboratory, settings};
 use crc32c::{crc32c, crc32c_append};
 use prost::Message;
 
-use super::{Cost, MB, Mutator, Search, alone};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess};
 
 const HEADER_BYTES: usize = 20;
-/// A term and an index, with which most records begin.
+/// The size of the term and index with which most records begin.
 const LOG_ID_BYTES: usize = 16;
-/// The format and the end of the previous segment, with which a segment's first record begins.
+/// The size of the fields with which a segment's first record begins: the format, and the end
+/// offset of the previous segment.
 const START_BYTES: usize = 8;
 
 #[derive(Clone)]
@@ -51,12 +52,12 @@ impl Segment {
             let offset = bytes.len() as u64;
             let header = [payload.len() as u32, *kind, durable_to.unwrap_or(offset as u32)];
             let header = header.map(u32::to_le_bytes).concat();
-            let place = [self.number, offset].map(u64::to_le_bytes).concat();
-            let header_crc = crc32c_append(crc32c(&place), &header);
+            let position = [self.number, offset].map(u64::to_le_bytes).concat();
+            let header_crc = crc32c_append(crc32c(&position), &header);
             let mut padded = payload.clone();
             padded.resize(payload.len().next_multiple_of(4), 0);
-            let sums = [header_crc, crc32c_append(header_crc, &padded)].map(u32::to_le_bytes);
-            bytes.extend([header, sums.concat(), padded].concat());
+            let checksums = [header_crc, crc32c_append(header_crc, &padded)].map(u32::to_le_bytes);
+            bytes.extend([header, checksums.concat(), padded].concat());
         }
         bytes
     }
@@ -64,13 +65,13 @@ impl Segment {
 
 /// A node that was killed, with several segments and with entries that its database lacks.
 #[derive(Clone)]
-struct Killed {
+struct CrashedNode {
     boot: BootConfig,
     segments: Vec<Segment>,
 }
 
-impl Killed {
-    fn new() -> Killed {
+impl CrashedNode {
+    fn new() -> CrashedNode {
         let tuning =
             Tuning { segment_bytes: 1_024, batch_interval_ms: 60_000, ..Tuning::default() };
         let settings = Settings { tuning, snapshot_count: 15, ..settings(1, 1) };
@@ -85,15 +86,15 @@ impl Killed {
         let boot = BootConfig { settings, memory: lab.memory.clone(), disks: lab.images() };
         let files = boot.disks[&1].iter();
         let segments = files.filter_map(|(name, bytes)| Segment::parse(name, bytes)).collect();
-        Killed { boot, segments }
+        CrashedNode { boot, segments }
     }
 
     fn disk(&mut self) -> &mut DiskImage {
         self.boot.disks.get_mut(&1).unwrap()
     }
 
-    /// Writes the segments to the disk, each with the true end of the one before.
-    fn sealed(mut self) -> Killed {
+    /// Writes the segments to the disk, each with the correct end offset of the previous one.
+    fn write_segments(mut self) -> CrashedNode {
         let mut end = None::<u32>;
         for mut segment in std::mem::take(&mut self.segments) {
             let start = segment.records.first_mut();
@@ -108,7 +109,7 @@ impl Killed {
 
     /// The node's condition a second after its start.
     fn start(self) -> Condition {
-        // After a panic it is not dropped, which could panic again.
+        // Skip the destructor after a panic, because it could panic again.
         let mut lab = ManuallyDrop::new(Laboratory::boot(self.boot));
         lab.run(1_000);
         let condition = lab.state().nodes.pop().map_or(Condition::Removed, |node| node.condition);
@@ -146,77 +147,79 @@ fn mutate_record(mutator: &mut Mutator, record: &mut Record) {
     }
 }
 
-fn mutated(mutator: &mut Mutator, mut killed: Killed) -> Killed {
-    for _ in mutator.times(2) {
-        // A change in an earlier segment mostly contradicts the start of the next one.
-        let count = killed.segments.len();
-        let place = if mutator.one_in(3) { mutator.below(count) } else { count - 1 };
-        let records = &mut killed.segments[place].records;
+fn mutated(mutator: &mut Mutator, mut crashed: CrashedNode) -> CrashedNode {
+    for _ in mutator.mutation_rounds(2) {
+        // Prefer the last segment: a change in an earlier one usually contradicts the next
+        // segment's start record.
+        let count = crashed.segments.len();
+        let index = if mutator.one_in(3) { mutator.below(count) } else { count - 1 };
+        let records = &mut crashed.segments[index].records;
         match mutator.below(6) {
             0 => mutator.list(records),
             1 if !records.is_empty() => {
-                let mut further = mutator.pick(records).clone();
-                further.kind = *mutator.pick(&[
+                let mut extra = mutator.pick(records).clone();
+                extra.kind = *mutator.pick(&[
                     RecordKind::Truncate,
                     RecordKind::Purge,
                     RecordKind::Committed,
                 ]) as u32;
-                further.payload.truncate(LOG_ID_BYTES);
-                mutate_record(mutator, &mut further);
-                records.push(further);
+                extra.payload.truncate(LOG_ID_BYTES);
+                mutate_record(mutator, &mut extra);
+                records.push(extra);
             }
             _ => mutator.pick_mut(records).into_iter().for_each(|it| mutate_record(mutator, it)),
         }
     }
-    let mut killed = killed.sealed();
-    // This file refuses a log that has become shorter. It has a length, a checksum and a message.
+    let mut crashed = crashed.write_segments();
+    // The node uses this file to detect a truncated log. It contains a length, a checksum and a
+    // message.
     if mutator.one_in(2)
-        && let Some(file) = killed.disk().remove(LOG_END_FILE)
+        && let Some(file) = crashed.disk().remove(LOG_END_FILE)
         && mutator.one_in(4)
     {
         let mut message = file[8..].to_vec();
         mutator.protobuf(&mut message);
         let header = [message.len() as u32, crc32c(&message)].map(u32::to_le_bytes).concat();
-        killed.disk().insert(LOG_END_FILE.to_owned(), [header, message].concat());
+        crashed.disk().insert(LOG_END_FILE.to_owned(), [header, message].concat());
     }
     if mutator.one_in(8) {
         let mut files =
-            Vec::from_iter(killed.disk().iter_mut().filter(|it| it.0.starts_with("wal")));
+            Vec::from_iter(crashed.disk().iter_mut().filter(|it| it.0.starts_with("wal")));
         mutator.pick_mut(&mut files).into_iter().for_each(|(_, bytes)| mutator.bytes(bytes));
     }
-    killed
+    crashed
 }
 
 #[test]
 fn a_node_with_a_mutated_log_runs_or_stops_with_an_error() {
-    alone(|| {
-        let killed = Killed::new();
-        assert!(killed.segments.len() > 1);
-        Search { cases: 60, limit: Cost { bytes: 32 * MB, allocations: 500_000 } }
-            .run(|mutator| mutated(mutator, killed.clone()), |it| it.start() == Condition::Up);
+    in_subprocess(|| {
+        let crashed = CrashedNode::new();
+        assert!(crashed.segments.len() > 1);
+        Fuzzer { cases: 60, limit: Cost { bytes: 32 * MB, allocations: 500_000 } }
+            .run(|mutator| mutated(mutator, crashed.clone()), |it| it.start() == Condition::Up);
     });
 }
 
 #[test]
-fn impossible_records_with_right_checksums_stop_the_node() {
+fn impossible_records_with_valid_checksums_stop_the_node() {
     let record = |kind: RecordKind, term: u64, index: u64| {
         let mut payload = [term, index].map(u64::to_le_bytes).concat();
-        // The tag of an entry without a command.
+        // The tag of a no-op entry.
         payload.extend((kind == RecordKind::Entry).then_some(0));
         Record { kind: kind as u32, durable_to: None, payload }
     };
-    let killed = Killed::new();
-    let all = killed.segments.iter().flat_map(|segment| &segment.records);
+    let crashed = CrashedNode::new();
+    let all = crashed.segments.iter().flat_map(|segment| &segment.records);
     let last = all.rev().find(|record| record.kind == RecordKind::Entry as u32).unwrap();
     let [term, index] = [0, 1].map(|at| u64::from_le_bytes(last.payload.as_chunks().0[at]));
     let vote = Vote { term: u64::MAX, ..Vote::default() }.encode_to_vec();
-    let mark = Record {
+    let sync_marker = Record {
         kind: RecordKind::SyncMarker as u32,
         durable_to: Some(u32::MAX),
         payload: Vec::new(),
     };
-    for (further, reason) in [
-        (mark, "claims a sync"),
+    for (extra, reason) in [
+        (sync_marker, "claims a sync"),
         (record(RecordKind::Purge, term, u64::MAX), "impossibly high"),
         (record(RecordKind::Truncate, term, u64::MAX), "impossibly high"),
         (
@@ -226,10 +229,10 @@ fn impossible_records_with_right_checksums_stop_the_node() {
         (record(RecordKind::Entry, term + 9, index + 1), "impossible term"),
         (record(RecordKind::Entry, term - 1, index + 1), "impossible term"),
     ] {
-        let mut killed = killed.clone();
-        killed.segments.last_mut().unwrap().records.push(further);
-        let condition = killed.sealed().start();
-        let is_told = matches!(&condition, Condition::Stopped(text) if text.contains(reason));
-        assert!(is_told, "{condition:?} does not say {reason:?}");
+        let mut crashed = crashed.clone();
+        crashed.segments.last_mut().unwrap().records.push(extra);
+        let condition = crashed.write_segments().start();
+        let has_reason = matches!(&condition, Condition::Stopped(text) if text.contains(reason));
+        assert!(has_reason, "{condition:?} does not say {reason:?}");
     }
 }

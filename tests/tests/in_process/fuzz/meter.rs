@@ -1,16 +1,16 @@
-//! Counts the memory and the allocations of all threads. Allocations stand for work: unlike time,
-//! their number does not depend on how busy the machine is.
+//! Counts the memory and the allocations of all threads. Allocations are a proxy for work: unlike
+//! time, their number does not depend on how busy the machine is.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize};
 
-/// The process ends at this multiple of a limit, before it fills the machine or runs for ever.
+/// The process aborts at this multiple of a limit, before it exhausts memory or runs forever.
 const ABORT_FACTOR: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cost {
-    /// The most bytes that were in use at one time, besides those from before.
+    /// Peak memory usage, excluding what was allocated before the measurement.
     pub(super) bytes: usize,
     pub(super) allocations: usize,
 }
@@ -29,7 +29,7 @@ impl Cost {
 }
 
 struct Meter {
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     case: AtomicU64,
     bytes: AtomicIsize,
     peak: AtomicUsize,
@@ -40,7 +40,7 @@ struct Meter {
 
 #[global_allocator]
 static METER: Meter = Meter {
-    is_on: AtomicBool::new(false),
+    is_enabled: AtomicBool::new(false),
     case: AtomicU64::new(0),
     bytes: AtomicIsize::new(0),
     peak: AtomicUsize::new(0),
@@ -49,7 +49,8 @@ static METER: Meter = Meter {
     abort_allocations: AtomicUsize::new(0),
 };
 
-/// Runs `work`, and returns its cost. If it far exceeds `limit`, names `case` and ends the process.
+/// Runs `work`, and returns its cost. If the cost far exceeds `limit`, prints `case` and aborts the
+/// process.
 pub(super) fn measure<T>(limit: Cost, case: u64, work: impl FnOnce() -> T) -> (T, Cost) {
     METER.case.store(case, Relaxed);
     METER.bytes.store(0, Relaxed);
@@ -57,15 +58,15 @@ pub(super) fn measure<T>(limit: Cost, case: u64, work: impl FnOnce() -> T) -> (T
     METER.allocations.store(0, Relaxed);
     METER.abort_bytes.store(limit.bytes * ABORT_FACTOR, Relaxed);
     METER.abort_allocations.store(limit.allocations * ABORT_FACTOR, Relaxed);
-    METER.is_on.store(true, Relaxed);
+    METER.is_enabled.store(true, Relaxed);
     let result = work();
-    METER.is_on.store(false, Relaxed);
+    METER.is_enabled.store(false, Relaxed);
     (result, Cost { bytes: METER.peak.load(Relaxed), allocations: METER.allocations.load(Relaxed) })
 }
 
 impl Meter {
     fn add(&self, change: isize) {
-        if !self.is_on.load(Relaxed) {
+        if !self.is_enabled.load(Relaxed) {
             return;
         }
         let bytes = self.bytes.fetch_add(change, Relaxed).saturating_add(change).max(0) as usize;
@@ -74,7 +75,7 @@ impl Meter {
         if bytes > self.abort_bytes.load(Relaxed)
             || allocations > self.abort_allocations.load(Relaxed)
         {
-            self.is_on.store(false, Relaxed);
+            self.is_enabled.store(false, Relaxed);
             let cost = Cost { bytes, allocations };
             eprintln!("CORACLE_CASE={} was ended at {cost:?}", self.case.load(Relaxed));
             std::process::abort();
@@ -106,8 +107,8 @@ unsafe impl GlobalAlloc for Meter {
 }
 
 #[test]
-fn memory_counts_also_if_it_is_freed_or_in_another_thread() {
-    super::alone(|| {
+fn the_meter_counts_freed_memory_and_other_threads() {
+    super::in_subprocess(|| {
         let limit = Cost { bytes: super::MB, allocations: 1_000 };
         let fill = || drop(std::hint::black_box(vec![1_u8; 2 * super::MB]));
         let (_, cost) = measure(limit, 0, || std::thread::spawn(fill).join());

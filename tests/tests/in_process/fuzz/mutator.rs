@@ -1,7 +1,7 @@
-//! Seeded changes of bytes, text, JSON, protobuf and DER.
+//! Seeded mutations of bytes, text, JSON, protobuf and DER.
 //!
-//! A change of a structured format mostly keeps the structure valid, and corrects the lengths
-//! around it, so that the decoder reaches the changed value.
+//! A mutation of a structured format usually keeps the structure valid and corrects the enclosing
+//! lengths, so that the decoder reaches the mutated value.
 
 use std::ops::Range;
 
@@ -9,8 +9,8 @@ use coracle_core::platform::SplitMix64;
 use prost::encoding::{decode_varint, encode_varint};
 use serde_json::Value;
 
-/// Numbers at which lengths, indexes and sums go wrong.
-const EDGES: [u64; 12] =
+/// Boundary values, at which lengths, indexes and sums tend to overflow.
+const BOUNDARY_VALUES: [u64; 12] =
     [0, 1, 2, 9, 255, 65_535, (1 << 31) - 1, (1 << 32) - 1, 1 << 32, (1 << 63) - 1, 1 << 63, !0];
 /// Pieces of text that have a meaning in JSON, YAML, Markdown or quoted keys.
 const TOKENS: [&str; 24] = [
@@ -20,17 +20,17 @@ const TOKENS: [&str; 24] = [
 
 pub(super) struct Mutator {
     random: SplitMix64,
-    is_idle: bool,
+    is_disabled: bool,
 }
 
 impl Mutator {
     pub(super) fn new(seed: u64, case: u64) -> Mutator {
-        Mutator { random: SplitMix64(SplitMix64(seed).next_u64() ^ case), is_idle: false }
+        Mutator { random: SplitMix64(SplitMix64(seed).next_u64() ^ case), is_disabled: false }
     }
 
-    /// A mutator for which [`Mutator::times`] is empty and [`Mutator::one_in`] is false.
-    pub(super) fn idle() -> Mutator {
-        Mutator { is_idle: true, ..Mutator::new(0, 0) }
+    /// A mutator for which [`Mutator::mutation_rounds`] is empty and [`Mutator::one_in`] is false.
+    pub(super) fn disabled() -> Mutator {
+        Mutator { is_disabled: true, ..Mutator::new(0, 0) }
     }
 
     /// A number below `end`, or 0.
@@ -39,12 +39,12 @@ impl Mutator {
     }
 
     pub(super) fn one_in(&mut self, count: usize) -> bool {
-        !self.is_idle && self.below(count) == 0
+        !self.is_disabled && self.below(count) == 0
     }
 
-    /// One round for each mutation of an input: from 1 to `most`.
-    pub(super) fn times(&mut self, most: usize) -> Range<usize> {
-        if self.is_idle { 0..0 } else { 0..1 + self.below(most) }
+    /// A range with one element for each mutation to apply to an input: between 1 and `max`.
+    pub(super) fn mutation_rounds(&mut self, max: usize) -> Range<usize> {
+        if self.is_disabled { 0..0 } else { 0..1 + self.below(max) }
     }
 
     pub(super) fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
@@ -55,17 +55,17 @@ impl Mutator {
         items.get_mut(self.below(items.len()))
     }
 
-    /// A number near `old`, or one of the [`EDGES`].
+    /// A number near `old`, or one of the [`BOUNDARY_VALUES`].
     pub(super) fn number(&mut self, old: u64) -> u64 {
         match self.below(5) {
             0 => old.wrapping_add(1 + self.below(3) as u64),
             1 => old.wrapping_sub(1 + self.below(3) as u64),
             2 => self.random.next_u64() >> self.below(64),
-            _ => *self.pick(&EDGES),
+            _ => *self.pick(&BOUNDARY_VALUES),
         }
     }
 
-    /// Removes, repeats or exchanges elements.
+    /// Removes, duplicates or swaps elements, or truncates the list.
     pub(super) fn list<T: Clone>(&mut self, items: &mut Vec<T>) {
         let one = self.below(items.len());
         let other = self.below(items.len());
@@ -98,7 +98,7 @@ impl Mutator {
         }
     }
 
-    /// Mostly one, and sometimes enough for deep nesting.
+    /// How often to repeat an inserted piece: usually once, and sometimes enough for deep nesting.
     fn repetitions(&mut self) -> usize {
         if self.one_in(6) { 1 << self.below(12) } else { 1 }
     }
@@ -107,14 +107,14 @@ impl Mutator {
         let at = text.floor_char_boundary(self.below(text.len()));
         match self.below(6) {
             0 | 1 => {
-                let digits = run_of(text, at, |letter| letter.is_ascii_digit());
+                let digits = find_run(text, at, |character| character.is_ascii_digit());
                 let number = self.number(text[digits.clone()].parse().unwrap_or(0));
                 text.replace_range(digits, &number.to_string());
             }
             2 => {
                 let from = text.floor_char_boundary(self.below(text.len()));
-                let word = text[run_of(text, from, char::is_alphanumeric)].to_owned();
-                text.replace_range(run_of(text, at, char::is_alphanumeric), &word);
+                let word = text[find_run(text, from, char::is_alphanumeric)].to_owned();
+                text.replace_range(find_run(text, at, char::is_alphanumeric), &word);
             }
             3 => text.insert_str(at, &self.pick(&TOKENS).repeat(self.repetitions())),
             4 => {
@@ -151,10 +151,10 @@ impl Mutator {
     }
 
     pub(super) fn protobuf(&mut self, bytes: &mut Vec<u8>) {
-        let Some(mut fields) = Field::all(bytes).filter(|_| !self.one_in(20)) else {
+        let Some(mut fields) = Field::parse_all(bytes).filter(|_| !self.one_in(20)) else {
             return self.bytes(bytes);
         };
-        let place = self.below(fields.len());
+        let index = self.below(fields.len());
         match self.below(10) {
             // A field with the value 0 is absent, so only a new field can change it.
             _ if fields.is_empty() || self.one_in(8) => {
@@ -162,8 +162,8 @@ impl Mutator {
                 fields.push(Field { key, number: self.number(0), content: Vec::new() });
             }
             0 => self.list(&mut fields),
-            1 => fields[place].key = fields[place].key & 7 | (1 + self.below(20) as u64) << 3,
-            _ => match &mut fields[place] {
+            1 => fields[index].key = fields[index].key & 7 | (1 + self.below(20) as u64) << 3,
+            _ => match &mut fields[index] {
                 Field { key, number, .. } if *key & 7 == VARINT => *number = self.number(*number),
                 Field { key, content, .. } if *key & 7 == DELIMITED => self.protobuf(content),
                 Field { content, .. } => content[0] ^= 1 << self.below(8),
@@ -174,7 +174,7 @@ impl Mutator {
     }
 
     pub(super) fn der(&mut self, bytes: &mut Vec<u8>) {
-        let Some(mut elements) = Element::all(bytes).filter(|_| !self.one_in(30)) else {
+        let Some(mut elements) = Element::parse_all(bytes).filter(|_| !self.one_in(30)) else {
             return self.bytes(bytes);
         };
         // Larger elements are chosen more often, because they contain more values.
@@ -183,20 +183,20 @@ impl Mutator {
             let rest = offset.checked_sub(it.content.len() + 8);
             rest.map(|rest| offset = rest).is_none()
         };
-        let place = elements.iter().position(is_chosen).unwrap_or(0);
+        let index = elements.iter().position(is_chosen).unwrap_or(0);
         match self.below(16) {
             0 => self.list(&mut elements),
-            1 => elements[place].tag = elements[place].tag & 0xe0 | self.below(31) as u8,
-            _ => self.der(&mut elements[place].content),
+            1 => elements[index].tag = elements[index].tag & 0xe0 | self.below(31) as u8,
+            _ => self.der(&mut elements[index].content),
         }
         *bytes = elements.iter().flat_map(Element::encode).collect();
     }
 }
 
-/// The first run of such letters from `at` on; empty if there is none.
-fn run_of(text: &str, at: usize, is_wanted: fn(char) -> bool) -> Range<usize> {
-    let start = text[at..].find(is_wanted).map_or(text.len(), |found| at + found);
-    let length = text[start..].find(|letter| !is_wanted(letter));
+/// The first run of characters at or after `at` that satisfy `predicate`; empty if there is none.
+fn find_run(text: &str, at: usize, predicate: fn(char) -> bool) -> Range<usize> {
+    let start = text[at..].find(predicate).map_or(text.len(), |found| at + found);
+    let length = text[start..].find(|character| !predicate(character));
     start..length.map_or(text.len(), |length| start + length)
 }
 
@@ -205,7 +205,8 @@ const FIXED_64: u64 = 1;
 const DELIMITED: u64 = 2;
 const FIXED_32: u64 = 5;
 
-/// A field of protobuf. The lowest three bits of `key` tell whether it has a number or content.
+/// A protobuf field. The lowest three bits of `key` are the wire type, which determines whether
+/// `number` or `content` holds the value.
 #[derive(Clone)]
 struct Field {
     key: u64,
@@ -214,8 +215,8 @@ struct Field {
 }
 
 impl Field {
-    /// `None` if the bytes are no message.
-    fn all(mut bytes: &[u8]) -> Option<Vec<Field>> {
+    /// Returns `None` if the bytes are not a valid message.
+    fn parse_all(mut bytes: &[u8]) -> Option<Vec<Field>> {
         let mut fields = Vec::new();
         while !bytes.is_empty() {
             let key = decode_varint(&mut bytes).ok()?;
@@ -242,7 +243,7 @@ impl Field {
     }
 }
 
-/// An element of DER.
+/// A DER element (tag, length, value).
 #[derive(Clone)]
 pub(super) struct Element {
     pub(super) tag: u8,
@@ -251,7 +252,7 @@ pub(super) struct Element {
 
 impl Element {
     /// `None` unless the bytes are one or more elements.
-    pub(super) fn all(mut bytes: &[u8]) -> Option<Vec<Element>> {
+    pub(super) fn parse_all(mut bytes: &[u8]) -> Option<Vec<Element>> {
         let mut elements = Vec::new();
         while elements.is_empty() || !bytes.is_empty() {
             let tag = *bytes.split_off_first()?;

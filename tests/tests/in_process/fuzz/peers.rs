@@ -1,7 +1,7 @@
-//! Requests and answers of other members, which a running node handles.
+//! Fuzzes the peer requests and responses that a running node handles.
 //!
-//! The inputs of each node in a short run of a cluster are recorded. A case repeats those of one
-//! node, with some messages changed, so each message meets the state for which it was sent.
+//! The inputs of each node in a short cluster run are recorded. A case replays those of one node
+//! with some messages mutated, so each message arrives in the state for which it was sent.
 
 use std::collections::BTreeMap;
 use std::mem::ManuallyDrop;
@@ -19,9 +19,9 @@ use coracle_lab::protocol::{self as lab, Action, Body, Input, Settings, StepInpu
 use coracle_tests::laboratory::{Laboratory, settings};
 use prost::Message;
 
-use super::{Cost, MB, Mutator, Search, alone};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess};
 
-/// The inputs of each node during an election, writes, reads, a snapshot and a transfer.
+/// The inputs of each node during an election, writes, reads, a snapshot and a leadership transfer.
 fn recordings() -> Vec<Vec<StepInput>> {
     let mut lab = Laboratory::new(settings(1, 1));
     lab.inputs = Some(BTreeMap::new());
@@ -67,9 +67,9 @@ fn bodies(steps: &mut [StepInput]) -> impl Iterator<Item = &mut Body> {
 }
 
 fn mutated(mutator: &mut Mutator, mut steps: Vec<StepInput>) -> Vec<StepInput> {
-    for _ in mutator.times(4) {
-        // Each kind is equally likely, although most messages are heartbeats. The first byte of a
-        // message tells its kind.
+    for _ in mutator.mutation_rounds(4) {
+        // Make each kind of message equally likely, although most messages are heartbeats. A
+        // message's first byte identifies its kind.
         let mut kinds = BTreeMap::<_, Vec<&mut Vec<u8>>>::new();
         for body in bodies(&mut steps) {
             let is_request = matches!(body, Body::PeerRequest { .. });
@@ -92,55 +92,55 @@ fn mutated(mutator: &mut Mutator, mut steps: Vec<StepInput>) -> Vec<StepInput> {
     steps
 }
 
-/// What a node has done with its inputs.
+/// The result of replaying a node's inputs.
 #[derive(Default)]
-struct Reaction {
-    /// Why it has stopped.
+struct ReplayResult {
+    /// Why the node stopped, if it did.
     stopped: Option<lab::ExitReason>,
     highest_term: u64,
-    /// The texts of the errors with which it has answered.
+    /// The messages of its error responses.
     errors: Vec<String>,
 }
 
-fn react(steps: Vec<StepInput>) -> Reaction {
-    // After a panic it is not dropped, which could panic again.
+fn replay(steps: Vec<StepInput>) -> ReplayResult {
+    // Skip the destructor after a panic, because it could panic again.
     let mut process = ManuallyDrop::new(NodeProcess::new(Arc::new(MemoryDisk::default())));
-    let mut reaction = Reaction::default();
+    let mut result = ReplayResult::default();
     for step in steps {
         let output = process.step(step);
-        reaction.stopped = reaction.stopped.or(output.status.stopped);
-        reaction.highest_term = reaction.highest_term.max(output.status.term);
+        result.stopped = result.stopped.or(output.status.stopped);
+        result.highest_term = result.highest_term.max(output.status.term);
         for packet in output.packets {
             if let Body::PeerAnswer { data, .. } = packet.body
                 && let Some(Response::Error(error)) =
                     PeerResponse::decode(&data[..]).unwrap().response
             {
-                reaction.errors.push(error.message);
+                result.errors.push(error.message);
             }
         }
     }
     drop(ManuallyDrop::into_inner(process));
-    reaction
+    result
 }
 
 #[test]
-fn a_node_answers_mutated_messages_or_stops_with_an_error() {
-    alone(|| {
+fn a_node_responds_to_mutated_messages_or_stops_with_an_error() {
+    in_subprocess(|| {
         let recordings = recordings();
         let make = |mutator: &mut Mutator| {
             let steps = mutator.pick(&recordings).clone();
             mutated(mutator, steps)
         };
-        let search = Search { cases: 40, limit: Cost { bytes: 32 * MB, allocations: 1_000_000 } };
-        search.run(make, |steps| {
-            let reaction = react(steps);
-            reaction.stopped.is_none() && reaction.errors.is_empty()
+        let fuzzer = Fuzzer { cases: 40, limit: Cost { bytes: 32 * MB, allocations: 1_000_000 } };
+        fuzzer.run(make, |steps| {
+            let result = replay(steps);
+            result.stopped.is_none() && result.errors.is_empty()
         });
     });
 }
 
-/// Whether a node answers with this error if `change` is applied to each request that it receives.
-fn is_refused(recordings: &[Vec<StepInput>], change: fn(&mut Request), error: &str) -> bool {
+/// Whether a node responds with this error if `change` is applied to each request that it receives.
+fn is_rejected(recordings: &[Vec<StepInput>], change: fn(&mut Request), error: &str) -> bool {
     recordings.iter().cloned().any(|mut steps| {
         for body in bodies(&mut steps) {
             let Body::PeerRequest { data, .. } = body else { continue };
@@ -148,11 +148,11 @@ fn is_refused(recordings: &[Vec<StepInput>], change: fn(&mut Request), error: &s
             change(message.request.as_mut().unwrap());
             *data = message.encode_to_vec();
         }
-        react(steps).errors.iter().any(|text| text.contains(error))
+        replay(steps).errors.iter().any(|text| text.contains(error))
     })
 }
 
-/// Changes a request that has several entries.
+/// Applies `change` if the request is an AppendEntries with more than one entry.
 fn change_append(request: &mut Request, change: fn(&mut pb::AppendEntries)) {
     if let Request::AppendEntries(append) = request
         && append.entries.len() > 1
@@ -162,9 +162,9 @@ fn change_append(request: &mut Request, change: fn(&mut pb::AppendEntries)) {
 }
 
 #[test]
-fn requests_that_no_member_sends_are_refused() {
+fn requests_that_no_member_sends_are_rejected() {
     let recordings = recordings();
-    let check = |error, change| assert!(is_refused(&recordings, change, error), "{error}");
+    let check = |error, change| assert!(is_rejected(&recordings, change, error), "{error}");
     check("with a gap", |it| change_append(it, |append| append.entries.swap(0, 1)));
     check("from no leader", |it| {
         change_append(it, |append| append.vote.as_mut().unwrap().committed = false);
@@ -193,20 +193,21 @@ fn requests_that_no_member_sends_are_refused() {
 }
 
 #[test]
-fn an_answer_with_the_highest_term_is_ignored() {
+fn a_response_with_the_maximum_term_is_ignored() {
     for mut steps in recordings() {
         for body in bodies(&mut steps) {
             let Body::PeerAnswer { data, .. } = body else { continue };
             let mut message = PeerResponse::decode(&data[..]).unwrap();
-            if let Some(Response::Vote(answer)) = &mut message.response {
-                answer.granted = false;
-                answer.vote = Some(pb::Vote { term: u64::MAX, node_id: 1, committed: false });
+            if let Some(Response::Vote(response)) = &mut message.response {
+                response.granted = false;
+                response.vote = Some(pb::Vote { term: u64::MAX, node_id: 1, committed: false });
             }
             *data = message.encode_to_vec();
         }
-        let Reaction { stopped, highest_term, .. } = react(steps);
+        let ReplayResult { stopped, highest_term, .. } = replay(steps);
         assert!(highest_term < 10, "it has entered term {highest_term}");
-        // A node that is not elected lacks the entries that later messages take as acknowledged.
+        // A node that loses the election lacks the entries that later messages assume it has
+        // acknowledged.
         if let Some(stopped) = stopped {
             assert!(format!("{stopped:?}").contains("has acknowledged entry"), "{stopped:?}");
         }

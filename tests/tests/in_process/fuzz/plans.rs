@@ -1,4 +1,4 @@
-//! Plans of `coracle ctl undo`, in both formats, with the objects of Kubernetes in their values.
+//! Fuzzes `coracle ctl undo` plans in both formats, with Kubernetes objects in their values.
 
 use std::fs;
 
@@ -11,9 +11,9 @@ use crc32c::{crc32c, crc32c_append};
 use prost::Message;
 use serde_json::json;
 
-use super::{Cost, MB, Mutator, Search, alone};
+use super::{Cost, Fuzzer, MB, Mutator, in_subprocess};
 
-/// The start of an object in protobuf.
+/// The prefix of a Kubernetes object that is encoded in protobuf.
 const MAGIC: &[u8] = b"k8s\0";
 
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
@@ -44,7 +44,7 @@ fn text_plan(mutator: &mut Mutator) -> Vec<u8> {
         lines.push(format!("create {key} lease=7b seen=0 created=5 value={value}"));
     }
     lines.push(r#"delete "b" lease=0 seen=9 created=0 value=-"#.to_owned());
-    for _ in mutator.times(2) {
+    for _ in mutator.mutation_rounds(2) {
         match mutator.one_in(5) {
             true => mutator.list(&mut lines),
             false => mutator.pick_mut(&mut lines).into_iter().for_each(|line| mutator.text(line)),
@@ -67,7 +67,7 @@ fn record_plan(mutator: &mut Mutator) -> Vec<u8> {
     let mut records = vec![header.encode_to_vec()];
     records.extend(values(mutator).map(|value| step(value).encode_to_vec()));
     records.push(Vec::new());
-    for _ in mutator.times(2) {
+    for _ in mutator.mutation_rounds(2) {
         mutator.pick_mut(&mut records).into_iter().for_each(|record| mutator.protobuf(record));
     }
     let mut plan = b"coracle undo 1\n".to_vec();
@@ -79,8 +79,8 @@ fn record_plan(mutator: &mut Mutator) -> Vec<u8> {
 }
 
 #[test]
-fn mutated_plans_are_read_or_refused() {
-    alone(|| {
+fn mutated_plans_are_read_or_rejected() {
+    in_subprocess(|| {
         let file = tempfile::NamedTempFile::new().unwrap();
         let make = |mutator: &mut Mutator| {
             let mut plan =
@@ -90,7 +90,7 @@ fn mutated_plans_are_read_or_refused() {
             }
             fs::write(&file, plan).unwrap();
         };
-        let search = Search { cases: 500, limit: Cost { bytes: MB, allocations: 50_000 } };
-        search.run(make, |()| planned_transactions(file.path()).is_ok());
+        let fuzzer = Fuzzer { cases: 500, limit: Cost { bytes: MB, allocations: 50_000 } };
+        fuzzer.run(make, |()| planned_transactions(file.path()).is_ok());
     });
 }

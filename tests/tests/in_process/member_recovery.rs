@@ -14,47 +14,53 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-/// A Raft snapshot is made after this many entries; the log then keeps a fifth as many before it.
+/// A Raft snapshot is taken after this many entries. The log then keeps a fifth as many entries
+/// before it.
 const SNAPSHOT_COUNT: u32 = 100;
-/// The number of writes while the member is away, which is more than the log keeps.
+/// The number of writes while the member is unavailable, which is more than the log keeps.
 const WRITES: usize = 150;
 /// The number of concurrent writes.
 const CLIENTS: usize = 25;
-/// The virtual time in milliseconds in which all three members must be back.
-const PATIENCE: u64 = 60_000;
+/// The virtual time in milliseconds within which all three members must have recovered.
+const RECOVERY_DEADLINE_MS: u64 = 60_000;
 
-/// What happens to the member in a round.
+/// The fault that is injected into the member in a round.
 #[derive(Clone, Copy, Debug)]
-enum Fate {
+enum MemberFault {
     /// It is killed, and started after the others have continued to write.
     Stopped,
     /// It is killed and started immediately, several times.
     Restarted,
-    /// It is paused and continues.
+    /// It is paused and later resumed.
     Paused,
     /// It loses its disk, and is removed and added again.
     Replaced,
     /// Its disk is replaced by a copy from an earlier round. If the member stops because of that,
     /// it is replaced.
-    PutBack,
+    RolledBack,
 }
 
-const FATES: [Fate; 5] =
-    [Fate::Stopped, Fate::Restarted, Fate::Paused, Fate::Replaced, Fate::PutBack];
+const FAULTS: [MemberFault; 5] = [
+    MemberFault::Stopped,
+    MemberFault::Restarted,
+    MemberFault::Paused,
+    MemberFault::Replaced,
+    MemberFault::RolledBack,
+];
 
-struct Rounds {
+struct RecoveryTest {
     lab: Laboratory,
     random: StdRng,
     /// Copies of the disks from earlier rounds, by node.
     copies: BTreeMap<NodeNumber, DiskImage>,
 }
 
-impl Rounds {
-    fn new(seed: u64) -> Rounds {
+impl RecoveryTest {
+    fn new(seed: u64) -> RecoveryTest {
         let settings = Settings { snapshot_count: SNAPSHOT_COUNT, ..settings(3, seed) };
         let mut lab = Laboratory::new(settings);
         lab.leader();
-        Rounds { lab, random: StdRng::seed_from_u64(seed), copies: BTreeMap::new() }
+        RecoveryTest { lab, random: StdRng::seed_from_u64(seed), copies: BTreeMap::new() }
     }
 
     /// Puts `count` keys of this round concurrently; returns those that were acknowledged.
@@ -71,26 +77,26 @@ impl Rounds {
             let done = keys.iter().zip(started);
             let done = done.filter(|(_, command)| self.lab.output(*command).stdout == "OK\n");
             acknowledged.extend(done.map(|(key, _)| key.clone()));
-            self.lab.forget_reports();
+            self.lab.clear_reports();
         }
         acknowledged
     }
 
-    fn suffer(&mut self, round: usize, node: NodeNumber, fate: Fate) -> Vec<String> {
-        match fate {
-            Fate::Stopped => {
+    fn inject_fault(&mut self, round: usize, node: NodeNumber, fault: MemberFault) -> Vec<String> {
+        match fault {
+            MemberFault::Stopped => {
                 self.lab.act(Action::Crash(node));
                 let written = self.write(round, "a", WRITES);
                 self.lab.act(Action::Restart(node));
                 written
             }
-            Fate::Paused => {
+            MemberFault::Paused => {
                 self.lab.act(Action::Pause(node));
                 let written = self.write(round, "a", WRITES);
                 self.lab.act(Action::Resume(node));
                 written
             }
-            Fate::Restarted => {
+            MemberFault::Restarted => {
                 let mut written = Vec::new();
                 for part in ["a", "b", "c"] {
                     self.lab.act(Action::Crash(node));
@@ -101,27 +107,27 @@ impl Rounds {
                 }
                 written
             }
-            Fate::Replaced => {
+            MemberFault::Replaced => {
                 self.lab.act(Action::Crash(node));
                 let written = self.write(round, "a", WRITES);
                 // This action removes the node, adds it again, and starts it on an empty disk.
                 self.lab.act(Action::LoseDisk(node));
                 written
             }
-            Fate::PutBack => {
+            MemberFault::RolledBack => {
                 let Some(copy) = self.copies.get(&node).cloned() else {
-                    return self.suffer(round, node, Fate::Stopped);
+                    return self.inject_fault(round, node, MemberFault::Stopped);
                 };
                 self.lab.act(Action::Crash(node));
                 let mut written = self.write(round, "a", WRITES);
-                self.lab.put_back(node, &copy);
+                self.lab.restore_disk(node, &copy);
                 self.lab.act(Action::Restart(node));
                 // If the current leader knows what this member had acknowledged, the member stops.
                 // A leader that was elected in the meantime sends it everything that it lacks.
-                let what = format!("round {round}: node {node} stops or catches up");
-                let lab = self
-                    .lab
-                    .run_until(PATIENCE, &what, |lab| is_stopped(lab, node) || are_all_back(lab));
+                let context = format!("round {round}: node {node} stops or catches up");
+                let lab = self.lab.run_until(RECOVERY_DEADLINE_MS, &context, |lab| {
+                    is_stopped(lab, node) || have_all_recovered(lab)
+                });
                 if !is_stopped(&lab, node) {
                     return written;
                 }
@@ -132,48 +138,48 @@ impl Rounds {
         }
     }
 
-    fn round(&mut self, round: usize) {
+    fn run_round(&mut self, round: usize) {
         let node = self.random.random_range(1..=3);
-        let fate = *FATES.choose(&mut self.random).expect("there are fates");
+        let fault = *FAULTS.choose(&mut self.random).expect("the list is not empty");
         let copy = self.lab.copy_disk(node);
-        let written = self.suffer(round, node, fate);
+        let written = self.inject_fault(round, node, fault);
         // A replaced node is a new member, so copies of the former member's disk must not be used.
-        match fate {
-            Fate::Replaced | Fate::PutBack => drop(self.copies.remove(&node)),
+        match fault {
+            MemberFault::Replaced | MemberFault::RolledBack => drop(self.copies.remove(&node)),
             _ => drop(self.copies.insert(node, copy)),
         }
-        let what = format!("round {round}: node {node}, {fate:?}: all members are back");
-        let state = self.lab.run_until(PATIENCE, &what, are_all_back);
-        assert_eq!(state.violations, [""; 0], "{what}");
+        let context = format!("round {round}: node {node}, {fault:?}: all members have recovered");
+        let state = self.lab.run_until(RECOVERY_DEADLINE_MS, &context, have_all_recovered);
+        assert_eq!(state.violations, [""; 0], "{context}");
         for node in 1..=3 {
             let read = format!("get {round}/ --prefix --keys-only --consistency=s");
             let keys = self.lab.exec(&read, Some(node)).stdout;
             let lost: Vec<&String> =
                 written.iter().filter(|key| !keys.lines().any(|line| line == *key)).collect();
-            assert!(lost.is_empty(), "{what}; node {node} lacks {lost:?}");
+            assert!(lost.is_empty(), "{context}; node {node} lacks {lost:?}");
         }
         let keys = self.lab.exec(&format!("del {round}/ --prefix"), None);
-        assert_eq!(keys.code, 0, "{what}: {keys:?}");
+        assert_eq!(keys.code, 0, "{context}: {keys:?}");
         let revision = self.lab.state().nodes[0].revision;
         let compacted = self.lab.exec(&format!("compact {revision}"), None);
-        assert_eq!(compacted.code, 0, "{what}: {compacted:?}");
-        self.lab.forget_reports();
+        assert_eq!(compacted.code, 0, "{context}: {compacted:?}");
+        self.lab.clear_reports();
     }
 }
 
 fn is_stopped(lab: &Lab, node: NodeNumber) -> bool {
-    let is_so = |view: &NodeView| matches!(view.condition, Condition::Stopped(_));
-    lab.nodes.iter().any(|view| view.id == node && is_so(view))
+    let has_stopped = |view: &NodeView| matches!(view.condition, Condition::Stopped(_));
+    lab.nodes.iter().any(|view| view.id == node && has_stopped(view))
 }
 
 /// Whether all three are voters, know a leader, and have applied the same entries.
-fn are_all_back(lab: &Lab) -> bool {
-    let is_back = |node: &&NodeView| {
+fn have_all_recovered(lab: &Lab) -> bool {
+    let has_recovered = |node: &&NodeView| {
         node.condition == Condition::Up
             && node.role != Role::Learner
             && node.applied == lab.nodes[0].applied
     };
-    leader_of(lab).is_some() && lab.nodes.iter().filter(is_back).count() == 3
+    leader_of(lab).is_some() && lab.nodes.iter().filter(has_recovered).count() == 3
 }
 
 #[test]
@@ -183,9 +189,9 @@ fn every_member_recovers_and_no_acknowledged_write_is_lost() {
         None => (2, 5),
     };
     for seed in 0..seeds {
-        let mut course = Rounds::new(seed);
+        let mut test = RecoveryTest::new(seed);
         for round in 0..rounds {
-            course.round(round);
+            test.run_round(round);
         }
     }
 }

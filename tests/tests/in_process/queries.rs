@@ -1,26 +1,26 @@
-//! Looking at the laboratory's cluster, and running until something holds.
+//! Tests queries of the laboratory's cluster, and running until a condition holds.
 
 use coracle_lab::protocol::{Action, LabResponse, Request};
 use coracle_lab::queries::Query;
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 use serde_json::{Value, json};
 
-/// What `window.coracle` would give.
-fn try_look(lab: &mut Laboratory, name: &str, options: Value) -> Result<Value, String> {
+/// Runs a query, and returns the JSON that `window.coracle` would return.
+fn try_query(lab: &mut Laboratory, name: &str, options: Value) -> Result<Value, String> {
     let mut options = options.as_object().cloned().unwrap_or_default();
-    let look = Query::from_options(name, &mut options)?;
+    let query = Query::from_options(name, &mut options)?;
     assert!(options.is_empty(), "{options:?}");
-    match lab.ask(|id| Request::Look { id, look })? {
-        LabResponse::Seen(seen) => Ok(seen.to_json()),
+    match lab.ask(|id| Request::Look { id, look: query })? {
+        LabResponse::Seen(result) => Ok(result.to_json()),
         other => panic!("{other:?}"),
     }
 }
 
-fn look(lab: &mut Laboratory, name: &str, options: Value) -> Value {
-    try_look(lab, name, options).expect("it can be looked at")
+fn query(lab: &mut Laboratory, name: &str, options: Value) -> Value {
+    try_query(lab, name, options).expect("the query succeeds")
 }
 
-fn until(lab: &mut Laboratory, condition: Value, limit_ms: f64) -> Result<f64, String> {
+fn run_until(lab: &mut Laboratory, condition: Value, limit_ms: f64) -> Result<f64, String> {
     let condition = condition.to_string();
     match lab.ask(|id| Request::Until { id, condition, limit_ms })? {
         LabResponse::Took(millis) => Ok(millis),
@@ -37,14 +37,14 @@ fn holds(lab: &mut Laboratory, condition: Value) -> bool {
 }
 
 #[test]
-fn looks_change_nothing() {
-    let run = |looks: &[&str]| {
+fn queries_do_not_change_the_trace() {
+    let run = |queries: &[&str]| {
         let mut lab = Laboratory::new(settings(3, 7));
         for second in 0..12 {
             lab.run(1_000);
-            for name in looks {
-                let seen = try_look(&mut lab, name, Value::Null);
-                assert!(seen.is_ok() || second < 2, "{name}: {seen:?}");
+            for name in queries {
+                let result = try_query(&mut lab, name, Value::Null);
+                assert!(result.is_ok() || second < 2, "{name}: {result:?}");
             }
             match second {
                 4 => drop(lab.exec("lease grant 3", None)),
@@ -62,7 +62,7 @@ fn looks_change_nothing() {
 }
 
 #[test]
-fn keys_are_those_of_a_node_at_a_revision() {
+fn keys_can_be_queried_by_node_and_revision() {
     let mut lab = Laboratory::new(settings(3, 1));
     let leader = lab.leader();
     for line in ["put /a 1", "put /a 2", "put /b 3", "put other 4"] {
@@ -70,43 +70,43 @@ fn keys_are_those_of_a_node_at_a_revision() {
     }
     lab.run(500);
     let time = lab.state().time;
-    let seen = look(&mut lab, "keys", json!({"node": 2, "prefix": "/", "limit": 1}));
+    let result = query(&mut lab, "keys", json!({"node": 2, "prefix": "/", "limit": 1}));
     assert_eq!(
-        seen,
+        result,
         json!({"node": 2, "revision": "5", "compact_revision": "0", "count": 2, "keys": [
             {"key": "/a", "value": "2", "create_revision": "2", "mod_revision": "3",
              "version": "2", "lease": null},
         ]})
     );
-    let seen = look(&mut lab, "keys", json!({"key": "/a", "revision": 2}));
-    assert_eq!((&seen["node"], &seen["keys"][0]["value"]), (&json!(leader), &json!("1")));
-    assert_eq!(look(&mut lab, "keys", json!({}))["count"], 3);
-    assert_eq!(lab.state().time, time, "time stands still meanwhile");
+    let result = query(&mut lab, "keys", json!({"key": "/a", "revision": 2}));
+    assert_eq!((&result["node"], &result["keys"][0]["value"]), (&json!(leader), &json!("1")));
+    assert_eq!(query(&mut lab, "keys", json!({}))["count"], 3);
+    assert_eq!(lab.state().time, time, "queries do not advance time");
     lab.exec("compaction 4", None);
-    let compacted = try_look(&mut lab, "keys", json!({"revision": 3})).unwrap_err();
+    let compacted = try_query(&mut lab, "keys", json!({"revision": 3})).unwrap_err();
     assert!(compacted.ends_with("required revision has been compacted"), "{compacted}");
     lab.act(Action::Crash(2));
-    let down = try_look(&mut lab, "keys", json!({"node": 2})).unwrap_err();
+    let down = try_query(&mut lab, "keys", json!({"node": 2})).unwrap_err();
     assert!(down.contains("node 2 is not running"), "{down}");
-    assert_eq!(try_look(&mut lab, "keys", json!({"node": 8})).unwrap_err(), "there is no node 8");
+    assert_eq!(try_query(&mut lab, "keys", json!({"node": 8})).unwrap_err(), "there is no node 8");
 }
 
 #[test]
-fn only_the_leader_knows_the_time_of_leases() {
+fn only_the_leader_knows_the_remaining_ttl() {
     let mut lab = Laboratory::new(settings(3, 2));
     let leader = lab.leader();
     let granted = lab.exec("lease grant 60", None).stdout;
     let id = granted.split(' ').nth(1).expect("an id").to_owned();
     lab.exec(&format!("put /a 1 --lease={id}"), None);
     lab.run(20_000);
-    let leases = look(&mut lab, "leases", json!({}));
+    let leases = query(&mut lab, "leases", json!({}));
     assert_eq!(leases["node"], leader);
     let lease = &leases["leases"][0];
     assert_eq!((&lease["ttl"], &lease["keys"]), (&json!(60), &json!(["/a"])));
     assert_eq!(lease["id"].as_str().map(|id| id.trim_start_matches('0')), Some(&id[..]));
     let left = lease["left_ms"].as_f64().expect("the leader knows");
     assert!((39_000.0..40_100.0).contains(&left), "{left}");
-    let elsewhere = look(&mut lab, "leases", json!({"node": leader % 3 + 1}));
+    let elsewhere = query(&mut lab, "leases", json!({"node": leader % 3 + 1}));
     assert_eq!(elsewhere["leases"][0]["left_ms"], Value::Null);
 }
 
@@ -121,13 +121,13 @@ fn watches_have_their_next_revision() {
             {"client": 0, "key": "/a", "range_end": "/b", "next_revision": next}
         ]})
     };
-    assert_eq!(look(&mut lab, "watches", json!({"node": 3})), expected("2"));
+    assert_eq!(query(&mut lab, "watches", json!({"node": 3})), expected("2"));
     lab.exec("put /a/b 1", None);
     lab.run(200);
-    assert_eq!(look(&mut lab, "watches", json!({"node": 3})), expected("3"));
+    assert_eq!(query(&mut lab, "watches", json!({"node": 3})), expected("3"));
     lab.interrupt(watch);
     lab.run(200);
-    assert_eq!(look(&mut lab, "watches", json!({"node": 3}))["watches"], json!([]));
+    assert_eq!(query(&mut lab, "watches", json!({"node": 3}))["watches"], json!([]));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn logs_show_entries_that_will_be_overwritten_and_those_of_a_node_that_is_down()
         lab.nodes.iter().any(|node| node.id != first && node.leader.is_some_and(|l| l != first))
     });
     let last = |lab: &mut Laboratory, node| {
-        let log = look(lab, "log", json!({"node": node, "limit": 1}));
+        let log = query(lab, "log", json!({"node": node, "limit": 1}));
         let entry = &log["entries"][0];
         assert_eq!(entry["index"], log["last"]);
         (entry["command"].clone(), log["last"] == log["committed"])
@@ -153,36 +153,36 @@ fn logs_show_entries_that_will_be_overwritten_and_those_of_a_node_that_is_down()
     lab.run(500);
     assert_eq!(last(&mut lab, second), (json!("new leader"), true));
     let term =
-        look(&mut lab, "log", json!({"node": second, "limit": 1}))["entries"][0]["term"].clone();
+        query(&mut lab, "log", json!({"node": second, "limit": 1}))["entries"][0]["term"].clone();
     lab.act(Action::Heal(true));
     let repaired = json!({"log": {"node": first, "entries": [{"term": term}]}});
-    until(&mut lab, repaired, 10_000.0).expect("the log is repaired");
-    let repaired = look(&mut lab, "log", json!({"node": first}));
+    run_until(&mut lab, repaired, 10_000.0).expect("the log is repaired");
+    let repaired = query(&mut lab, "log", json!({"node": first}));
     assert!(!repaired.to_string().contains("/lost"), "{repaired}");
-    let before = look(&mut lab, "log", json!({"node": second}));
+    let before = query(&mut lab, "log", json!({"node": second}));
     assert!(before.to_string().contains("put /kept"), "{before}");
     lab.act(Action::Crash(second));
-    let after = look(&mut lab, "log", json!({"node": second}));
+    let after = query(&mut lab, "log", json!({"node": second}));
     assert_eq!(before["entries"], after["entries"], "its disk has all of it");
     lab.act(Action::Restart(second));
-    until(&mut lab, json!({"state": {"nodes": [{"id": second, "up": true}]}}), 1_000.0)
+    run_until(&mut lab, json!({"state": {"nodes": [{"id": second, "up": true}]}}), 1_000.0)
         .expect("it starts");
-    let again = look(&mut lab, "log", json!({"node": second}));
+    let again = query(&mut lab, "log", json!({"node": second}));
     assert_eq!(before["entries"], again["entries"]);
 }
 
 #[test]
-fn messages_have_their_numbers() {
+fn a_message_can_be_dropped_by_its_queried_id() {
     let mut lab = Laboratory::new(settings(3, 5));
     let leader = lab.leader();
-    until(&mut lab, json!({"messages": [{"kind": "heartbeat", "answer": false}]}), 1_000.0)
+    run_until(&mut lab, json!({"messages": [{"kind": "heartbeat", "answer": false}]}), 1_000.0)
         .expect("a heartbeat");
-    let messages = look(&mut lab, "messages", json!({}));
+    let messages = query(&mut lab, "messages", json!({}));
     let message = &messages[0];
     assert_eq!((&message["from"], &message["lost"]), (&json!(leader), &json!(false)));
     let id = message["id"].as_str().and_then(|id| id.parse().ok()).expect("a number");
     lab.act(Action::DropMessage(id));
-    let left = look(&mut lab, "messages", json!({}));
+    let left = query(&mut lab, "messages", json!({}));
     assert!(left.as_array().expect("a list").iter().all(|left| left["id"] != message["id"]));
 }
 
@@ -190,19 +190,19 @@ fn messages_have_their_numbers() {
 fn events_are_numbered_and_in_order() {
     let mut lab = Laboratory::new(settings(3, 6));
     let leader = lab.leader();
-    let events = look(&mut lab, "events", json!({}));
+    let events = query(&mut lab, "events", json!({}));
     let led = |event: &&Value| event["kind"] == "role" && event["role"] == "Leader";
     let won = events["events"].as_array().expect("a list").iter().find(led).expect("an election");
     assert_eq!((&won["node"], &won["leader"]), (&json!(leader), &json!(leader)));
     lab.act(Action::Crash(leader));
-    let new = look(&mut lab, "events", json!({"after": events["last"]}));
+    let new = query(&mut lab, "events", json!({"after": events["last"]}));
     assert_eq!(new["events"][0]["is"], json!({"crash": leader}));
 }
 
 #[test]
 fn time_stops_when_a_condition_holds() {
     let mut lab = Laboratory::new(settings(3, 8));
-    let took = until(&mut lab, json!({"state": {"nodes": [{"role": "leader"}]}}), 5_000.0);
+    let took = run_until(&mut lab, json!({"state": {"nodes": [{"role": "leader"}]}}), 5_000.0);
     let took = took.expect("a leader");
     let state = lab.state();
     assert!(took > 0.0 && (took - state.time as f64 / 1e6).abs() < 1.0, "{took}: {state:?}");
@@ -211,51 +211,55 @@ fn time_stops_when_a_condition_holds() {
     lab.exec("put /a 1", None);
     let everywhere = |node: u8| json!({"keys": {"node": node, "key": "/a", "count": 1}});
     for node in 1..=3 {
-        until(&mut lab, everywhere(node), 1_000.0).expect("it is replicated");
+        run_until(&mut lab, everywhere(node), 1_000.0).expect("it is replicated");
     }
     let before = lab.state().time;
-    let missed = until(&mut lab, json!({"keys": {"key": "/b", "count": 1}}), 300.0).unwrap_err();
+    let missed =
+        run_until(&mut lab, json!({"keys": {"key": "/b", "count": 1}}), 300.0).unwrap_err();
     assert_eq!(missed, "the condition did not hold within 300 ms");
     assert_eq!(lab.state().time - before, 300_000_000);
-    let wrong = until(&mut lab, json!({"kees": {}}), 1.0).unwrap_err();
+    let wrong = run_until(&mut lab, json!({"kees": {}}), 1.0).unwrap_err();
     assert!(wrong.starts_with("`kees` is not one of state, keys"), "{wrong}");
     assert!(holds(&mut lab, json!({"keys": {"key": "/a", "keys": [{"value": "1"}]}})));
     assert!(!holds(&mut lab, json!({"keys": {"key": "/a", "keys": [{"value": "2"}]}})));
-    assert!(!holds(&mut lab, json!({"keys": {"node": 9}})), "what is not there does not hold");
+    assert!(
+        !holds(&mut lab, json!({"keys": {"node": 9}})),
+        "a condition on a missing node is false"
+    );
     assert!(leader_of(&lab.state()).is_some());
 }
 
 #[test]
-fn the_steps_of_a_write_lead_to_all_disks_and_back() {
+fn the_steps_of_a_write_are_in_order_and_include_every_sync() {
     let mut lab = Laboratory::new(settings(3, 9));
     let leader = lab.leader();
-    let asked = leader % 3 + 1;
-    let watcher = (asked % 3) + 1;
+    let contacted = leader % 3 + 1;
+    let watcher = (contacted % 3) + 1;
     lab.start("watch /a", Some(watcher), false);
     lab.run(500);
-    assert_eq!(lab.exec("put /a 1", Some(asked)).stdout, "OK\n");
+    assert_eq!(lab.exec("put /a 1", Some(contacted)).stdout, "OK\n");
     lab.run(500);
-    let requests = look(&mut lab, "requests", json!({"limit": 1}));
+    let requests = query(&mut lab, "requests", json!({"limit": 1}));
     let request = &requests[0];
-    assert_eq!((&request["method"], &request["node"]), (&json!("Put"), &json!(asked)));
+    assert_eq!((&request["method"], &request["node"]), (&json!("Put"), &json!(contacted)));
     let steps = request["steps"].as_array().expect("a list");
     let at = |step: &str, node: u8| {
         let found = steps.iter().find(|it| it["step"] == step && it["node"] == node);
         found.unwrap_or_else(|| panic!("{step} at {node}: {steps:#?}"))["at_ms"].as_f64().unwrap()
     };
-    let way = [
+    let times = [
         at("sent", 0),
-        at("arrived", asked),
-        at("forwarded", asked),
+        at("arrived", contacted),
+        at("forwarded", contacted),
         at("appended", leader),
         at("acknowledged", leader),
         at("committed", leader),
         at("applied", leader),
-        at("applied", asked),
-        at("answered", asked),
+        at("applied", contacted),
+        at("answered", contacted),
         at("received", 0),
     ];
-    assert!(way.is_sorted(), "{steps:#?}");
+    assert!(times.is_sorted(), "{steps:#?}");
     for node in 1..=3 {
         assert!(
             at("appended", node) <= at("synced", node) && at("synced", node) <= at("applied", node)
@@ -274,12 +278,12 @@ fn a_waiting_write_names_the_missing_voters() {
     others.iter().for_each(|node| lab.act(Action::Crash(*node)));
     lab.begin("put /a 1", leader, None);
     lab.run(300);
-    let request = look(&mut lab, "requests", json!({"limit": 1}))[0].clone();
+    let request = query(&mut lab, "requests", json!({"limit": 1}))[0].clone();
     assert_eq!(request["missing"], json!(others), "{request:#?}");
 }
 
 #[test]
-fn the_steps_of_a_read_contain_the_majority() {
+fn only_a_linearizable_read_has_a_quorum_confirmation_step() {
     let mut lab = Laboratory::new(settings(3, 11));
     let leader = lab.leader();
     lab.run(500);
@@ -288,7 +292,7 @@ fn the_steps_of_a_read_contain_the_majority() {
         ("get /a --consistency=s", &["sent", "arrived", "read", "answered", "received"]),
     ] {
         lab.exec(line, Some(leader));
-        let request = look(&mut lab, "requests", json!({"limit": 1}))[0].clone();
+        let request = query(&mut lab, "requests", json!({"limit": 1}))[0].clone();
         let found: Vec<&str> = request["steps"]
             .as_array()
             .unwrap()
@@ -300,21 +304,21 @@ fn the_steps_of_a_read_contain_the_majority() {
 }
 
 #[test]
-fn a_refused_vote_has_its_reason() {
+fn a_rejected_vote_reports_its_reason() {
     let mut lab = Laboratory::new(settings(3, 12));
     let leader = lab.leader();
     let (behind, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     lab.act(Action::Isolate(behind));
     lab.exec("put /a 1", Some(leader));
     lab.run(1_000);
-    // Its log lacks the entry, and no leader is there any more.
+    // The log of `behind` lacks the entry, and after the crash there is no leader.
     lab.act(Action::Crash(leader));
     lab.act(Action::Mend(behind, other));
-    // The other one has given up its leader, and does not stand for election yet.
+    // Long enough for `other` to consider the leader lost, but not for it to campaign.
     lab.run(620);
     lab.act(Action::Elect(behind));
-    let refused = json!({"events": {"events": [
+    let rejected = json!({"events": {"events": [
         {"kind": "vote_refused", "candidate": behind, "node": other, "why": {"kind": "older_log"}}
     ]}});
-    until(&mut lab, refused, 100.0).expect("the vote is refused");
+    run_until(&mut lab, rejected, 100.0).expect("the vote is rejected");
 }

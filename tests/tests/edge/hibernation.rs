@@ -1,4 +1,4 @@
-//! The platform ends the object of an idle store. Clients notice nothing of that.
+//! The platform evicts an idle store's Durable Object. Clients must not notice.
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
@@ -9,9 +9,9 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{base64, ok, socket};
+use super::{base64, open_socket, post_ok};
 
-async fn next(socket: &mut WebSocketStream<TcpStream>) -> Result<Value> {
+async fn next_response(socket: &mut WebSocketStream<TcpStream>) -> Result<Value> {
     let message = socket.next().await.context("the socket was closed")??;
     Ok(serde_json::from_str(message.to_text()?)?)
 }
@@ -21,27 +21,27 @@ async fn next(socket: &mut WebSocketStream<TcpStream>) -> Result<Value> {
 async fn a_watch_and_a_lease_continue_after_hibernation() -> Result<()> {
     let store = EdgeStore::start_in_real_time(1, "").await?;
     let mut client = store.client();
-    let mut watch = socket(&store, "/v3/watch").await?;
+    let mut watch = open_socket(&store, "/v3/watch").await?;
     watch.send(Message::text(r#"{"create_request":{"key":"YQ==","watch_id":9}}"#)).await?;
-    assert_eq!(next(&mut watch).await?["result"]["created"], true);
-    ok(&mut client, "/v3/lease/grant", json!({ "TTL": 22, "ID": 7 })).await?;
-    store.treat("hibernate", 1).await?;
-    ok(&mut client, "/v3/kv/put", json!({ "key": "YQ==", "lease": 7 })).await?;
-    let told = next(&mut watch).await?;
-    assert_eq!(told["result"]["watch_id"], "9", "{told}");
-    assert_eq!(told["result"]["events"][0]["kv"]["mod_revision"], "2", "{told}");
-    let lease = ok(&mut client, "/v3/lease/timetolive", json!({ "ID": 7 })).await?;
-    let left: u32 = lease["TTL"].as_str().context("the lease lives")?.parse()?;
-    ensure!(left <= 17, "the five seconds before the sleep count, but {left} are left");
+    assert_eq!(next_response(&mut watch).await?["result"]["created"], true);
+    post_ok(&mut client, "/v3/lease/grant", json!({ "TTL": 22, "ID": 7 })).await?;
+    store.inject_fault("hibernate", 1).await?;
+    post_ok(&mut client, "/v3/kv/put", json!({ "key": "YQ==", "lease": 7 })).await?;
+    let response = next_response(&mut watch).await?;
+    assert_eq!(response["result"]["watch_id"], "9", "{response}");
+    assert_eq!(response["result"]["events"][0]["kv"]["mod_revision"], "2", "{response}");
+    let lease = post_ok(&mut client, "/v3/lease/timetolive", json!({ "ID": 7 })).await?;
+    let remaining: u32 = lease["TTL"].as_str().context("the lease has not expired")?.parse()?;
+    ensure!(remaining <= 17, "the five seconds before hibernation count, but {remaining} are left");
     // Only the alarm wakes the store now.
-    store.treat("hibernate", 1).await?;
-    assert_eq!(next(&mut watch).await?["result"]["events"][0]["type"], "DELETE");
+    store.inject_fault("hibernate", 1).await?;
+    assert_eq!(next_response(&mut watch).await?["result"]["events"][0]["type"], "DELETE");
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_wake_reads_few_rows_of_a_large_store() -> Result<()> {
+async fn waking_a_large_store_reads_few_rows() -> Result<()> {
     let store = EdgeStore::start(1, "sesame").await?;
     let (mut client, secret) = (store.client(), [("authorization", "sesame")]);
     let value = base64("v".repeat(1_000));
@@ -49,22 +49,22 @@ async fn a_wake_reads_few_rows_of_a_large_store() -> Result<()> {
         let put =
             |number| json!({ "request_put": { "key": format!("{number:08}"), "value": value } });
         let txn = json!({ "success": (first..first + 125).map(put).collect::<Vec<_>>() });
-        let reply = client.ask(Method::POST, "/v3/kv/txn", &secret, txn.to_string()).await?;
+        let reply = client.send(Method::POST, "/v3/kv/txn", &secret, txn.to_string()).await?;
         ensure!(reply.status.is_success(), "{}", reply.text());
     }
     let rows = async || {
         let usage = store.usage(1).await?;
         anyhow::Ok(["rowsRead", "rowsWritten"].map(|name| usage[name].as_u64().unwrap_or(0)))
     };
-    store.treat("hibernate", 1).await?;
+    store.inject_fault("hibernate", 1).await?;
     let asleep = rows().await?;
     assert_eq!(client.get("/health").await?.status.as_u16(), 200);
     assert_eq!(client.post("/v3/kv/range", "{}").await?.status.as_u16(), 401);
     let monitored = rows().await?;
     ensure!(monitored[0] - asleep[0] < 20 && monitored[1] == asleep[1], "{asleep:?} {monitored:?}");
-    let found = client.ask(Method::POST, "/v3/kv/range", &secret, r#"{"key":"00000007"}"#).await?;
+    let found = client.send(Method::POST, "/v3/kv/range", &secret, r#"{"key":"00000007"}"#).await?;
     assert_eq!(found.json()["count"], "1");
-    store.treat("hibernate", 1).await?;
+    store.inject_fault("hibernate", 1).await?;
     let woken = rows().await?;
     println!(
         "rows read and written: {asleep:?}, {monitored:?} after /health, {woken:?} after a get"
@@ -79,9 +79,9 @@ async fn an_abandoned_watch_does_not_keep_the_store_awake() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
     let mut client = store.client();
     let mut watch = client.post_stream("/v3/watch").await?;
-    watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
+    watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     watch.end();
     watch.line().await?.context("the watch is created")?;
     drop((watch, client));
-    store.treat("hibernate", 1).await
+    store.inject_fault("hibernate", 1).await
 }

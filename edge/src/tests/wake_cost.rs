@@ -1,10 +1,10 @@
-//! A member that is woken only for reads stores nothing, and clients cannot tell.
+//! A member that wakes only to serve reads writes no rows, and clients see no difference.
 
 use super::*;
 
 const SECOND: u64 = 1_000;
 
-/// What a wake has cost.
+/// The cost of waking a member: the rows written, and how long it stayed awake after responding.
 #[derive(Debug, PartialEq)]
 struct Cost {
     rows: usize,
@@ -14,25 +14,26 @@ struct Cost {
 const FREE: Cost = Cost { rows: 0, awake_millis: 0 };
 
 impl TestStore {
-    /// Lets the member fall asleep, ends its object, and runs `work` in a new one a minute later.
+    /// Lets the member hibernate, destroys its Durable Object, and runs `work` in a new one a
+    /// minute later.
     fn cost_of(&mut self, work: impl FnOnce(&mut TestStore)) -> Cost {
-        self.fall_asleep();
+        self.run_until_hibernation();
         self.wake_at(self.now + 60 * SECOND);
         let written = self.rows.0.lock().written;
         work(self);
-        let answered_at = self.now;
-        self.fall_asleep();
-        Cost { rows: self.rows.0.lock().written - written, awake_millis: self.now - answered_at }
+        let responded_at = self.now;
+        self.run_until_hibernation();
+        Cost { rows: self.rows.0.lock().written - written, awake_millis: self.now - responded_at }
     }
 
     fn status(&mut self) -> Value {
-        self.ok("/v3/maintenance/status", "", json!({}))
+        self.call_ok("/v3/maintenance/status", "", json!({}))
     }
 
     fn put_large_values(&mut self) {
         for number in 0..20 {
             let put = json!({ "key": format!("{number:04}"), "value": "dnZ2".repeat(30_000) });
-            self.ok("/v3/kv/put", "", put);
+            self.call_ok("/v3/kv/put", "", put);
         }
     }
 }
@@ -53,13 +54,13 @@ fn reads_write_no_row_and_do_not_keep_the_member_awake() {
     ];
     for is_large in [false, true] {
         let mut store = TestStore::start("");
-        store.ok("/v3/lease/grant", "", json!({ "TTL": 3_600, "ID": 7 }));
-        store.ok("/v3/kv/put", "", put("MQ=="));
+        store.call_ok("/v3/lease/grant", "", json!({ "TTL": 3_600, "ID": 7 }));
+        store.call_ok("/v3/kv/put", "", put("MQ=="));
         if is_large {
             store.put_large_values();
         }
         for (path, request) in reads.clone() {
-            let cost = store.cost_of(|store| drop(store.ok(path, "", request)));
+            let cost = store.cost_of(|store| drop(store.call_ok(path, "", request)));
             assert_eq!(cost, FREE, "{path}, large: {is_large}");
         }
     }
@@ -68,7 +69,7 @@ fn reads_write_no_row_and_do_not_keep_the_member_awake() {
 #[test]
 fn a_read_with_a_token_and_a_keep_alive_write_one_row() {
     let mut store = TestStore::start("");
-    store.ok("/v3/lease/grant", "", json!({ "TTL": 100, "ID": 7 }));
+    store.call_ok("/v3/lease/grant", "", json!({ "TTL": 100, "ID": 7 }));
     let renew = |store: &mut TestStore| {
         let call = store.send_request("/v3/lease/keepalive", "", &json!({ "ID": 7 }));
         store.member.end_body(call);
@@ -78,39 +79,42 @@ fn a_read_with_a_token_and_a_keep_alive_write_one_row() {
     for _ in 0..3 {
         assert_eq!(store.cost_of(renew), Cost { rows: 1, ..FREE });
     }
-    assert_eq!(store.ok("/v3/lease/revoke", "", json!({ "ID": 7 }))["header"]["revision"], "1");
+    assert_eq!(
+        store.call_ok("/v3/lease/revoke", "", json!({ "ID": 7 }))["header"]["revision"],
+        "1"
+    );
 
     let root = json!({ "name": "root", "password": "pw" });
-    store.ok("/v3/auth/user/add", "", root.clone());
-    store.ok("/v3/auth/user/grant", "", json!({ "user": "root", "role": "root" }));
-    store.ok("/v3/auth/enable", "", json!({}));
-    let login = store.ok("/v3/auth/authenticate", "", root);
+    store.call_ok("/v3/auth/user/add", "", root.clone());
+    store.call_ok("/v3/auth/user/grant", "", json!({ "user": "root", "role": "root" }));
+    store.call_ok("/v3/auth/enable", "", json!({}));
+    let login = store.call_ok("/v3/auth/authenticate", "", root);
     let token = login["token"].as_str().unwrap();
     // These reads span more than the token's TTL.
     for _ in 0..7 {
-        let read = |store: &mut TestStore| drop(store.ok("/v3/kv/range", token, put("")));
+        let read = |store: &mut TestStore| drop(store.call_ok("/v3/kv/range", token, put("")));
         assert_eq!(store.cost_of(read), Cost { rows: 1, ..FREE });
     }
 }
 
 #[test]
-fn a_write_after_reads_survives_and_nothing_goes_back() {
+fn a_write_after_reads_survives_and_term_index_and_revision_never_decrease() {
     let mut store = TestStore::start("");
     let mut highest = [0; 3];
     for round in 0..30 {
         let status = store.status();
-        let seen = [&status["raftTerm"], &status["raftIndex"], &status["header"]["revision"]];
-        let seen = seen.map(number);
-        assert!(seen.iter().zip(highest).all(|(now, before)| *now >= before), "{status}");
-        highest = seen;
+        let current = [&status["raftTerm"], &status["raftIndex"], &status["header"]["revision"]];
+        let current = current.map(number);
+        assert!(current.iter().zip(highest).all(|(now, before)| *now >= before), "{status}");
+        highest = current;
         if round % 3 == 2 {
             let value = format!("{round:04}");
-            store.ok("/v3/kv/put", "", put(&value));
+            store.call_ok("/v3/kv/put", "", put(&value));
             store.restart();
             assert_eq!(store.get("YQ=="), value);
         }
         if round % 2 == 0 {
-            store.fall_asleep();
+            store.run_until_hibernation();
         }
         store.wake_at(store.now + 60 * SECOND);
     }
@@ -119,9 +123,9 @@ fn a_write_after_reads_survives_and_nothing_goes_back() {
 #[test]
 fn a_lease_that_a_read_found_expired_stays_revoked() {
     let mut store = TestStore::start("");
-    store.ok("/v3/lease/grant", "", json!({ "TTL": 30, "ID": 7 }));
-    store.ok("/v3/kv/put", "", json!({ "key": "YQ==", "value": "MQ==", "lease": 7 }));
-    store.fall_asleep();
+    store.call_ok("/v3/lease/grant", "", json!({ "TTL": 30, "ID": 7 }));
+    store.call_ok("/v3/kv/put", "", json!({ "key": "YQ==", "value": "MQ==", "lease": 7 }));
+    store.run_until_hibernation();
     for _ in 0..2 {
         store.wake_at(store.now + 60 * SECOND);
         assert_eq!(store.get("YQ=="), Value::Null);
@@ -130,12 +134,12 @@ fn a_lease_that_a_read_found_expired_stays_revoked() {
 }
 
 #[test]
-fn a_large_store_that_was_ended_awake_prepares_its_quick_start_once() {
+fn a_large_store_that_was_evicted_while_awake_prepares_its_quick_start_once() {
     let mut store = TestStore::start("");
     store.put_large_values();
     store.restart();
     store.status();
-    store.fall_asleep();
+    store.run_until_hibernation();
     assert!(!store.rows.metadata_names("index-").is_empty());
     assert_eq!(store.cost_of(|store| drop(store.status())), FREE);
 }
@@ -157,7 +161,7 @@ fn steady_reads_keep_the_member_awake_for_a_second() {
 fn deferred_changes_are_written_together_or_not_at_all() {
     let rows = MapRows::default();
     let stored = || content(&*PageDisk::open(Box::new(rows.clone())).open("a", false).unwrap());
-    let endings: [fn(&PageDisk); 4] = [
+    let flush_triggers: [fn(&PageDisk); 4] = [
         PageDisk::stop_deferring,
         |disk| drop(disk.open("b", true)),
         |disk| disk.remove("b").unwrap(),
@@ -166,12 +170,12 @@ fn deferred_changes_are_written_together_or_not_at_all() {
     let disk = PageDisk::open(Box::new(rows.clone()));
     let [file, _] = ["a", "c"].map(|name| disk.open(name, true).unwrap());
     disk.commit();
-    for (offset, end) in endings.into_iter().enumerate() {
+    for (offset, trigger) in flush_triggers.into_iter().enumerate() {
         disk.defer();
         file.write_at(offset as u64, &[7]).unwrap();
         disk.commit();
         assert_eq!(stored(), vec![7; offset]);
-        end(&disk);
+        trigger(&disk);
         disk.commit();
         assert_eq!(stored(), vec![7; offset + 1]);
     }
