@@ -11,10 +11,10 @@ use coracle_core::api::etcdserverpb::{
     WatchCreateRequest, WatchRequest,
 };
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::console::{Console, data};
 use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
-use coracle_tests::running::free_port;
+use coracle_tests::subprocess::free_port;
 use coracle_tests::tls::channel;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
@@ -34,7 +34,7 @@ pub(crate) async fn poll_until<R: Route>(
     condition: impl Fn(&R::Response) -> bool,
 ) -> Result<R::Response> {
     eventually_async(R::NAME, async || {
-        let response = console.ask(request).await?;
+        let response = console.call(request).await?;
         let shown = serde_json::to_string(&response)?;
         Ok(if condition(&response) { Ok(response) } else { Err(anyhow!("it is {shown}")) })
     })
@@ -103,7 +103,7 @@ async fn a_txn_counts_only_the_operations_of_the_executed_branch() -> Result<()>
     let wanted = [("large", [1, 1, 0]), ("taken", [2, 0, 0]), ("wrong", [0, 0, 1])];
     assert_eq!(Vec::from_iter(rows), wanted.map(|(name, it)| (data(&format!("/a/b/{name}/")), it)));
     assert!(!first_response(&all).is_estimate);
-    let report = console.cluster_when(|_| true).await?.members.remove(0).report.unwrap();
+    let report = console.wait_for_cluster(|_| true).await?.members.remove(0).report.unwrap();
     assert!(report.tail.iter().any(|entry| entry.first_write.is_some()));
     assert!(report.slow_requests.len() >= 4);
     assert!(report.slow_requests.iter().all(|slow| !slow.phases.is_empty()));
@@ -134,7 +134,7 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
     kv.put(with_token(put("a/mine/1"), alice.clone())).await?;
 
     for (token, is_root) in [(root, true), (alice, false)] {
-        let user = console.with("authorization", token.unwrap().to_str()?);
+        let user = console.with_header("authorization", token.unwrap().to_str()?);
         let own = poll_until(&user, &clients_under("a/mine/"), |it| {
             !first_response(it).callers.is_empty()
         })
@@ -148,16 +148,16 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
             ..clients_under("")
         };
         for response in [
-            serde_json::to_string(&user.ask(&clients_under("")).await?)?,
-            serde_json::to_string(&user.ask(&of_root).await?)?,
-            serde_json::to_string(&user.ask(&LAST_HOUR).await?)?,
-            serde_json::to_string(&user.ask(&GetCluster::default()).await?)?,
+            serde_json::to_string(&user.call(&clients_under("")).await?)?,
+            serde_json::to_string(&user.call(&of_root).await?)?,
+            serde_json::to_string(&user.call(&LAST_HOUR).await?)?,
+            serde_json::to_string(&user.call(&GetCluster::default()).await?)?,
         ] {
             // The key prefix `hidden`, encoded as base64 or as a JSON array of bytes.
             let has_key = response.contains("aGlkZGVu") || response.contains("104,105,100,100");
             assert_eq!([has_key, response.contains("root")], [is_root; 2], "{response}");
         }
-        let guessed = user.ask(&clients_under("hidden/")).await?;
+        let guessed = user.call(&clients_under("hidden/")).await?;
         let Clients { callers, watches, leases, .. } = first_response(&guessed);
         assert_eq!([callers.len(), watches.len(), leases.len()], [usize::from(is_root); 3]);
     }
@@ -173,8 +173,8 @@ async fn diagnose_reports_the_certificate_user_without_a_console() -> Result<()>
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem \
                  --client-cert-auth --bcrypt-cost=4";
-    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
-    let root = pki.fill("--cacert=$D/ca.pem --cert=$D/root.pem --key=$D/root.key");
+    let server = Server::start(ServerKind::Coracle, "https", &pki.expand(flags))?;
+    let root = pki.expand("--cacert=$D/ca.pem --cert=$D/root.pem --key=$D/root.key");
     let channel = channel::connect(&server.address, &root).await?;
     auth_matrix::prepare(&channel).await?;
     let mut kv = KvClient::new(channel);
@@ -189,7 +189,7 @@ async fn diagnose_reports_the_certificate_user_without_a_console() -> Result<()>
 
 #[tokio::test]
 async fn activity_history_survives_a_restart_and_diagnose_reports_a_dead_member() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--unsafe-no-fsync"])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &["--unsafe-no-fsync"])?;
     let mut kv = KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?);
     kv.put(put("a")).await?;
     kv.compact(CompactionRequest { revision: 2, physical: true }).await?;
@@ -206,7 +206,7 @@ async fn activity_history_survives_a_restart_and_diagnose_reports_a_dead_member(
     assert!(events.iter().all(|event| !event.text.to_string().contains("crash")));
 
     cluster.kill(2)?;
-    assert!(console.ask(&LAST_HOUR).await?.members[2].error.is_some());
+    assert!(console.call(&LAST_HOUR).await?.members[2].error.is_some());
     let (code, found) = diagnose(&cluster.endpoint(1), "")?;
     assert_eq!((code, found["status"].as_str()), (Some(2), Some("critical")));
     let text = String::from_utf8(run_diagnose(&cluster.endpoint(1), "")?.stdout)?;
@@ -217,7 +217,7 @@ async fn activity_history_survives_a_restart_and_diagnose_reports_a_dead_member(
 #[tokio::test]
 async fn nothing_is_recorded_when_activity_history_is_disabled() -> Result<()> {
     let (cluster, console, _) = start(&["--activity-history=false"]).await?;
-    let part = console.ask(&LAST_HOUR).await?.members.remove(0);
+    let part = console.call(&LAST_HOUR).await?.members.remove(0);
     assert_eq!((part.answer, part.error), (None, None));
     let (code, found) = diagnose(&cluster.endpoint(0), "")?;
     assert_eq!(code, Some(0), "{found}");

@@ -9,9 +9,9 @@
 use anyhow::{Result, ensure};
 use coracle_core::api::etcdserverpb::*;
 use coracle_tests::auth_matrix::*;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::{AuthClient, KvClient, LeaseClient};
-use coracle_tests::running::free_port;
+use coracle_tests::subprocess::free_port;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
 use coracle_tests::tls::{self, channel};
@@ -21,19 +21,20 @@ use tonic::transport::Channel;
 const FLAGS: [&str; 3] = ["--unsafe-no-fsync", "--log-level=error", "--auth-token-ttl=300"];
 #[tokio::test]
 async fn auth_06_every_rpc_checks_its_caller() {
-    check_auth_matrix(Kind::Coracle).await.unwrap_or_else(|error| panic!("{error:#}"));
+    check_auth_matrix(ServerKind::Coracle).await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn auth_06_etcd_has_the_same_rules() {
-    check_auth_matrix(Kind::Etcd).await.unwrap_or_else(|error| panic!("{error:#}"));
+    check_auth_matrix(ServerKind::Etcd).await.unwrap_or_else(|error| panic!("{error:#}"));
 }
 
-async fn check_auth_matrix(kind: Kind) -> Result<()> {
+async fn check_auth_matrix(kind: ServerKind) -> Result<()> {
     let console = format!("127.0.0.1:{}", free_port()?);
     let listen = format!("--listen-console-urls=http://{console}");
-    let own: &[&str] = if kind == Kind::Coracle { &[&listen, "--console-write"] } else { &[] };
+    let own: &[&str] =
+        if kind == ServerKind::Coracle { &[&listen, "--console-write"] } else { &[] };
     let cluster = Cluster::start_with(kind, 1, &[&FLAGS[..], own].concat())?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
@@ -44,10 +45,10 @@ async fn check_auth_matrix(kind: Kind) -> Result<()> {
         ensure!(rows.iter().any(|row| row.name == *route), "the route {route} has no row");
     }
     rows.extend(table(&peer_url));
-    for row in rows.into_iter().filter(|row| row.old || kind == Kind::Coracle) {
-        for (requester, expected) in ASKERS.into_iter().zip(expected(row.needs)) {
+    for row in rows.into_iter().filter(|row| row.same_in_etcd35 || kind == ServerKind::Coracle) {
+        for (requester, expected) in CALLERS.into_iter().zip(expected(row.requires)) {
             let token = token_of(requester, &channel).await?;
-            let error = (row.ask)(channel.clone(), token).await.err();
+            let error = (row.call)(channel.clone(), token).await.err();
             let got = error.as_ref().map(|status| (status.code(), status.message()));
             // An authorized request may still fail for another reason, such as an unknown member.
             let auth_errors = [USER_EMPTY, BAD_TOKEN, DENIED];
@@ -75,7 +76,7 @@ async fn auth_03_auth_07_users_tokens_and_permissions_are_replicated() {
 }
 
 async fn check_auth_replication() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &SNAPSHOT_FLAGS)?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &SNAPSHOT_FLAGS)?;
     cluster.stop(2)?;
     cluster.wait_healthy()?;
     let first = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
@@ -117,9 +118,10 @@ async fn check_permissions_on_all_members(cluster: &Cluster) -> Result<Vec<Strin
             let read = kv.range(with_token(local, token.clone())).await;
             let written = kv.put(with_token(put("a/held"), token.clone())).await;
             let mut lease = LeaseClient::new(channel.clone());
-            let left = lease.lease_time_to_live(with_token(time_left(OWN, true), token.clone()));
+            let left =
+                lease.lease_time_to_live(with_token(ttl_request(OWN_LEASE, true), token.clone()));
             let left = left.await;
-            let requests = tokio_stream::iter([LeaseKeepAliveRequest { id: OWN }]);
+            let requests = tokio_stream::iter([LeaseKeepAliveRequest { id: OWN_LEASE }]);
             let renewed = async {
                 let replies = lease.lease_keep_alive(with_token(requests, token)).await?;
                 replies.into_inner().message().await.map(drop)
@@ -147,7 +149,7 @@ async fn check_jwt_invalidation() -> Result<()> {
     let key = |name: &str| keys.join(name).display().to_string();
     let (private, public) = (key("jwt-P-256.pem"), key("jwt-P-256.pub.pem"));
     let signing = format!("--auth-token=jwt,sign-method=ES256,priv-key={private},ttl=1h");
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&signing])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&signing])?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
     let (alice, root) = (token_of("alice", &channel).await?, token_of("root", &channel).await?);
@@ -172,7 +174,7 @@ async fn check_jwt_invalidation() -> Result<()> {
 
     // With only the public key, a member verifies tokens issued elsewhere but cannot issue any.
     let verifying = format!("--auth-token=jwt,sign-method=ES256,pub-key={public}");
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&verifying])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&verifying])?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
     let rejected = token_of("alice", &channel).await.expect_err("there is no key to sign with");
@@ -198,7 +200,7 @@ async fn check_jwt_interop() -> Result<()> {
         let flag =
             format!("--auth-token=jwt,sign-method={method},priv-key={private},pub-key={public}");
         let start = |kind| Cluster::start_with(kind, 1, &[&flag]);
-        let (etcd, coracle) = (start(Kind::Etcd)?, start(Kind::Coracle)?);
+        let (etcd, coracle) = (start(ServerKind::Etcd)?, start(ServerKind::Coracle)?);
         let etcd = Channel::from_shared(etcd.endpoint(0))?.connect().await.map(|c| (c, etcd))?;
         let coracle =
             Channel::from_shared(coracle.endpoint(0))?.connect().await.map(|c| (c, coracle))?;
@@ -221,12 +223,12 @@ const HASH: &str =
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn auth_05_a_password_can_be_sent_as_a_hash() {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         check_hashed_password(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));
     }
 }
 
-async fn check_hashed_password(kind: Kind) -> Result<()> {
+async fn check_hashed_password(kind: ServerKind) -> Result<()> {
     let cluster = Cluster::start_with(kind, 1, &FLAGS)?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
@@ -257,7 +259,7 @@ async fn auth_07_a_streamed_range_ends_when_permissions_change() {
 }
 
 async fn check_stream_permissions() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
     let (alice, root) = (token_of("alice", &channel).await?, token_of("root", &channel).await?);
@@ -309,19 +311,19 @@ const CERT_AUTH_CASES: [CertAuthCase; 8] = [
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn auth_11_gw_08_the_common_name_authenticates_except_at_the_gateway() {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         check_cert_auth(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));
     }
 }
 
-async fn check_cert_auth(kind: Kind) -> Result<()> {
+async fn check_cert_auth(kind: ServerKind) -> Result<()> {
     let pki = Pki::new()?;
     // etcd's gateway connects to its own server as a client, with this certificate.
     let flags = "--cert-file=$D/peer.pem --key-file=$D/peer.key --trusted-ca-file=$D/ca.pem \
                  --client-cert-auth --unsafe-no-fsync --log-level=error";
-    let server = Server::start(kind, "https", &pki.fill(flags))?;
+    let server = Server::start(kind, "https", &pki.expand(flags))?;
     let shown = |name: &str| {
-        pki.fill(&format!("--cacert=$D/ca.pem --cert=$D/{name}.pem --key=$D/{name}.key"))
+        pki.expand(&format!("--cacert=$D/ca.pem --cert=$D/{name}.pem --key=$D/{name}.key"))
     };
     let nameless = channel::connect(&server.address, &shown("nameless")).await?;
     prepare(&nameless).await?;
@@ -332,7 +334,7 @@ async fn check_cert_auth(kind: Kind) -> Result<()> {
             None => None,
         };
         // DIFF-U5: etcd 3.5.1 treats a caller without a name as a user without permissions.
-        let is_old_rule = kind == Kind::Etcd && expected == Some(USER_EMPTY);
+        let is_old_rule = kind == ServerKind::Etcd && expected == Some(USER_EMPTY);
         let expected = if is_old_rule { Some(DENIED) } else { expected };
         let put = KvClient::new(channel).put(with_token(put(key), token)).await;
         let got = put.as_ref().err().map(|status| (status.code(), status.message()));

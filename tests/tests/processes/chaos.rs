@@ -20,11 +20,11 @@ use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb::{MemberAddRequest, MemberListRequest, MemberRemoveRequest};
 use coracle_tests::chaos::{Load, LoadOptions, wait_for_leader};
 use coracle_tests::check::check;
-use coracle_tests::cluster::{Cluster, Kind, copy_folder};
-use coracle_tests::extent::is_long;
-use coracle_tests::extent::seed;
+use coracle_tests::cluster::{Cluster, ServerKind, copy_dir};
 use coracle_tests::grpc::ClusterClient;
-use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
+use coracle_tests::scale::is_long;
+use coracle_tests::scale::seed;
 use coracle_tests::wait::eventually;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -104,7 +104,7 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
         match action {
             0 => {
                 if !copy.exists() {
-                    copy_folder(&cluster.data_dir(index), &copy)?;
+                    copy_dir(&cluster.data_dir(index), &copy)?;
                 }
                 load.wait_for_operations(operations_per_round())?;
                 cluster.restart(index)?;
@@ -142,7 +142,7 @@ fn replace_member(cluster: &mut Cluster, load: &Load, index: usize) -> Result<()
     // Like etcd, Coracle rejects a membership change until the other members have been connected
     // for 5 s.
     eventually("the replacement", || Ok(load.block_on(remove_and_add_member(&endpoint, &url))))?;
-    cluster.start_anew(index)
+    cluster.restart_with_empty_data_dir(index)
 }
 
 /// Removes the member with peer URL `url`, if it is still in the cluster, and adds a new member
@@ -182,7 +182,7 @@ fn run_scenario_with(
     let rounds = if is_long() { 20 } else { rounds };
     println!("{name}: {rounds} rounds, seed {seed}");
     let kind = target()?;
-    let mut cluster = Cluster::start_with(kind, 3, &[&[DEFAULT_ELECTIONS], flags].concat())?;
+    let mut cluster = Cluster::start_with(kind, 3, &[&[DEFAULT_ELECTION_TIMEOUT], flags].concat())?;
     let load = Load::start(&cluster, LoadOptions::new(seed, kind))?;
     let mut random = StdRng::seed_from_u64(seed);
     let mut gaps = Vec::new();
@@ -219,10 +219,10 @@ fn operations_per_round() -> usize {
     if is_long() { 1_000 } else { 300 }
 }
 
-fn target() -> Result<Kind> {
+fn target() -> Result<ServerKind> {
     match env::var("CHAOS_TARGET").as_deref() {
-        Err(_) | Ok("coracle") => Ok(Kind::Coracle),
-        Ok("etcd") => Ok(Kind::Etcd),
+        Err(_) | Ok("coracle") => Ok(ServerKind::Coracle),
+        Ok("etcd") => Ok(ServerKind::Etcd),
         Ok(other) => bail!("CHAOS_TARGET is `etcd` or `coracle`, not `{other}`"),
     }
 }

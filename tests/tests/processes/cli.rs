@@ -7,8 +7,8 @@
 //! | `CORACLE_SEED=n` | the random command lines of this seed |
 
 use coracle_tests::cli::{compare, generate, matrix};
-use coracle_tests::extent::FIXED_SEED;
-use coracle_tests::extent::{is_long, number};
+use coracle_tests::scale::FIXED_SEED;
+use coracle_tests::scale::{is_long, number};
 
 const LINES: usize = 60;
 const LONG_LINES: usize = 3_000;

@@ -26,9 +26,9 @@ fn python_etcd3() -> Result<()> {
 /// Runs the package's own tests, which use the JSON gateway.
 #[test]
 #[ignore = "needs a client library"]
-fn python_etcd3gw_passes_its_own_tests() -> Result<()> {
+fn python_etcd3gw_run_test_suite() -> Result<()> {
     let cluster = start()?;
-    let passed = etcd3gw::passes_its_own_tests(&cluster.client_address(0));
+    let passed = etcd3gw::run_test_suite(&cluster.client_address(0));
     passed.with_context(|| cluster.log_tails())
 }
 

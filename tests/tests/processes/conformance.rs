@@ -13,12 +13,12 @@ use std::env;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::Kind;
+use coracle_tests::cluster::ServerKind;
 use coracle_tests::conformance::coverage::Coverage;
 use coracle_tests::conformance::operation::Operation;
 use coracle_tests::conformance::{run_scenario, run_sequence, scenarios};
-use coracle_tests::extent::FIXED_SEED;
-use coracle_tests::extent::{is_long, number, seed};
+use coracle_tests::scale::FIXED_SEED;
+use coracle_tests::scale::{is_long, number, seed};
 
 /// The number of operations in a sequence of the default run, and of the long run.
 const SHORT_OPERATIONS: usize = 600;
@@ -84,10 +84,10 @@ const HASHES_PER_MISMATCH: u64 = 10;
 /// The lowest percentage of operations that must succeed.
 const SUCCESS_PERCENT_MIN: u64 = 60;
 
-fn server_under_test() -> Kind {
+fn server_under_test() -> ServerKind {
     match env::var("CORACLE_SUBJECT").as_deref() {
-        Ok("etcd") => Kind::Etcd,
-        _ => Kind::Coracle,
+        Ok("etcd") => ServerKind::Etcd,
+        _ => ServerKind::Coracle,
     }
 }
 

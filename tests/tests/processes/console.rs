@@ -10,12 +10,12 @@ use coracle_api::console::*;
 use coracle_core::api::etcdserverpb::{CompactionRequest, LeaseGrantRequest, PutRequest};
 use coracle_core::trace::Change;
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::console::{Console, data};
 use coracle_tests::grpc::{KvClient, LeaseClient};
-use coracle_tests::running::free_port;
+use coracle_tests::subprocess::free_port;
 use coracle_tests::tls::pki::Pki;
-use coracle_tests::tls::server::{Server, refusal};
+use coracle_tests::tls::server::{Server, startup_error};
 use coracle_tests::tls::{channel, client};
 use coracle_tests::wait::eventually;
 use http::Method;
@@ -25,7 +25,7 @@ pub(crate) async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)>
     let address = format!("127.0.0.1:{}", free_port()?);
     let listen = format!("--listen-console-urls=http://{address}");
     let flags = [&[&listen, "--unsafe-no-fsync"], flags].concat();
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     Ok((cluster, Console::new(&address), channel))
 }
@@ -34,7 +34,7 @@ pub(crate) async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)>
 async fn list_keys(console: &Console, prefix: &[u8]) -> Result<Vec<String>> {
     let (mut request, mut names) = (ListKeys { prefix: prefix.into(), from: None }, Vec::new());
     loop {
-        let page = console.ask(&request).await?;
+        let page = console.call(&request).await?;
         names.extend(page.items.iter().map(|item| match item {
             KeyListItem::Folder { prefix, count } => format!("{} {count}", prefix.escape_ascii()),
             KeyListItem::Key(kv) => kv.key.escape_ascii().to_string(),
@@ -64,7 +64,7 @@ async fn keys_are_grouped_by_prefix_and_paginated() -> Result<()> {
     assert_eq!(list_keys(&console, b"a/").await?, ["a/", "a// 1"]);
     assert_eq!(list_keys(&console, b"\xff").await?, ["\\xff/ 1", "\\xff\\xff"]);
     assert_eq!(list_keys(&console, b"many/").await?, many);
-    assert_eq!(console.ask(&ListKeys::default()).await?.count, 239);
+    assert_eq!(console.call(&ListKeys::default()).await?.count, 239);
     Ok(())
 }
 
@@ -76,7 +76,7 @@ async fn history_and_changes_include_deletions_and_report_gaps() -> Result<()> {
     kv.delete_range(delete("a", "")).await?;
     kv.put(put("a")).await?;
     let history = async |before| {
-        let versions = console.ask(&GetHistory { key: data("a"), before }).await?.versions;
+        let versions = console.call(&GetHistory { key: data("a"), before }).await?.versions;
         anyhow::Ok(versions.iter().map(|it| (it.revision, it.is_deletion)).collect::<Vec<_>>())
     };
     assert_eq!(history(None).await?, [(4, false), (3, true), (2, false)]);
@@ -85,7 +85,7 @@ async fn history_and_changes_include_deletions_and_report_gaps() -> Result<()> {
         kv.put(put("b")).await?;
     }
     let changes = async |prefix, after| {
-        let changes = console.ask(&GetChanges { prefix: data(prefix), after }).await?;
+        let changes = console.call(&GetChanges { prefix: data(prefix), after }).await?;
         let revisions: Vec<_> = changes.events.iter().map(|it| it.kv.mod_revision).collect();
         anyhow::Ok((revisions, changes.has_gap))
     };
@@ -96,7 +96,7 @@ async fn history_and_changes_include_deletions_and_report_gaps() -> Result<()> {
     assert_eq!(changes("a", Some(1)).await?, (vec![], true));
     assert_eq!(changes("", Some(99)).await?, ((100..155).collect(), false));
     assert_eq!(history(None).await?, [(4, false)]);
-    let old = console.refusal(&GetKey { key: data("a"), revision: 2 }).await?;
+    let old = console.expect_error(&GetKey { key: data("a"), revision: 2 }).await?;
     assert_eq!(old, "etcdserver: mvcc: required revision has been compacted");
     Ok(())
 }
@@ -106,26 +106,26 @@ async fn an_edit_detects_conflicts_and_keeps_the_lease() -> Result<()> {
     let (_cluster, console, channel) = start(&["--console-write"]).await?;
     let mut kv = KvClient::new(channel.clone());
     LeaseClient::new(channel).lease_grant(LeaseGrantRequest { ttl: 600, id: 7 }).await?;
-    assert_eq!(console.ask(&edit("a", Some("1"), 0)).await?, EditResult::Done { revision: 2 });
+    assert_eq!(console.call(&edit("a", Some("1"), 0)).await?, EditResult::Done { revision: 2 });
     kv.put(PutRequest { lease: 7, ..put("a") }).await?;
-    let current = console.ask(&GetKey { key: data("a"), revision: 0 }).await?;
+    let current = console.call(&GetKey { key: data("a"), revision: 0 }).await?;
     for stale in [edit("a", Some("x"), 0), edit("a", Some("x"), 2), edit("a", None, 2)] {
-        assert_eq!(console.ask(&stale).await?, EditResult::Conflict(current.clone()));
+        assert_eq!(console.call(&stale).await?, EditResult::Conflict(current.clone()));
     }
-    assert_eq!(console.ask(&edit("a", Some("2"), 3)).await?, EditResult::Done { revision: 4 });
-    assert_eq!(console.ask(&ListLeases::default()).await?.leases[0].keys, [data("a")]);
+    assert_eq!(console.call(&edit("a", Some("2"), 3)).await?, EditResult::Done { revision: 4 });
+    assert_eq!(console.call(&ListLeases::default()).await?.leases[0].keys, [data("a")]);
     let without_value = br#"{"key":"YQ==","mod_revision":4}"#.to_vec();
     assert_eq!(console.send(Method::POST, "/console/edit", without_value).await?.status, 400);
-    assert_eq!(console.ask(&edit("a", None, 4)).await?, EditResult::Done { revision: 5 });
-    assert_eq!(console.ask(&edit("a", Some("3"), 4)).await?, EditResult::Conflict(None));
+    assert_eq!(console.call(&edit("a", None, 4)).await?, EditResult::Done { revision: 5 });
+    assert_eq!(console.call(&edit("a", Some("3"), 4)).await?, EditResult::Conflict(None));
     Ok(())
 }
 
 #[tokio::test]
 async fn other_origins_and_host_names_are_rejected_and_nothing_is_written() -> Result<()> {
     let (cluster, console, _) = start(&["--host-whitelist=ops.example,127.0.0.1"]).await?;
-    assert!(console.refusal(&edit("a", Some("1"), 0)).await?.contains("--console-write"));
-    assert!(console.refusal(&Fault::Crash(1)).await?.contains("no such route"));
+    assert!(console.expect_error(&edit("a", Some("1"), 0)).await?.contains("--console-write"));
+    assert!(console.expect_error(&Fault::Crash(1)).await?.contains("no such route"));
     let own = format!("http://{}", console.address);
     for (name, value, status) in [
         ("origin", &own[..], 200),
@@ -136,7 +136,7 @@ async fn other_origins_and_host_names_are_rejected_and_nothing_is_written() -> R
         ("host", "ops.example:80", 200),
         ("host", "localhost.rebound.example", 421),
     ] {
-        let asking = console.with(name, value);
+        let asking = console.with_header(name, value);
         let reply = asking.send(Method::POST, "/console/keys", b"{}".to_vec()).await?;
         assert_eq!(reply.status, status, "{name}: {value}");
         assert_eq!(reply.header("access-control-allow-origin"), "");
@@ -161,8 +161,8 @@ async fn a_user_learns_only_the_names_of_keys_that_it_may_read() -> Result<()> {
     }
     for (name, wanted) in [("mallory", ""), ("alice", "a"), ("root", "awz")] {
         let log_in = LogIn { name: name.to_owned(), password: "secret".to_owned() };
-        let user = console.clone().with_token(Some(console.ask(&log_in).await?.token));
-        let report = user.cluster_when(|_| true).await?.members.remove(0).report.unwrap();
+        let user = console.clone().with_token(Some(console.call(&log_in).await?.token));
+        let report = user.wait_for_cluster(|_| true).await?.members.remove(0).report.unwrap();
         let logged = report.tail.into_iter().filter_map(|entry| match entry.change {
             Change::Put { key, .. } => Some(Data(key)),
             _ => None,
@@ -171,16 +171,16 @@ async fn a_user_learns_only_the_names_of_keys_that_it_may_read() -> Result<()> {
         assert!(!report.slow_requests.is_empty());
         assert_eq!(report.slow_requests.iter().any(|it| it.client.is_some()), name == "root");
         keys.extend(report.slow_requests.into_iter().filter_map(|slow| slow.key));
-        let usage = user.ask(&GetUsage::default()).await?;
+        let usage = user.call(&GetUsage::default()).await?;
         keys.extend(usage.by_bytes.into_iter().chain(usage.by_writes).map(|it| it.prefix));
-        let changes = user.ask(&GetChanges { prefix: data(""), after: Some(0) }).await?;
+        let changes = user.call(&GetChanges { prefix: data(""), after: Some(0) }).await?;
         keys.extend(changes.events.into_iter().map(|event| event.kv.key));
         keys.extend(list_keys(&user, b"").await?.iter().map(|key| data(key)));
         keys.extend(list_keys(&user, b"z/").await?.iter().map(|key| data(key)));
         let initials: std::collections::BTreeSet<_> =
             keys.iter().flat_map(|it| it.first()).collect();
         assert_eq!(initials.into_iter().map(|it| char::from(*it)).collect::<String>(), wanted);
-        assert_eq!(usage.total.keys, user.ask(&ListKeys::default()).await?.count);
+        assert_eq!(usage.total.keys, user.call(&ListKeys::default()).await?.count);
     }
     Ok(())
 }
@@ -190,14 +190,14 @@ async fn the_console_requires_the_same_tls_and_certificates_as_the_api() -> Resu
     let (pki, address) = (Pki::new()?, format!("127.0.0.1:{}", free_port()?));
     let files = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
     let flags = format!("{files} --client-cert-auth --listen-console-urls=https://{address}");
-    let server = Server::start(Kind::Coracle, "https", &pki.fill(&flags))?;
+    let server = Server::start(ServerKind::Coracle, "https", &pki.expand(&flags))?;
     let of =
-        |name| pki.fill(&format!("--cacert=$D/ca.pem --cert=$D/{name}.pem --key=$D/{name}.key"));
+        |name| pki.expand(&format!("--cacert=$D/ca.pem --cert=$D/{name}.pem --key=$D/{name}.key"));
     auth_matrix::prepare(&channel::connect(&server.address, &of("root")).await?).await?;
     let post = |flags: &str, route, body| client::post(&address, flags, route, None, body);
-    assert!(post(&pki.fill("--cacert=$D/ca.pem"), "/console/session", "{}").is_err());
+    assert!(post(&pki.expand("--cacert=$D/ca.pem"), "/console/session", "{}").is_err());
     assert!(post(&of("stranger"), "/console/session", "{}").is_err());
-    assert!(Console::new(&address).ask(&GetSession {}).await.is_err());
+    assert!(Console::new(&address).call(&GetSession {}).await.is_err());
     for (name, status) in [("root", 200), ("alice", 403), ("nameless", 400)] {
         assert_eq!(post(&of(name), "/console/key", r#"{"key":"dw=="}"#)?.0, status, "{name}");
     }
@@ -211,28 +211,29 @@ async fn the_console_requires_the_same_tls_and_certificates_as_the_api() -> Resu
     let urls = ["--listen-client-urls", "--advertise-client-urls"];
     let urls = urls.map(|flag| format!("{flag}=https://{address}"));
     let plain = format!("--listen-console-urls=http://127.0.0.1:{}", free_port()?);
-    let log = refusal(Kind::Coracle, &[&urls[0], &urls[1], &plain])?;
+    let log = startup_error(ServerKind::Coracle, &[&urls[0], &urls[1], &plain])?;
     assert!(log.contains("clients need TLS at that address: use https"), "{log}");
     Ok(())
 }
 
 #[tokio::test]
 async fn one_console_shows_all_members_even_without_quorum() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
     let console = Console::add_to(&mut cluster, 0, &[])?;
     // A member that restarted as a follower does not sync its log until the next write.
     KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?)
         .put(put("a"))
         .await?;
     let synced = |member: &Member| member.report.as_ref().is_some_and(|it| it.disk.syncs > 0);
-    let shown = console.cluster_when(|it| it.members.iter().all(synced)).await?;
+    let shown = console.wait_for_cluster(|it| it.members.iter().all(synced)).await?;
     assert_eq!(shown.viewpoint, shown.members[0].id);
     cluster.kill(1)?;
     cluster.pause(2)?;
-    let is_alone = |it: &Member| it.report.as_ref().is_some_and(|report| report.leader.is_none());
-    let shown = console.cluster_when(|it| is_alone(&it.members[0])).await?;
+    let is_only_member =
+        |it: &Member| it.report.as_ref().is_some_and(|report| report.leader.is_none());
+    let shown = console.wait_for_cluster(|it| is_only_member(&it.members[0])).await?;
     assert!(shown.members[1..].iter().all(|it| it.error.is_some() && it.report.is_none()));
-    assert_eq!(console.ask(&ListKeys::default()).await?.count, 1);
+    assert_eq!(console.call(&ListKeys::default()).await?.count, 1);
     cluster.resume(2)
 }
 
@@ -254,7 +255,7 @@ async fn stalled_readers_hold_a_bounded_amount_of_memory() -> Result<()> {
     let held =
         readers.iter().position(|(_, is_rejected)| *is_rejected).context("none is refused")?;
     assert_eq!(held, 6);
-    console.cluster_when(|_| true).await?;
+    console.wait_for_cluster(|_| true).await?;
     drop(readers);
     eventually("room", || Ok(stall().is_ok_and(|(_, is_rejected)| !is_rejected)))
 }

@@ -18,9 +18,9 @@ async fn create_keys(
 ) -> Result<i64> {
     let edit = |key: String| Edit { key: data(&key), value: Some(data(value)), mod_revision: 0 };
     for edits in keys.map(edit).collect::<Vec<_>>().chunks(128) {
-        assert_eq!(console.ask(&EditKeys { edits: edits.to_vec() }).await?, []);
+        assert_eq!(console.call(&EditKeys { edits: edits.to_vec() }).await?, []);
     }
-    Ok(console.ask(&GetPastChanges::default()).await?.revision)
+    Ok(console.call(&GetPastChanges::default()).await?.revision)
 }
 
 fn summarize(changes: &[PastChange]) -> Vec<String> {
@@ -34,18 +34,18 @@ async fn paginated_export_and_undo_return_each_key_once() -> Result<()> {
     let (_cluster, console, channel) = start(&["--console-write", "--max-txn-ops=50"]).await?;
     let names = (0..1_200).map(|number| format!("k/{number:04}"));
     let revision = create_keys(&console, names.clone(), &"v".repeat(1_000)).await?;
-    let first = console.ask(&Export::default()).await?;
+    let first = console.call(&Export::default()).await?;
     KvClient::new(channel).delete_range(delete("k/0900", "k/1100")).await?;
-    let second = console.ask(&Export { revision, from: first.next, prefix: data("") }).await?;
+    let second = console.call(&Export { revision, from: first.next, prefix: data("") }).await?;
     let keys = first.kvs.into_iter().chain(second.kvs).map(|kv| kv.key);
     assert!(keys.eq(names.map(|name| data(&name))) && second.next.is_none());
-    let found = console.ask(&Search { text: data("K/109"), revision, ..<_>::default() }).await?;
+    let found = console.call(&Search { text: data("K/109"), revision, ..<_>::default() }).await?;
     assert_eq!(found.kvs.iter().map(|kv| kv.value.len()).collect::<Vec<_>>(), [0; 10]);
 
     create_keys(&console, (0..150).map(|number| format!("k/0001/{number}")), "").await?;
     let (mut from, mut actions) = (Some(data("")), Vec::new());
     while from.is_some() {
-        let page = console.ask(&PlanUndo { revision, from, ..<_>::default() }).await?;
+        let page = console.call(&PlanUndo { revision, from, ..<_>::default() }).await?;
         actions.extend(page.steps.into_iter().map(|step| step.action));
         from = page.next;
     }
@@ -69,17 +69,17 @@ async fn deleted_prefixes_are_found_among_many_other_deletions() -> Result<()> {
         let calls = keys.iter().map(|key| async { kv.clone().delete_range(delete(key, "")).await });
         try_join_all(calls).await?;
     }
-    let found = console.ask(&GetDeletions::default()).await?.changes;
+    let found = console.call(&GetDeletions::default()).await?.changes;
     assert_eq!(summarize(&found), ["/team/ +0 -3", "/shop/ +0 -5"]);
     assert_eq!([found[0].revision, found[1].revision], [before + 2, before + 1]);
 
     let around =
         GetPastChanges { revision: Some(before + 2), earlier: 2, later: 1, ..<_>::default() };
     let expected = ["/team/0/name +0 -1", "/team/2/name +0 -1", "/shop/item +0 -5"];
-    assert_eq!(summarize(&console.ask(&around).await?.changes), expected);
+    assert_eq!(summarize(&console.call(&around).await?.changes), expected);
     kv.compact(CompactionRequest { revision: before + 1, physical: false }).await?;
-    assert_eq!(summarize(&console.ask(&around).await?.changes), expected[..2]);
-    assert_eq!(console.ask(&GetDeletions::default()).await?.changes, found[..1]);
+    assert_eq!(summarize(&console.call(&around).await?.changes), expected[..2]);
+    assert_eq!(console.call(&GetDeletions::default()).await?.changes, found[..1]);
     Ok(())
 }
 
@@ -92,30 +92,30 @@ async fn a_restricted_user_gets_no_name_and_no_count_of_other_keys() -> Result<(
     let revision = written.into_inner().header.unwrap_or_default().revision;
     kv.delete_range(with_token(delete("a", "zz"), root)).await?;
     let login = LogIn { name: "alice".into(), password: "secret".into() };
-    let alice = console.with("authorization", &console.ask(&login).await?.token);
+    let alice = console.with_header("authorization", &console.call(&login).await?.token);
 
     let own = ["a/held", "a/own"].map(data);
     for page in [
-        alice.ask(&Search { revision, ..<_>::default() }).await?,
-        alice.ask(&Export { revision, ..<_>::default() }).await?,
+        alice.call(&Search { revision, ..<_>::default() }).await?,
+        alice.call(&Export { revision, ..<_>::default() }).await?,
     ] {
         assert!(page.kvs.iter().map(|kv| &kv.key).eq(&own) && page.next.is_none(), "{page:?}");
     }
-    let plan = alice.ask(&PlanUndo { revision, ..<_>::default() }).await?;
+    let plan = alice.call(&PlanUndo { revision, ..<_>::default() }).await?;
     assert!(plan.steps.iter().map(|step| &step.key).eq(&own), "{plan:?}");
-    let past = alice.ask(&GetPastChanges { earlier: 100, ..<_>::default() }).await?.changes;
+    let past = alice.call(&GetPastChanges { earlier: 100, ..<_>::default() }).await?.changes;
     assert_eq!(summarize(&past), ["a/ +0 -2", "a/own +1 -0", "a/held +1 -0"]);
     assert_eq!(past[0].keys, own);
-    assert_eq!(summarize(&alice.ask(&GetDeletions::default()).await?.changes), ["a/ +0 -2"]);
+    assert_eq!(summarize(&alice.call(&GetDeletions::default()).await?.changes), ["a/ +0 -2"]);
     assert_eq!(
-        alice.ask(&ListAccounts::default()).await?.users,
+        alice.call(&ListAccounts::default()).await?.users,
         [("alice".into(), vec!["a".into()])]
     );
 
     for rejection in [
-        alice.refusal(&EditKeys::default()).await?,
-        alice.refusal(&Undo::default()).await?,
-        alice.refusal(&AdminRequest::GrantLease { ttl: 60 }).await?,
+        alice.expect_error(&EditKeys::default()).await?,
+        alice.expect_error(&Undo::default()).await?,
+        alice.expect_error(&AdminRequest::GrantLease { ttl: 60 }).await?,
     ] {
         assert!(rejection.contains("--console-write"), "{rejection}");
     }
@@ -132,12 +132,12 @@ async fn an_undo_reports_the_keys_that_the_user_may_not_write() -> Result<()> {
          --prefix; role grant-permission half readwrite a2; auth enable",
     )?;
     let login = LogIn { name: "ann".into(), password: "a".into() };
-    let ann = console.with("authorization", &console.ask(&login).await?.token);
-    let plan = ann.ask(&PlanUndo { revision: 3, ..<_>::default() }).await?;
+    let ann = console.with_header("authorization", &console.call(&login).await?.token);
+    let plan = ann.call(&PlanUndo { revision: 3, ..<_>::default() }).await?;
     let actions = plan.steps.iter().map(|step| step.action);
     assert!(actions.eq([UndoAction::Skip, UndoAction::Create]), "{plan:?}");
     let both = Undo { revision: 3, keys: vec![(data("a1"), 0), (data("a2"), 0)] };
-    assert_eq!(ann.ask(&both).await?, [data("a1")]);
+    assert_eq!(ann.call(&both).await?, [data("a1")]);
     assert_eq!(crate::backup::ctl(&cluster, "--user=ann:a get --prefix a")?, "a2\nv\n");
     Ok(())
 }

@@ -9,10 +9,10 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
-use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
@@ -138,7 +138,7 @@ fn put(program: Program, cluster: &Cluster, key: &str, value: &str) -> Result<()
 
 fn with_both_programs(test: impl Fn(Program, &Cluster) -> Result<()>) {
     for program in BOTH_PROGRAMS {
-        let cluster = Cluster::start(Kind::Coracle, 1).expect("a cluster starts");
+        let cluster = Cluster::start(ServerKind::Coracle, 1).expect("a cluster starts");
         if let Err(error) = test(program, &cluster) {
             panic!("{program:?}: {error:#}");
         }
@@ -252,14 +252,14 @@ fn ctl_06_a_watch_runs_a_program_for_each_event() {
 #[ignore = "needs etcd"]
 fn ctl_06_a_watch_resumes_after_its_member_restarts() {
     for program in BOTH_PROGRAMS {
-        for kind in [Kind::Etcd, Kind::Coracle] {
+        for kind in [ServerKind::Etcd, ServerKind::Coracle] {
             let watched = check_watch_resumes(program, kind);
             watched.unwrap_or_else(|error| panic!("{program:?} at {kind:?}: {error:#}"));
         }
     }
 }
 
-fn check_watch_resumes(program: Program, kind: Kind) -> Result<()> {
+fn check_watch_resumes(program: Program, kind: ServerKind) -> Result<()> {
     let mut cluster = Cluster::start(kind, 1)?;
     let mut watch = program.start(&cluster, &["watch", "w", "--rev=1"])?;
     for value in ["before", "after"] {
@@ -290,7 +290,7 @@ fn ctl_06_watch_and_keep_alive_fail_over_to_another_member() {
 
 #[test]
 fn ctl_06_streams_skip_a_learner_while_the_voter_is_down() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut add = Program::Coracle.command(&cluster)?;
     let learner = cluster.join(|url| {
         let added = add.args(["member", "add", "n2", "--learner", "--peer-urls", url]).output()?;
@@ -389,7 +389,7 @@ fn member_serving_watch(cluster: &Cluster) -> Result<usize> {
 /// Makes the member that serves the watch the leader, kills it, and checks that the watch and a
 /// keep-alive fail over.
 fn check_stream_failover(program: Program) -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
     let granted = text(&program.run(&cluster, &["lease", "grant", "15"])?.stdout);
     let lease = granted.split(' ').nth(1).context("a lease")?.to_owned();
     let mut keep_alive = program.start(&cluster, &["lease", "keep-alive", &lease])?;
@@ -423,8 +423,8 @@ fn check_stream_failover(program: Program) -> Result<()> {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_06_a_member_without_a_leader_cancels_a_watch() {
-    let mut cluster =
-        Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS]).expect("a cluster starts");
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])
+        .expect("a cluster starts");
     for other in [1, 2] {
         cluster.kill(other).expect("it is killed");
     }
@@ -441,7 +441,7 @@ fn ctl_06_a_member_without_a_leader_cancels_a_watch() {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_01_a_paused_member_is_skipped() {
-    let cluster = Cluster::start(Kind::Coracle, 3).expect("a cluster starts");
+    let cluster = Cluster::start(ServerKind::Coracle, 3).expect("a cluster starts");
     cluster.pause(0).expect("it is paused");
     for program in BOTH_PROGRAMS {
         put(program, &cluster, "a", "1").unwrap_or_else(|error| panic!("{program:?}: {error:#}"));
@@ -454,7 +454,7 @@ fn ctl_01_a_paused_member_is_skipped() {
 #[ignore = "needs etcd's tools"]
 fn ctl_10_a_mirror_receives_the_keys_and_their_changes() {
     with_both_programs(|program, cluster| {
-        let target = Cluster::start(Kind::Coracle, 1)?;
+        let target = Cluster::start(ServerKind::Coracle, 1)?;
         for n in 0..5 {
             program.run(cluster, &["put", &format!("m/{n}"), &format!("v{n}")])?;
         }
@@ -477,7 +477,7 @@ fn ctl_10_a_mirror_receives_the_keys_and_their_changes() {
 
 #[test]
 fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
-    let cluster = Cluster::start(Kind::Coracle, 1).expect("a cluster starts");
+    let cluster = Cluster::start(ServerKind::Coracle, 1).expect("a cluster starts");
     let run = |arguments: &[&str]| {
         let words = [&["downgrade"], arguments].concat();
         let ended = Program::Coracle.run(&cluster, &words).expect("it runs");
@@ -508,7 +508,7 @@ fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
 fn auth_03_a_signed_token_replaces_a_password() {
     let key = std::path::absolute("data/keys/jwt-P-521.pem").expect("a current folder");
     let flag = format!("--auth-token=jwt,sign-method=ES512,priv-key={}", key.display());
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag]);
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&flag]);
     let cluster = cluster.expect("a cluster starts");
     let run = |words: &str| {
         let words: Vec<_> = words.split_whitespace().collect();
@@ -558,7 +558,7 @@ fn ctl_01_the_client_or_the_server_rejects_requests_above_its_own_limit() {
 
 #[test]
 fn ctl_11_shells_accept_their_completion_scripts() {
-    let cluster = Cluster::start(Kind::Coracle, 1).expect("a cluster starts");
+    let cluster = Cluster::start(ServerKind::Coracle, 1).expect("a cluster starts");
     for shell in ["bash", "zsh", "fish", "powershell"] {
         let made = Program::Coracle.run(&cluster, &["completion", shell]).expect("it runs");
         assert!(made.status.success() && made.stdout.len() > 1_000, "{shell}");
@@ -578,7 +578,7 @@ fn ctl_11_shells_accept_their_completion_scripts() {
 #[ignore = "needs etcd's tools"]
 fn auth_03_an_expired_token_is_replaced() -> Result<()> {
     let flags = ["--auth-token-ttl=5"];
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
         let words: Vec<_> = line.split(' ').collect();
         let output = Program::Coracle.run(&cluster, &words)?;
@@ -620,7 +620,7 @@ fn ensure_clean(cluster: &Cluster) -> Result<()> {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_08_ctl_09_a_check_requires_an_empty_prefix_and_a_known_load() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     for check in ["perf", "datascale"] {
         let key = format!("/etcdctl-check-{check}/left");
         ensure!(Program::Etcdctl.run(&cluster, &["put", &key, "x"])?.status.success());
@@ -652,7 +652,8 @@ mod long {
         let runs = thread::scope(|scope| {
             let runs = BOTH_PROGRAMS.map(|program| {
                 scope.spawn(move || -> Result<Output> {
-                    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
+                    let cluster =
+                        Cluster::start_with(ServerKind::Coracle, 1, &["--unsafe-no-fsync"])?;
                     let output = program.run(&cluster, &["check", "perf", "--auto-compact"])?;
                     ensure_clean(&cluster)?;
                     Ok(output)
@@ -694,7 +695,7 @@ mod long {
     #[ignore = "needs --long and etcd's tools"]
     fn ctl_09_check_datascale_measures_the_memory_of_10000_keys() -> Result<()> {
         for program in BOTH_PROGRAMS {
-            let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
+            let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--unsafe-no-fsync"])?;
             let output = program.run(&cluster, &["check", "datascale", "--auto-defrag"])?;
             let verdict = check_results(&output)?;
             ensure!(
@@ -715,12 +716,13 @@ mod long {
 #[test]
 #[ignore = "needs etcd"]
 fn coracle_ctl_explains_a_tls_connection_to_a_plaintext_port() -> Result<()> {
-    for kind in [Kind::Coracle, Kind::Etcd] {
+    for kind in [ServerKind::Coracle, ServerKind::Etcd] {
         let cluster = Cluster::start(kind, 1)?;
         let address = cluster.client_address(0);
         let mut command = commands::coracle_ctl()?;
         command.arg(format!("--endpoints=https://{address}")).args(["watch", "a"]);
-        let mut watch = coracle_tests::running::Running(command.stderr(Stdio::piped()).spawn()?);
+        let mut watch =
+            coracle_tests::subprocess::ChildGuard(command.stderr(Stdio::piped()).spawn()?);
         let stderr = BufReader::new(watch.0.stderr.take().context("its output is a pipe")?);
         let expected = format!(
             "cannot connect to https://{address}: the server does not use TLS; use http://{address}"

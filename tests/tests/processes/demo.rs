@@ -9,12 +9,12 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use coracle_api::console::*;
-use coracle_tests::cluster::{Kind, http_get};
+use coracle_tests::cluster::{ServerKind, http_get};
 use coracle_tests::console::{Console, data};
 use coracle_tests::http::HttpClient;
-use coracle_tests::member::{self, LONG_ELECTIONS};
+use coracle_tests::member::{self, LONG_ELECTION_TIMEOUT};
 use coracle_tests::programs;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -26,7 +26,7 @@ use tempfile::TempDir;
 /// The returned file lock serializes the tests. Otherwise one test could release the ports just
 /// before another starts its demo.
 fn reserve_default_ports() -> Result<([Option<UdpSocket>; 2], File)> {
-    let lock_file = File::create(programs::scratch()?.join("demo.lock"))?;
+    let lock_file = File::create(programs::scratch_dir()?.join("demo.lock"))?;
     lock_file.lock()?;
     Ok(([2379, 8080].map(|port| UdpSocket::bind(("127.0.0.1", port)).ok()), lock_file))
 }
@@ -40,11 +40,11 @@ fn command(dir: &Path, arguments: &[&str]) -> Result<Command> {
 }
 
 /// Starts `command`, and returns its output once the output contains `last`.
-fn start(mut command: Command, dir: &Path, last: &str) -> Result<(Running, String)> {
+fn start(mut command: Command, dir: &Path, last: &str) -> Result<(ChildGuard, String)> {
     let _ports = reserve_default_ports()?;
     let (path, mut output) = (dir.join("output"), String::new());
     let file = File::create(&path)?;
-    let running = Running(command.stdout(file.try_clone()?).stderr(file).spawn()?);
+    let running = ChildGuard(command.stdout(file.try_clone()?).stderr(file).spawn()?);
     let started = eventually(last, || {
         output = fs::read_to_string(&path).unwrap_or_default();
         Ok(output.contains(last) && output.ends_with('\n'))
@@ -53,7 +53,7 @@ fn start(mut command: Command, dir: &Path, last: &str) -> Result<(Running, Strin
 }
 
 struct Demo {
-    running: Running,
+    running: ChildGuard,
     console: Console,
 }
 
@@ -67,16 +67,16 @@ impl Demo {
         }
         let mut command = command(dir, arguments)?;
         command.env("CORACLE_PAGE_DIR", page);
-        command.args(["--", LONG_ELECTIONS, "--strict-reconfig-check=false"]);
+        command.args(["--", LONG_ELECTION_TIMEOUT, "--strict-reconfig-check=false"]);
         let (running, output) = start(command, dir, "console: ")?;
         let url = output.lines().find_map(|line| line.strip_prefix("console: http://"));
         let (address, token) =
             url.and_then(|url| url.split_once("/?console#token=")).context("URL")?;
-        Ok(Demo { running, console: Console::new(address).with(DEMO_TOKEN, token) })
+        Ok(Demo { running, console: Console::new(address).with_header(DEMO_TOKEN, token) })
     }
 
     async fn process_ids(&self) -> Result<Vec<u32>> {
-        let members = self.console.cluster_when(|_| true).await?.members;
+        let members = self.console.wait_for_cluster(|_| true).await?.members;
         let id = |member: Member| match member.process? {
             ProcessState::Running(id) | ProcessState::Paused(id) => Some(id),
             _ => None,
@@ -93,11 +93,11 @@ impl Demo {
                 |it: &&u8| members.iter().all(|one| follows(one, Some(Some(member(it).id))));
             members.iter().find(leads).copied()
         };
-        find(&self.console.cluster_when(|it| find(it).is_some()).await?).context("no leader")
+        find(&self.console.wait_for_cluster(|it| find(it).is_some()).await?).context("no leader")
     }
 
     fn console_via(&self, member: u8) -> Console {
-        self.console.with(DEMO_MEMBER, &member.to_string())
+        self.console.with_header(DEMO_MEMBER, &member.to_string())
     }
 
     fn stop_with(mut self, signal: Signal) -> Result<bool> {
@@ -123,40 +123,40 @@ async fn faults_need_the_token_and_reach_real_processes_and_links() -> Result<()
     let (console, processes) = (&demo.console, demo.process_ids().await?);
     assert!(!console.address.ends_with(":8080"));
     assert_eq!(http_get(&console.address, "/")?, "index.html");
-    for unauthorized in [Console::new(&console.address), console.with(DEMO_TOKEN, "0")] {
-        assert!(unauthorized.refusal(&Fault::Crash(1)).await?.contains("token"));
-        assert!(unauthorized.refusal(&ListKeys::default()).await?.contains("token"));
+    for unauthorized in [Console::new(&console.address), console.with_header(DEMO_TOKEN, "0")] {
+        assert!(unauthorized.expect_error(&Fault::Crash(1)).await?.contains("token"));
+        assert!(unauthorized.expect_error(&ListKeys::default()).await?.contains("token"));
     }
     for invalid in [Fault::Crash(0), Fault::Isolate(4), Fault::Cut(1, 1), Fault::Slow(1, 2, 99_999)]
     {
-        console.refusal(&invalid).await?;
+        console.expect_error(&invalid).await?;
     }
 
     let first = demo.wait_for_leader(&[1, 2, 3]).await?;
     let others: Vec<u8> = (1..=3).filter(|number| *number != first).collect();
-    console.ask(&Fault::Isolate(first)).await?;
+    console.call(&Fault::Isolate(first)).await?;
     let second = demo.wait_for_leader(&others).await?;
-    demo.console_via(second).ask(&create_edit("majority")).await?;
-    demo.console_via(first).refusal(&create_edit("minority")).await?;
-    assert_eq!(demo.console_via(first).ask(&ListKeys::default()).await?.count, 0);
+    demo.console_via(second).call(&create_edit("majority")).await?;
+    demo.console_via(first).expect_error(&create_edit("minority")).await?;
+    assert_eq!(demo.console_via(first).call(&ListKeys::default()).await?.count, 0);
 
-    console.ask(&Fault::Crash(second)).await?;
+    console.call(&Fault::Crash(second)).await?;
     assert!(!is_running(processes[usize::from(second) - 1]));
-    console.ask(&Fault::Pause(first)).await?;
-    console.ask(&Fault::Heal).await?;
+    console.call(&Fault::Pause(first)).await?;
+    console.call(&Fault::Heal).await?;
     let leader = demo.wait_for_leader(&[1, 2, 3]).await?;
     let follower = leader % 3 + 1;
-    console.ask(&Fault::Slow(leader, follower, MAX_DELAY_MS)).await?;
+    console.call(&Fault::Slow(leader, follower, MAX_DELAY_MS)).await?;
     let written = Instant::now();
-    demo.console_via(leader).ask(&create_edit("later")).await?;
+    demo.console_via(leader).call(&create_edit("later")).await?;
     let later = GetKey { key: data("later"), revision: 0 };
-    let found = demo.console_via(follower).ask(&later).await?;
+    let found = demo.console_via(follower).call(&later).await?;
     assert!(found.is_none() || written.elapsed().as_millis() >= MAX_DELAY_MS.into());
-    console.ask(&Fault::Mend(follower, leader)).await?;
+    console.call(&Fault::Mend(follower, leader)).await?;
     let has_both = |member: &Member| member.report.as_ref().is_some_and(|it| it.keys >= 2);
-    assert!(console.cluster_when(|it| it.members.iter().all(has_both)).await?.links.is_empty());
+    assert!(console.wait_for_cluster(|it| it.members.iter().all(has_both)).await?.links.is_empty());
 
-    console.ask(&Fault::Pause(1)).await?;
+    console.call(&Fault::Pause(1)).await?;
     let processes = demo.process_ids().await?;
     assert!(demo.stop_with(Signal::INT)?);
     assert!(processes.len() == 3 && !processes.into_iter().any(is_running));
@@ -170,18 +170,18 @@ async fn faults_need_the_token_and_reach_real_processes_and_links() -> Result<()
 async fn data_persists_and_no_member_outlives_a_killed_demo() -> Result<()> {
     let (dir, kept) = (TempDir::new()?, ["--data-dir", "kept", "--fresh"]);
     let demo = Demo::start(dir.path(), &kept[..2])?;
-    demo.console.ask(&create_edit("a")).await?;
+    demo.console.call(&create_edit("a")).await?;
     let second = command(dir.path(), &kept)?.output()?;
     assert!(failure_stderr(&second).contains("another demo is using kept"), "{second:?}");
-    demo.console.ask(&Fault::Pause(2)).await?;
+    demo.console.call(&Fault::Pause(2)).await?;
     let processes = demo.process_ids().await?;
     demo.stop_with(Signal::KILL)?;
     eventually("the end of the members", || Ok(!processes.iter().copied().any(is_running)))?;
 
     for (arguments, keys) in [(&kept[..2], 1), (&kept[..], 0)] {
         let demo = Demo::start(dir.path(), arguments)?;
-        assert_eq!(demo.console.ask(&ListKeys::default()).await?.count, keys);
-        demo.console.ask(&Fault::Pause(2)).await?;
+        assert_eq!(demo.console.call(&ListKeys::default()).await?.count, keys);
+        demo.console.call(&Fault::Pause(2)).await?;
         let processes = demo.process_ids().await?;
         assert!(demo.stop_with(Signal::TERM)? && !processes.into_iter().any(is_running));
     }
@@ -193,17 +193,18 @@ async fn a_removed_member_keeps_its_number_and_an_added_one_is_shown() -> Result
     let dir = TempDir::new()?;
     let demo = Demo::start(dir.path(), &[])?;
     let leader = usize::from(demo.wait_for_leader(&[1, 2, 3]).await?) - 1;
-    let (members, removed) = (demo.console.cluster_when(|_| true).await?.members, (leader + 1) % 3);
+    let (members, removed) =
+        (demo.console.wait_for_cluster(|_| true).await?.members, (leader + 1) % 3);
     let request = format!(r#"{{"ID": "{}"}}"#, members[removed].id);
     let mut client = HttpClient::new(members[leader].client_urls[0].trim_start_matches("http://"));
     let reply = client.post("/v3/cluster/member/remove", &request).await?;
     assert!(reply.status.is_success(), "{}", reply.text());
     let is_removed = |it: &Cluster| it.members[removed].process == Some(ProcessState::Removed);
-    let members = demo.console.cluster_when(is_removed).await?.members;
+    let members = demo.console.wait_for_cluster(is_removed).await?.members;
     assert_eq!((members.len(), members.iter().filter(|it| it.is_voter()).count()), (3, 2));
 
     let flags = ["--initial-cluster-state=existing"];
-    let mut added = member::Member::new(Kind::Coracle, dir.path(), "added", &flags)?;
+    let mut added = member::Member::new(ServerKind::Coracle, dir.path(), "added", &flags)?;
     let peer = &added.peer_url;
     let request = format!(r#"{{"peerURLs": ["{peer}"], "isLearner": true}}"#);
     let reply = client.post("/v3/cluster/member/add", &request).await?;
@@ -212,7 +213,9 @@ async fn a_removed_member_keeps_its_number_and_an_added_one_is_shown() -> Result
     let initial: String = voters.map(|it| format!("{}={},", it.name, it.peer_urls[0])).collect();
     added.flags.push(format!("--initial-cluster={initial}added={peer}"));
     added.start()?;
-    demo.console.cluster_when(|it| it.members.get(3).is_some_and(|it| it.report.is_some())).await?;
+    demo.console
+        .wait_for_cluster(|it| it.members.get(3).is_some_and(|it| it.report.is_some()))
+        .await?;
     Ok(())
 }
 
@@ -228,7 +231,7 @@ async fn coracle_fault_supports_only_member_faults() -> Result<()> {
     let printed = output.lines().find_map(|line| line.split_once(" fault ")).context("no hint")?.1;
     let isolated = fault(&Vec::from_iter(printed.split(' ').chain(["--no-wait"])))?;
     assert!(isolated.stdout.starts_with(b"isolated member-"), "{isolated:?}");
-    assert_eq!(demo.console.cluster_when(|_| true).await?.links.len(), 2);
+    assert_eq!(demo.console.wait_for_cluster(|_| true).await?.links.len(), 2);
     assert!(fault(&["--url", url, "heal"])?.status.success());
     assert!(fault(&["--url", url, "crash", "follower"])?.status.success());
     assert_eq!(demo.process_ids().await?.len(), 2);

@@ -7,11 +7,11 @@ use std::process::{Command, Output, Stdio};
 use std::thread;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::member::Member;
 use coracle_tests::programs::{self, EtcdctlRelease};
-use coracle_tests::running::{Running, free_port};
+use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
 use coracle_tests::wait::eventually;
@@ -28,13 +28,13 @@ fn register_cluster_size(service: &Cluster, token: &str, size: usize) -> Result<
 
 /// Starts a member that must discover its cluster.
 fn start_new_member(dir: &Path, name: &str, flags: &[String]) -> Result<Member> {
-    let mut member = Member::new(Kind::Coracle, dir, name, &[])?;
+    let mut member = Member::new(ServerKind::Coracle, dir, name, &[])?;
     member.flags = flags.to_vec();
     member.start()?;
     Ok(member)
 }
 
-fn check_discovery_through(kind: Kind) -> Result<()> {
+fn check_discovery_through(kind: ServerKind) -> Result<()> {
     let service = Cluster::start(kind, 1)?;
     let dir = tempfile::tempdir()?;
     register_cluster_size(&service, "token", 3)?;
@@ -66,13 +66,13 @@ fn check_discovery_through(kind: Kind) -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn cl_boot_members_find_each_other_through_etcd() -> Result<()> {
-    check_discovery_through(Kind::Etcd)
+    check_discovery_through(ServerKind::Etcd)
 }
 
 #[test]
 #[ignore = "needs etcd's tools"]
 fn cl_boot_members_find_each_other_through_coracle() -> Result<()> {
-    check_discovery_through(Kind::Coracle)
+    check_discovery_through(ServerKind::Coracle)
 }
 
 /// Starts a mock DNS server that returns SRV records for `localhost` with `ports`. `secure` selects
@@ -133,10 +133,10 @@ fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Res
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                  --trusted-ca-file=$D/ca.pem";
-    let service = Server::start(Kind::Etcd, "https", &pki.fill(flags))?;
+    let service = Server::start(ServerKind::Etcd, "https", &pki.expand(flags))?;
     let endpoint = format!("https://{}", service.address);
     let etcdctl = |words: &str| -> Result<()> {
-        let tls = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
+        let tls = pki.expand("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
         let ran = commands::etcdctl(EtcdctlRelease::V35)?
             .args(["--endpoints", &endpoint])
             .args(tls.split_whitespace())
@@ -155,7 +155,7 @@ fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Res
         let text = "--discovery-token=token --discovery-cacert=$D/ca.pem \
                     --discovery-cert=$D/client.pem --discovery-key=$D/client.key";
         let mut flags = vec![format!("--discovery-endpoints={endpoint}")];
-        let text = format!("{} {credentials}", pki.fill(text));
+        let text = format!("{} {credentials}", pki.expand(text));
         flags.extend(text.split_whitespace().map(str::to_owned));
         flags
     };
@@ -195,7 +195,7 @@ fn port_of(address: &str) -> Result<u16> {
 
 #[test]
 fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let plain = serve_dns(&[port_of(&cluster.client_address(0))?], false)?;
     let put = decode_output(&coracle("ctl --discovery-srv=example.com put a 1", &plain)?);
     assert_eq!((put.0, put.1.as_str()), (Some(0), "OK\n"), "{}", put.2);
@@ -204,15 +204,15 @@ fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
     ensure!(put.0 == Some(2) && put.2.contains("ignoring discovered insecure endpoint"), "{put:?}");
 
     let pki = Pki::new()?;
-    let flags = pki.fill("--cert-file=$D/server.pem --key-file=$D/server.key");
-    let server = Server::start(Kind::Coracle, "https", &flags)?;
+    let flags = pki.expand("--cert-file=$D/server.pem --key-file=$D/server.key");
+    let server = Server::start(ServerKind::Coracle, "https", &flags)?;
     let secure = serve_dns(&[port_of(&server.address)?], true)?;
     let words = "ctl -d localhost --insecure-discovery=false --cacert=$D/ca.pem put a 1";
-    let put = decode_output(&coracle(&pki.fill(words), &secure)?);
+    let put = decode_output(&coracle(&pki.expand(words), &secure)?);
     assert_eq!((put.0, put.1.as_str()), (Some(0), "OK\n"), "{}", put.2);
     // The certificate must be valid for the domain.
     let words = words.replace("localhost", "example.com --dial-timeout=1s --command-timeout=1s");
-    let put = decode_output(&coracle(&pki.fill(&words), &secure)?);
+    let put = decode_output(&coracle(&pki.expand(&words), &secure)?);
     ensure!(put.0 != Some(0), "{put:?}");
     Ok(())
 }
@@ -220,22 +220,22 @@ fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
 #[test]
 fn the_gateway_finds_members_by_dns_and_checks_their_certificates() -> Result<()> {
     let pki = Pki::new()?;
-    let flags = pki.fill("--cert-file=$D/server.pem --key-file=$D/server.key");
-    let server = Server::start(Kind::Coracle, "https", &flags)?;
+    let flags = pki.expand("--cert-file=$D/server.pem --key-file=$D/server.key");
+    let server = Server::start(ServerKind::Coracle, "https", &flags)?;
     let nameserver = serve_dns(&[port_of(&server.address)?], true)?;
     let port = free_port()?;
     let start = format!("gateway start --listen-addr=127.0.0.1:{port} --discovery-srv=localhost");
     let rejected =
-        coracle(&pki.fill(&format!("{start} --trusted-ca-file=$D/other-ca.pem")), &nameserver)?;
+        coracle(&pki.expand(&format!("{start} --trusted-ca-file=$D/other-ca.pem")), &nameserver)?;
     let (code, _, log) = decode_output(&rejected);
     ensure!(code == Some(1) && log.contains("signed by unknown authority"), "{code:?} {log}");
     let mut command = Command::new(programs::coracle()?);
     command.args(start.split_whitespace()).env("CORACLE_NAMESERVER", &nameserver);
-    let child = command.arg(pki.fill("--trusted-ca-file=$D/ca.pem")).stderr(Stdio::null());
-    let _gateway = Running(child.spawn()?);
+    let child = command.arg(pki.expand("--trusted-ca-file=$D/ca.pem")).stderr(Stdio::null());
+    let _gateway = ChildGuard(child.spawn()?);
     let words = format!("ctl --endpoints=https://127.0.0.1:{port} --cacert=$D/ca.pem put a 1");
     eventually("a put through the gateway", || {
-        let put = coracle(&pki.fill(&words), &nameserver);
+        let put = coracle(&pki.expand(&words), &nameserver);
         Ok(put.is_ok_and(|put| decode_output(&put).1 == "OK\n"))
     })
 }

@@ -5,9 +5,9 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind, copy_folder, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, copy_dir, http_get};
 use coracle_tests::commands::coracle_ctl;
-use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::wait::eventually;
 
 use crate::snapshots::coracle_utl;
@@ -20,13 +20,11 @@ fn combined_output(command: &mut Command) -> Result<String> {
 
 fn ctl(cluster: &Cluster, member: usize, line: &str) -> Result<String> {
     let endpoint = format!("--endpoints={}", cluster.endpoint(member));
-    combined_output(
-        coracle_ctl()?.current_dir(cluster.folder()).arg(endpoint).args(line.split(' ')),
-    )
+    combined_output(coracle_ctl()?.current_dir(cluster.dir()).arg(endpoint).args(line.split(' ')))
 }
 
 fn utl(cluster: &Cluster, line: &str) -> Result<String> {
-    combined_output(coracle_utl()?.current_dir(cluster.folder()).args(line.split(' ')))
+    combined_output(coracle_utl()?.current_dir(cluster.dir()).args(line.split(' ')))
 }
 
 /// Retries the `ctl` command `line` until its output contains `text`; returns that output.
@@ -49,7 +47,7 @@ fn wait_for_http_text(cluster: &Cluster, member: usize, path: &str, text: &str) 
 /// Returns a cluster whose third member is stopped and has the only copy of the key `old`. The
 /// other two were wiped, bootstrapped a new cluster with the same flags, and have the key `new`.
 fn cluster_with_only_copy() -> Result<Cluster> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     ctl_until(&cluster, 2, "put old 1", "OK")?;
     // Stop cleanly: a killed member may not have persisted that the write is committed.
     cluster.stop(2)?;
@@ -119,11 +117,11 @@ fn the_operator_can_continue_from_the_minority() -> Result<()> {
 
 #[test]
 fn a_wiped_member_is_repaired_and_keeps_its_id() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     ctl_until(&cluster, 0, "put old 1", "OK")?;
     let members = ctl(&cluster, 0, "member list")?;
     cluster.kill(2)?;
-    cluster.start_anew(2)?;
+    cluster.restart_with_empty_data_dir(2)?;
     ctl_until(&cluster, 2, "get old", "old\n1\n")?;
     assert_eq!(ctl(&cluster, 2, "member list")?, members);
     ensure!(cluster.log(2).contains("replaced its log and database"), "{}", cluster.log(2));
@@ -133,11 +131,11 @@ fn a_wiped_member_is_repaired_and_keeps_its_id() -> Result<()> {
 /// Returns a cluster that was grown from one member, as kubeadm does it. The directory `alone` has
 /// a copy of the first member's data from when it was the only member.
 fn grown_cluster() -> Result<Cluster> {
-    let flags = [DEFAULT_ELECTIONS, "--strict-reconfig-check=false"];
-    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let flags = [DEFAULT_ELECTION_TIMEOUT, "--strict-reconfig-check=false"];
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     ctl_until(&cluster, 0, "put first 1", "OK")?;
     cluster.stop(0)?;
-    copy_folder(&cluster.data_dir(0), &cluster.folder().join("alone"))?;
+    copy_dir(&cluster.data_dir(0), &cluster.dir().join("alone"))?;
     cluster.restart(0)?;
     let endpoint = format!("--endpoints={}", cluster.endpoint(0));
     for name in ["n2", "n3"] {
@@ -182,7 +180,7 @@ fn a_stale_single_member_copy_stops_serving_when_a_peer_connects() -> Result<()>
         cluster.kill(member)?;
     }
     fs::remove_dir_all(cluster.data_dir(0))?;
-    fs::rename(cluster.folder().join("alone"), cluster.data_dir(0))?;
+    fs::rename(cluster.dir().join("alone"), cluster.data_dir(0))?;
     cluster.restart(0)?;
     ctl_until(&cluster, 0, "put stray 1", "OK")?;
     cluster.restart(1)?;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::{PutRequest, PutResponse, RangeRequest};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::KvClient;
 use coracle_tests::member::Member;
 use rustix::process::{Pid, Signal, kill_process};
@@ -55,7 +55,8 @@ fn the_log_is_synced_before_the_response() -> Result<()> {
 fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
     // The backend must not flush the last put: the member rejects a log that lacks an entry which
     // the backend has.
-    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &["--backend-batch-interval=1h"])?;
+    let mut cluster =
+        Cluster::start_with(ServerKind::Coracle, 1, &["--backend-batch-interval=1h"])?;
     let runtime = runtime()?;
     runtime.block_on(put_all(&cluster.endpoint(0)))?;
     cluster.kill(0)?;
@@ -81,7 +82,7 @@ fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
 
 #[test]
 fn a_log_with_a_flipped_bit_in_the_middle_is_rejected() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     runtime()?.block_on(put_all(&cluster.endpoint(0)))?;
     cluster.kill(0)?;
     let wal = newest_wal(&cluster)?;
@@ -189,7 +190,7 @@ impl TracedMember {
         let dir = TempDir::with_prefix("coracle-strace-")?;
         let calls = "trace=execve,pwrite64,fdatasync,write,writev,sendto,sendmsg,\
                      read,readv,recvfrom,recvmsg";
-        let mut strace = Member::new(Kind::Coracle, dir.path(), "n1", &[])?;
+        let mut strace = Member::new(ServerKind::Coracle, dir.path(), "n1", &[])?;
         // With `-yy`, strace prints the file or the connection of each descriptor.
         let words = ["strace", "-f", "-tt", "-yy", "-s", "4096", "-e", calls, "-o", "trace"];
         strace.wrapper = words.map(str::to_owned).to_vec();

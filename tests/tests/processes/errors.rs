@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::*;
-use coracle_tests::cluster::{Cluster, Kind, await_last_change};
+use coracle_tests::cluster::{Cluster, ServerKind, wait_for_membership_change};
 use coracle_tests::grpc::{KvClient, MaintenanceClient};
 use coracle_tests::raw::{RawClient, leader_of};
 use coracle_tests::side_by_side::for_both_at_once;
@@ -218,9 +218,9 @@ fn learner_cases(learner: u64, own_url: &str) -> Vec<ErrorCase> {
     ]
 }
 
-async fn check_cases(kind: Kind, client: &RawClient, cases: Vec<ErrorCase>) -> Result<()> {
+async fn check_cases(kind: ServerKind, client: &RawClient, cases: Vec<ErrorCase>) -> Result<()> {
     for case in cases {
-        if kind == Kind::Etcd && !case.same_in_etcd {
+        if kind == ServerKind::Etcd && !case.same_in_etcd {
             continue;
         }
         let actual = match client.call(case.path, case.request.into()).await {
@@ -235,13 +235,13 @@ async fn check_cases(kind: Kind, client: &RawClient, cases: Vec<ErrorCase>) -> R
 
 /// Like [`check_cases`], for membership changes that reach Raft.
 async fn check_membership_cases(
-    kind: Kind,
+    kind: ServerKind,
     cluster: &Cluster,
     cases: Vec<ErrorCase>,
 ) -> Result<()> {
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     for case in cases {
-        await_last_change(&cluster.client_address(0))?;
+        wait_for_membership_change(&cluster.client_address(0))?;
         check_cases(kind, &client, vec![case]).await?;
     }
     Ok(())
@@ -257,7 +257,7 @@ fn block_on(test: impl Future<Output = Result<()>>) {
 #[test]
 #[ignore = "needs etcd"]
 fn every_error_of_one_member_has_etcd_s_code_and_text() {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -277,7 +277,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
             let url = format!("http://{}", cluster.peer_address(0));
             let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
             let add = MemberAddRequest { peer_ur_ls, is_learner: true }.encode_to_vec();
-            await_last_change(&cluster.client_address(0))?;
+            wait_for_membership_change(&cluster.client_address(0))?;
             let added = client.call("/etcdserverpb.Cluster/MemberAdd", add.into()).await?;
             let learner = MemberAddResponse::decode(added)?.member.context("a member")?.id;
             check_membership_cases(kind, &cluster, learner_cases(learner, &url)).await
@@ -289,7 +289,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
 #[ignore = "needs etcd"]
 fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
     use Code::{DataLoss, ResourceExhausted};
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -348,7 +348,7 @@ fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
             }
             // Newer versions of grpc-go return `DeadlineExceeded` here; etcd 3.5.1 returns
             // `Unknown`.
-            let deadline_code = if kind == Kind::Etcd { Unknown } else { DeadlineExceeded };
+            let deadline_code = if kind == ServerKind::Etcd { Unknown } else { DeadlineExceeded };
             let expected = [
                 (Unavailable, "etcdserver: request timed out"),
                 (deadline_code, "context deadline exceeded"),
@@ -370,7 +370,7 @@ fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
     };
     let (invalid, taken) =
         ("etcdserver: given member URLs are invalid", "etcdserver: Peer URLs already exists");
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -395,7 +395,7 @@ fn cl_01_a_cluster_does_not_grow_while_a_voter_is_not_there() {
     let add = |url: &str| MemberAddRequest { peer_ur_ls: vec![url.to_owned()], is_learner: false };
     let not_started = "etcdserver: re-configuration failed due to not enough started members";
     let unhealthy = "etcdserver: unhealthy cluster";
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;

@@ -5,7 +5,7 @@ use coracle_api::console::*;
 use coracle_api::hidden::is_hidden;
 use coracle_core::api::etcdserverpb::{LeaseGrantRequest, PutRequest};
 use coracle_tests::auth_matrix::{self, put, token_of};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands::coracle_ctl;
 use coracle_tests::console::data;
 use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
@@ -73,7 +73,7 @@ async fn a_client_that_leaks_watchers_is_reported_listed_and_disconnected() -> R
 
 #[test]
 fn invisible_characters_in_a_user_name_are_escaped_in_all_output() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--unsafe-no-fsync"])?;
     let run = |line: &str| ctl(&cluster.endpoint(0), line);
     let name = "eve\u{202e}\u{9b}\u{7f}";
     for user in ["root", name] {
@@ -117,11 +117,11 @@ async fn import_and_undo_accept_the_largest_value_that_a_put_accepts() -> Result
         value: Some(Data(vec![2; size])),
         mod_revision,
     };
-    assert_eq!(console.ask(&EditKeys { edits: vec![edit("large", size, 2)] }).await?, []);
-    assert_eq!(console.ask(&Undo { revision: 2, keys: vec![(data("large"), 3)] }).await?, []);
+    assert_eq!(console.call(&EditKeys { edits: vec![edit("large", size, 2)] }).await?, []);
+    assert_eq!(console.call(&Undo { revision: 2, keys: vec![(data("large"), 3)] }).await?, []);
     let edits = vec![edit("larger", 9_001, 0), edit("small", 1, 0)];
-    assert_eq!(console.ask(&EditKeys { edits }).await?, [data("larger")]);
-    let stored = console.ask(&Export::default()).await?.kvs.into_iter().map(|kv| kv.value.0);
+    assert_eq!(console.call(&EditKeys { edits }).await?, [data("larger")]);
+    let stored = console.call(&Export::default()).await?.kvs.into_iter().map(|kv| kv.value.0);
     assert_eq!(Vec::from_iter(stored), [vec![1; size], vec![2]]);
     Ok(())
 }
@@ -142,7 +142,7 @@ async fn lock_hold_time_starts_when_the_previous_holder_releases() -> Result<()>
     assert_eq!((&holder.key, &holder.value), (&data("job/c1"), &data("node-c1")));
 
     run("lease revoke c1")?;
-    let Lock { holder, waiters, .. } = console.ask(&all).await?.locks.remove(0);
+    let Lock { holder, waiters, .. } = console.call(&all).await?.locks.remove(0);
     assert!(holder.seconds.is_some() && holder.seconds < waiters[0].seconds, "{holder:?}");
     run("put other x")?;
     run("compact 8")?;
@@ -154,7 +154,8 @@ async fn lock_hold_time_starts_when_the_previous_holder_releases() -> Result<()>
     run("put a/lock/a1 x --lease=a1")?;
     auth_matrix::prepare(&channel).await?;
     let token = token_of("alice", &channel).await?.unwrap();
-    let own = console.with("authorization", token.to_str()?).ask(&all).await?.locks.into_iter();
+    let own =
+        console.with_header("authorization", token.to_str()?).call(&all).await?.locks.into_iter();
     assert_eq!(Vec::from_iter(own.map(|it| (it.name, it.holder.who))), [(data("a/lock"), None)]);
     Ok(())
 }

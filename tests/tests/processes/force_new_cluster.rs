@@ -4,9 +4,9 @@
 use std::os::unix::net::UnixDatagram;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
-use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::wait::{DEADLINE, eventually};
 
 const FLAG_IGNORED_MESSAGE: &str = "ignoring --force-new-cluster";
@@ -22,8 +22,8 @@ fn ctl(cluster: &Cluster, member: usize, line: &str) -> Result<String> {
 /// Starts a cluster in which every member has already used `--force-new-cluster` once and still has
 /// the flag set.
 fn with_leftover_flags(size: usize) -> Result<Cluster> {
-    let flags = [DEFAULT_ELECTIONS, "--wait-cluster-ready-timeout=100ms"];
-    let mut cluster = Cluster::start_with(Kind::Coracle, size, &flags)?;
+    let flags = [DEFAULT_ELECTION_TIMEOUT, "--wait-cluster-ready-timeout=100ms"];
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, size, &flags)?;
     ensure!(ctl(&cluster, 0, "put a saved")? == "OK\n");
     for member in 0..size {
         let marker = format!("http://{}\n", cluster.peer_address(member));
@@ -51,7 +51,7 @@ fn the_flag_is_ignored_after_a_crash_and_takes_effect_after_a_clean_restart() ->
     cluster.kill(1)?;
     wait_until_leaderless(&cluster, 0)?;
     cluster.kill(0)?;
-    let path = cluster.folder().join("notify");
+    let path = cluster.dir().join("notify");
     let systemd = UnixDatagram::bind(&path)?;
     systemd.set_read_timeout(Some(DEADLINE))?;
     cluster.wrap(&["env", &format!("NOTIFY_SOCKET={}", path.display())]);

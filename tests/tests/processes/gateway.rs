@@ -4,7 +4,7 @@
 //! are newer than etcd 3.5.1 are left out.
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::side_by_side::{FLAGS, clients, comparable, differences, start_both};
 use coracle_tests::wait::eventually_async;
@@ -50,10 +50,10 @@ async fn gw_03_sizes_are_limited_as_by_etcd() -> Result<()> {
 
 #[tokio::test]
 async fn gw_01_paths_and_methods() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     for method in [Method::GET, Method::PUT, Method::DELETE] {
-        let reply = client.ask(method, "/v3/kv/range", &[], "").await?;
+        let reply = client.send(method, "/v3/kv/range", &[], "").await?;
         assert_eq!(
             (reply.status.as_u16(), reply.json()),
             (501, json!({"code": 12, "message": "Method Not Allowed"}))
@@ -75,7 +75,7 @@ async fn gw_01_paths_and_methods() -> Result<()> {
 #[tokio::test]
 async fn log_01_slow_calls_through_the_gateway_are_logged() -> Result<()> {
     let flags = ["--warning-unary-request-duration=1ns"];
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     client.post("/v3/kv/put", r#"{"key":"Zm9v"}"#).await?;
     client.post("/v3/lease/keepalive", r#"{"ID":"77"}"#).await?;
@@ -92,7 +92,7 @@ async fn log_01_slow_calls_through_the_gateway_are_logged() -> Result<()> {
 #[tokio::test]
 async fn gw_04_an_error_key_for_old_clients() -> Result<()> {
     let flags = [&FLAGS[..], &["--gateway-error-key"]].concat();
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     let reply = client.post("/v3/kv/range", "{}").await?;
     let text = "etcdserver: key is not provided";
@@ -123,8 +123,8 @@ async fn gw_06_streams_match_etcd() -> Result<()> {
     for mut client in clients(&clusters) {
         let mut lines = Vec::new();
         let mut watch = client.post_stream("/v3/watch").await?;
-        watch.say(r#"{"create_request":{"key":"YQ==","#).await?;
-        watch.say(r#""prev_kv":true}} {"createRequest":{"key":"Yg=="}}"#).await?;
+        watch.send(r#"{"create_request":{"key":"YQ==","#).await?;
+        watch.send(r#""prev_kv":true}} {"createRequest":{"key":"Yg=="}}"#).await?;
         // The watch continues after the client closes the request stream.
         watch.end();
         for _ in 0..2 {
@@ -137,7 +137,7 @@ async fn gw_06_streams_match_etcd() -> Result<()> {
         lines.push(watch.line().await?);
         client.post("/v3/lease/grant", r#"{"TTL":100,"ID":5}"#).await?;
         let mut alive = client.post_stream("/v3/lease/keepalive").await?;
-        alive.say("{\"ID\":5}\n{\"ID\":6}{\"ID\":\"5\"}").await?;
+        alive.send("{\"ID\":5}\n{\"ID\":6}{\"ID\":\"5\"}").await?;
         alive.end();
         while let Some(line) = alive.line().await? {
             lines.push(Some(line));
@@ -170,7 +170,7 @@ async fn gw_06_a_rejected_stream_returns_its_error_in_the_streaming_format() -> 
             ensure!(client.post(path, request).await?.status.as_u16() == 200, "{path}");
         }
         for token in [&[][..], &[("authorization", "bogus")]] {
-            let reply = client.ask(Method::POST, "/v3/lease/keepalive", token, "{}").await?;
+            let reply = client.send(Method::POST, "/v3/lease/keepalive", token, "{}").await?;
             let headers = ["content-type", "transfer-encoding", "content-length"];
             let headers = headers.map(|name| reply.header(name).to_owned());
             let challenge = reply.header("www-authenticate").to_owned();
@@ -189,11 +189,11 @@ async fn gw_06_a_rejected_stream_returns_its_error_in_the_streaming_format() -> 
 /// `--max-concurrent-streams` must wait.
 #[tokio::test]
 async fn gw_06_calls_wait_for_in_flight_streams() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--max-concurrent-streams=1"])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--max-concurrent-streams=1"])?;
     let address = cluster.client_address(0);
     let (mut first, mut second) = (HttpClient::new(&address), HttpClient::new(&address));
     let mut watch = first.post_stream("/v3/watch").await?;
-    watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
+    watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     ensure!(watch.line().await?.is_some());
     let waiting = second.post("/v3/kv/range", r#"{"key":"YQ=="}"#);
     tokio::pin!(waiting);
@@ -209,19 +209,19 @@ async fn gw_06_calls_wait_for_in_flight_streams() -> Result<()> {
 /// one.
 #[tokio::test]
 async fn gw_06_requests_and_responses_alternate_in_one_stream() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     let mut watch = client.post_stream("/v3/watch").await?;
-    watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
+    watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     assert!(watch.line().await?.is_some_and(|line| line["result"]["created"] == true));
     client.post("/v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#).await?;
     assert!(watch.line().await?.is_some_and(|line| line["result"]["events"].is_array()));
-    watch.say("\n{\"cancel_request\":{\"watch_id\":\"0\"}}").await?;
+    watch.send("\n{\"cancel_request\":{\"watch_id\":\"0\"}}").await?;
     assert!(watch.line().await?.is_some_and(|line| line["result"]["canceled"] == true));
     client.post("/v3/lease/grant", r#"{"TTL":100,"ID":5}"#).await?;
     let mut alive = client.post_stream("/v3/lease/keepalive").await?;
     for _ in 0..3 {
-        alive.say("{\"ID\":5}\n").await?;
+        alive.send("{\"ID\":5}\n").await?;
         assert!(alive.line().await?.is_some_and(|line| line["result"]["TTL"] == "100"));
     }
     alive.end();
@@ -231,15 +231,15 @@ async fn gw_06_requests_and_responses_alternate_in_one_stream() -> Result<()> {
 
 #[tokio::test]
 async fn gw_06_an_invalid_request_ends_a_stream_with_an_error() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     let reply = client.post("/v3/watch", "{\"create_request\":7}").await?;
     assert_eq!(reply.status.as_u16(), 400);
     assert_eq!(reply.json()["error"]["code"], 3, "{}", reply.text());
     let mut alive = client.post_stream("/v3/lease/keepalive").await?;
-    alive.say("{\"ID\":5}").await?;
+    alive.send("{\"ID\":5}").await?;
     assert!(alive.line().await?.is_some_and(|line| line["result"]["ID"] == "5"));
-    alive.say("nonsense\n").await?;
+    alive.send("nonsense\n").await?;
     assert!(alive.line().await?.is_some_and(|line| line["error"]["code"] == 3));
     assert_eq!(alive.line().await?, None);
     Ok(())
@@ -301,7 +301,8 @@ async fn gw_07_watch_and_keep_alive_over_websocket() -> Result<()> {
 
 #[tokio::test]
 async fn gw_07_the_token_cookie_is_accepted_except_from_other_origins() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[FLAGS[0], FLAGS[1], "--bcrypt-cost=4"])?;
+    let cluster =
+        Cluster::start_with(ServerKind::Coracle, 1, &[FLAGS[0], FLAGS[1], "--bcrypt-cost=4"])?;
     let address = cluster.client_address(0);
     let mut client = HttpClient::new(&address);
     let root = r#"{"name":"root","password":"pass"}"#;
@@ -349,7 +350,7 @@ async fn gw_07_the_token_cookie_is_accepted_except_from_other_origins() -> Resul
 /// existing one.
 #[tokio::test]
 async fn gw_07_unary_calls_over_websocket() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut socket = websocket(&cluster, "/v3/kv/put", None).await?;
     socket.send(Message::text(r#"{"key":"YQ==","value":"MQ=="}"#)).await?;
     assert_eq!(text(&mut socket).await?["header"]["revision"], "2");
@@ -373,7 +374,7 @@ async fn gw_07_unary_calls_over_websocket() -> Result<()> {
 #[tokio::test]
 async fn gw_07_a_large_response_is_one_websocket_message() -> Result<()> {
     const KEYS: usize = 3_000;
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     for first in (0..KEYS).step_by(100) {
         // Four digits are valid base64 for a three-byte key.

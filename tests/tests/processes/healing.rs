@@ -11,10 +11,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::platform::SplitMix64;
-use coracle_tests::cluster::{Cluster, Kind, http_get};
-use coracle_tests::extent::seed;
-use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::raw::RawClient;
+use coracle_tests::scale::seed;
 use coracle_tests::wait::{eventually, eventually_async};
 
 use crate::large_data::call;
@@ -50,7 +50,7 @@ async fn connect(cluster: &Cluster) -> Result<Vec<RawClient>> {
 
 /// Starts three members and writes the first 100 keys.
 async fn start_populated(flags: &[&str]) -> Result<Cluster> {
-    let cluster = Cluster::start_with(Kind::Coracle, 3, flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 3, flags)?;
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     for number in 0..100 {
         eventually_async("a put", async || {
@@ -127,7 +127,8 @@ async fn check_members(cluster: &Cluster, written: &[usize]) -> Result<()> {
 /// Corrupts each file in `kinds` `times` times, by a bit flip or truncation, in a running or a
 /// stopped member.
 async fn soak(kinds: &[&str], times: usize) -> Result<()> {
-    let mut cluster = start_populated(&[DEFAULT_ELECTIONS, "--scrub-interval=200ms"]).await?;
+    let mut cluster =
+        start_populated(&[DEFAULT_ELECTION_TIMEOUT, "--scrub-interval=200ms"]).await?;
     let (mut random, stop_flag) = (SplitMix64(seed()?), Arc::new(AtomicBool::new(false)));
     let loading = tokio::spawn(load(connect(&cluster).await?, stop_flag.clone()));
     (0..3).try_for_each(|index| {
@@ -227,7 +228,7 @@ mod long {
             "--auto-compaction-mode=space",
             "--auto-compaction-retention=500ms",
         ];
-        let cluster = Cluster::start_with(Kind::Coracle, 3, &flags)?;
+        let cluster = Cluster::start_with(ServerKind::Coracle, 3, &flags)?;
         let clients = connect(&cluster).await?;
         for number in 0..50 * 640 {
             let put = PutRequest { value: vec![number as u8; 100_000].into(), ..put(number % 100) };

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::api::v3lockpb::{LockRequest, UnlockRequest};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::wait::DEADLINE;
 use pb::watch_request::RequestUnion;
 use prost::Message;
@@ -227,7 +227,7 @@ fn no_op(_: &mut Http2Connection) -> Result<()> {
     Ok(())
 }
 
-fn check_ping_limits(kind: Kind) -> Result<()> {
+fn check_ping_limits(kind: ServerKind) -> Result<()> {
     let cluster = Cluster::start(kind, 1)?;
     let address = cluster.client_address(0);
     let mut idle = Http2Connection::connect(&address)?;
@@ -246,7 +246,7 @@ fn check_ping_limits(kind: Kind) -> Result<()> {
 #[test]
 fn w_04_concurrent_streams_per_connection_are_limited() -> Result<()> {
     // etcd 3.5.1 does not have this flag.
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--max-concurrent-streams=2"])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--max-concurrent-streams=2"])?;
     let mut client = Http2Connection::connect(&cluster.client_address(0))?;
     client.watch()?;
     client.watch()?;
@@ -269,14 +269,14 @@ fn w_04_concurrent_streams_per_connection_are_limited() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn w_05_a_client_that_pings_too_often_is_disconnected() -> Result<()> {
-    check_ping_limits(Kind::Coracle)?;
-    check_ping_limits(Kind::Etcd)
+    check_ping_limits(ServerKind::Coracle)?;
+    check_ping_limits(ServerKind::Etcd)
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn w_05_the_minimum_ping_interval_can_be_set() -> Result<()> {
-    for kind in [Kind::Coracle, Kind::Etcd] {
+    for kind in [ServerKind::Coracle, ServerKind::Etcd] {
         let cluster = Cluster::start_with(kind, 1, &["--grpc-keepalive-min-time=1us"])?;
         let mut busy = Http2Connection::connect(&cluster.client_address(0))?;
         busy.watch()?;
@@ -289,7 +289,7 @@ fn w_05_the_minimum_ping_interval_can_be_set() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
-    for kind in [Kind::Coracle, Kind::Etcd] {
+    for kind in [ServerKind::Coracle, ServerKind::Etcd] {
         let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=5s"];
         let cluster = Cluster::start_with(kind, 1, &flags)?;
         let mut client = Http2Connection::connect(&cluster.client_address(0))?;
@@ -327,7 +327,7 @@ fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
 #[ignore = "needs etcd"]
 fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
     const CALLS: usize = 500;
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
         let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
         connection.range()?;
@@ -349,7 +349,7 @@ fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
 fn w_04_late_messages_of_rejected_calls_do_not_close_the_connection() -> Result<()> {
     // More messages on closed streams than the HTTP/2 library tolerates by default.
     const REJECTIONS: usize = 3_000;
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
         let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
         for _ in 0..REJECTIONS {
@@ -367,7 +367,7 @@ fn w_04_late_messages_of_rejected_calls_do_not_close_the_connection() -> Result<
 /// calls, because those connections would accept further calls and lose them.
 #[test]
 fn w_04_a_stopping_member_does_not_wait_for_messages_of_watches() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
     let stream = connection.watch()?;
     cluster.stop(0)?;
@@ -383,7 +383,7 @@ fn w_04_a_stopping_member_does_not_wait_for_messages_of_watches() -> Result<()> 
 
 #[test]
 fn w_11_a_silent_client_leaves_the_queue_of_a_lock_at_its_deadline() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut client = Http2Connection::connect(&cluster.client_address(0))?;
     for id in 1..=3 {
         client.unary("/etcdserverpb.Lease/LeaseGrant", &pb::LeaseGrantRequest { ttl: 600, id })?;
@@ -399,7 +399,7 @@ fn w_11_a_silent_client_leaves_the_queue_of_a_lock_at_its_deadline() -> Result<(
 
 #[test]
 fn w_05_the_log_says_why_a_client_was_disconnected() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut pinging = Http2Connection::connect(&cluster.client_address(0))?;
     pinging.pings_until_goaway(no_op)?;
     let mut faulty = Http2Connection::connect(&cluster.client_address(0))?;
@@ -417,7 +417,7 @@ fn w_05_the_log_says_why_a_client_was_disconnected() -> Result<()> {
 #[test]
 fn the_events_of_a_put_for_all_watchers_of_a_stream_share_one_frame() -> Result<()> {
     const WATCHERS: i64 = 100;
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--unsafe-no-fsync"])?;
     let mut connection =
         Http2Connection::connect(cluster.endpoint(0).trim_start_matches("http://"))?;
     let stream = connection.watch()?;

@@ -1,7 +1,7 @@
 //! Compares the non-RPC HTTP endpoints with those of a real etcd (GW-09).
 
 use anyhow::Result;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::side_by_side::{FLAGS, clients, comparable, start_both};
 use http::Method;
@@ -39,8 +39,8 @@ async fn gw_09_hosts_and_origins() -> Result<()> {
             vec![("host", "localhost"), ("origin", "http://a.example:80")],
         ),
     ] {
-        let expected = etcd.ask(method.clone(), path, &headers, "").await?;
-        let actual = coracle.ask(method.clone(), path, &headers, "").await?;
+        let expected = etcd.send(method.clone(), path, &headers, "").await?;
+        let actual = coracle.send(method.clone(), path, &headers, "").await?;
         let what = format!("{method} {path} {headers:?}");
         assert_eq!(expected.status, actual.status, "{what}");
         assert_eq!(comparable(&expected.json()), comparable(&actual.json()), "{what}");
@@ -85,8 +85,8 @@ async fn h_01_h_04_endpoints_and_methods_match_etcd() -> Result<()> {
     for method in [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::OPTIONS] {
         for path in ["/health", "/version", "/metrics", "/debug/vars", "/", "/nothing", "/health/"]
         {
-            let expected = etcd.ask(method.clone(), path, &[], "").await?;
-            let actual = coracle.ask(method.clone(), path, &[], "").await?;
+            let expected = etcd.send(method.clone(), path, &[], "").await?;
+            let actual = coracle.send(method.clone(), path, &[], "").await?;
             let what = format!("{method} {path}");
             assert_eq!(expected.status, actual.status, "{what}");
             for name in ["allow", "content-type", "x-content-type-options"] {
@@ -106,7 +106,7 @@ async fn h_01_h_04_endpoints_and_methods_match_etcd() -> Result<()> {
 
 #[tokio::test]
 async fn h_02_probes() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     for (path, expected) in [
         ("/livez", "ok\n"),
@@ -138,7 +138,7 @@ async fn h_02_probes() -> Result<()> {
 
 #[tokio::test]
 async fn gw_10_the_openapi_document_lists_the_gateway_paths() -> Result<()> {
-    let served = Cluster::start(Kind::Coracle, 1)?;
+    let served = Cluster::start(ServerKind::Coracle, 1)?;
     let mut client = HttpClient::new(&served.client_address(0));
     let page = client.get("/openapi.json").await?;
     assert_eq!(page.header("content-type"), "application/json");
@@ -148,7 +148,7 @@ async fn gw_10_the_openapi_document_lists_the_gateway_paths() -> Result<()> {
     let schema = &range["requestBody"]["content"]["application/json"]["schema"]["$ref"];
     assert_eq!(schema, "#/components/schemas/etcdserverpb.RangeRequest");
     assert_eq!(client.post("/openapi.json", "").await?.status, 405);
-    let without = Cluster::start_with(Kind::Coracle, 1, &["--enable-grpc-gateway=false"])?;
+    let without = Cluster::start_with(ServerKind::Coracle, 1, &["--enable-grpc-gateway=false"])?;
     let mut client = HttpClient::new(&without.client_address(0));
     assert_eq!(client.get("/openapi.json").await?.status, 404);
     Ok(())
@@ -171,7 +171,7 @@ async fn h_04_profiles_are_served_only_with_enable_pprof() -> Result<()> {
         assert_eq!(expected.header(name), profile.header(name), "{name}");
     }
     assert!(profile.text().contains("nanoseconds"), "a table of strings");
-    let plain = Cluster::start(Kind::Coracle, 1)?;
+    let plain = Cluster::start(ServerKind::Coracle, 1)?;
     let mut plain = HttpClient::new(&plain.client_address(0));
     assert_eq!(plain.get("/debug/pprof/").await?.status, 404);
     Ok(())
@@ -180,7 +180,7 @@ async fn h_04_profiles_are_served_only_with_enable_pprof() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn h_03_the_peer_port_also_serves_the_version() -> Result<()> {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
         let mut peer = HttpClient::new(&cluster.peer_address(0));
         let version = peer.get("/version").await?;
@@ -197,7 +197,7 @@ async fn h_03_the_peer_port_also_serves_the_version() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn h_06_the_peer_port_serves_members_and_probes_without_a_quorum() -> Result<()> {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let mut cluster = Cluster::start(kind, 2)?;
         cluster.kill(1)?;
         let peer = cluster.peer_address(0);

@@ -7,10 +7,10 @@ use std::process::Stdio;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind, copy_folder, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, copy_dir, http_get};
 use coracle_tests::commands::coracle_ctl;
 use coracle_tests::released::archive::{read, unpack};
-use coracle_tests::released::{ALONE, CLUSTER, KILLED, STOPPED, stored_term_and_data};
+use coracle_tests::released::{CLUSTER, KILLED, SINGLE, STOPPED, stored_term_and_data};
 use coracle_tests::wait::eventually;
 use serde_json::{Value, json};
 
@@ -80,7 +80,7 @@ fn read_tree(path: &Path) -> Result<BTreeMap<PathBuf, FileState>> {
 /// Stops the only member, copies its directory to `name`, and starts it again.
 fn copy_data_dir(cluster: &mut Cluster, name: &str) -> Result<()> {
     cluster.stop(0)?;
-    copy_folder(&cluster.data_dir(0), &cluster.folder().join(name))?;
+    copy_dir(&cluster.data_dir(0), &cluster.dir().join(name))?;
     cluster.restart(0)?;
     cluster.wait_healthy()
 }
@@ -89,8 +89,8 @@ fn copy_data_dir(cluster: &mut Cluster, name: &str) -> Result<()> {
 fn inspect_includes_writes_that_are_only_in_the_wal() -> Result<()> {
     let elsewhere = tempfile::tempdir()?;
     let wal = format!("--wal-dir={}", elsewhere.path().display());
-    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &[&wal])?;
-    let dir = &cluster.folder().to_owned();
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&wal])?;
+    let dir = &cluster.dir().to_owned();
     ctl(&cluster, &["put", "a", "1"])?;
     copy_data_dir(&mut cluster, "killed")?;
     ctl(&cluster, &["put", "b", &"large".repeat(1_000)])?;
@@ -133,7 +133,7 @@ fn inspect_includes_writes_that_are_only_in_the_wal() -> Result<()> {
 #[test]
 fn an_uncommitted_entry_is_counted_but_not_applied() -> Result<()> {
     // The leader must not have stepped down when the put arrives.
-    let mut cluster = Cluster::start(Kind::Coracle, 2)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 2)?;
     ctl(&cluster, &["put", "a", "1"])?;
     let leads = |index: &usize| {
         let metrics = http_get(&cluster.client_address(*index), "/metrics");
@@ -162,8 +162,8 @@ fn an_uncommitted_entry_is_counted_but_not_applied() -> Result<()> {
 
 #[test]
 fn diff_lists_keys_leases_users_and_roles() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    let dir = &cluster.folder().to_owned();
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let dir = &cluster.dir().to_owned();
     for key in ["changed", "deleted", "same", "written again"] {
         ctl(&cluster, &["put", key, "secret"])?;
     }
@@ -220,8 +220,8 @@ different: keys only in first 1, only in second 1, different 2, equal 1; other d
 
 #[test]
 fn a_quarantined_database_can_be_read_and_restored() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
-    let dir = &cluster.folder().to_owned();
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let dir = &cluster.dir().to_owned();
     ctl(&cluster, &["put", "small", "a small value"])?;
     ctl(&cluster, &["put", "large", &"large".repeat(1_000)])?;
     copy_data_dir(&mut cluster, "old")?;
@@ -262,9 +262,9 @@ fn a_quarantined_database_can_be_read_and_restored() -> Result<()> {
 #[test]
 fn inspect_reads_data_directories_of_past_releases_without_changing_them() -> Result<()> {
     let releases = [
-        ("data/released/format-1", &[ALONE, CLUSTER][..]),
-        ("data/released/0387762", &[ALONE, CLUSTER, STOPPED, KILLED][..]),
-        ("data/released/3637d15", &[ALONE, CLUSTER, STOPPED, KILLED][..]),
+        ("data/released/format-1", &[SINGLE, CLUSTER][..]),
+        ("data/released/0387762", &[SINGLE, CLUSTER, STOPPED, KILLED][..]),
+        ("data/released/3637d15", &[SINGLE, CLUSTER, STOPPED, KILLED][..]),
     ];
     for (release, clusters) in releases {
         let release = Path::new(release);
@@ -296,13 +296,13 @@ fn inspect_reads_data_directories_of_past_releases_without_changing_them() -> Re
 #[test]
 #[ignore = "needs etcd"]
 fn only_the_database_of_an_etcd_data_directory_is_read() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
-    let dir = &cluster.folder().to_owned();
+    let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
+    let dir = &cluster.dir().to_owned();
     ctl(&cluster, &["put", "a", "1"])?;
     cluster.stop(0)?;
-    copy_folder(&cluster.data_dir(0), &dir.join("etcd"))?;
+    copy_dir(&cluster.data_dir(0), &dir.join("etcd"))?;
     expect_failure(dir, "inspect etcd", 1, "read that file, etcd/member/snap/db,")?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     cluster.stop(0)?;
     expect_equal(dir, &format!("etcd/member/snap/db {}", cluster.data_dir(0).display()))
 }

@@ -6,10 +6,10 @@ use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::Event;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::WatchClient;
 use coracle_tests::http::HttpClient;
-use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::raw::RawClient;
 use coracle_tests::side_by_side::{comparable, start_both};
 use futures_util::{StreamExt, stream};
@@ -128,7 +128,7 @@ async fn kv_01_long_responses_and_hashes_of_large_values_equal_etcds() -> Result
 async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
     // The long election timeout also extends the request timeout, for busy machines.
     let mut cluster = Cluster::start_with(
-        Kind::Coracle,
+        ServerKind::Coracle,
         3,
         &["--max-request-bytes=100000000", "--election-timeout=20000"],
     )?;
@@ -141,14 +141,14 @@ async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
         ensure!(call::<RangeResponse>(&member, "KV/Range", count).await?.count == 1);
     }
     cluster.kill(2)?;
-    let (_, text) = client.refusal("/etcdserverpb.KV/Put", &put).await;
+    let (_, text) = client.expect_error("/etcdserverpb.KV/Put", &put).await;
     ensure!(text.contains("needs all members"), "{text}");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_watch_completes_its_long_response_before_it_reports_a_lost_leader() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 2, &[DEFAULT_ELECTIONS])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 2, &[DEFAULT_ELECTION_TIMEOUT])?;
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     fill(&client, 1).await?;
     let watch = async |key: &'static str| {

@@ -9,7 +9,7 @@ use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::v3lockpb::LockRequest;
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::console::Console;
 use coracle_tests::grpc::{KvClient, LeaseClient, LockClient, WatchClient};
@@ -30,7 +30,7 @@ async fn wait_for_callers(
     condition: impl Fn(&Callers) -> bool,
 ) -> Result<Callers> {
     eventually_async("the callers", async || {
-        let mut members = console.ask(&GetCallers::default()).await?.members;
+        let mut members = console.call(&GetCallers::default()).await?.members;
         Ok(members.remove(0).answer.filter(&condition))
     })
     .await
@@ -111,7 +111,7 @@ fn an_unmatched_rule_is_loaded_and_reported_until_it_matches() -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, "limits: [{user: ann, leases: 1}, {address: '*'}, {address: '::1'}]")?;
     let flag = format!("--limits-file={}", file.path().display());
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag, "--bcrypt-cost=4"])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&flag, "--bcrypt-cost=4"])?;
     assert!(cluster.log(0).contains("No caller matches rule 3"));
     let ctl = |lines| crate::backup::ctl(&cluster, lines);
     let diagnosis = |login: &[&str]| {
@@ -160,7 +160,7 @@ async fn only_small_reads_of_the_health_key_bypass_rate_limits() -> Result<()> {
 
 #[tokio::test]
 async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--bcrypt-cost=4"])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &["--bcrypt-cost=4"])?;
     let console = Console::add_to(&mut cluster, 0, &["--console-write"])?;
     let connect =
         async |index| anyhow::Ok(Channel::from_shared(cluster.endpoint(index))?.connect().await?);
@@ -177,17 +177,19 @@ async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<
         assert!(!events.message().await?.unwrap().canceled);
         streams.push(events);
     }
-    let mut own =
-        console.with("authorization", alice.unwrap().to_str()?).ask(&GetCallers::default()).await?;
+    let mut own = console
+        .with_header("authorization", alice.unwrap().to_str()?)
+        .call(&GetCallers::default())
+        .await?;
     let [listed] = own.members.remove(1).answer.unwrap().callers.try_into().unwrap();
     assert_eq!((listed.who.user.as_str(), listed.connections, listed.watchers), ("alice", 2, 2));
 
     let deletion = with_token(AuthUserDeleteRequest { name: "alice".into() }, root.clone());
     coracle_tests::grpc::AuthClient::new(first).user_delete(deletion).await?;
-    let console = console.with("authorization", root.as_ref().unwrap().to_str()?);
-    assert!(console.refusal(&Disconnect::default()).await?.contains("specify a user"));
+    let console = console.with_header("authorization", root.as_ref().unwrap().to_str()?);
+    assert!(console.expect_error(&Disconnect::default()).await?.contains("specify a user"));
     let who = CallerId { user: "alice".into(), ..CallerId::default() };
-    let ended = console.ask(&Disconnect { who }).await?.members.remove(1).answer.unwrap();
+    let ended = console.call(&Disconnect { who }).await?.members.remove(1).answer.unwrap();
     assert_eq!([ended.connections, ended.shared_connections, ended.watchers], [1, 1, 2]);
     KvClient::new(shared).put(with_token(put("a"), root)).await?;
     assert_eq!(streams[0].message().await?.unwrap().events.len(), 1);
@@ -213,7 +215,7 @@ async fn expect_response(mut stream: TcpStream) -> Result<()> {
 
 #[tokio::test]
 async fn a_member_at_its_connection_limit_serves_new_clients_before_queued_ones() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     cluster.wrap(&["sh", "-c", "ulimit -n 200 && exec \"$0\" \"$@\""]);
     let console = Console::add_to(&mut cluster, 0, &[])?;
     let member = cluster.client_address(0).parse()?;

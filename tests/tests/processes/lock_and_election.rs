@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use coracle_core::api::v3electionpb::*;
 use coracle_core::api::v3lockpb::*;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::grpc::{ElectionClient, KvClient, LeaseClient, LockClient};
 use coracle_tests::programs::EtcdctlRelease;
@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 
 /// Runs `test` against a one-member cluster of etcd, and then of Coracle.
 fn on_both_servers(test: impl AsyncFn(&Cluster, RawClient) -> Result<()>) {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let outcome = runtime.expect("a runtime").block_on(async {
@@ -256,23 +256,23 @@ fn lk_01_el_01_errors_have_a_message_and_the_code_unknown() {
         let proclaim = ProclaimRequest { leader: Some(leader()), value: "v".into() };
         let path = |method: &str| format!("/v3electionpb.Election/{method}");
         let received = [
-            (client.refusal("/v3lockpb.Lock/Lock", &lock).await, NO_LEASE),
+            (client.expect_error("/v3lockpb.Lock/Lock", &lock).await, NO_LEASE),
             (
-                client.refusal("/v3lockpb.Lock/Unlock", &UnlockRequest::default()).await,
+                client.expect_error("/v3lockpb.Lock/Unlock", &UnlockRequest::default()).await,
                 "etcdserver: key is not provided",
             ),
-            (client.refusal(&path("Campaign"), &campaign).await, NO_LEASE),
+            (client.expect_error(&path("Campaign"), &campaign).await, NO_LEASE),
             (
-                client.refusal(&path("Leader"), &LeaderRequest { name: "n".into() }).await,
+                client.expect_error(&path("Leader"), &LeaderRequest { name: "n".into() }).await,
                 "election: no leader",
             ),
-            (client.refusal(&path("Proclaim"), &proclaim).await, "election: not leader"),
+            (client.expect_error(&path("Proclaim"), &proclaim).await, "election: not leader"),
             (
-                client.refusal(&path("Proclaim"), &ProclaimRequest::default()).await,
+                client.expect_error(&path("Proclaim"), &ProclaimRequest::default()).await,
                 "\"leader\" field must be provided",
             ),
             (
-                client.refusal(&path("Resign"), &ResignRequest::default()).await,
+                client.expect_error(&path("Resign"), &ResignRequest::default()).await,
                 "\"leader\" field must be provided",
             ),
         ];

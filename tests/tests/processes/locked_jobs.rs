@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -26,7 +26,7 @@ const CHILDREN_IGNORING_SIGTERM: &str = r#"stubborn="trap '' TERM; touch \$0; ex
 
 /// A running `coracle ctl lock` process that has started its job.
 struct Job {
-    running: Running,
+    running: ChildGuard,
     directory: TempDir,
 }
 
@@ -42,7 +42,7 @@ impl Job {
         let mut command = ctl(endpoints, &format!("lock {arguments} -- sh -c"))?;
         command.arg(script).current_dir(&directory);
         let running =
-            Running(command.stderr(File::create(directory.path().join("stderr"))?).spawn()?);
+            ChildGuard(command.stderr(File::create(directory.path().join("stderr"))?).spawn()?);
         let job = Job { running, directory };
         eventually("the job's start", || Ok(job.path("started").exists()))?;
         Ok(job)
@@ -87,7 +87,7 @@ fn ctl_ok(endpoints: &str, line: &str) -> Result<String> {
 
 #[test]
 fn a_run_is_skipped_or_times_out_while_the_lock_is_held() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     let mut holder =
         Job::start(endpoints, "--ttl=600 job", "", "until [ -e end ]; do sleep 0.01; done")?;
@@ -110,7 +110,7 @@ fn a_run_is_skipped_or_times_out_while_the_lock_is_held() -> Result<()> {
 
 #[test]
 fn by_default_a_lost_lock_causes_one_warning_and_the_job_keeps_its_exit_code() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     let rest = "until [ -e end ]; do sleep 0.01; done; exit 3";
     let mut job = Job::start(endpoints, "--ttl=600 job", "", rest)?;
@@ -126,7 +126,7 @@ fn by_default_a_lost_lock_causes_one_warning_and_the_job_keeps_its_exit_code() -
 
 #[test]
 fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     for is_revoked in [true, false] {
         let mut job = Job::start(
@@ -150,7 +150,7 @@ fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Res
 
 #[test]
 fn signals_reach_the_job_and_its_children_exit_before_the_unlock() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     for (signal, name) in [(Signal::TERM, "TERM"), (Signal::QUIT, "QUIT")] {
         let setup = format!(
@@ -171,7 +171,7 @@ fn signals_reach_the_job_and_its_children_exit_before_the_unlock() -> Result<()>
 
 #[test]
 fn children_may_finish_after_the_job_and_a_suspended_job_gets_signals() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     let child = "(while [ -e /proc/$$ ]; do sleep 0.01; done; sleep 0.2; echo whole >output) &";
     let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", child, "exit 0")?;
@@ -186,11 +186,11 @@ fn children_may_finish_after_the_job_and_a_suspended_job_gets_signals() -> Resul
 
 #[test]
 fn the_wait_timeout_also_applies_during_an_outage() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     ctl_ok(endpoints, "put job/holder x")?;
     let line = "lock --wait-timeout=3s --command-timeout=3s --ttl=600 job true";
-    let mut waiter = Running(ctl(endpoints, line)?.spawn()?);
+    let mut waiter = ChildGuard(ctl(endpoints, line)?.spawn()?);
     eventually("the waiter", || {
         let is_queued = ctl_ok(endpoints, "get job/ --prefix")?.matches("job/").count() == 2;
         Ok(is_queued || waiter.0.try_wait()?.is_some())
@@ -202,7 +202,7 @@ fn the_wait_timeout_also_applies_during_an_outage() -> Result<()> {
 
 #[test]
 fn a_job_does_not_outlive_a_killed_lock_command_or_supervisor() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     let job = Job::start(endpoints, "--stop-on-loss --ttl=600 one", "sleep 600 &", "wait")?;
     job.signal(Signal::KILL)?;
@@ -224,29 +224,29 @@ mod long {
     use std::thread;
     use std::time::Duration;
 
-    use coracle_tests::member::DEFAULT_ELECTIONS;
-    use coracle_tests::relay::{Direction, Links, Passage, Relay};
+    use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
+    use coracle_tests::relay::{Delivery, Direction, LinkPolicy, Relay};
 
     use super::*;
 
     /// A relay link that drops all traffic once its flag is set.
     struct Blackhole(Arc<AtomicBool>);
 
-    impl Links for Blackhole {
-        type Caller = ();
+    impl LinkPolicy for Blackhole {
+        type Client = ();
 
         fn accept(&self, _: &TcpStream) -> Option<()> {
             Some(())
         }
 
-        fn handshake(&self) -> Duration {
+        fn handshake_delay(&self) -> Duration {
             Duration::ZERO
         }
 
-        fn passage(&self, (): (), _: Direction) -> Passage {
+        fn delivery(&self, (): (), _: Direction) -> Delivery {
             match self.0.load(Ordering::SeqCst) {
-                true => Passage::Lost,
-                false => Passage::Delayed(Duration::ZERO),
+                true => Delivery::Dropped,
+                false => Delivery::Delayed(Duration::ZERO),
             }
         }
     }
@@ -277,7 +277,7 @@ mod long {
     #[test]
     #[ignore = "needs --long and etcd"]
     fn jobs_never_overlap_when_the_holder_is_isolated_or_paused() -> Result<()> {
-        for kind in [Kind::Coracle, Kind::Etcd] {
+        for kind in [ServerKind::Coracle, ServerKind::Etcd] {
             let cluster = &Cluster::start(kind, 3)?;
             for batch in Vec::from_iter(0..60).chunks(10) {
                 thread::scope(|scope| {
@@ -293,8 +293,8 @@ mod long {
     #[test]
     #[ignore = "needs --long and etcd"]
     fn a_holder_keeps_its_lock_while_any_one_member_is_frozen() -> Result<()> {
-        for kind in [Kind::Coracle, Kind::Etcd] {
-            let cluster = Cluster::start_with(kind, 3, &[DEFAULT_ELECTIONS])?;
+        for kind in [ServerKind::Coracle, ServerKind::Etcd] {
+            let cluster = Cluster::start_with(kind, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
             let endpoints = &cluster.endpoints();
             // Use several jobs, so that their keep-alives hit the election at different times.
             let start =
@@ -318,7 +318,7 @@ mod long {
     #[test]
     #[ignore = "needs --long"]
     fn by_default_a_job_and_its_lock_survive_quorum_loss() -> Result<()> {
-        let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+        let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
         let endpoints = &cluster.endpoints();
         let rest = "until [ -e end ]; do sleep 0.1; done";
         let mut job = Job::start(endpoints, "--command-timeout=5s job", "", rest)?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::wait::eventually;
@@ -28,12 +28,12 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
-    for kind in [Kind::Etcd, Kind::Coracle] {
-        let mut cluster = Cluster::start_with(kind, 3, kind.like_etcd())?;
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
+        let mut cluster = Cluster::start_with(kind, 3, kind.no_self_healing_flags())?;
         etcdctl(&cluster, 0, &["put", "a", "old"])?;
         // After this stop another member is the leader, and it tracks what member 1 acknowledges.
         cluster.stop(1)?;
-        let (data, old) = (cluster.data_dir(1), cluster.folder().join("old"));
+        let (data, old) = (cluster.data_dir(1), cluster.dir().join("old"));
         copy(&data, &old)?;
         cluster.restart(1)?;
         cluster.wait_healthy()?;
@@ -59,7 +59,7 @@ fn a_member_whose_wal_directory_is_not_mounted_does_not_start() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (wal, elsewhere) = (dir.path().join("wal"), dir.path().join("elsewhere"));
     let mut cluster =
-        Cluster::start_with(Kind::Coracle, 1, &[&format!("--wal-dir={}", wal.display())])?;
+        Cluster::start_with(ServerKind::Coracle, 1, &[&format!("--wal-dir={}", wal.display())])?;
     etcdctl(&cluster, 0, &["put", "a", "1"])?;
     // Stop the member cleanly, so that the put is flushed to its database.
     cluster.stop(0)?;
@@ -84,7 +84,7 @@ fn a_member_whose_wal_directory_is_not_mounted_does_not_start() -> Result<()> {
 fn two_members_cannot_share_a_wal_directory() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let flag = format!("--wal-dir={}", dir.path().display());
-    let mut cluster = Cluster::new(Kind::Coracle, 2, "http", &[&flag])?.spawned()?;
+    let mut cluster = Cluster::new(ServerKind::Coracle, 2, "http", &[&flag])?.spawned()?;
     eventually("the exit of a member", || Ok(cluster.has_exited(0)? || cluster.has_exited(1)?))?;
     let logs = cluster.logs();
     let text = format!("the WAL directory {} is in use by another process", dir.path().display());
@@ -95,7 +95,7 @@ fn two_members_cannot_share_a_wal_directory() -> Result<()> {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn the_command_in_the_error_salvages_a_corrupt_database() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     for number in 1..=9 {
         etcdctl(&cluster, 0, &["put", &format!("key-{number}"), &format!("value-{number}")])?;
     }

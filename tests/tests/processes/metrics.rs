@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::Member;
-use coracle_tests::running::free_port;
 use coracle_tests::side_by_side::FLAGS;
+use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually_async;
 
 /// The metric families that Coracle must export, grouped by name prefix.
@@ -181,7 +181,7 @@ fn parse(page: &str) -> Result<BTreeMap<String, MetricFamily>> {
 /// Makes calls that affect every metric.
 async fn generate_load(client: &mut HttpClient) -> Result<()> {
     let mut watch = client.post_stream("/v3/watch").await?;
-    watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
+    watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     watch.end();
     watch.line().await?;
     for (path, request) in [
@@ -212,7 +212,7 @@ async fn generate_load(client: &mut HttpClient) -> Result<()> {
 #[tokio::test]
 async fn met_01_every_family_exists_and_changes() -> Result<()> {
     let flags = [&FLAGS[..], &["--metrics=extensive"]].concat();
-    let cluster = Cluster::start_with(Kind::Coracle, 3, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 3, &flags)?;
     let mut pages = Vec::new();
     for member in 0..3 {
         let mut client = HttpClient::new(&cluster.client_address(member));
@@ -276,7 +276,7 @@ async fn met_01_every_family_exists_and_changes() -> Result<()> {
 #[ignore = "needs etcd"]
 async fn met_01_types_labels_and_buckets_match_etcd() -> Result<()> {
     let mut pages = Vec::new();
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start_with(kind, 3, &FLAGS)?;
         let mut client = HttpClient::new(&cluster.client_address(0));
         client.post("/v3/kv/put", r#"{"key":"YQ=="}"#).await?;
@@ -324,7 +324,7 @@ const COMPARED_METRICS: &[&str] = &[
 #[ignore = "needs etcd"]
 async fn met_01_the_same_calls_increase_counters_as_in_etcd() -> Result<()> {
     let (etcd, coracle) =
-        tokio::try_join!(metric_deltas(Kind::Etcd), metric_deltas(Kind::Coracle))?;
+        tokio::try_join!(metric_deltas(ServerKind::Etcd), metric_deltas(ServerKind::Coracle))?;
     for (member, (expected, found)) in etcd.iter().zip(&coracle).enumerate() {
         for (name, expected, found) in
             COMPARED_METRICS.iter().zip(expected).zip(found).map(|((name, a), b)| (name, a, b))
@@ -336,7 +336,7 @@ async fn met_01_the_same_calls_increase_counters_as_in_etcd() -> Result<()> {
 }
 
 /// Returns how much each member's [`COMPARED_METRICS`] increase during a Kubernetes-like workload.
-async fn metric_deltas(kind: Kind) -> Result<Vec<Vec<f64>>> {
+async fn metric_deltas(kind: ServerKind) -> Result<Vec<Vec<f64>>> {
     let cluster = tokio::task::spawn_blocking(move || Cluster::start_with(kind, 3, &FLAGS));
     let cluster = cluster.await??;
     let mut clients: Vec<_> =
@@ -402,7 +402,7 @@ async fn totals(clients: &mut [HttpClient], revision: f64) -> Result<Vec<Vec<f64
 #[tokio::test]
 async fn met_01_alerts_and_dashboard_find_their_metrics() -> Result<()> {
     let flags = [&FLAGS[..], &["--metrics=extensive"]].concat();
-    let cluster = Cluster::start_with(Kind::Coracle, 3, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 3, &flags)?;
     let mut pages = Vec::new();
     for member in 0..3 {
         let mut client = HttpClient::new(&cluster.client_address(member));
@@ -421,7 +421,7 @@ async fn met_01_alerts_and_dashboard_find_their_metrics() -> Result<()> {
 /// Makes calls of all kinds; one of them fails.
 async fn generate_traffic(client: &mut HttpClient) -> Result<()> {
     let mut watch = client.post_stream("/v3/watch").await?;
-    watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
+    watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
     watch.end();
     watch.line().await?;
     for path in ["/v3/kv/put", "/v3/kv/range"] {
@@ -438,7 +438,7 @@ async fn h_01_metrics_urls_serve_only_health_and_metrics() -> Result<()> {
     let port = free_port()?;
     let flag = format!("--listen-metrics-urls=http://127.0.0.1:{port}");
     let flags = [&FLAGS[..], &[&flag]].concat();
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let mut client = HttpClient::new(&format!("127.0.0.1:{port}"));
     for (path, status) in
         [("/metrics", 200), ("/health", 200), ("/readyz", 200), ("/version", 404), ("/v3/x", 404)]
@@ -454,7 +454,7 @@ async fn h_01_metrics_urls_serve_only_health_and_metrics() -> Result<()> {
 #[tokio::test]
 async fn w_01_http_can_have_its_own_listener() -> Result<()> {
     let (dir, http) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
-    let mut member = Member::new(Kind::Coracle, dir.path(), "n1", &FLAGS)?;
+    let mut member = Member::new(ServerKind::Coracle, dir.path(), "n1", &FLAGS)?;
     member.flags.push(format!("--listen-client-http-urls=http://{http}"));
     member.health_address.clone_from(&http);
     member.start()?;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::Kind;
+use coracle_tests::cluster::ServerKind;
 use coracle_tests::commands::coracle_ctl;
-use coracle_tests::member::{LONG_ELECTIONS, Member};
+use coracle_tests::member::{LONG_ELECTION_TIMEOUT, Member};
 use coracle_tests::tls::pki::Pki;
 use simple_dns::rdata::{PTR, RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
@@ -21,7 +21,7 @@ const IN_NAMESPACE_VAR: &str = "CORACLE_IN_NAMESPACE";
 const POD_RESOLV_CONF: &str = "search demo.svc.test svc.test test\noptions ndots:5";
 const HOST: &str = "m.peers.demo.svc.test";
 /// The servers under test (etcd and Coracle), each with its first peer port.
-const PROGRAMS: [(Kind, u16); 2] = [(Kind::Etcd, 4000), (Kind::Coracle, 5000)];
+const PROGRAMS: [(ServerKind, u16); 2] = [(ServerKind::Etcd, 4000), (ServerKind::Coracle, 5000)];
 
 type Zone = Vec<(String, RData<'static>)>;
 
@@ -94,10 +94,10 @@ fn serve_dns(socket: &UdpSocket, zone: &Zone, delay: Duration) -> Result<()> {
     }
 }
 
-fn start(kind: Kind, dir: &Path, port: u16, url: &str, flags: &str) -> Result<Member> {
-    let flags: Vec<_> = flags.split_whitespace().chain([LONG_ELECTIONS]).collect();
+fn start(kind: ServerKind, dir: &Path, port: u16, url: &str, flags: &str) -> Result<Member> {
+    let flags: Vec<_> = flags.split_whitespace().chain([LONG_ELECTION_TIMEOUT]).collect();
     let mut member = Member::new(kind, dir, &format!("n{port}"), &flags)?;
-    (member.peer_url, member.is_alone) = (format!("{url}:{port}"), false);
+    (member.peer_url, member.is_only_member) = (format!("{url}:{port}"), false);
     member.start()?;
     Ok(member)
 }
@@ -112,7 +112,7 @@ fn form_clusters(
 ) -> Result<()> {
     let pki = Pki::new()?;
     pki.issue_for_peers(names)?;
-    let tls = pki.fill(
+    let tls = pki.expand(
         "--peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key --peer-trusted-ca-file=$D/ca.pem \
          --peer-client-cert-auth",
     );
@@ -231,7 +231,7 @@ fn ipv6_zone_ids_and_a_wildcard_listener_alongside_an_ipv6_listener() -> Result<
     in_namespace("", Vec::new(), Duration::ZERO, |dir| {
         shell("ip address add fe80::1/64 dev lo nodad", dir)?;
         let urls = "--listen-client-urls=http://0.0.0.0:3000,http://0.0.0.0:3001,http://[::1]:3001";
-        let _member = start(Kind::Coracle, dir, 5000, "http://127.0.0.1", urls)?;
+        let _member = start(ServerKind::Coracle, dir, 5000, "http://127.0.0.1", urls)?;
         for endpoint in
             ["[fe80::1%lo]:3000", "http://[fe80::1%25lo]:3000", "[::1]:3001", "127.0.0.1:3001"]
         {

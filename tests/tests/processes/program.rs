@@ -10,10 +10,10 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Kind, http_get};
+use coracle_tests::cluster::{ServerKind, http_get};
 use coracle_tests::member::Member;
 use coracle_tests::programs;
-use coracle_tests::running::{Running, coracle_as_etcd, free_port};
+use coracle_tests::subprocess::{ChildGuard, coracle_as_etcd, free_port};
 use coracle_tests::tls::client::Client;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::wait::{DEADLINE, eventually};
@@ -122,30 +122,30 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
     let child = command
         .args([
             format!("--advertise-client-urls=https://127.0.0.1:{client}"),
-            pki.fill("--cert-file=$D/server.pem"),
+            pki.expand("--cert-file=$D/server.pem"),
             "--client-cert-auth=true".to_owned(),
             format!("--data-dir={}", data.display()),
             "--experimental-initial-corrupt-check=true".to_owned(),
             "--experimental-watch-progress-notify-interval=5s".to_owned(),
             format!("--initial-advertise-peer-urls=https://127.0.0.1:{peer}"),
             format!("--initial-cluster=control-plane=https://127.0.0.1:{peer}"),
-            pki.fill("--key-file=$D/server.key"),
+            pki.expand("--key-file=$D/server.key"),
             format!("--listen-client-urls=https://127.0.0.1:{client},https://127.0.0.2:{client}"),
             format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"),
             format!("--listen-peer-urls=https://127.0.0.1:{peer}"),
             "--name=control-plane".to_owned(),
-            pki.fill("--peer-cert-file=$D/peer.pem"),
+            pki.expand("--peer-cert-file=$D/peer.pem"),
             "--peer-client-cert-auth=true".to_owned(),
-            pki.fill("--peer-key-file=$D/peer.key"),
-            pki.fill("--peer-trusted-ca-file=$D/ca.pem"),
+            pki.expand("--peer-key-file=$D/peer.key"),
+            pki.expand("--peer-trusted-ca-file=$D/ca.pem"),
             "--snapshot-count=10000".to_owned(),
-            pki.fill("--trusted-ca-file=$D/ca.pem"),
+            pki.expand("--trusted-ca-file=$D/ca.pem"),
             format!("--log-outputs=stderr,{}", log.display()),
         ])
         .env("NOTIFY_SOCKET", dir.path().join("notify"))
         .stderr(Stdio::null())
         .spawn()?;
-    let mut child = Running(child);
+    let mut child = ChildGuard(child);
     let mut message = [0; 64];
     let length = loop {
         // Retry on EINTR, which occurs if this process is stopped and then continued.
@@ -160,9 +160,10 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
         ensure!(response.contains(body), "{path}: {response}");
     }
     let endpoint = format!("https://127.0.0.1:{client}");
-    let with = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
-    Client::Etcdctl35.ask(&endpoint, &with, true)?;
-    let without = Client::Etcdctl35.ask(&endpoint, &pki.fill("--cacert=$D/ca.pem"), false);
+    let with = pki.expand("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
+    Client::Etcdctl35.check_access(&endpoint, &with, true)?;
+    let without =
+        Client::Etcdctl35.check_access(&endpoint, &pki.expand("--cacert=$D/ca.pem"), false);
     ensure!(without.is_err(), "a client without a certificate is served");
     eventually("the log", || {
         let text = fs::read_to_string(&log).unwrap_or_default();
@@ -181,7 +182,7 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
 
 /// Starts a member with a limit of `files` open files.
 fn start_with_fd_limit(files: u32, dir: &Path, flags: &[&str]) -> Result<Member> {
-    let mut member = Member::new(Kind::Coracle, dir, "n1", flags)?;
+    let mut member = Member::new(ServerKind::Coracle, dir, "n1", flags)?;
     let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
     member.wrapper = vec!["sh".to_owned(), "-c".to_owned(), script];
     member.start()?;

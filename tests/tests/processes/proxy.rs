@@ -11,13 +11,13 @@ use coracle_core::api::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, ProclaimRequest,
 };
 use coracle_core::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::commands::{self, isolated};
 use coracle_tests::grpc::{LeaseClient, WatchClient};
 use coracle_tests::member::Member;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::raw::RawClient;
-use coracle_tests::running::{Running, free_port};
+use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::wait::{DEADLINE, eventually, eventually_async};
 use futures_util::{StreamExt, stream};
@@ -30,7 +30,7 @@ use crate::snapshots::{add_users, etcdctl, member, run};
 
 struct Proxy {
     address: String,
-    _process: Running,
+    _process: ChildGuard,
 }
 
 impl Proxy {
@@ -46,7 +46,7 @@ impl Proxy {
             &address,
         ]);
         command.args(["--endpoints", &cluster.endpoints()]).args(flags.split_whitespace());
-        let mut process = Running(command.current_dir(cluster.folder()).spawn()?);
+        let mut process = ChildGuard(command.current_dir(cluster.dir()).spawn()?);
         eventually("the proxy", || {
             ensure!(process.0.try_wait()?.is_none(), "the proxy has ended");
             Ok(TcpStream::connect(&address).is_ok())
@@ -65,33 +65,30 @@ impl Proxy {
     }
 }
 
-const COMMAND_LINES: &str = "put a 1; put a 2 --prev-kv; put b 3 --lease=7; put c 4 --lease=8; get a; get \
-                     a --rev=3 -w json; get a --from-key; get a c --keys-only; get a --rev=99; get \
-                     a --consistency=s; txn; lease timetolive 7 --keys; lease keep-alive 7 --once; \
-                     lease keep-alive 8 --once; lease list; watch a --rev=1 --prev-kv -- false; \
-                     lock l true; del a --prefix --prev-kv; lease revoke 7; compact 5; get a \
-                     --rev=3; watch a --rev=3; member list; alarm list; defrag; snapshot save \
-                     s.db; user list; role get reader; auth enable; get a; put /own 1 \
-                     --user=eve:password; get a --user=eve:wrong; put z 1 --user=root:secret; auth \
-                     disable --user=root:secret";
+const COMMAND_LINES: &str = "put a 1; put a 2 --prev-kv; put b 3 --lease=7; put c 4 --lease=8; get \
+                     a; get a --rev=3 -w json; get a --from-key; get a c --keys-only; get a \
+                     --rev=99; get a --consistency=s; txn; lease timetolive 7 --keys; lease \
+                     keep-alive 7 --once; lease keep-alive 8 --once; lease list; watch a --rev=1 \
+                     --prev-kv -- false; lock l true; del a --prefix --prev-kv; lease revoke 7; \
+                     compact 5; get a --rev=3; watch a --rev=3; member list; alarm list; defrag; \
+                     snapshot save s.db; user list; role get reader; auth enable; get a; put /own \
+                     1 --user=eve:password; get a --user=eve:wrong; put z 1 --user=root:secret; \
+                     auth disable --user=root:secret";
 
 /// Returns etcdctl's output for each of [`COMMAND_LINES`] through the proxy, followed by the keys
 /// that the member then has.
 async fn transcript(program: PathBuf, flags: &str) -> Result<Vec<String>> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     add_users(&cluster)?;
     member(&cluster, 0).await?.lease.lease_grant(LeaseGrantRequest { id: 7, ttl: 900 }).await?;
     etcdctl(&cluster, "put outside 1 --lease=7")?;
-    let (proxy, input) = (Proxy::start(program, &cluster, flags)?, cluster.folder().join("txn"));
+    let (proxy, input) = (Proxy::start(program, &cluster, flags)?, cluster.dir().join("txn"));
     std::fs::write(&input, "value(\"a\") = \"2\"\n\nget a z\nput t 1\ndel b --prev-kv\n\n\n")?;
     let varying = Regex::new(r#"(?m)^\{"level.*\n|127.0.0.1:\d+|remaining\(\d+|_id":\d+"#)?;
     let mut outputs = Vec::new();
     for line in COMMAND_LINES.split(';') {
-        let output = proxy
-            .etcdctl(line)?
-            .current_dir(cluster.folder())
-            .stdin(File::open(&input)?)
-            .output()?;
+        let output =
+            proxy.etcdctl(line)?.current_dir(cluster.dir()).stdin(File::open(&input)?).output()?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         outputs.push(format!("{line}: {}: {}", output.status, varying.replace_all(&text, "")));
     }
@@ -122,7 +119,7 @@ async fn etcdctl_gets_the_same_responses_as_through_etcds_proxy() -> Result<()> 
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn locks_and_elections_stay_in_the_namespace() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let proxy = Proxy::start(programs::coracle()?, &cluster, "--namespace=app/")?;
     let client = proxy.client().await?;
     call::<()>(&client, "Lease/LeaseGrant", LeaseGrantRequest { id: 7, ttl: 900 }).await?;
@@ -154,9 +151,9 @@ async fn locks_and_elections_stay_in_the_namespace() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn the_proxy_terminates_tls_and_registers_alongside_etcds_proxy() -> Result<()> {
-    let (pki, cluster) = (Pki::new()?, Cluster::start(Kind::Coracle, 1)?);
+    let (pki, cluster) = (Pki::new()?, Cluster::start(ServerKind::Coracle, 1)?);
     let (ours, registry) = (
-        |flags: &str| Proxy::start(programs::coracle()?, &cluster, &pki.fill(flags)),
+        |flags: &str| Proxy::start(programs::coracle()?, &cluster, &pki.expand(flags)),
         "--resolver-prefix=p --resolver-ttl=60",
     );
     ensure!(ours("--cert=$D/root.pem --key=$D/root.key").is_err(), "all clients would be root");
@@ -165,12 +162,12 @@ fn the_proxy_terminates_tls_and_registers_alongside_etcds_proxy() -> Result<()> 
     ))?;
     let theirs = Proxy::start(programs::etcd()?, &cluster, registry)?;
     let secure =
-        pki.fill("member list --cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
+        pki.expand("member list --cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
     for (proxy, line) in [(&proxy, &*secure), (&theirs, "member list")] {
         eventually("both proxies", || Ok(run(&mut proxy.etcdctl(line)?)?.lines().count() == 2))?;
     }
     ensure!(
-        run(&mut proxy.etcdctl(&pki.fill("get a --cacert=$D/ca.pem --command-timeout=1s"))?)
+        run(&mut proxy.etcdctl(&pki.expand("get a --cacert=$D/ca.pem --command-timeout=1s"))?)
             .is_err()
     );
     Ok(())
@@ -178,7 +175,7 @@ fn the_proxy_terminates_tls_and_registers_alongside_etcds_proxy() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn watches_and_keep_alives_continue_when_members_are_killed_or_hang() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
     let proxy = Proxy::start(programs::coracle()?, &cluster, "--namespace=app/")?;
     let client = proxy.client().await?;
     call::<()>(&client, "Lease/LeaseGrant", LeaseGrantRequest { id: 7, ttl: 900 }).await?;
@@ -238,8 +235,8 @@ async fn watches_and_keep_alives_continue_when_members_are_killed_or_hang() -> R
 async fn a_watch_continues_after_an_etcd_with_tls_has_stopped() -> Result<()> {
     // This cluster is never started, so the proxy's first endpoint is down.
     let (cluster, address) =
-        (Cluster::new(Kind::Etcd, 1, "http", &[])?, format!("127.0.0.1:{}", free_port()?));
-    let mut etcd = Member::new(Kind::Etcd, cluster.folder(), "secure", &["--auto-tls"])?;
+        (Cluster::new(ServerKind::Etcd, 1, "http", &[])?, format!("127.0.0.1:{}", free_port()?));
+    let mut etcd = Member::new(ServerKind::Etcd, cluster.dir(), "secure", &["--auto-tls"])?;
     etcd.client_url = format!("https://{address}");
     etcd.start()?;
     let proxy = Proxy::start(
@@ -267,14 +264,14 @@ async fn a_watch_continues_after_an_etcd_with_tls_has_stopped() -> Result<()> {
 
 #[test]
 fn discovered_and_dropped_endpoints_are_logged() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 2)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 2)?;
     let absent = format!("127.0.0.1:{}", free_port()?);
-    let path = cluster.folder().join("proxy.log");
+    let path = cluster.dir().join("proxy.log");
     let mut command = isolated(programs::coracle()?);
     command.args(["grpc-proxy", "start", "--endpoints-auto-sync-interval=50ms"]);
     command.arg(format!("--listen-addr=127.0.0.1:{}", free_port()?));
     command.arg(format!("--endpoints={},{absent}", cluster.client_address(0)));
-    let _proxy = Running(command.stderr(File::create(&path)?).spawn()?);
+    let _proxy = ChildGuard(command.stderr(File::create(&path)?).spawn()?);
     let log = eventually("the dropped endpoint", || {
         let log = std::fs::read_to_string(&path)?;
         Ok(Some(log).filter(|log| log.contains("dropped an endpoint") && log.ends_with('\n')))

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::*;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::{KvClient, MaintenanceClient};
 use coracle_tests::http::HttpClient;
 use coracle_tests::wait::eventually_async;
@@ -94,7 +94,7 @@ impl MemberClient {
 #[ignore = "needs etcd"]
 async fn mnt_02_writes_stop_at_the_same_size_as_with_etcd() -> Result<()> {
     let mut accepted = Vec::new();
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let quota = format!("--quota-backend-bytes={QUOTA}");
         let cluster = Cluster::start_with(kind, 1, &[&quota, "--unsafe-no-fsync"])?;
         let mut member = MemberClient::connect(&cluster).await?;
@@ -114,7 +114,7 @@ async fn mnt_02_writes_stop_at_the_same_size_as_with_etcd() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn met_01_without_a_quota_no_alert_fires() -> Result<()> {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start_with(kind, 1, &["--quota-backend-bytes=-1"])?;
         let page = HttpClient::new(&cluster.client_address(0)).get("/metrics").await?.text();
         let value = |name: &str| -> Result<f64> {

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs;
 use http::Method;
@@ -57,7 +57,7 @@ impl GatewaySession {
 
     async fn post(&mut self, path: &str, request: Value) -> Result<Value> {
         let headers = [("authorization", self.token.as_str())];
-        Ok(self.client.ask(Method::POST, path, &headers, request.to_string()).await?.json())
+        Ok(self.client.send(Method::POST, path, &headers, request.to_string()).await?.json())
     }
 
     /// Posts a request and returns the response as it was recorded: without its header or, for an
@@ -107,7 +107,7 @@ fn mnt_07_snapshot_status_matches_etcdutl_3_7() -> Result<()> {
 async fn mnt_07_an_etcd_3_7_snapshot_restores_into_coracle() -> Result<()> {
     const RANGE: &str = "/v3/kv/range";
     let recorded = recorded_responses()?;
-    let cluster = Cluster::start_prepared(Kind::Coracle, 1, &[], restore)?;
+    let cluster = Cluster::start_prepared(ServerKind::Coracle, 1, &[], restore)?;
 
     let mut root = GatewaySession::log_in(&cluster, "root").await?;
     let all_keys = json!({"key": "AA==", "range_end": "AA=="});

@@ -4,10 +4,10 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind, copy_folder};
+use coracle_tests::cluster::{Cluster, ServerKind, copy_dir};
 use coracle_tests::commands;
 use coracle_tests::programs;
-use coracle_tests::running::free_port;
+use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually;
 
 use crate::snapshots::{coracle_utl, run};
@@ -18,7 +18,7 @@ fn ctl(cluster: &Cluster, member: usize, words: &[&str]) -> Result<String> {
 
 #[test]
 fn a_member_serves_after_a_defragmentation_has_failed() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     // Make the defragmentation fail: a directory occupies the path of the new database file.
     let copy = cluster.data_dir(0).join("member/snap/db-0000000000000002");
     fs::create_dir(&copy)?;
@@ -32,13 +32,13 @@ fn a_member_serves_after_a_defragmentation_has_failed() -> Result<()> {
 }
 
 fn snapshot_path(cluster: &Cluster) -> String {
-    cluster.folder().join("backup.db").display().to_string()
+    cluster.dir().join("backup.db").display().to_string()
 }
 
 /// Starts three members, saves a snapshot in which the key `a` is `saved`, and then overwrites that
 /// key.
 fn cluster_changed_after_snapshot() -> Result<Cluster> {
-    let cluster = Cluster::start(Kind::Coracle, 3)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 3)?;
     ctl(&cluster, 0, &["put", "a", "saved"])?;
     ctl(&cluster, 0, &["snapshot", "save", &snapshot_path(&cluster)])?;
     ctl(&cluster, 2, &["put", "a", "later"])?;
@@ -100,13 +100,13 @@ fn members_that_still_run_do_not_undo_a_restore() -> Result<()> {
 
 #[test]
 fn the_last_copy_can_force_a_new_cluster_with_another_name_and_address() -> Result<()> {
-    let mut lost = Cluster::start(Kind::Coracle, 3)?;
+    let mut lost = Cluster::start(ServerKind::Coracle, 3)?;
     ctl(&lost, 2, &["put", "a", "saved"])?;
     lost.stop(2)?;
     (0..2).try_for_each(|member| lost.kill(member))?;
-    let copy = |new: &Cluster, member| copy_folder(&lost.data_dir(2), &new.data_dir(member));
+    let copy = |new: &Cluster, member| copy_dir(&lost.data_dir(2), &new.data_dir(member));
 
-    let rejected = Cluster::start_prepared(Kind::Coracle, 1, &["--name=rescue"], copy).err();
+    let rejected = Cluster::start_prepared(ServerKind::Coracle, 1, &["--name=rescue"], copy).err();
     let rejected = format!("{rejected:?}");
     ensure!(rejected.contains("once with --force-new-cluster"), "{rejected}");
     ensure!(!rejected.contains("delete"), "{rejected}");
@@ -114,7 +114,7 @@ fn the_last_copy_can_force_a_new_cluster_with_another_name_and_address() -> Resu
     // `n1` is the name of another lost member.
     for name in ["rescue", "n1"] {
         let flags = ["--force-new-cluster", &format!("--name={name}")];
-        let mut rescued = Cluster::start_prepared(Kind::Coracle, 1, &flags, copy)?;
+        let mut rescued = Cluster::start_prepared(ServerKind::Coracle, 1, &flags, copy)?;
         let listed = format!(", {name}, http://{}, ", rescued.peer_address(0));
         eventually("a list with the new name and address alone", || {
             let list = ctl(&rescued, 0, &["member", "list"]).unwrap_or_default();
@@ -127,7 +127,7 @@ fn the_last_copy_can_force_a_new_cluster_with_another_name_and_address() -> Resu
 
 #[test]
 fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Result<()> {
-    let mut lost = Cluster::start_with(Kind::Coracle, 3, &["--strict-reconfig-check=false"])?;
+    let mut lost = Cluster::start_with(ServerKind::Coracle, 3, &["--strict-reconfig-check=false"])?;
     // Without the third member, the removal is committed only if the removed member has it.
     lost.stop(2)?;
     lost.wait_healthy()?;
@@ -142,14 +142,14 @@ fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Resul
     _ = ctl(&lost, 0, &["member", "remove", id.context("n2 is listed")?]);
     lost.wait_for_exit(1)?;
 
-    let forced = Cluster::new(Kind::Coracle, 1, "http", &["--force-new-cluster"])?;
-    copy_folder(&lost.data_dir(1), &forced.data_dir(0))?;
+    let forced = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-new-cluster"])?;
+    copy_dir(&lost.data_dir(1), &forced.data_dir(0))?;
     // A removed member keeps running for one election timeout, and may report healthy meanwhile.
     let mut forced = forced.spawned()?;
     ensure!(forced.wait_for_exit(0)?.code() == Some(1), "{}", forced.log_tails());
     ensure!(forced.log(0).contains("snapshot restore"), "{}", forced.log_tails());
     let database = lost.data_dir(1).join("member/snap/db-0000000000000001");
-    let mut rescued = Cluster::start_prepared(Kind::Coracle, 1, &[], |new, member| {
+    let mut rescued = Cluster::start_prepared(ServerKind::Coracle, 1, &[], |new, member| {
         let mut restore = Command::new(programs::coracle()?);
         restore.args(["utl", "snapshot", "restore", "--skip-hash-check"]).arg(&database);
         restore.arg("--data-dir").arg(new.data_dir(member));
@@ -161,14 +161,14 @@ fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Resul
 
 #[test]
 fn two_members_serve_after_a_mistyped_peer_url_until_it_is_corrected() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 2)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 2)?;
     let list = ctl(&cluster, 0, &["member", "list"])?;
     let id = list.lines().find(|line| line.contains(", n2, ")).and_then(|it| it.split(',').next());
     let id = id.context("n2 is listed")?;
     for address in [format!("127.0.0.1:{}", free_port()?), cluster.peer_address(1)] {
         ctl(&cluster, 0, &["member", "update", id, &format!("--peer-urls=http://{address}")])?;
         // Restart all members to close the connections to the old URL.
-        cluster.move_to(Kind::Coracle)?;
+        cluster.migrate_to(ServerKind::Coracle)?;
         ctl(&cluster, 0, &["put", "a", &address])?;
         ensure!(ctl(&cluster, 1, &["get", "a", "--print-value-only"])?.trim() == address);
     }

@@ -10,12 +10,12 @@ use coracle_lab::protocol::{LabResponse, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use coracle_tests::programs;
 use coracle_tests::released::archive::{read, unpack};
-use coracle_tests::released::description::{keys, keys_once_there, revisions};
+use coracle_tests::released::description::{keys, revisions, wait_for_keys};
 use coracle_tests::released::experiments::{DISKS, FRESH};
-use coracle_tests::released::make::{ctl, make, make_voters};
+use coracle_tests::released::generate::{ctl, generate, generate_voters};
 use coracle_tests::released::member::peer_url;
 use coracle_tests::released::{
-    ALONE, CLUSTER, KILLED, RELEASES, STOPPED, Stored, check_same, destination,
+    CLUSTER, Fixture, KILLED, RELEASES, SINGLE, STOPPED, check_same, destination,
     stored_term_and_data, term_and_data,
 };
 use tempfile::TempDir;
@@ -28,7 +28,7 @@ const NEWEST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 /// data. Then calls `check` with the directory of the running members.
 async fn check_stored_cluster(
     format: &Path,
-    stored: &Stored,
+    stored: &Fixture,
     check: fn(&Path) -> Result<()>,
 ) -> Result<()> {
     let dir = TempDir::with_prefix("coracle-released-")?;
@@ -44,7 +44,7 @@ async fn check_stored_cluster(
     }
     let (newest, compacted) = revisions(&voters[0].1).await?;
     for (_, connection) in learners {
-        keys_once_there(connection, newest).await?;
+        wait_for_keys(connection, newest).await?;
         for revision in compacted..=newest {
             let (found, expected) = (keys(connection, revision), keys(&voters[0].1, revision));
             check_same(&found.await?, &expected.await?)?;
@@ -97,9 +97,9 @@ async fn check_stored_snapshot(format: &Path) -> Result<()> {
     restore.arg(format!("default={peer_url}"));
     let output = restore.current_dir(dir.path()).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let members = ALONE.start(dir.path(), ALONE.voters).await?;
+    let members = SINGLE.start(dir.path(), SINGLE.voters).await?;
     let (_, found) = term_and_data(&members[0].1).await?;
-    check_same(&found, &stored_term_and_data(format, &ALONE)?.1)?;
+    check_same(&found, &stored_term_and_data(format, &SINGLE)?.1)?;
     check_permissions(dir.path())
 }
 
@@ -124,7 +124,7 @@ fn check_saved_experiment(format: &Path, name: &str, keys: &[&str]) -> Result<()
 }
 
 async fn check_release_data(format: &Path) -> Result<()> {
-    check_stored_cluster(format, &ALONE, check_permissions).await.context("the member alone")?;
+    check_stored_cluster(format, &SINGLE, check_permissions).await.context("the member alone")?;
     check_stored_cluster(format, &CLUSTER, check_alarm).await.context("the cluster")?;
     check_stored_snapshot(format).await.context("the snapshot")?;
     check_saved_experiment(format, FRESH, &["first", "last", "links", "one", "two", "typed"])?;
@@ -182,7 +182,7 @@ mod long {
     async fn data_of_this_version_is_read_completely() -> Result<()> {
         let dir = TempDir::with_prefix("coracle-released-")?;
         let format = destination(dir.path());
-        make(&format).await?;
+        generate(&format).await?;
         check_release_data(&format).await
     }
 
@@ -191,7 +191,7 @@ mod long {
     async fn three_voters_of_this_version_keep_their_data() -> Result<()> {
         let dir = TempDir::with_prefix("coracle-released-")?;
         let format = destination(dir.path());
-        make_voters(&format).await?;
+        generate_voters(&format).await?;
         check_stored_voters(&format).await
     }
 }

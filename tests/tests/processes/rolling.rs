@@ -14,14 +14,14 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::platform::{Disk, MemoryDisk};
 use coracle_tests::chaos::{Load, LoadOptions};
 use coracle_tests::check::check;
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::commands;
 use coracle_tests::console::Console;
-use coracle_tests::extent::{is_long, seed};
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::next_release::run_with_protocol;
-use coracle_tests::picture::{Member, Picture};
 use coracle_tests::programs;
+use coracle_tests::scale::{is_long, seed};
+use coracle_tests::visible_state::{Member, VisibleState};
 use coracle_tests::wait::{eventually, eventually_async};
 use tokio::runtime::Runtime;
 
@@ -32,12 +32,12 @@ const FLAGS: [&str; 3] =
 const MISSED_WRITES: usize = 800;
 /// The steps of the long run, as (member, new release): all members are upgraded, and then one is
 /// downgraded and upgraded again.
-const STEPS: [(usize, Kind); 5] = [
-    (0, Kind::Coracle),
-    (1, Kind::Coracle),
-    (2, Kind::Coracle),
-    (1, Kind::Released),
-    (1, Kind::Coracle),
+const STEPS: [(usize, ServerKind); 5] = [
+    (0, ServerKind::Coracle),
+    (1, ServerKind::Coracle),
+    (2, ServerKind::Coracle),
+    (1, ServerKind::Released),
+    (1, ServerKind::Coracle),
 ];
 
 /// Whether the released binary predates the console and the large-value file. Both were added
@@ -62,10 +62,11 @@ fn expect_no_divergence(cluster: &Cluster) -> Result<()> {
 #[tokio::test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 async fn the_console_shows_members_of_the_released_version() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Released, 3)?;
-    cluster.replace_program(0, Kind::Coracle);
+    let mut cluster = Cluster::start(ServerKind::Released, 3)?;
+    cluster.replace_program(0, ServerKind::Coracle);
     let console = Console::add_to(&mut cluster, 0, &[])?;
-    let shown = console.cluster_when(|it| it.members.iter().all(|it| it.error.is_none())).await?;
+    let shown =
+        console.wait_for_cluster(|it| it.members.iter().all(|it| it.error.is_none())).await?;
     let reports: Vec<_> = shown.members.iter().map(|member| member.report.is_some()).collect();
     let has_reports = !is_early_release()?;
     assert_eq!(reports, [true, has_reports, has_reports]);
@@ -75,10 +76,10 @@ async fn the_console_shows_members_of_the_released_version() -> Result<()> {
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Released, 3, &FLAGS)?;
+    let mut cluster = Cluster::start_with(ServerKind::Released, 3, &FLAGS)?;
     let seed = seed()?;
-    let load = Load::start(&cluster, LoadOptions::new(seed, Kind::Coracle))?;
-    let upgrade_and_downgrade = [(0, Kind::Coracle), (0, Kind::Released)];
+    let load = Load::start(&cluster, LoadOptions::new(seed, ServerKind::Coracle))?;
+    let upgrade_and_downgrade = [(0, ServerKind::Coracle), (0, ServerKind::Released)];
     let (steps, between) =
         if is_long() { (&STEPS[..], MISSED_WRITES) } else { (&upgrade_and_downgrade[..], 200) };
     for &(index, kind) in steps {
@@ -128,7 +129,7 @@ fn both_releases_reach_the_same_state_from_log_and_snapshots() -> Result<()> {
     }
     // Members of the older release can still join the cluster.
     mixed.remove(2)?;
-    mixed.cluster.replace_program(2, Kind::Released);
+    mixed.cluster.replace_program(2, ServerKind::Released);
     let joined = mixed.join()?;
     mixed.expect_snapshot_and_agreement(joined)
 }
@@ -141,7 +142,7 @@ fn a_cluster_upgrades_and_downgrades_with_the_leader_first_or_last() -> Result<(
     const LEADER_LAST: [usize; 3] = [1, 2, 0];
     let mut mixed = MixedCluster::start()?;
     for order in [LEADER_FIRST, LEADER_LAST] {
-        for kind in [Kind::Coracle, Kind::Released] {
+        for kind in [ServerKind::Coracle, ServerKind::Released] {
             mixed.make_leader(0)?;
             for index in order {
                 println!("member {index} becomes {kind:?}");
@@ -166,9 +167,9 @@ fn upgraded_members_find_no_divergence_in_data_of_the_old_release() -> Result<()
     let has_compared = released_has_flag("compare-interval")?;
     let mut flags = vec!["--election-timeout=1000"];
     flags.extend(has_compared.then_some("--compare-interval=2s"));
-    let mut cluster = Cluster::start_with(Kind::Released, 3, &flags)?;
+    let mut cluster = Cluster::start_with(ServerKind::Released, 3, &flags)?;
     ctl(&cluster, "put a 1; put a 2; compact 3; lease grant 600; role add r; user add u:p")?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     let hashes = |index| cluster.log(index).matches("hashed the stored data").count();
     let earlier = [0, 1, 2].map(|index| if has_compared { hashes(index) } else { 0 });
     eventually("a comparison", || Ok((0..3).all(|index| hashes(index) > earlier[index])))?;
@@ -182,7 +183,7 @@ fn upgraded_members_find_no_divergence_in_data_of_the_old_release() -> Result<()
     })?;
     cluster.wait_healthy()?;
     expect_no_divergence(&cluster)?;
-    cluster.move_to(Kind::Released)?;
+    cluster.migrate_to(ServerKind::Released)?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n2\n");
     Ok(())
 }
@@ -191,17 +192,19 @@ fn upgraded_members_find_no_divergence_in_data_of_the_old_release() -> Result<()
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
     use crate::backup::{Backup, ctl, expect_error, wait_for_backup};
-    let (backup, mut cluster) = (Backup::new()?, Cluster::start(Kind::Released, 1)?);
+    let (backup, mut cluster) = (Backup::new()?, Cluster::start(ServerKind::Released, 1)?);
     backup.attach(&mut cluster);
-    for (kind, key) in [(Kind::Coracle, "k2"), (Kind::Released, "k3"), (Kind::Coracle, "k4")] {
+    for (kind, key) in
+        [(ServerKind::Coracle, "k2"), (ServerKind::Released, "k3"), (ServerKind::Coracle, "k4")]
+    {
         ctl(&cluster, &format!("put {key} v"))?;
         // After a clean stop, the first backup must start even though no command is applied.
         match key {
             "k2" => cluster.stop(0).map(drop)?,
             _ => cluster.kill(0)?,
         }
-        cluster.move_to(kind)?;
-        if kind == Kind::Coracle {
+        cluster.migrate_to(kind)?;
+        if kind == ServerKind::Coracle {
             wait_for_backup(&cluster, 0)?;
         }
     }
@@ -213,7 +216,7 @@ fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
             false => expect_error(ctl(&cluster, query), "an older release")?,
         };
     }
-    let restored = backup.restore(Kind::Coracle, 1, "--rev=4")?.started()?;
+    let restored = backup.restore(ServerKind::Coracle, 1, "--rev=4")?.started()?;
     assert_eq!(ctl(&restored, "get --prefix k")?, "k2\nv\nk3\nv\nk4\nv\n");
     backup.utl("verify").map(drop)
 }
@@ -225,13 +228,15 @@ fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
     let backup = Backup::new()?;
     // If the old release has no backups, the new release is the writer in every round.
     let kinds = match released_has_flag("backup-to")? {
-        true => [Kind::Released, Kind::Coracle, Kind::Released, Kind::Coracle],
-        false => [Kind::Coracle; 4],
+        true => {
+            [ServerKind::Released, ServerKind::Coracle, ServerKind::Released, ServerKind::Coracle]
+        }
+        false => [ServerKind::Coracle; 4],
     };
-    let mut cluster = Cluster::new(Kind::Released, 3, "http", &["--election-timeout=1000"])?;
+    let mut cluster = Cluster::new(ServerKind::Released, 3, "http", &["--election-timeout=1000"])?;
     backup.attach(&mut cluster);
     let mut cluster = cluster.started()?;
-    let mut running = [Kind::Released; 3];
+    let mut running = [ServerKind::Released; 3];
     for (round, kind) in kinds.into_iter().enumerate() {
         // Two members run this round's release, and the third one is stopped.
         for index in [0, 1].into_iter().filter(|index| running[*index] != kind) {
@@ -251,7 +256,7 @@ fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
     }
     drop(cluster);
     assert_eq!(backup.periods()?.len(), 1);
-    let restored = backup.restore(Kind::Coracle, 1, "")?.started()?;
+    let restored = backup.restore(ServerKind::Coracle, 1, "")?.started()?;
     assert_eq!(ctl(&restored, "get --prefix k")?, "k0\nv\nk1\nv\nk2\nv\nk3\nv\n");
     backup.utl("verify").map(drop)
 }
@@ -288,7 +293,7 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
-    let (mut cluster, runtime) = (Cluster::start(Kind::Released, 1)?, Runtime::new()?);
+    let (mut cluster, runtime) = (Cluster::start(ServerKind::Released, 1)?, Runtime::new()?);
     let mut stored = Vec::new();
     let mut add_value = |cluster: &Cluster, defragments: bool| {
         runtime.block_on(async {
@@ -312,7 +317,7 @@ fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
     };
     add_value(&cluster, false)?;
     for (kind, defragments) in
-        [(Kind::Coracle, false), (Kind::Released, false), (Kind::Coracle, true)]
+        [(ServerKind::Coracle, false), (ServerKind::Released, false), (ServerKind::Coracle, true)]
     {
         cluster.stop(0)?;
         restart_as(&mut cluster, kind)?;
@@ -326,11 +331,11 @@ fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
             "{log}"
         );
     } else {
-        restart_as(&mut cluster, Kind::Released)?;
+        restart_as(&mut cluster, ServerKind::Released)?;
         add_value(&cluster, false)?;
         cluster.stop(0)?;
     }
-    restart_as(&mut cluster, Kind::Coracle)?;
+    restart_as(&mut cluster, ServerKind::Coracle)?;
     add_value(&cluster, false)
 }
 
@@ -348,7 +353,7 @@ fn copy_files(disk: &MemoryDisk, prefix: &str, dir: &Path) -> Result<()> {
 
 /// Runs the released version on `data_dir` until it exits; returns its log.
 fn released_binary_log(data_dir: &Path) -> Result<String> {
-    let mut member = coracle_tests::member::Member::new(Kind::Released, data_dir, "n1", &[])?;
+    let mut member = coracle_tests::member::Member::new(ServerKind::Released, data_dir, "n1", &[])?;
     member.data_dir = data_dir.to_owned();
     member.start()?;
     member.wait_for_exit()?;
@@ -364,9 +369,9 @@ struct MixedCluster {
 impl MixedCluster {
     fn start() -> Result<MixedCluster> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let cluster = Cluster::start_with(Kind::Released, 3, &FLAGS)?;
+        let cluster = Cluster::start_with(ServerKind::Released, 3, &FLAGS)?;
         runtime.block_on(async {
-            Member::connect(cluster.endpoint(0)).await?.fill().await?;
+            Member::connect(cluster.endpoint(0)).await?.populate().await?;
             let (name, password) = ("ann".to_owned(), "secret".to_owned());
             let ann = AuthUserAddRequest { name, password, ..Default::default() };
             AuthClient::connect(cluster.endpoint(0)).await?.user_add(ann).await?;
@@ -467,12 +472,12 @@ impl MixedCluster {
         expect_no_divergence(&self.cluster)
     }
 
-    fn member_state(&self, index: usize) -> Result<(Picture, Vec<String>)> {
+    fn member_state(&self, index: usize) -> Result<(VisibleState, Vec<String>)> {
         let endpoint = self.cluster.endpoint(index);
         self.runtime.block_on(async {
             let mut member = Member::connect(endpoint.clone()).await?;
-            let now = member.all(0).await?.header.context("a range has a header")?.revision;
-            let picture = member.picture(&[now - 100, now - 1, now]).await?;
+            let now = member.range_all(0).await?.header.context("a range has a header")?.revision;
+            let picture = member.visible_state(&[now - 100, now - 1, now]).await?;
             let mut auth = AuthClient::connect(endpoint).await?;
             let users = auth.user_list(AuthUserListRequest {}).await?.into_inner().users;
             Ok((picture, users))
@@ -490,11 +495,11 @@ mod long {
     #[test]
     #[ignore = "needs --long and a released binary"]
     fn a_member_is_replaced_in_the_middle_of_an_upgrade() -> Result<()> {
-        for (leader, joins) in [(0, Kind::Released), (1, Kind::Coracle)] {
+        for (leader, joins) in [(0, ServerKind::Released), (1, ServerKind::Coracle)] {
             let mut mixed = MixedCluster::start()?;
             mixed.cluster.stop(0)?;
             mixed.write(0, MISSED_WRITES / 2)?;
-            mixed.cluster.replace_program(0, Kind::Coracle);
+            mixed.cluster.replace_program(0, ServerKind::Coracle);
             mixed.cluster.restart(0)?;
             mixed.cluster.wait_healthy()?;
             mixed.make_leader(leader)?;

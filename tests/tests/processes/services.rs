@@ -8,12 +8,12 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::downgrade_request::DowngradeAction;
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_core::api::etcdserverpb::*;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::reflection::server_reflection_request::MessageRequest;
 use coracle_tests::grpc::reflection::server_reflection_response::MessageResponse;
 use coracle_tests::grpc::reflection::{ServerReflectionRequest, ServerReflectionResponse};
 use coracle_tests::grpc::{ClusterClient, KvClient, MaintenanceClient};
-use coracle_tests::member::{DEFAULT_ELECTIONS, LONG_ELECTIONS};
+use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, LONG_ELECTION_TIMEOUT};
 use coracle_tests::raw::{RawClient, leader_of, metadata};
 use coracle_tests::side_by_side::for_both_at_once;
 use coracle_tests::wait::eventually_async;
@@ -48,7 +48,7 @@ fn encode_string_message(value: &str) -> Bytes {
 #[ignore = "needs etcd"]
 fn w_08_health_can_be_checked_and_watched() {
     const SERVING: &[u8] = &[0x08, 1];
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let mut cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -65,11 +65,11 @@ fn w_08_health_can_be_checked_and_watched() {
             let mut unknown =
                 client.stream(path, vec![encode_string_message("x")], MetadataMap::new()).await?;
             ensure!(unknown.message().await?.context("a status")?[..] == [0x08, 3]);
-            if kind == Kind::Coracle {
+            if kind == ServerKind::Coracle {
                 let list = client.call("/grpc.health.v1.Health/List", Bytes::new()).await?;
                 ensure!(list[..] == [0x0a, 4, 0x12, 2, 0x08, 1], "{list:?}");
             }
-            if kind == Kind::Coracle {
+            if kind == ServerKind::Coracle {
                 // 3.5.1 closes the connection without sending this status.
                 let stopping = std::thread::spawn(move || cluster.stop(0));
                 ensure!(watch.message().await?.context("a status")?[..] == [0x08, 2]);
@@ -83,7 +83,7 @@ fn w_08_health_can_be_checked_and_watched() {
 
 #[test]
 fn rs_01_the_chunks_of_a_streamed_range_add_up_to_the_whole_range() {
-    let cluster = Cluster::start(Kind::Coracle, 1).expect("a cluster starts");
+    let cluster = Cluster::start(ServerKind::Coracle, 1).expect("a cluster starts");
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
         let mut kv = KvClient::new(client.channel()).max_decoding_message_size(usize::MAX);
@@ -185,7 +185,7 @@ async fn wait_for_version(cluster: &Cluster, version: &str) -> Result<()> {
 #[test]
 fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
     use DowngradeAction::{Cancel, Enable, Validate};
-    let mut cluster = Cluster::start(Kind::Coracle, 3).expect("a cluster starts");
+    let mut cluster = Cluster::start(ServerKind::Coracle, 3).expect("a cluster starts");
     let none = DowngradeInfo::default();
     let in_progress = DowngradeInfo { enabled: true, target_version: "3.6.0".into() };
     block_on(async {
@@ -224,7 +224,7 @@ fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
         }
         let path = "/etcdserverpb.Maintenance/Downgrade";
         let unknown = DowngradeRequest { action: 9, version: "3.6".into() };
-        let response = client.refusal(path, &unknown).await;
+        let response = client.expect_error(path, &unknown).await;
         ensure!(response == (Code::Unknown, "etcdserver: unknown method".into()), "{response:?}");
         ensure!(downgrade(&client, Enable, "3.6").await?.version == "3.7");
         wait_for_downgrade(&cluster, &in_progress).await?;
@@ -267,7 +267,7 @@ fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
             ensure!(response == ok, "{kind:?}: {response:?}");
             let response = call(metadata("hasleader", b"true")?).await;
             ensure!(response == ok, "{kind:?}: {response:?}");
-            if kind == Kind::Coracle {
+            if kind == ServerKind::Coracle {
                 // Go's HTTP/2 library closes the connection because of this metadata, so 3.5.1
                 // never responds.
                 let rejected = call(metadata("client-api-version", b"3.\xff")?).await;
@@ -371,7 +371,7 @@ const METHODS: [(&str, &[(&str, bool)]); 8] = [
 fn a_put_waits_for_the_next_leader() {
     for_both_at_once(|kind| {
         let mut cluster =
-            Cluster::start_with(kind, 3, &[DEFAULT_ELECTIONS]).expect("a cluster starts");
+            Cluster::start_with(kind, 3, &[DEFAULT_ELECTION_TIMEOUT]).expect("a cluster starts");
         block_on(async {
             let mut members = Vec::new();
             for index in 0..3 {
@@ -402,7 +402,7 @@ fn a_put_waits_for_the_next_leader() {
 
 #[test]
 fn followers_detect_that_the_leaders_process_has_exited() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
     block_on(async {
         let mut members = Vec::new();
         for index in 0..3 {
@@ -424,9 +424,9 @@ fn followers_detect_that_the_leaders_process_has_exited() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn w_07_a_learner_serves_status_snapshots_and_serializable_ranges() {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let mut cluster =
-            Cluster::start_with(kind, 1, &[LONG_ELECTIONS]).expect("a cluster starts");
+            Cluster::start_with(kind, 1, &[LONG_ELECTION_TIMEOUT]).expect("a cluster starts");
         let endpoint = cluster.endpoint(0);
         let add_learner = |peer_url: &str| {
             let peer_ur_ls = vec![peer_url.to_owned()];
@@ -443,13 +443,13 @@ fn w_07_a_learner_serves_status_snapshots_and_serializable_ranges() {
             let client = connect_learner(&cluster, learner).await?;
             // etcd returns this code since release 3.6. Clients recognise the error by its text.
             let code = match kind {
-                Kind::Etcd | Kind::Etcd34 => Code::Unavailable,
-                Kind::Coracle | Kind::Released => Code::FailedPrecondition,
+                ServerKind::Etcd | ServerKind::Etcd34 => Code::Unavailable,
+                ServerKind::Coracle | ServerKind::Released => Code::FailedPrecondition,
             };
             let rejected = (code, "etcdserver: rpc not supported for learner".to_owned());
             for (service, methods) in METHODS {
                 for (method, is_served) in methods {
-                    if kind == Kind::Etcd && NEWER_METHODS.contains(method) {
+                    if kind == ServerKind::Etcd && NEWER_METHODS.contains(method) {
                         continue;
                     }
                     let path = format!("/{service}/{method}");
@@ -500,7 +500,7 @@ async fn connect_learner(cluster: &Cluster, index: usize) -> Result<RawClient> {
 /// it knows the type of every request and response.
 #[test]
 fn w_09_reflection_describes_every_method() {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--enable-grpc-reflection"]);
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--enable-grpc-reflection"]);
     let cluster = cluster.expect("a cluster starts");
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -547,11 +547,11 @@ fn w_09_reflection_describes_every_method() {
         Ok(())
     });
     // Reflection is disabled by default.
-    let cluster = Cluster::start(Kind::Coracle, 1).expect("a cluster starts");
+    let cluster = Cluster::start(ServerKind::Coracle, 1).expect("a cluster starts");
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
         let path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-        let rejected = client.refusal(path, &ServerReflectionRequest::default()).await;
+        let rejected = client.expect_error(path, &ServerReflectionRequest::default()).await;
         let expected = "unknown service grpc.reflection.v1.ServerReflection";
         ensure!(rejected == (Code::Unimplemented, expected.into()), "{rejected:?}");
         Ok(())

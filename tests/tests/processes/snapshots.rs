@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, bail, ensure};
-use coracle_tests::cluster::{Cluster, Kind, await_last_change};
+use coracle_tests::cluster::{Cluster, ServerKind, wait_for_membership_change};
 use coracle_tests::commands;
-use coracle_tests::member::LONG_ELECTIONS;
-use coracle_tests::picture::{Member, Picture};
+use coracle_tests::member::LONG_ELECTION_TIMEOUT;
 use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::visible_state::{Member, VisibleState};
 use coracle_tests::wait::eventually;
 use regex::Regex;
 use tempfile::TempDir;
@@ -64,7 +64,7 @@ fn save(cluster: &Cluster, release: EtcdctlRelease, path: &Path) -> Result<()> {
 
 /// Starts a cluster of `kind` whose members are restored from `snapshot`.
 fn start_restored(
-    kind: Kind,
+    kind: ServerKind,
     size: usize,
     restorer: Restorer,
     snapshot: &Path,
@@ -124,9 +124,9 @@ pub(crate) async fn member(cluster: &Cluster, index: usize) -> Result<Member> {
 }
 
 /// Checks that every member has the state `expected`.
-pub(crate) async fn check_state(cluster: &Cluster, expected: &Picture) -> Result<()> {
+pub(crate) async fn check_state(cluster: &Cluster, expected: &VisibleState) -> Result<()> {
     for index in 0..cluster.size() {
-        let found = member(cluster, index).await?.picture(&expected.revisions()).await?;
+        let found = member(cluster, index).await?.visible_state(&expected.revisions()).await?;
         ensure!(found.revision == expected.revision, "revision {}", found.revision);
         ensure!(found.hashes == expected.hashes, "hashes {:?}", found.hashes);
         ensure!(found.leases == expected.leases, "leases {:?}", found.leases);
@@ -164,16 +164,16 @@ fn snapshot_path(dir: &TempDir) -> PathBuf {
 }
 
 /// Restores an etcd snapshot into a three-member Coracle cluster, and adds a fourth member.
-async fn check_restore_from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<()> {
+async fn check_restore_from_etcd(kind: ServerKind, release: EtcdctlRelease) -> Result<()> {
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
     let etcd = Cluster::start(kind, 1)?;
-    let expected = member(&etcd, 0).await?.fill().await?;
+    let expected = member(&etcd, 0).await?.populate().await?;
     add_users(&etcd)?;
     save(&etcd, release, &path)?;
     drop(etcd);
     compare_snapshot_status(&path, expected.ranges[&0].len())?;
-    let mut cluster = start_restored(Kind::Coracle, 3, Restorer::Coracle, &path, &[])?;
+    let mut cluster = start_restored(ServerKind::Coracle, 3, Restorer::Coracle, &path, &[])?;
     check_state(&cluster, &expected).await?;
     let revision = member(&cluster, 1).await?.put("/after", b"1", 77).await?;
     ensure!(revision == expected.revision + 1, "the next revision is {revision}");
@@ -189,7 +189,7 @@ async fn check_restore_from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<
         })
     })?;
     cluster.wait_healthy()?;
-    let expected = member(&cluster, 0).await?.picture(&expected.revisions()).await?;
+    let expected = member(&cluster, 0).await?.visible_state(&expected.revisions()).await?;
     check_state(&cluster, &expected).await?;
     check_users(&cluster)
 }
@@ -197,13 +197,13 @@ async fn check_restore_from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_an_etcd_3_5_snapshot_restores_into_coracle() -> Result<()> {
-    check_restore_from_etcd(Kind::Etcd, EtcdctlRelease::V35).await
+    check_restore_from_etcd(ServerKind::Etcd, EtcdctlRelease::V35).await
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_an_etcd_3_4_snapshot_restores_into_coracle() -> Result<()> {
-    check_restore_from_etcd(Kind::Etcd34, EtcdctlRelease::V34).await
+    check_restore_from_etcd(ServerKind::Etcd34, EtcdctlRelease::V34).await
 }
 
 /// Restores a snapshot of Coracle into etcd 3.5 and 3.4, and into Coracle.
@@ -212,8 +212,8 @@ async fn mnt_07_an_etcd_3_4_snapshot_restores_into_coracle() -> Result<()> {
 async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
-    let coracle = Cluster::start(Kind::Coracle, 1)?;
-    let expected = member(&coracle, 0).await?.fill().await?;
+    let coracle = Cluster::start(ServerKind::Coracle, 1)?;
+    let expected = member(&coracle, 0).await?.populate().await?;
     add_users(&coracle)?;
     for &release in EtcdctlRelease::available() {
         save(&coracle, release, &path)?;
@@ -228,10 +228,10 @@ async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
     let revision = format!(", {}, ", expected.revision);
     ensure!(status.contains(&revision), "{status}");
     for (kind, size, restorer) in [
-        (Kind::Etcd, 1, Restorer::Etcdutl),
-        (Kind::Etcd34, 1, Restorer::Etcdctl34),
-        (Kind::Etcd, 3, Restorer::Etcdutl),
-        (Kind::Coracle, 1, Restorer::Coracle),
+        (ServerKind::Etcd, 1, Restorer::Etcdutl),
+        (ServerKind::Etcd34, 1, Restorer::Etcdctl34),
+        (ServerKind::Etcd, 3, Restorer::Etcdutl),
+        (ServerKind::Coracle, 1, Restorer::Coracle),
     ] {
         if !restorer.is_available() {
             continue;
@@ -253,8 +253,8 @@ async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
 async fn mnt_07_a_member_is_restored_with_a_separate_wal_directory() -> Result<()> {
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
-    let etcd = Cluster::start(Kind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.fill().await?;
+    let etcd = Cluster::start(ServerKind::Etcd, 1)?;
+    let expected = member(&etcd, 0).await?.populate().await?;
     save(&etcd, EtcdctlRelease::V35, &path)?;
     drop(etcd);
     let wal = dir.path().join("wal");
@@ -267,7 +267,7 @@ async fn mnt_07_a_member_is_restored_with_a_separate_wal_directory() -> Result<(
         let peer = format!("http://{}", cluster.peer_address(0));
         run(command.args(["--initial-advertise-peer-urls", &peer]))
     };
-    let cluster = Cluster::start_prepared(Kind::Coracle, 1, &[&flag], |cluster, _| {
+    let cluster = Cluster::start_prepared(ServerKind::Coracle, 1, &[&flag], |cluster, _| {
         restore(cluster).map(drop)
     })?;
     check_state(&cluster, &expected).await?;
@@ -286,18 +286,18 @@ async fn mnt_07_a_member_is_restored_with_a_separate_wal_directory() -> Result<(
 async fn mnt_07_a_bumped_revision_cancels_old_watches() -> Result<()> {
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
-    let coracle = Cluster::start(Kind::Coracle, 1)?;
-    let before = member(&coracle, 0).await?.fill().await?;
+    let coracle = Cluster::start(ServerKind::Coracle, 1)?;
+    let before = member(&coracle, 0).await?.populate().await?;
     save(&coracle, EtcdctlRelease::V35, &path)?;
     drop(coracle);
     let flags = ["--bump-revision", "1000000", "--mark-compacted"];
-    let cluster = start_restored(Kind::Coracle, 1, Restorer::Coracle, &path, &flags)?;
+    let cluster = start_restored(ServerKind::Coracle, 1, Restorer::Coracle, &path, &flags)?;
     let bumped = before.revision + 1_000_000;
     let mut client = member(&cluster, 0).await?;
-    let found = client.picture(&[]).await?;
+    let found = client.visible_state(&[]).await?;
     ensure!(found.revision == bumped, "the revision is {}", found.revision);
     ensure!(found.ranges[&0] == before.ranges[&0] && found.leases == before.leases);
-    let error = client.all(before.revision).await.err().context("history is gone")?;
+    let error = client.range_all(before.revision).await.err().context("history is gone")?;
     ensure!(error.to_string().contains("has been compacted"), "{error}");
     let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
     command.args(["--endpoints", &cluster.endpoint(0), "watch", "/", "--prefix", "--rev"]);
@@ -308,22 +308,23 @@ async fn mnt_07_a_bumped_revision_cancels_old_watches() -> Result<()> {
     let after = client.put("/after", b"1", 77).await?;
     ensure!(after == bumped + 1, "the next revision is {after}");
     save(&cluster, EtcdctlRelease::V35, &path)?;
-    let expected = client.picture(&[after]).await?;
+    let expected = client.visible_state(&[after]).await?;
     drop(cluster);
-    check_state(&start_restored(Kind::Etcd, 1, Restorer::Etcdutl, &path, &[])?, &expected).await
+    check_state(&start_restored(ServerKind::Etcd, 1, Restorer::Etcdutl, &path, &[])?, &expected)
+        .await
 }
 
 /// Imports the database of a stopped etcd, and runs `hashkv` on it offline.
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
-    let mut etcd = Cluster::start(Kind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.fill().await?;
+    let mut etcd = Cluster::start(ServerKind::Etcd, 1)?;
+    let expected = member(&etcd, 0).await?.populate().await?;
     etcd.stop(0)?;
     let database = etcd.data_dir(0).join("member/snap/db");
     let rejected = coracle_utl()?
         .args(["snapshot", "restore", "--data-dir"])
-        .arg(etcd.folder().join("refused"))
+        .arg(etcd.dir().join("refused"))
         .arg(&database)
         .output()?;
     ensure!(rejected.status.code() == Some(1), "{rejected:?}");
@@ -336,7 +337,7 @@ async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
         ensure!(found == format!("{hash}, {revision}, {compacted}\n"), "{found}");
     }
     let flags = ["--skip-hash-check"];
-    let mut cluster = start_restored(Kind::Coracle, 1, Restorer::Coracle, &database, &flags)?;
+    let mut cluster = start_restored(ServerKind::Coracle, 1, Restorer::Coracle, &database, &flags)?;
     check_state(&cluster, &expected).await?;
     // `hashkv` and `defrag` also work on a Coracle data directory.
     cluster.stop(0)?;
@@ -359,8 +360,8 @@ async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
 async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result<()> {
     let dir = TempDir::new()?;
     let path = dir.path().join("s.db");
-    let etcd = Cluster::start(Kind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.fill().await?;
+    let etcd = Cluster::start(ServerKind::Etcd, 1)?;
+    let expected = member(&etcd, 0).await?.populate().await?;
     add_users(&etcd)?;
     save(&etcd, EtcdctlRelease::V35, &path)?;
     for (size, restorer) in
@@ -369,7 +370,7 @@ async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result
         if !restorer.is_available() {
             continue;
         }
-        let mut cluster = start_restored(Kind::Coracle, size, restorer, &path, &[])?;
+        let mut cluster = start_restored(ServerKind::Coracle, size, restorer, &path, &[])?;
         check_state(&cluster, &expected)
             .await
             .with_context(|| format!("{size} by {restorer:?}"))?;
@@ -389,7 +390,7 @@ async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result
 
 /// Starts Coracle on a copy of the data directory of a stopped single-member etcd.
 fn start_on_etcd_data(dir: &Path) -> Result<Cluster> {
-    Cluster::start_prepared(Kind::Coracle, 1, &[], |cluster, _| {
+    Cluster::start_prepared(ServerKind::Coracle, 1, &[], |cluster, _| {
         run(Command::new("cp").arg("-r").arg(dir).arg(cluster.data_dir(0))).map(drop)
     })
 }
@@ -397,8 +398,8 @@ fn start_on_etcd_data(dir: &Path) -> Result<Cluster> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_server_continues_with_the_data_of_a_stopped_etcd() -> Result<()> {
-    let mut etcd = Cluster::start(Kind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.fill().await?;
+    let mut etcd = Cluster::start(ServerKind::Etcd, 1)?;
+    let expected = member(&etcd, 0).await?.populate().await?;
     etcd.stop(0)?;
     check_state(&start_on_etcd_data(&etcd.data_dir(0))?, &expected).await
 }
@@ -408,8 +409,11 @@ async fn fs_01_a_server_continues_with_the_data_of_a_stopped_etcd() -> Result<()
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
-    let mut etcd =
-        Cluster::start_with(Kind::Etcd, 1, &["--strict-reconfig-check=false", LONG_ELECTIONS])?;
+    let mut etcd = Cluster::start_with(
+        ServerKind::Etcd,
+        1,
+        &["--strict-reconfig-check=false", LONG_ELECTION_TIMEOUT],
+    )?;
     let first = etcd.endpoint(0);
     let ctl = |endpoint: &str, words: &str| {
         let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
@@ -428,7 +432,7 @@ async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
     eventually("the promotion", || Ok(ctl(&first, &format!("member promote {promoted}"))))?;
     let second = etcd.endpoint(learner);
     ctl(&first, &format!("move-leader {promoted}"))?;
-    await_last_change(&etcd.client_address(learner))?;
+    wait_for_membership_change(&etcd.client_address(learner))?;
     ctl(&second, &format!("member remove {removed}"))?;
     ctl(&second, "put a after")?;
     etcd.stop(learner)?;
@@ -444,12 +448,12 @@ async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
 #[ignore = "needs etcd"]
 async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<()> {
     let flags = ["--backend-batch-interval=1h", "--backend-batch-limit=100000"];
-    let mut etcd = Cluster::start_with(Kind::Etcd, 1, &flags)?;
+    let mut etcd = Cluster::start_with(ServerKind::Etcd, 1, &flags)?;
     member(&etcd, 0).await?.put("a", b"1", 0).await?;
     // A single etcd 3.5.1 acknowledges its last write before it has logged it.
     etcdctl(&etcd, "put last write")?;
     etcd.kill(0)?;
-    etcd.move_to(Kind::Coracle)?;
+    etcd.migrate_to(ServerKind::Coracle)?;
     ensure!(etcdctl(&etcd, "get a")? == "a\n1\n");
     Ok(())
 }
@@ -459,7 +463,7 @@ async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<
 #[ignore = "needs etcd"]
 async fn ctl_02_errors_and_exit_codes_match_etcdutl() -> Result<()> {
     let dir = TempDir::new()?;
-    let etcd = Cluster::start(Kind::Etcd, 1)?;
+    let etcd = Cluster::start(ServerKind::Etcd, 1)?;
     member(&etcd, 0).await?.put("a", b"1", 0).await?;
     save(&etcd, EtcdctlRelease::V35, &dir.path().join("s.db"))?;
     let bytes = std::fs::read(dir.path().join("s.db"))?;
@@ -533,7 +537,7 @@ async fn mnt_07_a_corrupt_snapshot_causes_etcdutls_error() -> Result<()> {
     const CHILDREN: [usize; 2] = [16 + 8, 16 + 16 + 8];
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
-    let etcd = Cluster::start(Kind::Etcd, 1)?;
+    let etcd = Cluster::start(ServerKind::Etcd, 1)?;
     let mut client = member(&etcd, 0).await?;
     for number in 0..40 {
         client.put(&format!("/{number}"), &[b'x'; 1000], 0).await?;

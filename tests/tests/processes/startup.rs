@@ -5,13 +5,13 @@ use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::MemberListRequest;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands::isolated;
 use coracle_tests::grpc::ClusterClient;
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::Member;
 use coracle_tests::programs;
-use coracle_tests::running::free_port;
+use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually;
 
 /// How many times the test starts a member. Each start is another chance to hit the race.
@@ -49,7 +49,7 @@ const RESTART_LINES: &[&str] = &[
 #[tokio::test(flavor = "multi_thread")]
 async fn cl_01_a_member_serves_clients_only_after_its_name_was_replicated() -> Result<()> {
     for start in 0..START_ATTEMPTS {
-        let cluster = tokio::task::block_in_place(|| Cluster::start(Kind::Coracle, 1))?;
+        let cluster = tokio::task::block_in_place(|| Cluster::start(ServerKind::Coracle, 1))?;
         let mut client = ClusterClient::connect(cluster.endpoint(0)).await?;
         let list = client.member_list(MemberListRequest::default()).await?.into_inner();
         let urls: Vec<_> = list.members.iter().map(|member| &member.client_ur_ls).collect();
@@ -66,7 +66,7 @@ async fn cl_01_a_member_serves_clients_only_after_its_name_was_replicated() -> R
 #[test]
 #[ignore = "needs etcd"]
 fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let mut cluster = Cluster::start(kind, 3)?;
         cluster.kill(0)?;
         fs::remove_dir_all(cluster.data_dir(0))?;
@@ -82,12 +82,12 @@ fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn log_01_the_log_has_the_lines_that_scripts_wait_for() -> Result<()> {
-    let clusters =
-        [Kind::Etcd, Kind::Coracle].map(|kind| thread::spawn(move || check_log_lines(kind)));
+    let clusters = [ServerKind::Etcd, ServerKind::Coracle]
+        .map(|kind| thread::spawn(move || check_log_lines(kind)));
     clusters.into_iter().try_for_each(|cluster| cluster.join().expect("it does not panic"))
 }
 
-fn check_log_lines(kind: Kind) -> Result<()> {
+fn check_log_lines(kind: ServerKind) -> Result<()> {
     let mut cluster = Cluster::start(kind, 3)?;
     (0..3).try_for_each(|index| wait_for_lines(&cluster, index, 0, START_LINES))?;
     cluster.kill(1)?;
@@ -111,7 +111,7 @@ fn wait_for_lines(cluster: &Cluster, index: usize, start: usize, lines: &[&str])
 #[tokio::test]
 async fn log_01_slow_requests_are_logged_with_client_and_keys() -> Result<()> {
     let flags = ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     client.post("/v3/kv/put", r#"{"key":"L2E=","value":"c2VjcmV0"}"#).await?;
     client.post("/v3/kv/range", r#"{"key":"L2E=","range_end":"L2I="}"#).await?;
@@ -137,7 +137,7 @@ async fn log_01_slow_requests_are_logged_with_client_and_keys() -> Result<()> {
 /// The last log line must contain the error, the data directory and a suggested fix.
 #[test]
 fn fs_01_a_startup_error_names_the_data_directory_and_a_fix() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let dir = cluster.data_dir(0);
     let (in_use, free) = (dir.display().to_string(), tempfile::tempdir()?);
     let free = free.path().display().to_string();
@@ -146,7 +146,7 @@ fn fs_01_a_startup_error_names_the_data_directory_and_a_fix() -> Result<()> {
         (&in_use, "http://127.0.0.1:0", ["in use by another process", "--data-dir"]),
         (&free, &taken[..], ["cannot listen on", "choose another port"]),
     ] {
-        let mut second = Member::new(Kind::Coracle, cluster.folder(), "second", &[])?;
+        let mut second = Member::new(ServerKind::Coracle, cluster.dir(), "second", &[])?;
         (second.data_dir, second.client_url) = (data_dir.into(), client.to_owned());
         second.start()?;
         let (status, log) = (second.wait_for_exit()?, second.log());
@@ -164,7 +164,7 @@ fn fs_01_a_startup_error_names_the_data_directory_and_a_fix() -> Result<()> {
 fn a_member_with_a_changed_peer_url_suggests_member_update() -> Result<()> {
     const WARNING: &str = "peer URLs differ from the member list";
     let dir = tempfile::tempdir()?;
-    let mut member = Member::new(Kind::Coracle, dir.path(), "n1", &[])?;
+    let mut member = Member::new(ServerKind::Coracle, dir.path(), "n1", &[])?;
     member.start()?;
     member.wait_healthy()?;
     member.stop()?;

@@ -4,7 +4,7 @@ use anyhow::Result;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
 use coracle_tests::auth_matrix::{self, token_of, with_token};
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::grpc::{AuthClient, WatchClient};
 use coracle_tests::wait::eventually_async;
 use futures_util::stream;
@@ -20,7 +20,7 @@ const LOGINS: usize = 8;
 #[tokio::test]
 async fn graceful_shutdown_closes_the_listener_first_and_lets_logins_retry() -> Result<()> {
     let flags = ["--unsafe-no-fsync", "--bcrypt-cost=9"];
-    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let address = cluster.client_address(0);
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     auth_matrix::prepare(&channel).await?;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coracle_core::api::etcdserverpb::StatusRequest;
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::EtcdctlRelease;
@@ -27,7 +27,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
 
 /// Restarts the only member as `kind`. Returns its log if it refuses to start, and `None` if it
 /// becomes healthy.
-pub(crate) fn startup_failure(cluster: &mut Cluster, kind: Kind) -> Result<Option<String>> {
+pub(crate) fn startup_failure(cluster: &mut Cluster, kind: ServerKind) -> Result<Option<String>> {
     let before = cluster.log(0).len();
     cluster.replace_program(0, kind);
     cluster.restart(0)?;
@@ -42,7 +42,7 @@ pub(crate) fn startup_failure(cluster: &mut Cluster, kind: Kind) -> Result<Optio
 #[derive(Clone, Debug, Default)]
 struct StartSequence {
     /// The server of each start and whether it was killed; `None` if it refused to start.
-    starts: Vec<(Kind, Option<bool>)>,
+    starts: Vec<(ServerKind, Option<bool>)>,
     keys: String,
 }
 
@@ -53,10 +53,10 @@ fn explore(cluster: &mut Cluster, history: &StartSequence, starts: usize) -> Res
     if depth == starts {
         return Ok(());
     }
-    let (data, saved) = (cluster.data_dir(0), cluster.folder().join(format!("saved-{depth}")));
+    let (data, saved) = (cluster.data_dir(0), cluster.dir().join(format!("saved-{depth}")));
     fs::rename(&data, &saved)?;
     let last = history.starts.iter().rev().find(|(_, end)| end.is_some());
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         // At the last start, it makes no difference whether the member is killed or stopped.
         for is_killed in [true, false].into_iter().take(if depth + 1 == starts { 1 } else { 2 }) {
             copy(&saved, &data)?;
@@ -64,14 +64,15 @@ fn explore(cluster: &mut Cluster, history: &StartSequence, starts: usize) -> Res
             let mut next = history.clone();
             next.starts.push((kind, rejected.is_none().then_some(is_killed)));
             if let Some(log) = &rejected {
-                let may_fail = matches!((last, kind), (Some((Kind::Coracle, _)), Kind::Etcd));
+                let may_fail =
+                    matches!((last, kind), (Some((ServerKind::Coracle, _)), ServerKind::Etcd));
                 ensure!(may_fail, "{next:?}: {log}");
             } else {
                 let found = etcdctl(cluster, "get key --prefix --print-value-only")?;
                 ensure!(found == history.keys, "{next:?} has {found:?}");
                 etcdctl(cluster, &format!("put key{depth} {depth}"))?;
                 next.keys += &format!("{depth}\n");
-                if kind == Kind::Etcd {
+                if kind == ServerKind::Etcd {
                     // A single etcd 3.5.1 acknowledges its last write before it has logged it.
                     etcdctl(cluster, "put last write")?;
                 }
@@ -97,7 +98,7 @@ fn fs_01_no_sequence_of_two_starts_loses_a_write() -> Result<()> {
 }
 
 fn explore_all(starts: usize) -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
     fs::create_dir(cluster.data_dir(0))?;
@@ -117,15 +118,15 @@ async fn ids_and_counters(cluster: &Cluster) -> Result<([u64; 2], [u64; 3])> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_ids_and_counters_survive_migration_and_rollback() -> Result<()> {
-    for etcd in Kind::etcds() {
+    for etcd in ServerKind::available_etcds() {
         let dir = tempfile::tempdir()?;
         let wal_dir = format!("--wal-dir={}/wal", dir.path().display());
         let mut cluster = Cluster::start_with(etcd, 1, &[&wal_dir])?;
-        let expected = member(&cluster, 0).await?.fill().await?;
+        let expected = member(&cluster, 0).await?.populate().await?;
         add_users(&cluster)?;
-        for kind in [etcd, etcd, Kind::Coracle, etcd, Kind::Coracle, etcd, etcd] {
+        for kind in [etcd, etcd, ServerKind::Coracle, etcd, ServerKind::Coracle, etcd, etcd] {
             let before = ids_and_counters(&cluster).await?;
-            cluster.move_to(kind)?;
+            cluster.migrate_to(kind)?;
             let after = ids_and_counters(&cluster).await?;
             let has_grown = before.1.iter().zip(after.1).all(|(old, new)| *old <= new);
             ensure!(before.0 == after.0 && has_grown, "{kind:?}: {before:?}, then {after:?}");
@@ -140,7 +141,7 @@ async fn fs_01_ids_and_counters_survive_migration_and_rollback() -> Result<()> {
 #[ignore = "needs etcd"]
 async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> Result<()> {
     for size in [1, 3] {
-        let mut cluster = Cluster::start(Kind::Coracle, size)?;
+        let mut cluster = Cluster::start(ServerKind::Coracle, size)?;
         let mut writers = Vec::new();
         for writer in 0..12 {
             let mut client = member(&cluster, writer % size).await?;
@@ -155,16 +156,16 @@ async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> 
             }));
         }
         let mut reader = member(&cluster, 0).await?;
-        eventually_async("300 keys", async || Ok(reader.all(0).await?.count >= 300)).await?;
+        eventually_async("300 keys", async || Ok(reader.range_all(0).await?.count >= 300)).await?;
         (0..size).try_for_each(|index| cluster.kill(index))?;
         let mut acknowledged = Vec::new();
         for writer in writers {
             acknowledged.extend(writer.await?);
         }
-        cluster.move_to(Kind::Etcd)?;
+        cluster.migrate_to(ServerKind::Etcd)?;
         let mut client = member(&cluster, 0).await?;
         let newest = client.put("after", b"", 0).await?;
-        let state = client.picture(&[newest]).await?;
+        let state = client.visible_state(&[newest]).await?;
         for (key, revision) in acknowledged {
             let found = state.ranges[&0].iter().find(|kv| kv.key == key);
             ensure!(found.is_some_and(|kv| kv.mod_revision == revision), "{key}: {found:?}");
@@ -180,7 +181,7 @@ async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> 
 #[ignore = "needs etcd"]
 async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<()> {
     // A leader without a quorum accepts requests for about one election timeout.
-    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
     add_users(&cluster)?;
     etcdctl(&cluster, "put /own before")?;
     let clients = (0..3).map(|index| RawClient::connect(cluster.endpoint(index)));
@@ -211,7 +212,7 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
         let (mut client, token) = (HttpClient::new(&address), token.to_owned());
         tokio::spawn(async move {
             let (headers, body) = ([("authorization", &*token)], json!({ "success": success }));
-            client.ask(Method::POST, "/v3/kv/txn", &headers, body.to_string()).await
+            client.send(Method::POST, "/v3/kv/txn", &headers, body.to_string()).await
         });
     }
     let is_pending = |metrics: String| metrics.contains("etcd_server_proposals_pending 3\n");
@@ -228,7 +229,7 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
     // Of these two, only the former leader can be elected.
     for index in [leader, others[0]] {
         cluster.convert_to_etcd(index)?;
-        cluster.replace_program(index, Kind::Etcd);
+        cluster.replace_program(index, ServerKind::Etcd);
         cluster.restart(index)?;
     }
     cluster.wait_healthy().with_context(|| cluster.log_tails())?;
@@ -241,7 +242,7 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
 
 /// Saves a snapshot of the only member and replaces its data directory with the restored snapshot.
 fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
-    let (file, data) = (cluster.folder().join("s.db"), cluster.data_dir(0));
+    let (file, data) = (cluster.dir().join("s.db"), cluster.data_dir(0));
     etcdctl(cluster, &format!("snapshot save {}", file.display()))?;
     cluster.stop(0)?;
     fs::remove_dir_all(&data)?;
@@ -255,16 +256,16 @@ fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_each_migration_by_snapshot_gets_a_new_cluster_id() -> Result<()> {
-    for etcd in Kind::etcds() {
+    for etcd in ServerKind::available_etcds() {
         let mut cluster = Cluster::start(etcd, 1)?;
         let mut ids = vec![ids_and_counters(&cluster).await?.0[0]];
         for _ in 0..2 {
             restore_own_snapshot(&mut cluster)?;
-            cluster.move_to(Kind::Coracle)?;
+            cluster.migrate_to(ServerKind::Coracle)?;
             let id = ids_and_counters(&cluster).await?.0[0];
             ensure!(!ids.contains(&id), "{etcd:?}: {id:x} is used again");
             ids.push(id);
-            cluster.move_to(etcd)?;
+            cluster.migrate_to(etcd)?;
         }
     }
     Ok(())
@@ -273,35 +274,35 @@ async fn mnt_07_each_migration_by_snapshot_gets_a_new_cluster_id() -> Result<()>
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_the_term_increases_after_a_migration_by_snapshot() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
-    (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
+    let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
+    (0..3).try_for_each(|_| cluster.migrate_to(ServerKind::Etcd))?;
     etcdctl(&cluster, "put a 1")?;
     let term = ids_and_counters(&cluster).await?.1[0];
     restore_own_snapshot(&mut cluster)?;
     ensure!(
-        startup_failure(&mut cluster, Kind::Etcd)?.is_some(),
+        startup_failure(&mut cluster, ServerKind::Etcd)?.is_some(),
         "etcd starts on a restored directory"
     );
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     ensure!(ids_and_counters(&cluster).await?.1[0] > term);
     Ok(())
 }
 
 #[test]
 fn fs_01_placeholder_files_exist_but_cannot_be_restored() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     cluster.stop(0)?;
     let data = cluster.data_dir(0);
     let placeholders = [data.join("member/snap/db"), data.join("member/wal/coracle.wal")];
     // Data directories of earlier releases lack the placeholder files.
     placeholders.iter().try_for_each(fs::remove_file)?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     cluster.stop(0)?;
     ensure!(placeholders.iter().all(|path| path.is_file()));
     fs::write(&placeholders[0], "damaged")?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     cluster.stop(0)?;
-    let backup = cluster.folder().join("backup");
+    let backup = cluster.dir().join("backup");
     fs::copy(&placeholders[0], &backup)?;
     fs::remove_dir_all(&data)?;
     let mut restore = coracle_utl()?;
@@ -310,7 +311,8 @@ fn fs_01_placeholder_files_exist_but_cannot_be_restored() -> Result<()> {
     ensure!(error.to_string().contains("contains no data"), "{error}");
     fs::create_dir_all(data.join("member/snap"))?;
     fs::copy(&backup, &placeholders[0])?;
-    let log = startup_failure(&mut cluster, Kind::Coracle)?.context("it starts without data")?;
+    let log =
+        startup_failure(&mut cluster, ServerKind::Coracle)?.context("it starts without data")?;
     ensure!(log.contains("is only a placeholder"), "{log}");
     Ok(())
 }
@@ -318,18 +320,18 @@ fn fs_01_placeholder_files_exist_but_cannot_be_restored() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 2, &["--strict-reconfig-check=false"])?;
-    let header = member(&cluster, 1).await?.all(0).await?.header.context("a header")?;
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 2, &["--strict-reconfig-check=false"])?;
+    let header = member(&cluster, 1).await?.range_all(0).await?.header.context("a header")?;
     etcdctl(&cluster, &format!("member remove {:x}", header.member_id))?;
     cluster.wait_for_exit(1)?;
     cluster.wait_healthy()?;
     cluster.stop(0)?;
-    cluster.replace_program(1, Kind::Coracle);
+    cluster.replace_program(1, ServerKind::Coracle);
     cluster.restart(1)?;
     ensure!(cluster.wait_healthy().is_err(), "the removed member serves");
     ensure!(cluster.log(1).contains("cannot be migrated"), "{}", cluster.log(1));
     // `--initial-cluster` still lists both members.
-    ensure!(startup_failure(&mut cluster, Kind::Coracle)?.is_none(), "{}", cluster.log(0));
+    ensure!(startup_failure(&mut cluster, ServerKind::Coracle)?.is_none(), "{}", cluster.log(0));
     etcdctl(&cluster, "put a 1")?;
     ensure!(etcdctl(&cluster, "member list")?.lines().count() == 1);
     Ok(())
@@ -338,15 +340,15 @@ async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_a_stale_etcd_wal_is_rejected() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
     cluster.stop(0)?;
-    let (wal, old) = (cluster.data_dir(0).join("member/wal"), cluster.folder().join("old"));
+    let (wal, old) = (cluster.data_dir(0).join("member/wal"), cluster.dir().join("old"));
     copy(&wal, &old)?;
-    cluster.move_to(Kind::Etcd)?;
+    cluster.migrate_to(ServerKind::Etcd)?;
     etcdctl(&cluster, "put a 1")?;
     cluster.stop(0)?;
     copy(&old, &wal)?;
-    let log = startup_failure(&mut cluster, Kind::Coracle)?.context("it starts")?;
+    let log = startup_failure(&mut cluster, ServerKind::Coracle)?.context("it starts")?;
     ensure!(log.contains("its log is older than its database"), "{log}");
     Ok(())
 }
@@ -355,28 +357,28 @@ fn fs_01_a_stale_etcd_wal_is_rejected() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_diverged_etcd_and_coracle_data_is_rejected_until_one_is_chosen() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
     etcdctl(&cluster, "put a common")?;
     cluster.stop(0)?;
-    let (data, etcds) = (cluster.data_dir(0), cluster.folder().join("etcd"));
+    let (data, etcds) = (cluster.data_dir(0), cluster.dir().join("etcd"));
     copy(&data, &etcds)?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     etcdctl(&cluster, "put a coracle")?;
     for has_etcd_written in [false, true] {
         cluster.stop(0)?;
         copy(&etcds, &data)?;
         if has_etcd_written {
-            ensure!(startup_failure(&mut cluster, Kind::Etcd)?.is_none());
+            ensure!(startup_failure(&mut cluster, ServerKind::Etcd)?.is_none());
             etcdctl(&cluster, "put a etcd")?;
             let running = cluster.convert_to_etcd(0).err().context("etcd's lock is ignored")?;
             ensure!(running.to_string().contains("etcd is still running"), "{running}");
             cluster.stop(0)?;
-            let log =
-                startup_failure(&mut cluster, Kind::Coracle)?.context("a history is dropped")?;
+            let log = startup_failure(&mut cluster, ServerKind::Coracle)?
+                .context("a history is dropped")?;
             ensure!(log.contains("has writes that Coracle's lacks"), "{log}");
             fs::remove_file(data.join("member/snap/db"))?;
         }
-        cluster.move_to(Kind::Coracle)?;
+        cluster.migrate_to(ServerKind::Coracle)?;
         ensure!(etcdctl(&cluster, "get a --print-value-only")? == "coracle\n");
     }
     Ok(())
@@ -385,19 +387,19 @@ fn fs_01_diverged_etcd_and_coracle_data_is_rejected_until_one_is_chosen() -> Res
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_an_interrupted_conversion_is_rejected_by_both_and_can_be_resumed() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     etcdctl(&cluster, "put a 1")?;
     cluster.stop(0)?;
-    let (data, own) = (cluster.data_dir(0), cluster.folder().join("own"));
+    let (data, own) = (cluster.data_dir(0), cluster.dir().join("own"));
     copy(&data, &own)?;
     cluster.convert_to_etcd(0)?;
     // Recreate the state after etcd's files are written and before Coracle's are moved away.
     fs::rename(data.join("member/snap/db"), data.join("member/snap/to-etcd.db"))?;
     copy(&own, &data)?;
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         ensure!(startup_failure(&mut cluster, kind)?.is_some(), "{kind:?} starts");
     }
-    cluster.move_to(Kind::Etcd)?;
+    cluster.migrate_to(ServerKind::Etcd)?;
     ensure!(etcdctl(&cluster, "get a --print-value-only")? == "1\n");
     Ok(())
 }
@@ -407,19 +409,20 @@ fn fs_01_an_interrupted_conversion_is_rejected_by_both_and_can_be_resumed() -> R
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_a_member_starts_after_an_older_backup_was_copied_over_it() -> Result<()> {
-    for (kind, size) in [(Kind::Etcd, 1), (Kind::Coracle, 1), (Kind::Coracle, 3)] {
+    for (kind, size) in [(ServerKind::Etcd, 1), (ServerKind::Coracle, 1), (ServerKind::Coracle, 3)]
+    {
         let mut cluster = Cluster::start_with(kind, size, &["--backend-batch-interval=1h"])?;
-        let (data, backup) = (cluster.data_dir(0), cluster.folder().join("backup"));
+        let (data, backup) = (cluster.data_dir(0), cluster.dir().join("backup"));
         etcdctl(&cluster, "put a old")?;
         copy(&data, &backup)?;
-        cluster.move_to(Kind::Coracle)?;
+        cluster.migrate_to(ServerKind::Coracle)?;
         etcdctl(&cluster, "put a new")?;
         etcdctl(&cluster, "defrag")?;
         cluster.stop(0)?;
         copy(&backup, &data)?;
         for _ in 0..2 {
             ensure!(
-                startup_failure(&mut cluster, Kind::Coracle)?.is_none(),
+                startup_failure(&mut cluster, ServerKind::Coracle)?.is_none(),
                 "{}",
                 cluster.log_tails()
             );

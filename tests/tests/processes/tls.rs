@@ -14,15 +14,15 @@ use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb as pb;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::grpc::{KvClient, WatchClient};
 use coracle_tests::programs::EtcdctlRelease;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::tls::channel;
-use coracle_tests::tls::client::{Client, bare, say};
+use coracle_tests::tls::client::{Client, get_version, send_raw};
 use coracle_tests::tls::pki::Pki;
-use coracle_tests::tls::server::{Server, refusal};
+use coracle_tests::tls::server::{Server, startup_error};
 use coracle_tests::wait::{DEADLINE, eventually};
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
@@ -207,19 +207,19 @@ const TLS_CASES: &[TlsCase] = &[
     },
 ];
 
-const CLIENTS: [Client; 3] = [Client::Etcdctl35, Client::CoracleCtl, Client::Bare];
+const CLIENTS: [Client; 3] = [Client::Etcdctl35, Client::CoracleCtl, Client::Raw];
 
 /// Tries every attempt of `row` with every client; returns the unexpected results.
-fn run_case(row: &TlsCase, kind: Kind, pki: &Pki) -> Result<Vec<String>> {
-    let server = Server::start(kind, row.scheme, &pki.fill(row.flags))?;
+fn run_case(row: &TlsCase, kind: ServerKind, pki: &Pki) -> Result<Vec<String>> {
+    let server = Server::start(kind, row.scheme, &pki.expand(row.flags))?;
     let mut mismatches = Vec::new();
     for (scheme, flags, expected) in row.attempts {
         let endpoint = format!("{scheme}://{}", server.address);
-        let flags = server.fill(&pki.fill(flags));
+        let flags = server.expand(&pki.expand(flags));
         let outcomes = thread::scope(|scope| {
             let attempt = |client: Client| {
                 let (endpoint, flags) = (&endpoint, &flags);
-                scope.spawn(move || (client, client.ask(endpoint, flags, *expected)))
+                scope.spawn(move || (client, client.check_access(endpoint, flags, *expected)))
             };
             let handles = CLIENTS.map(attempt);
             handles.map(|one| one.join().expect("a client's thread does not panic"))
@@ -235,10 +235,10 @@ fn run_case(row: &TlsCase, kind: Kind, pki: &Pki) -> Result<Vec<String>> {
     Ok(mismatches)
 }
 
-fn run_table(kind: Kind) -> Result<()> {
+fn run_table(kind: ServerKind) -> Result<()> {
     let pki = Pki::new()?;
     let mut mismatches = Vec::new();
-    for row in TLS_CASES.iter().filter(|row| kind == Kind::Coracle || row.with_etcd) {
+    for row in TLS_CASES.iter().filter(|row| kind == ServerKind::Coracle || row.with_etcd) {
         match run_case(row, kind, &pki) {
             Ok(found) => mismatches.extend(found),
             Err(error) => mismatches.push(format!("{kind:?}, {}: {error:#}", row.name)),
@@ -251,29 +251,29 @@ fn run_table(kind: Kind) -> Result<()> {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn tls_01_w_01_w_02_the_table_holds_for_coracle() -> Result<()> {
-    run_table(Kind::Coracle)
+    run_table(ServerKind::Coracle)
 }
 
 #[test]
 fn tls_02_versions_and_cipher_suites_can_be_set() -> Result<()> {
     let pki = Pki::new()?;
-    let ca = pki.fill(CA_ONLY);
+    let ca = pki.expand(CA_ONLY);
     let (only12, only13) = (format!("{ca} tls=1.2"), format!("{ca} tls=1.3"));
     let server = |flags: &str| {
         let all = format!("--cert-file=$D/server.pem --key-file=$D/server.key {flags}");
-        Server::start(Kind::Coracle, "https", &pki.fill(&all))
+        Server::start(ServerKind::Coracle, "https", &pki.expand(&all))
     };
     let new = server("--tls-min-version=TLS1.3")?;
     let endpoint = format!("https://{}", new.address);
-    ensure!(bare(&endpoint, &only12).is_err());
-    Client::CoracleCtl.ask(&endpoint, &ca, true)?;
-    let agreed = bare(&endpoint, &only13)?.map(|agreed| agreed.version);
+    ensure!(get_version(&endpoint, &only12).is_err());
+    Client::CoracleCtl.check_access(&endpoint, &ca, true)?;
+    let agreed = get_version(&endpoint, &only13)?.map(|agreed| agreed.version);
     ensure!(agreed.as_deref() == Some("TLSv1_3"), "{agreed:?}");
     let old =
         server("--tls-max-version=TLS1.2 --cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305")?;
     let endpoint = format!("https://{}", old.address);
-    ensure!(bare(&endpoint, &only13).is_err());
-    let agreed = bare(&endpoint, &ca)?.map(|agreed| (agreed.version, agreed.suite));
+    ensure!(get_version(&endpoint, &only13).is_err());
+    let agreed = get_version(&endpoint, &ca)?.map(|agreed| (agreed.version, agreed.suite));
     let (version, suite) = agreed.unwrap_or_default();
     ensure!(version == "TLSv1_2", "{version}");
     ensure!(suite == "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", "{suite}");
@@ -286,9 +286,9 @@ fn tls_01_the_separate_http_listener_uses_tls_too() -> Result<()> {
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key \
                  --listen-client-http-urls=unixs://$STORE.sock";
     // Only the HTTP listener uses TLS; the client URL does not.
-    let server = Server::start(Kind::Coracle, "http", &pki.fill(flags))?;
-    bare(&server.fill("unixs://$STORE.sock"), &pki.fill(CA_ONLY))?;
-    ensure!(bare(&server.fill("unix://$STORE.sock"), "").is_err(), "served plain");
+    let server = Server::start(ServerKind::Coracle, "http", &pki.expand(flags))?;
+    get_version(&server.expand("unixs://$STORE.sock"), &pki.expand(CA_ONLY))?;
+    ensure!(get_version(&server.expand("unix://$STORE.sock"), "").is_err(), "served plain");
     Ok(())
 }
 
@@ -296,9 +296,9 @@ fn tls_01_the_separate_http_listener_uses_tls_too() -> Result<()> {
 fn tls_01_invalid_tls_flags_are_rejected() -> Result<()> {
     let pki = Pki::new()?;
     let files =
-        ["--cert-file=$D/server.pem", "--key-file=$D/server.key"].map(|text| pki.fill(text));
+        ["--cert-file=$D/server.pem", "--key-file=$D/server.key"].map(|text| pki.expand(text));
     let [certificate, key] = files.each_ref().map(String::as_str);
-    let other_key = pki.fill("--key-file=$D/client.key");
+    let other_key = pki.expand("--key-file=$D/client.key");
     for (flags, text) in [
         (vec![], "TLS key/cert (--cert-file, --key-file) must be provided for client url"),
         (
@@ -323,7 +323,7 @@ fn tls_01_invalid_tls_flags_are_rejected() -> Result<()> {
         ),
         (vec![certificate, key, "--tls-min-version=TLS1.1"], "unexpected TLS version"),
     ] {
-        let log = refusal(Kind::Coracle, &flags)?;
+        let log = startup_error(ServerKind::Coracle, &flags)?;
         ensure!(log.contains(text), "{flags:?}: {log}");
     }
     Ok(())
@@ -349,7 +349,7 @@ fn ctl_01_files_that_cannot_be_used_are_bad_arguments() -> Result<()> {
 fn tls_01_ctl_reports_why_the_server_rejects_its_certificate() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
-    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
+    let server = Server::start(ServerKind::Coracle, "https", &pki.expand(flags))?;
     for (flags, alert) in [
         (CA_ONLY, "CertificateRequired"),
         (UNTRUSTED_CLIENT, "UnknownCA"),
@@ -358,7 +358,7 @@ fn tls_01_ctl_reports_why_the_server_rejects_its_certificate() -> Result<()> {
         let mut ctl = commands::coracle_ctl()?
             .arg(format!("--endpoints=https://{}", server.address))
             .arg(format!("--dial-timeout={}s", DEADLINE.as_secs()))
-            .args(pki.fill(flags).split_whitespace())
+            .args(pki.expand(flags).split_whitespace())
             .args(["lock", "name", "true"])
             .stderr(Stdio::piped())
             .spawn()?;
@@ -376,7 +376,7 @@ fn tls_01_ctl_reports_why_the_server_rejects_its_certificate() -> Result<()> {
 fn tls_01_long_running_commands_exit_if_tls_fails() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
-    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
+    let server = Server::start(ServerKind::Coracle, "https", &pki.expand(flags))?;
     let alone = format!("--endpoints=https://{}", server.address);
     let with_one_down = format!("{alone},https://127.0.0.1:1");
     // Without flags, the client rejects the server. In the other cases, the server rejects it.
@@ -388,8 +388,8 @@ fn tls_01_long_running_commands_exit_if_tls_fails() -> Result<()> {
     ] {
         let mut ctl = commands::coracle_ctl()?;
         ctl.args([endpoints, "--command-timeout=100ms"]);
-        ctl.args(pki.fill(flags).split_whitespace()).args(command.split(' '));
-        let mut ctl = Running(ctl.stderr(Stdio::piped()).spawn()?);
+        ctl.args(pki.expand(flags).split_whitespace()).args(command.split(' '));
+        let mut ctl = ChildGuard(ctl.stderr(Stdio::piped()).spawn()?);
         eventually("the command's exit", || Ok(ctl.0.try_wait()?.is_some()))?;
         let message = std::io::read_to_string(ctl.0.stderr.take().context("a pipe")?)?;
         ensure!(message.contains("authentication handshake failed"), "{command}: {message}");
@@ -401,7 +401,7 @@ fn tls_01_long_running_commands_exit_if_tls_fails() -> Result<()> {
 #[test]
 fn tls_01_certificates_and_cas_are_reloaded_without_a_restart() -> Result<()> {
     let pki = Pki::new()?;
-    let path = |name: &str| pki.folder().join(name);
+    let path = |name: &str| pki.dir().join(name);
     for (from, to) in [("server", "live"), ("client", "shown")] {
         fs::copy(path(&format!("{from}.pem")), path(&format!("{to}.pem")))?;
         fs::copy(path(&format!("{from}.key")), path(&format!("{to}.key")))?;
@@ -409,10 +409,10 @@ fn tls_01_certificates_and_cas_are_reloaded_without_a_restart() -> Result<()> {
     fs::copy(path("ca.pem"), path("live-ca.pem"))?;
     let flags = "--cert-file=$D/live.pem --key-file=$D/live.key --client-cert-auth \
                  --trusted-ca-file=$D/live-ca.pem --client-crl-file=$D/crl.der";
-    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
+    let server = Server::start(ServerKind::Coracle, "https", &pki.expand(flags))?;
     let endpoint = format!("https://{}", server.address);
     let shown = || {
-        bare(&endpoint, &pki.fill(VALID_CLIENT))
+        get_version(&endpoint, &pki.expand(VALID_CLIENT))
             .map(|agreed| agreed.map(|agreed| agreed.certificate).unwrap_or_default())
     };
     let before = shown()?;
@@ -432,17 +432,17 @@ fn tls_01_certificates_and_cas_are_reloaded_without_a_restart() -> Result<()> {
     let copied = shown()?;
     ensure!(copied != before && copied != renamed);
     // Replace the certificate revocation list.
-    ensure!(bare(&endpoint, &pki.fill(REVOKED_CLIENT)).is_err());
+    ensure!(get_version(&endpoint, &pki.expand(REVOKED_CLIENT)).is_err());
     pki.revoke(&[])?;
-    bare(&endpoint, &pki.fill(REVOKED_CLIENT))?;
+    get_version(&endpoint, &pki.expand(REVOKED_CLIENT))?;
     // Rotate the CA: first trust both, then only the new one.
-    ensure!(bare(&endpoint, &pki.fill(UNTRUSTED_CLIENT)).is_err());
+    ensure!(get_version(&endpoint, &pki.expand(UNTRUSTED_CLIENT)).is_err());
     let both = [fs::read(path("ca.pem"))?, fs::read(path("other-ca.pem"))?].concat();
     fs::write(path("live-ca.pem"), both)?;
-    bare(&endpoint, &pki.fill(UNTRUSTED_CLIENT))?;
+    get_version(&endpoint, &pki.expand(UNTRUSTED_CLIENT))?;
     shown()?;
     fs::copy(path("other-ca.pem"), path("live-ca.pem"))?;
-    bare(&endpoint, &pki.fill(UNTRUSTED_CLIENT))?;
+    get_version(&endpoint, &pki.expand(UNTRUSTED_CLIENT))?;
     ensure!(shown().is_err(), "an authority that was taken away is still trusted");
     Ok(())
 }
@@ -453,10 +453,10 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                  --trusted-ca-file=$D/ca.pem";
-    for kind in [Kind::Coracle, Kind::Etcd] {
-        let server = Server::start(kind, "https", &pki.fill(flags))?;
+    for kind in [ServerKind::Coracle, ServerKind::Etcd] {
+        let server = Server::start(kind, "https", &pki.expand(flags))?;
         let endpoint = format!("https://{}", server.address);
-        let (client, other) = (pki.fill(VALID_CLIENT), pki.fill(OTHER_CLIENT));
+        let (client, other) = (pki.expand(VALID_CLIENT), pki.expand(OTHER_CLIENT));
         for words in [
             "user add root:pw",
             "user grant-role root root",
@@ -470,14 +470,14 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
             let output = ctl.args(words.split_whitespace()).output()?;
             ensure!(output.status.success(), "{kind:?}: {words}: {output:?}");
         }
-        Client::CoracleCtl.ask(&endpoint, &client, true)?;
-        ensure!(Client::CoracleCtl.ask(&endpoint, &other, false).is_err(), "{kind:?}");
+        Client::CoracleCtl.check_access(&endpoint, &client, true)?;
+        ensure!(Client::CoracleCtl.check_access(&endpoint, &other, false).is_err(), "{kind:?}");
         for path in ["/v3/kv/range", "/v3beta/kv/range"] {
             let request = format!(
                 "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
                  Content-Length: 14\r\n\r\n{{\"key\":\"a2V5\"}}"
             );
-            let (response, _) = say(&endpoint, &client, &request)?;
+            let (response, _) = send_raw(&endpoint, &client, &request)?;
             let rejected = "CommonName of client sending a request against gateway will be ignored";
             ensure!(
                 response.starts_with("HTTP/1.1 400 ") && response.contains(rejected),
@@ -492,25 +492,25 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
 #[ignore = "needs etcd's tools"]
 fn tls_01_a_self_signed_certificate_is_its_own_ca() -> Result<()> {
     let pki = Pki::new()?;
-    let flags = pki.fill("--cert-file=$D/self.pem --key-file=$D/self.key");
-    let server = Server::start(Kind::Coracle, "https", &flags)?;
+    let flags = pki.expand("--cert-file=$D/self.pem --key-file=$D/self.key");
+    let server = Server::start(ServerKind::Coracle, "https", &flags)?;
     let endpoint = format!("https://{}", server.address);
     for client in Client::commands() {
-        client.ask(&endpoint, &pki.fill("--cacert=$D/self.pem"), true)?;
+        client.check_access(&endpoint, &pki.expand("--cacert=$D/self.pem"), true)?;
     }
     Ok(())
 }
 
 #[test]
 fn w_02_a_socket_file_of_a_killed_server_is_replaced() -> Result<()> {
-    let mut server = Server::start(Kind::Coracle, "unix", "")?;
+    let mut server = Server::start(ServerKind::Coracle, "unix", "")?;
     let endpoint = format!("unix://{}", server.address);
-    Client::CoracleCtl.ask(&endpoint, "", true)?;
+    Client::CoracleCtl.check_access(&endpoint, "", true)?;
     server.member.kill();
     ensure!(fs::exists(&server.address)?, "a killed server leaves its socket behind");
     server.member.start()?;
     server.member.wait_healthy()?;
-    Client::CoracleCtl.ask(&endpoint, "", true)?;
+    Client::CoracleCtl.check_access(&endpoint, "", true)?;
     Ok(())
 }
 
@@ -519,14 +519,14 @@ const PEER_MTLS_FLAGS: &str = "--peer-cert-file=$D/peer.pem --peer-key-file=$D/p
                      --peer-client-cert-auth --peer-trusted-ca-file=$D/ca.pem";
 
 fn cluster(pki: &Pki, peer_scheme: &'static str, flags: &str) -> Result<Cluster> {
-    let flags = pki.fill(flags);
+    let flags = pki.expand(flags);
     let flags: Vec<_> = flags.split_whitespace().collect();
-    Cluster::new(Kind::Coracle, 3, peer_scheme, &flags)?.started()
+    Cluster::new(ServerKind::Coracle, 3, peer_scheme, &flags)?.started()
 }
 
 /// Puts a key through member `index`, retrying while the newly started member has no leader.
 fn put_through(cluster: &Cluster, index: usize) -> Result<()> {
-    eventually("a put", || Ok(Client::CoracleCtl.ask(&cluster.endpoint(index), "", true)))
+    eventually("a put", || Ok(Client::CoracleCtl.check_access(&cluster.endpoint(index), "", true)))
 }
 
 #[test]
@@ -582,16 +582,19 @@ fn tls_01_peers_without_a_valid_certificate_are_rejected() -> Result<()> {
          --peer-client-key-file=$D/revoked.key --peer-crl-file=$D/crl.der \
          --peer-skip-client-san-verification",
     ] {
-        let flags = pki.fill(flags);
+        let flags = pki.expand(flags);
         let flags: Vec<_> = flags.split_whitespace().collect();
-        let cluster = Cluster::new(Kind::Coracle, 3, "https", &flags)?.spawned()?;
+        let cluster = Cluster::new(ServerKind::Coracle, 3, "https", &flags)?.spawned()?;
         let is_logged = |logs: &str| {
             logs.contains("rejected connection on peer endpoint")
                 && logs.contains("peer became inactive (message send to peer failed)")
         };
         eventually("a rejected peer", || Ok(is_logged(&cluster.logs())))
             .with_context(|| format!("{flags:?}:\n{}", cluster.log_tails()))?;
-        ensure!(Client::CoracleCtl.ask(&cluster.endpoint(0), "", false).is_err(), "{flags:?}");
+        ensure!(
+            Client::CoracleCtl.check_access(&cluster.endpoint(0), "", false).is_err(),
+            "{flags:?}"
+        );
     }
     Ok(())
 }
@@ -605,9 +608,9 @@ const EVENTS: usize = 20;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> Result<()> {
     let pki = Pki::new()?;
-    let flags = pki.fill("--cert-file=$D/server.pem --key-file=$D/server.key");
-    let server = Server::start(Kind::Coracle, "https", &flags)?;
-    let one = channel::connect(&server.address, &pki.fill(CA_ONLY)).await?;
+    let flags = pki.expand("--cert-file=$D/server.pem --key-file=$D/server.key");
+    let server = Server::start(ServerKind::Coracle, "https", &flags)?;
+    let one = channel::connect(&server.address, &pki.expand(CA_ONLY)).await?;
     let mut kv =
         KvClient::new(one.clone()).max_decoding_message_size(LARGE_VALUE_BYTES * LARGE_KEYS * 2);
     for index in 0..LARGE_KEYS {
@@ -639,7 +642,7 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
             }
         });
     }
-    let other = channel::connect(&server.address, &pki.fill(CA_ONLY)).await?;
+    let other = channel::connect(&server.address, &pki.expand(CA_ONLY)).await?;
     let mut writer = KvClient::new(other);
     let mut slowest = 0;
     for _ in 0..EVENTS {
@@ -667,7 +670,7 @@ mod long {
     #[test]
     #[ignore = "needs --long and etcd"]
     fn tls_01_the_table_holds_for_etcd() -> Result<()> {
-        run_table(Kind::Etcd)
+        run_table(ServerKind::Etcd)
     }
 
     /// `check datascale` reads the server's memory usage from its metrics, over HTTP on the same
@@ -678,8 +681,8 @@ mod long {
         let pki = Pki::new()?;
         let flags = "--unsafe-no-fsync --client-cert-auth --trusted-ca-file=$D/ca.pem \
                      --cert-file=$D/server.pem --key-file=$D/server.key";
-        let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
-        let client = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
+        let server = Server::start(ServerKind::Coracle, "https", &pki.expand(flags))?;
+        let client = pki.expand("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
         let output = commands::coracle_ctl()?
             .args(["check", "datascale", "--load=s"])
             .arg(format!("--endpoints=https://{}", server.address))

@@ -9,9 +9,9 @@ use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::sync::Mutex;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::raw::{RawClient, metadata};
-use coracle_tests::running::free_port;
+use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually_async;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
@@ -156,7 +156,7 @@ async fn make_sampled_calls(client: &RawClient) -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn traces_of_calls_reach_a_collector() {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         block_on(async {
             let collector = Collector::default();
             let address = collector.serve().await?;
@@ -202,7 +202,7 @@ fn the_work_for_a_traced_call_has_its_own_span() {
         let collector = Collector::default();
         let address = format!("--distributed-tracing-address={}", collector.serve().await?);
         let flags = ["--enable-distributed-tracing", &address];
-        let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+        let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
         make_sampled_calls(&RawClient::connect(cluster.endpoint(0)).await?).await?;
         let range = [
             ("range_begin", "a"),
@@ -246,7 +246,7 @@ fn calls_without_a_trace_context_are_sampled_at_the_configured_rate() {
                 &format!("--distributed-tracing-address={}", collector.serve().await?),
                 &format!("--distributed-tracing-sampling-rate={rate}"),
             ];
-            let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+            let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
             let client = RawClient::connect(cluster.endpoint(0)).await?;
             let range = RangeRequest { key: "a".into(), ..Default::default() };
             client.call("/etcdserverpb.KV/Range", encoded(&range)).await?;
@@ -270,7 +270,7 @@ fn calls_are_served_without_the_collector() {
             &format!("--distributed-tracing-address={address}"),
             "--distributed-tracing-sampling-rate=1000000",
         ];
-        let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+        let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
         let client = RawClient::connect(cluster.endpoint(0)).await?;
         let range = RangeRequest { key: "a".into(), ..Default::default() };
         call(&client, "/etcdserverpb.KV/Range", &range, true).await?;

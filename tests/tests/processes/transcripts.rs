@@ -14,10 +14,10 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 use coracle_core::sync::Mutex;
-use coracle_tests::cluster::Kind;
-use coracle_tests::extent::is_long;
+use coracle_tests::cluster::ServerKind;
 use coracle_tests::programs::{EtcdctlRelease, has_etcd34};
-use coracle_tests::transcript::{differences, expected_of_page, play};
+use coracle_tests::scale::is_long;
+use coracle_tests::transcript::{differences, expected_for_ctl, play};
 
 /// Number of transcripts that are replayed concurrently; they mostly wait for processes.
 const PARALLEL: usize = 3;
@@ -67,18 +67,18 @@ fn paths() -> Result<Vec<PathBuf>> {
 fn check(path: &Path) -> Result<()> {
     let expected = fs::read_to_string(path).context("reading a transcript")?;
     if env::var_os("CORACLE_BLESS").is_some() {
-        let recorded = play(Kind::Etcd, &EtcdctlRelease::ALL, &expected)?;
+        let recorded = play(ServerKind::Etcd, &EtcdctlRelease::ALL, &expected)?;
         return fs::write(path, recorded).context("writing a transcript");
     }
     let kind = match env::var("CORACLE_SUBJECT").as_deref() {
-        Ok("etcd") => Kind::Etcd,
-        _ => Kind::Coracle,
+        Ok("etcd") => ServerKind::Etcd,
+        _ => ServerKind::Coracle,
     };
     let (actual, expected) = if is_long() && has_etcd34() {
         (play(kind, &EtcdctlRelease::ALL, &expected)?, expected)
     } else {
         let actual = play(kind, &[EtcdctlRelease::V35], &expected)?;
-        (expected_of_page(&actual), expected_of_page(&expected))
+        (expected_for_ctl(&actual), expected_for_ctl(&expected))
     };
     if actual != expected {
         bail!("- recorded, + now\n{}", differences(&expected, &actual));

@@ -5,7 +5,7 @@ use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{
     PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::{KvClient, WatchClient};
 use coracle_tests::wait::DEADLINE;
 use prost::Message;
@@ -30,7 +30,7 @@ fn w_10_unknown_fields_and_enum_values_are_tolerated() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd"]
 async fn watch_19_a_half_closed_stream_continues() -> Result<()> {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = tokio::task::block_in_place(|| Cluster::start(kind, 1))?;
         let mut watch = WatchClient::connect(cluster.endpoint(0)).await?;
         let create = WatchCreateRequest { key: "key".into(), ..Default::default() };

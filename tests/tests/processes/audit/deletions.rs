@@ -12,8 +12,8 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_tests::auth_matrix::{delete, put};
 use coracle_tests::commands;
-use coracle_tests::extent;
 use coracle_tests::grpc::{KvClient, LeaseClient};
+use coracle_tests::scale;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -55,7 +55,7 @@ fn watched_deletions(cluster: &AuditedCluster, last: i64) -> Result<Vec<BTreeSet
     let mut command = commands::coracle_ctl()?;
     command.args(["--endpoints", &cluster.members[0].client_url, "watch", "", "--prefix"]);
     command.args(["--rev=1", "-w", "fields"]).stdout(std::process::Stdio::piped());
-    let mut watch = coracle_tests::running::Running(command.spawn()?);
+    let mut watch = coracle_tests::subprocess::ChildGuard(command.spawn()?);
     let mut deletions = vec![BTreeSet::new(); KEYS.len()];
     let (mut is_delete, mut key) = (false, String::new());
     for line in BufReader::new(watch.0.stdout.take().context("a pipe")?).lines() {
@@ -94,7 +94,7 @@ fn with_losses(lines: &[Value], random: &mut StdRng) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
 async fn the_query_finds_every_watched_deletion_or_reports_a_gap() -> Result<()> {
-    let seed = extent::seed()?;
+    let seed = scale::seed()?;
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = AuditedCluster::start(1)?;
     write_randomly(&cluster, &mut random).await?;
@@ -102,7 +102,7 @@ async fn the_query_finds_every_watched_deletion_or_reports_a_gap() -> Result<()>
     ensure!(deletions.iter().all(|revisions| !revisions.is_empty()), "seed {seed}: {deletions:?}");
     let mut lines = cluster.stop_and_read_logs()?;
     let complete = lines.clone();
-    for round in 0..if extent::is_long() { 40 } else { 4 } {
+    for round in 0..if scale::is_long() { 40 } else { 4 } {
         let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
         fs::write(cluster.directory.path().join("n0/audit.log"), text)?;
         for (key, deleted) in KEYS.iter().zip(&deletions) {

@@ -12,12 +12,12 @@ use coracle_api::console::Edit;
 use coracle_core::api::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest};
 use coracle_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use coracle_tests::auth_matrix::{delete, get, put};
-use coracle_tests::cluster::{Cluster, Kind, http_get, initial_cluster};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get, initial_cluster};
 use coracle_tests::console::{Console, data};
 use coracle_tests::grpc::{KvClient, LeaseClient, LockClient};
 use coracle_tests::http::HttpClient;
-use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
-use coracle_tests::running::free_address;
+use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, Member};
+use coracle_tests::subprocess::free_address;
 use coracle_tests::wait::{DEADLINE, eventually, eventually_async};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::Value;
@@ -43,14 +43,14 @@ impl AuditedCluster {
             let (log, console) = (format!("--audit-log={name}/audit.log"), free_address()?);
             let listen = format!("--listen-console-urls=http://{console}");
             let flags = [
-                DEFAULT_ELECTIONS,
+                DEFAULT_ELECTION_TIMEOUT,
                 &log,
                 &listen,
                 "--console-write",
                 "--bcrypt-cost=11",
                 "--former-peers-wait=0s",
             ];
-            members.push(Member::new(Kind::Coracle, directory.path(), &name, &flags)?);
+            members.push(Member::new(ServerKind::Coracle, directory.path(), &name, &flags)?);
             consoles.push(Console::new(&console.to_string()));
         }
         let list = format!("--initial-cluster={}", initial_cluster(&members));
@@ -137,7 +137,7 @@ async fn write_over_all_routes(cluster: &AuditedCluster) -> Result<()> {
     socket.send(Message::text(r#"{"key":"YXBwL2I="}"#)).await?;
     socket.next().await.context("a response")??;
     let edit = Edit { key: data("edited"), value: Some(data("1")), mod_revision: 0 };
-    cluster.consoles[1 % size].ask(&edit).await?;
+    cluster.consoles[1 % size].call(&edit).await?;
 
     let mut locks = LockClient::new(cluster.channel(2)?);
     let key = locks.lock(LockRequest { name: "lock".into(), lease: 2 }).await?.into_inner().key;
@@ -193,7 +193,7 @@ async fn writes_continue_while_the_reader_of_both_logs_is_stalled() -> Result<()
     ensure!(Command::new("mkfifo").arg(&fifo).status()?.success());
     let _unread = fs::File::options().read(true).write(true).open(&fifo)?;
     let flags = ["--audit-log=stdout", "--log-level=debug"];
-    let mut member = Member::new(Kind::Coracle, directory.path(), "n1", &flags)?;
+    let mut member = Member::new(ServerKind::Coracle, directory.path(), "n1", &flags)?;
     member.wrapper = ["sh", "-c", "exec \"$@\" >pipe 2>&1", "sh"].map(str::to_owned).into();
     member.start()?;
     member.wait_healthy()?;
@@ -209,7 +209,7 @@ async fn writes_continue_while_the_reader_of_both_logs_is_stalled() -> Result<()
 #[tokio::test]
 async fn denials_are_aggregated_and_contain_no_secrets() -> Result<()> {
     let flags = ["--audit-log=audit.log", "--log-level=debug", "--unsafe-no-fsync"];
-    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     ctl(
         &cluster,
         "user add root:secret; user add app:secret; user grant-role root root; auth enable",
@@ -233,7 +233,7 @@ async fn denials_are_aggregated_and_contain_no_secrets() -> Result<()> {
     crate::snapshots::run(get.args(["get", "a", "--user=root:secret", &endpoints]))?;
     cluster.stop(0)?;
 
-    let text = fs::read_to_string(cluster.folder().join("audit.log"))?;
+    let text = fs::read_to_string(cluster.dir().join("audit.log"))?;
     let mut calls = BTreeMap::<String, u64>::new();
     for line in parse(&text)?.iter().filter(|line| line["outcome"] == "denied") {
         let call = format!("{} {} {}", line["method"], line["user"], line["operations"][0]["key"]);
@@ -278,7 +278,7 @@ mod long {
 
     #[test]
     fn a_full_disk_stops_no_write_and_is_reported() -> Result<()> {
-        let cluster = Cluster::start_with(Kind::Coracle, 1, &["--audit-log=/dev/full"])?;
+        let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--audit-log=/dev/full"])?;
         ctl(&cluster, "put a 1; put b 2")?;
         // Four lines are dropped: the start, the bootstrap and both puts.
         let dropped = "coracle_audit_dropped_lines_total 4";

@@ -20,7 +20,7 @@ pub(super) fn identity() -> Result<String> {
 #[test]
 fn only_the_private_key_reads_what_members_write_with_the_public_one() -> Result<()> {
     let backup = Backup::new()?;
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put early open-sesame")?;
     cluster.stop(0)?;
     cluster
@@ -39,7 +39,8 @@ fn only_the_private_key_reads_what_members_write_with_the_public_one() -> Result
     fs::write(backup.dir.path().join("other"), OTHER_KEY)?;
     expect_error(backup.utl("verify --identity=other"), "--identity has a different key")?;
     backup.utl(&format!("verify {identity}"))?;
-    let restored = backup.restore(Kind::Coracle, 1, &format!("--rev=3 {identity}"))?.started()?;
+    let restored =
+        backup.restore(ServerKind::Coracle, 1, &format!("--rev=3 {identity}"))?.started()?;
     assert_eq!(ctl(&restored, "get --from-key a")?, "early\nopen-sesame\nlate\nopen-sesame\n");
     for file in files_in(&backup.files())? {
         assert!(!String::from_utf8_lossy(&fs::read(&file)?).contains("sesame"), "{file:?}");

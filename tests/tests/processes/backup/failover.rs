@@ -3,7 +3,7 @@
 use std::fs::File;
 
 use coracle_core::api::etcdserverpb::PutRequest;
-use coracle_tests::picture::Member;
+use coracle_tests::visible_state::Member;
 use futures_util::future::try_join_all;
 use rustix::fs::{CWD, Mode, mkfifoat};
 
@@ -27,7 +27,7 @@ async fn write_many(cluster: &Cluster, member: usize) -> Result<()> {
 }
 
 fn expect_equal_restore(backup: &Backup, cluster: &Cluster) -> Result<()> {
-    let restored = backup.restore(Kind::Coracle, 1, "")?.started()?;
+    let restored = backup.restore(ServerKind::Coracle, 1, "")?.started()?;
     ensure!(
         ctl(&restored, "get --prefix k")? == ctl(cluster, "get --prefix k")?,
         "the keys differ"

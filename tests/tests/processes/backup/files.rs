@@ -82,7 +82,7 @@ fn coracle_and_etcd_serve_an_encrypted_backup_of_69dfca8d() -> Result<()> {
 fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
     let verified = backup.utl(&format!("verify {flags}"))?;
     assert!(verified.contains("have equal hashes") && verified.contains("matches the cluster's"));
-    for kind in [Kind::Coracle, Kind::Etcd] {
+    for kind in [ServerKind::Coracle, ServerKind::Etcd] {
         let restored = backup.restore(kind, 1, flags)?.started()?;
         assert_eq!(ctl(&restored, QUERIES)?, EXPECTED_OUTPUT, "{kind:?}");
         assert!(ctl(&restored, "lease list")?.starts_with("found 1 leases"));
@@ -90,7 +90,7 @@ fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
         expect_error(ctl(&restored, "get app/a --rev=7"), "compacted")?;
     }
     let earlier = backup
-        .restore(Kind::Coracle, 1, &format!("--rev=6 --keep-revisions {flags}"))?
+        .restore(ServerKind::Coracle, 1, &format!("--rev=6 --keep-revisions {flags}"))?
         .started()?;
     let time = undo::time_of(&earlier, 3)?;
     assert_eq!(

@@ -63,7 +63,7 @@ fn the_commands_follow_the_generations_of_one_cluster() -> Result<()> {
     }
     ctl(cluster, "compaction 4")?;
     let mut undo = commands::isolated("env");
-    undo.args(&backup.variables).arg(programs::coracle()?).current_dir(cluster.folder());
+    undo.args(&backup.variables).arg(programs::coracle()?).current_dir(cluster.dir());
     undo.args(["ctl", "--endpoints", &cluster.endpoints(), "undo", "k", "--rev=2"]);
     run(undo.args(["--from-backup", &backup.address]))?;
     assert!(ctl(cluster, "undo --apply; get k")?.ends_with("k\nold\n"));

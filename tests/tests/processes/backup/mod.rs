@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::wait::eventually;
 use coracle_tests::{commands, programs};
 use serde_json::Value;
@@ -55,7 +55,7 @@ pub(crate) fn ctl(cluster: &Cluster, lines: &str) -> Result<String> {
 fn ctl_at(cluster: &Cluster, member: usize, lines: &str) -> Result<String> {
     let each = lines.split(';').map(|line| {
         let mut command = commands::coracle_ctl()?;
-        command.current_dir(cluster.folder()).arg("--endpoints").arg(cluster.endpoint(member));
+        command.current_dir(cluster.dir()).arg("--endpoints").arg(cluster.endpoint(member));
         run(command.args(line.split_whitespace()))
     });
     each.collect()
@@ -145,7 +145,7 @@ impl Backup {
     }
 
     fn start(&self, size: usize, flags: &[&str]) -> Result<Cluster> {
-        self.run(Cluster::new(Kind::Coracle, size, "http", flags)?)
+        self.run(Cluster::new(ServerKind::Coracle, size, "http", flags)?)
     }
 
     fn run(&self, mut cluster: Cluster) -> Result<Cluster> {
@@ -182,7 +182,7 @@ impl Backup {
 
     /// Restores the backup into a new cluster, without starting it. For etcd, it writes a snapshot
     /// and restores that with etcdutl.
-    pub(crate) fn restore(&self, kind: Kind, size: usize, flags: &str) -> Result<Cluster> {
+    pub(crate) fn restore(&self, kind: ServerKind, size: usize, flags: &str) -> Result<Cluster> {
         let cluster = Cluster::new(kind, size, "http", &[])?;
         for index in 0..size {
             let (dir, name, peer) = (
@@ -195,7 +195,7 @@ impl Backup {
                  --initial-cluster={} --initial-cluster-token=restored",
                 cluster.initial_cluster()
             );
-            if kind == Kind::Coracle {
+            if kind == ServerKind::Coracle {
                 self.utl(&format!("restore {flags} {member}"))?;
             } else {
                 self.utl(&format!("restore {flags} --snapshot={dir}.db"))?;

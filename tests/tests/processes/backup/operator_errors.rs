@@ -42,7 +42,7 @@ fn a_lost_file_and_an_empty_encryption_key_are_findings() -> Result<()> {
 
     let mut other = Backup::new()?;
     other.variables = backup.variables.clone();
-    let mut new = Cluster::new(Kind::Coracle, 1, "http", &[])?;
+    let mut new = Cluster::new(ServerKind::Coracle, 1, "http", &[])?;
     other.attach(&mut new);
     let new = new.started()?;
     ctl(&new, "put k v")?;

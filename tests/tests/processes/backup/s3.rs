@@ -31,7 +31,7 @@ pub(super) fn put_and_back_up(cluster: &Cluster, value: &str) -> Result<()> {
 }
 
 fn restored_value(backup: &Backup) -> Result<String> {
-    ctl(&backup.restore(Kind::Coracle, 1, "")?.started()?, "get k --print-value-only")
+    ctl(&backup.restore(ServerKind::Coracle, 1, "")?.started()?, "get k --print-value-only")
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_member_reloads_its_aws_profile_and_uses_no_other_credentials() -> Result<()
         if request.head.contains(&credential) { BucketAction::Serve } else { DENIED }
     });
     save_profile(&backup, "aws_access_key_id=source\naws_secret_access_key=s\nrole_arn=other")?;
-    let mut cluster = Cluster::new(Kind::Coracle, 1, "http", &[])?;
+    let mut cluster = Cluster::new(ServerKind::Coracle, 1, "http", &[])?;
     backup.attach(&mut cluster);
     let cluster = cluster.started()?;
     eventually("the cause", || Ok(diagnose(&cluster)?.contains("has role_arn")))?;

@@ -3,7 +3,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use coracle_tests::cluster::copy_folder;
+use coracle_tests::cluster::copy_dir;
 use coracle_tests::http::HttpClient;
 
 use super::*;
@@ -18,7 +18,7 @@ fn each_restore_has_new_revisions_and_its_own_generation() -> Result<()> {
     let restore_point =
         format!("--time={time} --history={}", first["history"].as_str().context("an ID")?);
     for (size, raised) in [(3, 2_000_000_000), (1, 4_000_000_000)] {
-        let restored = backup.run(backup.restore(Kind::Coracle, size, &restore_point)?)?;
+        let restored = backup.run(backup.restore(ServerKind::Coracle, size, &restore_point)?)?;
         assert_eq!((revision(&restored)?, &ctl(&restored, "get k")?[..]), (raised, "k\n1\n"));
         expect_error(ctl(&restored, "get k --rev=2"), "compacted")?;
         ctl(&restored, "put k 3")?;
@@ -41,8 +41,8 @@ fn a_cloned_disk_forks_the_generation() -> Result<()> {
     let backup = Backup::new()?;
     let mut original = backup.start(1, &[])?;
     original.stop(0)?;
-    let copy = Cluster::new(Kind::Coracle, 1, "http", &["--force-new-cluster"])?;
-    copy_folder(&original.data_dir(0), &copy.data_dir(0))?;
+    let copy = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-new-cluster"])?;
+    copy_dir(&original.data_dir(0), &copy.data_dir(0))?;
     let clusters = [backup.run(original)?, backup.run(copy)?];
     for (cluster, value) in clusters.iter().zip(["original", "copy"]) {
         ctl(cluster, &format!("put k {value}"))?;
@@ -54,7 +54,7 @@ fn a_cloned_disk_forks_the_generation() -> Result<()> {
     let mut found = Vec::new();
     for generation in backup.generations()? {
         let flag = format!("--history={}", generation["history"].as_str().context("an ID")?);
-        let restored = backup.restore(Kind::Coracle, 1, &flag)?.started()?;
+        let restored = backup.restore(ServerKind::Coracle, 1, &flag)?.started()?;
         found.push(format!(
             "{} {}",
             generation["is_forked"],
@@ -90,7 +90,7 @@ async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> R
             assert_eq!(path.metadata()?.permissions().mode() & 0o077, 0, "{path:?}");
         }
     }
-    let restored = backup.restore(Kind::Coracle, 1, "")?.started()?;
+    let restored = backup.restore(ServerKind::Coracle, 1, "")?.started()?;
     let lines = ["put k v", "get refused", "role get last"]
         .map(|it| format!("--user=root:open-sesame {it}"));
     assert!(ctl(&restored, &lines.join(";"))?.starts_with("OK\nRole last"));

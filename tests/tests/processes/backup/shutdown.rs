@@ -1,7 +1,7 @@
 //! Tests what the backup contains after a clean shutdown of all members.
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::wait::eventually;
 
 use super::{Backup, ctl, member_with_metric, metric, revision, wait_for_backup};
@@ -9,7 +9,7 @@ use super::{Backup, ctl, member_with_metric, metric, revision, wait_for_backup};
 /// Starts a cluster whose backup lags: its writer uploads nothing after the first snapshot.
 fn lagging_cluster(backup: &Backup, size: usize) -> Result<Cluster> {
     let to = format!("--backup-to={}", backup.address);
-    let cluster = Cluster::start_with(Kind::Coracle, size, &[&to, "--backup-max-lag=1h"])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, size, &[&to, "--backup-max-lag=1h"])?;
     eventually("a snapshot", || Ok(metric(&cluster, 0, "coracle_backup_revision")? > 0.0))?;
     Ok(cluster)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use coracle_core::sync::Mutex;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::{commands, programs};
 use tempfile::TempDir;
 
@@ -61,7 +61,7 @@ impl MockHost {
 
     /// Creates a host with a snapshot in `saved.db`.
     fn with_snapshot() -> Result<MockHost> {
-        let (host, cluster) = (MockHost::new()?, Cluster::start(Kind::Coracle, 1)?);
+        let (host, cluster) = (MockHost::new()?, Cluster::start(ServerKind::Coracle, 1)?);
         ctl(&cluster, &host.expand("snapshot save @/saved.db")).map(|_| host)
     }
 }

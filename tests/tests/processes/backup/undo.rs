@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 
 use super::*;
 
@@ -17,7 +17,7 @@ pub(super) fn time_of(cluster: &Cluster, revision: i64) -> Result<String> {
 #[test]
 fn all_members_keep_the_same_timestamps_through_snapshots_and_restarts() -> Result<()> {
     let mut cluster = Cluster::start_with(
-        Kind::Coracle,
+        ServerKind::Coracle,
         3,
         &["--snapshot-count=2", "--snapshot-catchup-entries=1"],
     )?;
@@ -35,7 +35,7 @@ fn all_members_keep_the_same_timestamps_through_snapshots_and_restarts() -> Resu
     }
     let mut watch = commands::coracle_ctl()?;
     watch.args(["--endpoints", &cluster.endpoints(), "watch", "k", "--time", &time]);
-    let mut watch = Running(watch.stdout(Stdio::piped()).spawn()?);
+    let mut watch = ChildGuard(watch.stdout(Stdio::piped()).spawn()?);
     let mut lines = BufReader::new(watch.0.stdout.take().context("the output")?).lines();
     assert_eq!(lines.nth(2).context("an event")??, "3");
     expect_error(ctl(&cluster, "get k --time=2999-01-01T00:00:00Z"), "in the future").map(drop)
@@ -43,7 +43,7 @@ fn all_members_keep_the_same_timestamps_through_snapshots_and_restarts() -> Resu
 
 #[test]
 fn an_undo_keeps_later_writes_and_does_not_recreate_locks() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let grant =
         || anyhow::Ok(ctl(&cluster, "lease grant 5000")?[6..22].trim_start_matches('0').to_owned());
     let (alive, ended, ending) = (grant()?, grant()?, grant()?);
@@ -67,11 +67,11 @@ fn an_undo_keeps_later_writes_and_does_not_recreate_locks() -> Result<()> {
     assert!(preview.contains("1 to change, 4 to create, 1 to delete, 2 to skip"), "{preview}");
     assert_eq!(revision(&cluster)?, before);
     // Copy the plan to simulate an undo that is killed after its last write.
-    fs::copy(cluster.folder().join("undo.plan"), cluster.folder().join("copy"))?;
+    fs::copy(cluster.dir().join("undo.plan"), cluster.dir().join("copy"))?;
 
     let applied = ctl(&cluster, &format!("put a/raced 3; lease revoke {ending}; undo --apply"))?;
     assert!(applied.contains("reverted: 4, already reverted: 0, skipped: 2"), "{applied}");
-    let skipped = cluster.folder().join("undo.plan.skipped");
+    let skipped = cluster.dir().join("undo.plan.skipped");
     assert_eq!(skipped.metadata()?.permissions().mode() & 0o777, 0o600);
     let kept = fs::read_to_string(&skipped)?;
     let keys = Vec::from_iter(kept.lines().filter_map(|line| line.split('"').nth(1)));
@@ -85,7 +85,7 @@ fn an_undo_keeps_later_writes_and_does_not_recreate_locks() -> Result<()> {
 
     ctl(&cluster, &format!("undo --prefix a/ --time={time}"))?;
     assert_eq!(fs::read_to_string(&skipped)?, kept);
-    let (other, plan) = (Cluster::start(Kind::Coracle, 1)?, cluster.folder().join("undo.plan"));
+    let (other, plan) = (Cluster::start(ServerKind::Coracle, 1)?, cluster.dir().join("undo.plan"));
     expect_error(ctl(&other, &format!("undo --apply --plan={}", plan.display())), "another cluster")
         .map(drop)
 }
@@ -117,12 +117,12 @@ fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()>
 
 #[test]
 fn a_retried_undo_keeps_its_plan_until_newer_writes_are_overwritten() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put a 1; put b 1; put c 1; put d 1; put a 2; del b; put c 2; put d 2; put e 2")?;
     ctl(&cluster, "undo a z --rev=5; del a; put b 3; put c 1; put d 3; put e 3; compaction 15")?;
     // Create the marker file that an interrupted undo leaves behind.
-    fs::write(cluster.folder().join("undo.plan.begun"), "")?;
-    let path = cluster.folder().join("undo.plan");
+    fs::write(cluster.dir().join("undo.plan.begun"), "")?;
+    let path = cluster.dir().join("undo.plan");
     let plan = fs::read_to_string(&path)?;
     for _ in 0..2 {
         expect_error(ctl(&cluster, "undo --apply"), "keys with newer writes: 4")?;
@@ -139,7 +139,7 @@ fn a_retried_undo_keeps_its_plan_until_newer_writes_are_overwritten() -> Result<
 
 #[test]
 fn skipped_values_stay_until_they_are_written() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let first = ctl(&cluster, "put a 1; put a 2; undo a --rev=2; put a 3; undo --apply")?;
     assert!(first.contains("`undo --apply --overwrite --plan=undo.plan.skipped`"), "{first}");
     let second = ctl(&cluster, "undo a --rev=3; put a 4; undo --apply; compaction 5")?;
@@ -148,9 +148,9 @@ fn skipped_values_stay_until_they_are_written() -> Result<()> {
     expect_error(ctl(&cluster, "undo --apply --plan=undo.plan.skipped"), "with --overwrite")?;
     ctl(&cluster, "undo --apply --overwrite --plan=undo.plan.skipped")?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
-    assert!(!cluster.folder().join("undo.plan.skipped").exists());
+    assert!(!cluster.dir().join("undo.plan.skipped").exists());
 
-    let second = cluster.folder().join("undo.plan.skipped-2");
+    let second = cluster.dir().join("undo.plan.skipped-2");
     let whole = fs::read_to_string(&second)?;
     fs::write(&second, whole.replace("change \"a\"", "# change \"a\""))?;
     ctl(&cluster, "undo --apply --overwrite --plan=undo.plan.skipped-2")?;
@@ -160,7 +160,7 @@ fn skipped_values_stay_until_they_are_written() -> Result<()> {
 
 #[test]
 fn a_failed_preview_removes_the_previous_plan() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put k 1; put k 2; compaction 3; put new v")?;
     for failing in ["k --rev=2", "k --time=1h", "k --time=soon", "k --rev=x", "k --tmie=1h", "k"] {
         ctl(&cluster, "undo new --rev=3")?;
@@ -172,9 +172,9 @@ fn a_failed_preview_removes_the_previous_plan() -> Result<()> {
 
 #[test]
 fn a_commented_out_line_or_an_oversized_value_does_not_block_other_keys() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     for (key, bytes) in [("a", 1), ("b", 20_000), ("c", 1_000_000), ("d", 1), ("e", 1)] {
-        let value = cluster.folder().join("value");
+        let value = cluster.dir().join("value");
         fs::write(&value, "v".repeat(bytes))?;
         let mut put = commands::coracle_ctl()?;
         run(put.args(["--endpoints", &cluster.endpoints(), "put", key]).stdin(File::open(value)?))?;
@@ -184,7 +184,7 @@ fn a_commented_out_line_or_an_oversized_value_does_not_block_other_keys() -> Res
     cluster.stop(0)?;
     cluster.add_flags(&["--max-request-bytes=10000"]);
     let cluster = cluster.started()?;
-    let plan = cluster.folder().join("undo.plan");
+    let plan = cluster.dir().join("undo.plan");
     assert_eq!(plan.metadata()?.permissions().mode() & 0o777, 0o600);
     let edit = |from, to| fs::write(&plan, fs::read_to_string(&plan)?.replace(from, to));
     edit("create \"e\"", "create \"f\"")?;
@@ -208,8 +208,8 @@ fn undo_with_concurrent_write(
     ctl(cluster, &format!("put a 1; put {long} 1; del --from-key a"))?;
     ctl(cluster, &format!("undo a {{ --rev=3; put {long} 2"))?;
     let mut apply = commands::coracle_ctl()?;
-    apply.current_dir(cluster.folder()).args(["--endpoints", &cluster.endpoints()]);
-    let mut apply = Running(apply.args(["undo", "--apply"]).stdout(Stdio::piped()).spawn()?);
+    apply.current_dir(cluster.dir()).args(["--endpoints", &cluster.endpoints()]);
+    let mut apply = ChildGuard(apply.args(["undo", "--apply"]).stdout(Stdio::piped()).spawn()?);
     eventually("the key", interfere)?;
     let report = std::io::read_to_string(apply.0.stdout.take().context("the output")?)?;
     Ok((report, apply.0.wait()?.success()))
@@ -217,7 +217,7 @@ fn undo_with_concurrent_write(
 
 #[test]
 fn a_key_that_is_deleted_again_is_reported_and_the_plan_is_kept() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let (report, has_succeeded) =
         undo_with_concurrent_write(&cluster, || Ok(ctl(&cluster, "del a")? == "1\n"))?;
     assert!(report.contains("gone   \"a\": it was deleted again") && !has_succeeded);
@@ -232,7 +232,7 @@ fn a_key_that_is_deleted_again_is_reported_and_the_plan_is_kept() -> Result<()> 
 
 #[test]
 fn the_value_of_a_key_that_is_written_again_is_kept() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let (report, _) = undo_with_concurrent_write(&cluster, || {
         Ok(ctl(&cluster, "put a 2 --ignore-lease").is_ok())
     })?;

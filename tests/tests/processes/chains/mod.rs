@@ -11,8 +11,8 @@ mod present;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::Kind;
-use coracle_tests::extent::is_long;
+use coracle_tests::cluster::ServerKind;
+use coracle_tests::scale::is_long;
 use coracle_tests::tls::pki::Pki;
 
 use self::cases::Properties;
@@ -33,8 +33,8 @@ async fn compare(role: CertificateRole, step: usize) -> Result<()> {
     ensure!(cases.len() + combinations.len() >= 500);
     cases.extend(combinations.into_iter().step_by(step));
     let chains = create_chains(cases.iter().map(|case| case.text.as_str()))?;
-    let by_etcd = check_acceptance(Kind::Etcd, role, &chains).await?;
-    let by_coracle = check_acceptance(Kind::Coracle, role, &chains).await?;
+    let by_etcd = check_acceptance(ServerKind::Etcd, role, &chains).await?;
+    let by_coracle = check_acceptance(ServerKind::Coracle, role, &chains).await?;
     let count = |results: &[bool]| results.iter().filter(|result| **result).count();
     let (total, etcd, coracle) = (cases.len(), count(&by_etcd), count(&by_coracle));
     println!("{role:?}: of {total} chains, etcd accepts {etcd} and Coracle {coracle}");
@@ -83,7 +83,7 @@ async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
     let pki = Pki::new()?;
     let chains =
         create_chains(["plain > plain", "plain > serial-8001", "plain > serial-8001 > plain"])?;
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         for role in [CertificateRole::Client, CertificateRole::Peer] {
             pki.revoke(&[])?;
             let member = TlsMember::start(kind, role, &pki, &chains)?;
@@ -92,7 +92,7 @@ async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
                 let list = format!("(({version} {algorithm} () T {rest}) {algorithm} 03(0000))");
                 let der = notation::encode(&list.replace('T', "17('200101000000Z')"))?;
                 for content in [pem("X509 CRL", &der).into_bytes(), der] {
-                    fs::write(pki.folder().join("crl.der"), content)?;
+                    fs::write(pki.dir().join("crl.der"), content)?;
                     for (chain, expected) in chains.iter().zip([without, with, with]) {
                         let is_served = member.serves(&pki, chain).await?;
                         ensure!(is_served == expected, "{kind:?}, {role:?}: {list}");

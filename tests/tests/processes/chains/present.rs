@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use anyhow::Result;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
 use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::tls::pki::Pki;
@@ -38,7 +38,7 @@ pub(super) enum CertificateRole {
 
 /// Returns, for each chain, whether the implementation `kind` accepts it.
 pub(super) async fn check_acceptance(
-    kind: Kind,
+    kind: ServerKind,
     role: CertificateRole,
     chains: &[Chain],
 ) -> Result<Vec<bool>> {
@@ -68,21 +68,21 @@ pub(super) enum TlsMember {
 impl TlsMember {
     /// Starts a member that trusts the roots of `chains`, and has the revocation list `crl.der`.
     pub(super) fn start(
-        kind: Kind,
+        kind: ServerKind,
         role: CertificateRole,
         pki: &Pki,
         chains: &[Chain],
     ) -> Result<TlsMember> {
-        let mut trusted = fs::read_to_string(pki.folder().join("ca.pem"))?;
+        let mut trusted = fs::read_to_string(pki.dir().join("ca.pem"))?;
         trusted.extend(chains.iter().map(|chain| chain.trusted.as_str()));
-        fs::write(pki.folder().join("trusted.pem"), trusted)?;
+        fs::write(pki.dir().join("trusted.pem"), trusted)?;
         let flags = "--cert-file=$D/peer.pem --key-file=$D/peer.key --client-cert-auth \
                      --trusted-ca-file=$D/trusted.pem";
         if let CertificateRole::Client = role {
-            let flags = pki.fill(&format!("{flags} --client-crl-file=$D/crl.der"));
+            let flags = pki.expand(&format!("{flags} --client-crl-file=$D/crl.der"));
             return Ok(TlsMember::ForClients(Box::new(Server::start(kind, "https", &flags)?)));
         }
-        let flags = pki.fill(&format!("{flags} --crl-file=$D/crl.der").replace("--", "--peer-"));
+        let flags = pki.expand(&format!("{flags} --crl-file=$D/crl.der").replace("--", "--peer-"));
         let flags: Vec<_> = flags.split_whitespace().collect();
         Ok(TlsMember::ForPeers(Cluster::new(kind, 1, "https", &flags)?.started()?))
     }
@@ -90,7 +90,7 @@ impl TlsMember {
     /// Whether the member responds to a request from a client that presents `chain`.
     pub(super) async fn serves(&self, pki: &Pki, chain: &Chain) -> Result<bool> {
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(pki.folder().join("ca.pem"))?)?;
+        roots.add(CertificateDer::from_pem_file(pki.dir().join("ca.pem"))?)?;
         let config = ClientConfig::builder_with_provider(default_provider().into())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
@@ -111,9 +111,9 @@ impl TlsMember {
 }
 
 /// Whether `etcdctl` or `coracle ctl` completes a handshake with a server that presents `chain`.
-async fn client_accepts(kind: Kind, pki: &Pki, chain: &Chain) -> Result<bool> {
-    let other = fs::read_to_string(pki.folder().join("ca.pem"))?;
-    fs::write(pki.folder().join("trusted.pem"), other + &chain.trusted)?;
+async fn client_accepts(kind: ServerKind, pki: &Pki, chain: &Chain) -> Result<bool> {
+    let other = fs::read_to_string(pki.dir().join("ca.pem"))?;
+    fs::write(pki.dir().join("trusted.pem"), other + &chain.trusted)?;
     let mut config = ServerConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
@@ -121,13 +121,13 @@ async fn client_accepts(kind: Kind, pki: &Pki, chain: &Chain) -> Result<bool> {
     config.alpn_protocols.push(b"h2".to_vec());
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let command = match kind {
-        Kind::Coracle => commands::coracle_ctl()?,
+        ServerKind::Coracle => commands::coracle_ctl()?,
         _ => commands::etcdctl(EtcdctlRelease::V35)?,
     };
     let mut client = Command::from(command)
         .args(["get", "key"])
         .arg(format!("--endpoints=https://{}", listener.local_addr()?))
-        .arg(pki.fill("--cacert=$D/trusted.pem"))
+        .arg(pki.expand("--cacert=$D/trusted.pem"))
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;

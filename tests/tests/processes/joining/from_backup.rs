@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{copy_folder, http_get};
+use coracle_tests::cluster::{copy_dir, http_get};
 use coracle_tests::wait::eventually;
 use serde_json::Value;
 
@@ -85,12 +85,12 @@ fn the_first_member_waits_while_another_one_sees_more_of_the_backup() -> Result<
     let mut machines = Machines::new(3, 3, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
     let [backup, empty, older] = ["backup", "empty", "older"].map(|name| machines.path(name));
     mount_backup_dir(&machines)?;
-    copy_folder(&backup, &empty)?;
+    copy_dir(&backup, &empty)?;
     machines.start(&all)?;
     machines.expect_voters(&all)?;
     put_and_back_up(&machines, "a")?;
     machines.members.iter_mut().for_each(|member| member.kill());
-    copy_folder(&backup, &older)?;
+    copy_dir(&backup, &older)?;
     machines.start(&all)?;
     machines.expect_voters(&all)?;
     put_and_back_up(&machines, "b")?;

@@ -7,10 +7,10 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind, copy_folder, initial_cluster};
+use coracle_tests::cluster::{Cluster, ServerKind, copy_dir, initial_cluster};
 use coracle_tests::commands::coracle_ctl;
 use coracle_tests::http::HttpClient;
-use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
+use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, Member};
 use coracle_tests::wait::eventually;
 use tokio::runtime::Runtime;
 
@@ -32,7 +32,12 @@ fn expect_logged(member: &mut Member, text: &str) -> Result<()> {
 
 /// Creates a member in the directory of `cluster`, without starting it.
 fn new_member(cluster: &Cluster, name: &str, flags: &[&str]) -> Result<Member> {
-    Member::new(Kind::Coracle, cluster.folder(), name, &[&[DEFAULT_ELECTIONS], flags].concat())
+    Member::new(
+        ServerKind::Coracle,
+        cluster.dir(),
+        name,
+        &[&[DEFAULT_ELECTION_TIMEOUT], flags].concat(),
+    )
 }
 
 /// n0 has bootstrapped the cluster alone. n0 and n1 have since lost their disks and been contacted
@@ -84,7 +89,7 @@ fn the_wait_ends_when_the_operator_runs_forget_cluster() -> Result<()> {
 
 #[test]
 fn without_join_a_wiped_member_waits_until_all_its_former_peers_are_wiped() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
     cluster.restart(0)?;
@@ -102,7 +107,7 @@ fn without_join_a_wiped_member_waits_until_all_its_former_peers_are_wiped() -> R
 
 #[test]
 fn a_wiped_member_rejoins_its_own_cluster_and_reports_the_other() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     let mut other = new_member(&cluster, "other", &[])?;
     other.start()?;
     other.wait_healthy()?;
@@ -123,10 +128,10 @@ fn a_wiped_member_rejoins_its_own_cluster_and_reports_the_other() -> Result<()> 
 
 #[test]
 fn diagnose_reports_a_clone_that_ignores_join() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut clone = new_member(&cluster, "clone", &[&format!("--join={}", cluster.endpoint(0))])?;
     cluster.stop(0)?;
-    copy_folder(&cluster.data_dir(0), &clone.data_dir)?;
+    copy_dir(&cluster.data_dir(0), &clone.data_dir)?;
     // The original member does not have to be running when the clone starts.
     clone.start()?;
     clone.wait_healthy()?;
@@ -140,7 +145,7 @@ fn diagnose_reports_a_clone_that_ignores_join() -> Result<()> {
 
 #[test]
 fn a_member_with_join_completes_the_majority_after_member_add() -> Result<()> {
-    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut second = new_member(&cluster, "second", &[&format!("--join={}", cluster.endpoint(0))])?;
     let add = ["member", "add", "second", "--peer-urls", &second.peer_url];
     run(coracle_ctl()?.args(["--endpoints", &cluster.endpoint(0)]).args(add))?;
@@ -178,15 +183,15 @@ fn sidecar(url: &str) -> Result<String> {
 #[test]
 fn a_cluster_bootstraps_behind_sidecars_unless_a_join_url_is_unknown() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let flags = [DEFAULT_ELECTIONS, "--former-peers-wait=0s"];
-    let new = |name| Member::new(Kind::Coracle, dir.path(), name, &flags);
+    let flags = [DEFAULT_ELECTION_TIMEOUT, "--former-peers-wait=0s"];
+    let new = |name| Member::new(ServerKind::Coracle, dir.path(), name, &flags);
     let mut members = [new("a")?, new("b")?];
     let list = format!("--initial-cluster={}", initial_cluster(&members));
     let urls = [sidecar(&members[0].client_url)?, sidecar(&members[1].client_url)?];
     for (member, url) in members.iter_mut().zip(&urls) {
         let join = format!("--join={}", urls.join(","));
         member.flags.extend([list.clone(), join, format!("--advertise-client-urls={url}")]);
-        member.is_alone = false;
+        member.is_only_member = false;
     }
     let unknown = sidecar(&new("c")?.client_url)?;
     members[0].flags.push(format!("--join={},{unknown}", urls.join(",")));
@@ -200,7 +205,7 @@ fn a_cluster_bootstraps_behind_sidecars_unless_a_join_url_is_unknown() -> Result
 
 #[test]
 fn the_documented_steps_replace_a_corrupt_member() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     let alarm = r#"{"action":"ACTIVATE","alarm":"CORRUPT","memberID":"1"}"#;
     let mut client = HttpClient::new(&cluster.client_address(0));
     Runtime::new()?.block_on(client.post("/v3/maintenance/alarm", alarm))?;

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::extent;
+use coracle_tests::scale;
 use coracle_tests::wait::DEADLINE;
 use rand::prelude::*;
 
@@ -25,8 +25,8 @@ const SEARCH_LOG_LINE: &str = "looking for the cluster";
 
 #[test]
 fn members_rejoin_after_kills_and_disk_loss_with_every_write() -> Result<()> {
-    let rounds = if extent::is_long() { 100 } else { 4 };
-    let mut random = StdRng::seed_from_u64(extent::seed()?);
+    let rounds = if scale::is_long() { 100 } else { 4 };
+    let mut random = StdRng::seed_from_u64(scale::seed()?);
     let mut machines = Machines::new(3, 3, BACKUP_FLAGS)?;
     mount_backup_dir(&machines)?;
     machines.start(&ALL_MEMBERS)?;

@@ -6,18 +6,19 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Kind, http_get, initial_cluster};
-use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
-use coracle_tests::running::free_address;
+use coracle_tests::cluster::{ServerKind, http_get, initial_cluster};
+use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, Member};
+use coracle_tests::subprocess::free_address;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::wait::eventually;
 use coracle_tests::{commands, programs};
 
 use crate::snapshots::run;
 
-const SECURITY_FLAGS: &str = "--cert-file=$D/peer.pem --key-file=$D/peer.key --trusted-ca-file=$D/ca.pem \
-    --peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key --peer-trusted-ca-file=$D/ca.pem \
-    --client-cert-auth --peer-client-cert-auth --root-password-file=$D/password";
+const SECURITY_FLAGS: &str = "--cert-file=$D/peer.pem --key-file=$D/peer.key \
+    --trusted-ca-file=$D/ca.pem --peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key \
+    --peer-trusted-ca-file=$D/ca.pem --client-cert-auth --peer-client-cert-auth \
+    --root-password-file=$D/password";
 const ADMIN_FLAGS: &str =
     "--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key --user=root:secret";
 
@@ -35,13 +36,13 @@ impl Machines {
     /// `flags`, `$D` expands to the test's directory.
     pub(super) fn new(count: usize, initial_members: usize, flags: &str) -> Result<Machines> {
         let pki = Pki::new()?;
-        fs::write(pki.folder().join("password"), "secret\r\n")?;
-        let flags = pki.fill(&format!("{SECURITY_FLAGS} {DEFAULT_ELECTIONS} {flags}"));
+        fs::write(pki.dir().join("password"), "secret\r\n")?;
+        let flags = pki.expand(&format!("{SECURITY_FLAGS} {DEFAULT_ELECTION_TIMEOUT} {flags}"));
         let flags = Vec::from_iter(flags.split_whitespace());
         let mut members = Vec::new();
         for index in 0..count {
             let mut member =
-                Member::new(Kind::Coracle, pki.folder(), &format!("n{index}"), &flags)?;
+                Member::new(ServerKind::Coracle, pki.dir(), &format!("n{index}"), &flags)?;
             member.client_url = member.client_url.replace("http", "https");
             member.peer_url = member.peer_url.replace("http", "https");
             member.health_address = free_address()?.to_string();
@@ -56,7 +57,7 @@ impl Machines {
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.pki.folder().join(name)
+        self.pki.dir().join(name)
     }
 
     pub(super) fn start(&mut self, indexes: &[usize]) -> Result<()> {
@@ -126,7 +127,7 @@ impl Machines {
         let mut command = commands::isolated(programs::coracle()?);
         command.args(line.split(' ').skip(1));
         if line.starts_with("coracle ctl") {
-            command.args(self.pki.fill(ADMIN_FLAGS).split(' '));
+            command.args(self.pki.expand(ADMIN_FLAGS).split(' '));
         }
         if line.contains("diagnose") {
             let output = command.output()?;
@@ -169,7 +170,7 @@ impl Machines {
     }
 
     pub(super) fn admin(&self) -> AdminClient {
-        AdminClient { flags: self.pki.fill(ADMIN_FLAGS), endpoints: endpoints(&self.members) }
+        AdminClient { flags: self.pki.expand(ADMIN_FLAGS), endpoints: endpoints(&self.members) }
     }
 
     /// Runs an idempotent `ctl` command, retrying until the cluster has a leader.

@@ -11,9 +11,9 @@ mod restore;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::member::Member;
-use coracle_tests::running::free_address;
+use coracle_tests::subprocess::free_address;
 use coracle_tests::wait::eventually;
 use rustix::process::Signal;
 
@@ -165,9 +165,9 @@ fn health_probes_are_served_during_a_repair() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn no_learner_is_added_to_a_cluster_of_etcd() -> Result<()> {
-    let etcd = Cluster::start(Kind::Etcd, 1)?;
+    let etcd = Cluster::start(ServerKind::Etcd, 1)?;
     let join = format!("--join={}", etcd.endpoint(0));
-    let mut member = Member::new(Kind::Coracle, etcd.folder(), "joiner", &[&join])?;
+    let mut member = Member::new(ServerKind::Coracle, etcd.dir(), "joiner", &[&join])?;
     member.start()?;
     eventually("the reason", || Ok(member.log().contains("cannot join an etcd cluster")))?;
     ensure!(!etcd.log(0).contains(&member.peer_url));

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::{commands, programs};
 
 use crate::backup::{ctl, expect_error};
@@ -31,9 +31,9 @@ fn inspect_old_data(data_dir: &Path) -> Result<String> {
 
 #[test]
 fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put a good; snapshot save saved.db; put a bad")?;
-    let (file, data_dir) = (cluster.folder().join("saved.db"), cluster.data_dir(0));
+    let (file, data_dir) = (cluster.dir().join("saved.db"), cluster.data_dir(0));
     let source = format!("{} --data-dir={}", file.display(), data_dir.display());
     let own = format!("{source} --name=n1 --initial-cluster={}", cluster.initial_cluster());
     expect_error(restore(&own), "a member is running")?;
@@ -74,7 +74,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     }
     ensure!(headers[0] != headers[1], "both restores have {}", headers[0]);
 
-    fs::rename(data_dir.join("member/wal"), cluster.folder().join("log"))?;
+    fs::rename(data_dir.join("member/wal"), cluster.dir().join("log"))?;
     expect_error(restore(&own), "specify the member's --wal-dir")?;
     Ok(())
 }
@@ -105,13 +105,13 @@ fn errors_about_the_source_name_their_cause() -> Result<()> {
 #[test]
 fn a_restore_bumps_the_revision_above_all_known_ones_or_warns() -> Result<()> {
     const WARNING: &str = "nothing shows the cluster";
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put a 1; snapshot save saved.db")?;
     cluster.stop(0)?;
-    let (data_dir, backup) = (cluster.data_dir(0), cluster.folder().join("backup"));
+    let (data_dir, backup) = (cluster.data_dir(0), cluster.dir().join("backup"));
     let own = format!(
         "{} --data-dir={} --name=n1 --initial-cluster={}",
-        cluster.folder().join("saved.db").display(),
+        cluster.dir().join("saved.db").display(),
         data_dir.display(),
         cluster.initial_cluster()
     );

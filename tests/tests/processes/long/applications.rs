@@ -7,10 +7,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
-use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::cluster::{Cluster, ServerKind};
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::programs;
-use coracle_tests::running::{Running, free_port};
+use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde_json::{Value, json};
@@ -28,9 +28,9 @@ fn run(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn spawn(command: &mut Command, log: &Path) -> Result<Running> {
+fn spawn(command: &mut Command, log: &Path) -> Result<ChildGuard> {
     let log = File::create(log)?;
-    Ok(Running(command.stdout(log.try_clone()?).stderr(log).spawn()?))
+    Ok(ChildGuard(command.stdout(log.try_clone()?).stderr(log).spawn()?))
 }
 
 fn read(log: &Path) -> String {
@@ -38,7 +38,7 @@ fn read(log: &Path) -> String {
 }
 
 /// A Patroni process, which gets SIGTERM on drop so that it stops PostgreSQL.
-struct Patroni(Running);
+struct Patroni(ChildGuard);
 
 impl Drop for Patroni {
     fn drop(&mut self) {
@@ -51,10 +51,10 @@ impl Drop for Patroni {
 #[test]
 #[ignore = "needs --long, Patroni and PostgreSQL"]
 fn postgresql_under_patroni_stays_writable() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
     // Each start raises the term, which Patroni remembers.
-    (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
-    let (dir, bin) = (cluster.folder().to_owned(), applications_dir()?);
+    (0..3).try_for_each(|_| cluster.migrate_to(ServerKind::Etcd))?;
+    let (dir, bin) = (cluster.dir().to_owned(), applications_dir()?);
     let (port, api_port) = (free_port()?, free_port()?);
     let config = json!({
         "scope": "example",
@@ -92,8 +92,8 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
     let leads = || read(&log).matches("the leader with the lock").count();
     eventually("Patroni leads", || Ok(leads() > 0)).with_context(|| read(&log))?;
     sql("create table t (n int)")?;
-    for kind in [Kind::Coracle, Kind::Etcd] {
-        cluster.move_to(kind)?;
+    for kind in [ServerKind::Coracle, ServerKind::Etcd] {
+        cluster.migrate_to(kind)?;
         let before = leads();
         for _ in 0..TTL + 10 {
             sql("insert into t values (1)").with_context(|| read(&log))?;
@@ -107,8 +107,8 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
 #[test]
 #[ignore = "needs --long and Kubernetes' API server"]
 fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &[DEFAULT_ELECTIONS])?;
-    let (dir, port) = (cluster.folder().to_owned(), free_port()?);
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
+    let (dir, port) = (cluster.dir().to_owned(), free_port()?);
     run(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(&dir))?;
     fs::write(dir.join("tokens"), "example,admin,1,system:masters\n")?;
     let mut command = Command::new(applications_dir()?.join("kube-apiserver"));
@@ -142,8 +142,8 @@ fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
     let version = list["metadata"]["resourceVersion"].as_str().context("a version")?;
     let _watch = spawn(&mut curl(&format!("{maps}?watch=1&resourceVersion={version}")), &events)?;
     let mut created: Vec<Value> = Vec::new();
-    for kind in [None, Some(Kind::Coracle), Some(Kind::Etcd)] {
-        kind.map_or(Ok(()), |kind| cluster.move_to(kind))?;
+    for kind in [None, Some(ServerKind::Coracle), Some(ServerKind::Etcd)] {
+        kind.map_or(Ok(()), |kind| cluster.migrate_to(kind))?;
         wait("readyz")?;
         for _ in 0..20 {
             let name = format!("m{}", created.len());

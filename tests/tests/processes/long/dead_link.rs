@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use coracle_tests::cluster::Kind;
+use coracle_tests::cluster::ServerKind;
 use coracle_tests::http::HttpClient;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -18,7 +18,7 @@ use crate::findings::wait_for_diagnosis;
 async fn diagnose_suggests_removal_for_a_hung_member_but_not_for_a_dead_link() -> Result<()> {
     let dir = TempDir::new()?;
     let network = Arc::new(Network::default());
-    let (members, _relays) = start_behind_relays(Kind::Coracle, &dir, &network).await?;
+    let (members, _relays) = start_behind_relays(ServerKind::Coracle, &dir, &network).await?;
     let mut followers = Vec::new();
     for (index, member) in members.iter().enumerate() {
         let mut client = HttpClient::new(&member.client_address());

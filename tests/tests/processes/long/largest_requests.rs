@@ -12,8 +12,8 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
-use coracle_tests::cluster::{Cluster, Kind};
-use coracle_tests::raw::{Plain, RawClient};
+use coracle_tests::cluster::{Cluster, ServerKind};
+use coracle_tests::raw::{BytesCodec, RawClient};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use tonic::{Code, Status};
@@ -171,8 +171,10 @@ async fn send(client: &RawClient, method: &str, request: Vec<u8>) -> Result<Resu
     grpc.ready().await?;
     let (requests, path) = (stream::iter([Bytes::from(request)]), format!("/{method}").parse()?);
     let read = async {
-        let (mut responses, mut bytes) =
-            (grpc.streaming(tonic::Request::new(requests), path, Plain).await?.into_inner(), 0);
+        let (mut responses, mut bytes) = (
+            grpc.streaming(tonic::Request::new(requests), path, BytesCodec).await?.into_inner(),
+            0,
+        );
         // A watch never finishes, so stop after 1 GB.
         while (bytes < 1_000_000_000 || !method.ends_with("Watch"))
             && let Some(response) = responses.next().await
@@ -208,7 +210,7 @@ fn peak_megabytes(cluster: &Cluster, index: usize) -> Option<u64> {
 #[tokio::test]
 #[ignore = "needs --long"]
 async fn no_request_crashes_a_member() -> Result<()> {
-    let mut cluster = Cluster::new(Kind::Coracle, 3, "http", &["--front-threads=1"])?;
+    let mut cluster = Cluster::new(ServerKind::Coracle, 3, "http", &["--front-threads=1"])?;
     cluster.wrap(&["sh", "-c", "ulimit -d 524288 && exec \"$@\"", "sh"]);
     let mut cluster = cluster.started()?;
     let client = RawClient::connect(cluster.endpoint(0)).await?;

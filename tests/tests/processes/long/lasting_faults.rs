@@ -9,11 +9,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{Kind, initial_cluster};
+use coracle_tests::cluster::{ServerKind, initial_cluster};
 use coracle_tests::http::HttpClient;
-use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
+use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, Member};
 use coracle_tests::relay::Relay;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually_async;
 use futures_util::future::join_all;
 use rustix::process::Signal;
@@ -57,10 +57,10 @@ fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
     let mut failed = Vec::new();
     for (name, fault) in FAULTS {
         let cases = [
-            (Kind::Coracle, true),
-            (Kind::Etcd, true),
-            (Kind::Coracle, false),
-            (Kind::Etcd, false),
+            (ServerKind::Coracle, true),
+            (ServerKind::Etcd, true),
+            (ServerKind::Coracle, false),
+            (ServerKind::Etcd, false),
         ];
         let runs = cases
             .map(|(kind, leads)| thread::spawn(move || measure_unavailability(kind, leads, fault)));
@@ -71,7 +71,7 @@ fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
                 Some(gap) => row += &format!(" {:.1} s |", gap.as_secs_f64()),
                 None => {
                     row += " no writes |";
-                    failed.extend((kind == Kind::Coracle).then_some(name));
+                    failed.extend((kind == ServerKind::Coracle).then_some(name));
                 }
             }
         }
@@ -85,7 +85,7 @@ fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
 /// writes do not resume.
 #[tokio::main(flavor = "current_thread")]
 async fn measure_unavailability(
-    kind: Kind,
+    kind: ServerKind,
     on_leader: bool,
     fault: Fault,
 ) -> Result<Option<Duration>> {
@@ -114,15 +114,16 @@ async fn measure_unavailability(
 
 /// Starts three members behind relays, and waits until each acknowledges a write.
 pub(super) async fn start_behind_relays(
-    kind: Kind,
+    kind: ServerKind,
     dir: &TempDir,
     network: &Arc<Network>,
 ) -> Result<(Vec<Member>, Vec<Relay>)> {
     let mut members = Vec::new();
     let mut relays = Vec::new();
     for index in 0..3 {
-        let mut member = Member::new(kind, dir.path(), &format!("n{index}"), &[DEFAULT_ELECTIONS])?;
-        member.is_alone = false;
+        let mut member =
+            Member::new(kind, dir.path(), &format!("n{index}"), &[DEFAULT_ELECTION_TIMEOUT])?;
+        member.is_only_member = false;
         relays.push(
             member.put_behind_relay(InboundLinks { network: network.clone(), member: index })?,
         );
@@ -143,13 +144,13 @@ pub(super) async fn start_behind_relays(
 
 /// Attaches strace to the process to inject a disk fault, which lasts until the returned value is
 /// dropped.
-async fn break_disk(process: u32, effect: &str, dir: &TempDir) -> Result<Running> {
+async fn break_disk(process: u32, effect: &str, dir: &TempDir) -> Result<ChildGuard> {
     const CALLS: &str = "fsync,fdatasync,pwrite64,fallocate";
     let log = dir.path().join("strace.log");
     let mut strace = Command::new("strace");
     strace.args(["-f", "-o", "/dev/null", "-p", &process.to_string()]);
     strace.args([format!("--trace={CALLS}"), format!("--inject={CALLS}:{effect}")]);
-    let mut tracer = Running(strace.stderr(File::create(&log)?).spawn()?);
+    let mut tracer = ChildGuard(strace.stderr(File::create(&log)?).spawn()?);
     eventually_async("strace", async || {
         let has_ended = tracer.0.try_wait()?.is_some();
         let output = fs::read_to_string(&log)?;

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use coracle_tests::relay::{Direction, Links, Passage};
+use coracle_tests::relay::{Delivery, Direction, LinkPolicy};
 
 /// The delay of a slow link in each direction. A round trip exceeds the election timeout.
 const DELAY: Duration = Duration::from_millis(600);
@@ -37,8 +37,8 @@ pub(crate) struct InboundLinks {
     pub(crate) member: usize,
 }
 
-impl Links for InboundLinks {
-    type Caller = usize;
+impl LinkPolicy for InboundLinks {
+    type Client = usize;
 
     fn accept(&self, connection: &TcpStream) -> Option<usize> {
         if self.network.has_fault(self.member, LinkFault::RejectInbound) {
@@ -48,29 +48,29 @@ impl Links for InboundLinks {
         self.network.connecting_member(from, connection.local_addr().ok()?.port())
     }
 
-    fn handshake(&self) -> Duration {
+    fn handshake_delay(&self) -> Duration {
         Duration::ZERO
     }
 
-    fn passage(&self, caller: usize, direction: Direction) -> Passage {
+    fn delivery(&self, caller: usize, direction: Direction) -> Delivery {
         let network = &self.network;
         let (from, to) = match direction {
             Direction::ToTarget => (caller, self.member),
-            Direction::ToCaller => (self.member, caller),
+            Direction::ToClient => (self.member, caller),
         };
         if network.has_fault(self.member, LinkFault::RejectInbound) {
-            Passage::Cut
+            Delivery::Disconnected
         } else if network.has_fault(from, LinkFault::DropOutbound)
             || network.has_fault(to, LinkFault::DropInbound)
             || network.has_fault(from, LinkFault::PartitionedFrom(to))
             || network.has_fault(to, LinkFault::PartitionedFrom(from))
         {
-            Passage::Lost
+            Delivery::Dropped
         } else if network.has_fault(from, LinkFault::Slow) || network.has_fault(to, LinkFault::Slow)
         {
-            Passage::Delayed(DELAY)
+            Delivery::Delayed(DELAY)
         } else {
-            Passage::Delayed(Duration::ZERO)
+            Delivery::Delayed(Duration::ZERO)
         }
     }
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::clients::{run, start};
-use coracle_tests::programs::{from_environment, scratch};
+use coracle_tests::programs::{from_environment, scratch_dir};
 
 /// Builds the command `cargo VERB` for a project that uses `etcd-client`. The projects share one
 /// target directory.
@@ -16,7 +16,7 @@ pub(crate) fn cargo(verb: &str, project: &Path) -> Result<Command> {
         .args([verb, "--quiet", "--manifest-path"])
         .arg(project.join("Cargo.toml"))
         .arg("--target-dir")
-        .arg(scratch()?.join("client-smoke"))
+        .arg(scratch_dir()?.join("client-smoke"))
         .env_remove("CARGO_BUILD_BUILD_DIR")
         .env("PROTOC", protoc);
     Ok(command)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::WatchClient;
 use coracle_tests::raw::RawClient;
 use futures_util::{FutureExt, stream};
@@ -18,7 +18,7 @@ const PUTS: usize = 140;
 
 #[tokio::test]
 async fn watch_09_a_client_that_reads_one_response_slowly_survives_a_compaction() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[])?;
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     let put = PutRequest { key: "k".into(), value: vec![7; 100_000].into(), ..<_>::default() };
     for _ in 0..PUTS {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::{HashRequest, StatusRequest};
-use coracle_tests::cluster::{Cluster, Kind};
-use coracle_tests::extent::{is_long, seed};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
+use coracle_tests::scale::{is_long, seed};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
@@ -51,14 +51,14 @@ fn save_data_dir(data: &Path, to: &Path) -> Result<()> {
 async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
     let mut random = StdRng::seed_from_u64(seed()?);
     let mut cluster = Cluster::start_with(
-        Kind::Etcd,
+        ServerKind::Etcd,
         1,
         &[NO_FLUSH_FLAGS[0], NO_FLUSH_FLAGS[1], "--snapshot-count=30"],
     )?;
     put_keys(&cluster).await?;
     wait_for_log(&cluster, 0, "saved snapshot")?;
     cluster.kill(0)?;
-    let (data, saved) = (cluster.data_dir(0), cluster.folder().join("saved"));
+    let (data, saved) = (cluster.data_dir(0), cluster.dir().join("saved"));
     let files = [data.join(LOG), data.join("member/snap/db"), newest_snapshot(&data)?];
     save_data_dir(&data, &saved)?;
     let (mut rejected, mut unnoticed) = (0, 0);
@@ -79,7 +79,7 @@ async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
             fingerprint(&data)
         };
         let (before, case) = (prepare(&mut cluster)?, format!("{} at {at}, {how}", path.display()));
-        if let Some(log) = startup_failure(&mut cluster, Kind::Coracle)? {
+        if let Some(log) = startup_failure(&mut cluster, ServerKind::Coracle)? {
             ensure!(
                 log.contains("Nothing was changed") && fingerprint(&data)? == before,
                 "{case}: {log}"
@@ -87,7 +87,7 @@ async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
             rejected += 1;
         } else if !has_all_keys(&cluster).unwrap_or(false) {
             prepare(&mut cluster)?;
-            let is_silent = startup_failure(&mut cluster, Kind::Etcd)?.is_none()
+            let is_silent = startup_failure(&mut cluster, ServerKind::Etcd)?.is_none()
                 && !has_all_keys(&cluster).unwrap_or(false);
             ensure!(is_silent, "{case}: {}", cluster.log_tails());
             unnoticed += 1;
@@ -101,22 +101,21 @@ async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_received_database_that_was_not_installed_yet_is_used() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &["--snapshot-count=30"])?;
-    let (database, old) =
-        (cluster.data_dir(0).join("member/snap/db"), cluster.folder().join("old"));
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 1, &["--snapshot-count=30"])?;
+    let (database, old) = (cluster.data_dir(0).join("member/snap/db"), cluster.dir().join("old"));
     cluster.stop(0)?;
     fs::copy(&database, &old)?;
-    cluster.move_to(Kind::Etcd)?;
+    cluster.migrate_to(ServerKind::Etcd)?;
     put_keys(&cluster).await?;
     cluster.stop(0)?;
     let new = fs::read(&database)?;
     fs::rename(&old, &database)?;
-    let log =
-        startup_failure(&mut cluster, Kind::Coracle)?.context("it starts without the state")?;
+    let log = startup_failure(&mut cluster, ServerKind::Coracle)?
+        .context("it starts without the state")?;
     let missing =
         log.split(' ').find(|word| word.ends_with(".snap.db")).with_context(|| log.clone())?;
     fs::write(database.with_file_name(missing), new)?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     ensure!(has_all_keys(&cluster)?);
     Ok(())
 }
@@ -124,13 +123,13 @@ async fn fs_01_a_received_database_that_was_not_installed_yet_is_used() -> Resul
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_entries_that_were_applied_but_not_logged_yet_are_kept() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
     let log = cluster.data_dir(0).join(LOG);
     let old = fs::read(&log)?;
     put_keys(&cluster).await?;
     cluster.stop(0)?;
     fs::write(log, old)?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     ensure!(has_all_keys(&cluster)?);
     Ok(())
 }
@@ -171,7 +170,7 @@ fn with_applied_index(mut database: Vec<u8>, index: u64) -> Vec<u8> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_the_last_entry_is_applied_exactly_once_even_if_etcd_skipped_it() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &NO_FLUSH_FLAGS)?;
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 1, &NO_FLUSH_FLAGS)?;
     let data = cluster.data_dir(0);
     let path = data.join("member/snap/db");
     let mut client = member(&cluster, 0).await?;
@@ -193,17 +192,17 @@ async fn fs_01_the_last_entry_is_applied_exactly_once_even_if_etcd_skipped_it() 
         }
     }
     let newest = client.put("last", b"", 0).await?;
-    let expected = client.picture(&[newest]).await?;
+    let expected = client.visible_state(&[newest]).await?;
     let authentication = etcdctl(&cluster, "auth status")?;
     cluster.stop(0)?;
-    let saved = cluster.folder().join("saved");
+    let saved = cluster.dir().join("saved");
     save_data_dir(&data, &saved)?;
     for (case, database) in databases {
         cluster.kill(0)?;
         fs::remove_dir_all(&data)?;
         copy(&saved, &data)?;
         fs::write(&path, database)?;
-        cluster.move_to(Kind::Coracle)?;
+        cluster.migrate_to(ServerKind::Coracle)?;
         assert_eq!(etcdctl(&cluster, "auth status")?, authentication, "{case}");
         check_state(&cluster, &expected).await.context(case)?;
     }

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use coracle_core::sync::Mutex;
-use coracle_tests::cluster::{Cluster, Kind};
-use coracle_tests::extent::{is_long, seed};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::WatchClient;
-use coracle_tests::member::DEFAULT_ELECTIONS;
-use coracle_tests::picture::Member;
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::raw::RawClient;
+use coracle_tests::scale::{is_long, seed};
+use coracle_tests::visible_state::Member;
 use coracle_tests::wait::{eventually, eventually_async};
 use futures_util::{StreamExt, stream};
 use rand::rngs::StdRng;
@@ -83,7 +83,7 @@ async fn watch(endpoints: Vec<String>, observed: Arc<Mutex<Observations>>) {
 }
 
 /// Kills the members in random order, and restarts two or three of them as `kind`.
-fn switch_servers(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Result<()> {
+fn switch_servers(cluster: &mut Cluster, kind: ServerKind, random: &mut StdRng) -> Result<()> {
     let mut order = [0, 1, 2];
     order.shuffle(random);
     for index in order {
@@ -92,12 +92,12 @@ fn switch_servers(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Res
     }
     order.shuffle(random);
     let started = &order[..random.random_range(2..=3)];
-    if kind == Kind::Etcd {
+    if kind == ServerKind::Etcd {
         started.iter().try_for_each(|index| cluster.convert_to_etcd(*index))?;
     }
     start_as(cluster, kind, started)?;
     // Kill the members again during the takeover itself.
-    for &index in started.iter().filter(|_| kind == Kind::Coracle) {
+    for &index in started.iter().filter(|_| kind == ServerKind::Coracle) {
         std::thread::sleep(PAUSE * random.random_range(0..40));
         cluster.kill(index)?;
         cluster.restart(index)?;
@@ -110,14 +110,17 @@ fn switch_servers(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Res
 async fn fs_01_clients_lose_nothing_during_migrations_with_kills() -> Result<()> {
     let (mut random, observed) =
         (StdRng::seed_from_u64(seed()?), Arc::<Mutex<Observations>>::default());
-    let mut cluster =
-        Cluster::start_with(Kind::Etcd, 3, &[DEFAULT_ELECTIONS, "--snapshot-count=150"])?;
+    let mut cluster = Cluster::start_with(
+        ServerKind::Etcd,
+        3,
+        &[DEFAULT_ELECTION_TIMEOUT, "--snapshot-count=150"],
+    )?;
     let mut writers = JoinSet::new();
     for writer in 0..6 {
         writers.spawn(write(writer, member(&cluster, writer % 3).await?, observed.clone()));
     }
     tokio::spawn(watch((0..3).map(|index| cluster.endpoint(index)).collect(), observed.clone()));
-    for kind in [Kind::Coracle, Kind::Etcd].repeat(if is_long() { 20 } else { 2 }) {
+    for kind in [ServerKind::Coracle, ServerKind::Etcd].repeat(if is_long() { 20 } else { 2 }) {
         let wanted = observed.lock().puts.len() + random.random_range(20..200);
         eventually("more puts", || Ok(observed.lock().puts.len() >= wanted))
             .with_context(|| cluster.log_tails())?;
@@ -126,10 +129,10 @@ async fn fs_01_clients_lose_nothing_during_migrations_with_kills() -> Result<()>
     writers.shutdown().await;
     kill_all(&mut cluster)?;
     cluster.add_flags(&["--election-timeout=3000"]);
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     let mut client = member(&cluster, 0).await?;
     let newest = client.put("last", b"", 0).await?;
-    let state = client.picture(&[newest]).await?;
+    let state = client.visible_state(&[newest]).await?;
     check_state(&cluster, &state).await?;
     eventually("the last event", || {
         Ok(observed.lock().events.last().is_some_and(|(_, revision)| *revision == newest))
@@ -166,7 +169,7 @@ mod long {
 
     /// Checks that each member has all keys, and makes each flush its backend. etcd 3.5.0 to 3.5.2
     /// can persist the index of an entry before its changes, and then skip that entry after a kill.
-    async fn check_and_flush(cluster: &Cluster, kind: Kind) -> Result<()> {
+    async fn check_and_flush(cluster: &Cluster, kind: ServerKind) -> Result<()> {
         for index in 0..cluster.size() {
             let mut client = member(cluster, index).await?;
             let (key, range_end) = ("0".into(), "1".into());
@@ -185,7 +188,8 @@ mod long {
     #[ignore = "needs --long and etcd"]
     async fn fs_01_a_gigabyte_is_migrated() -> Result<()> {
         for size in [1, 3] {
-            let mut cluster = Cluster::start_with(Kind::Etcd, size, &["--snapshot-count=100"])?;
+            let mut cluster =
+                Cluster::start_with(ServerKind::Etcd, size, &["--snapshot-count=100"])?;
             let mut client = member(&cluster, 0).await?;
             for first in (0..KEYS).step_by(100) {
                 let put = |number| PutRequest {
@@ -198,11 +202,11 @@ mod long {
                     .collect();
                 client.kv.txn(TxnRequest { success, ..<_>::default() }).await?;
             }
-            cluster.add_flags(&[DEFAULT_ELECTIONS]);
-            for kind in [Kind::Etcd, Kind::Coracle] {
+            cluster.add_flags(&[DEFAULT_ELECTION_TIMEOUT]);
+            for kind in [ServerKind::Etcd, ServerKind::Coracle] {
                 cluster.wait_healthy()?;
                 let before = client.put("a", b"", 0).await?;
-                check_and_flush(&cluster, Kind::Etcd).await?;
+                check_and_flush(&cluster, ServerKind::Etcd).await?;
                 let begun = Instant::now();
                 kill_all(&mut cluster)?;
                 start_as(&mut cluster, kind, &Vec::from_iter(0..size))?;
@@ -212,7 +216,7 @@ mod long {
                 );
                 println!("{size} × etcd to {kind:?}: {:.1?} without writes", begun.elapsed());
             }
-            check_and_flush(&cluster, Kind::Coracle).await?;
+            check_and_flush(&cluster, ServerKind::Coracle).await?;
         }
         Ok(())
     }

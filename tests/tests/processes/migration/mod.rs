@@ -8,12 +8,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::LeaseGrantRequest;
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::raw::{RawClient, leader_of};
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually;
 use futures_util::future::try_join_all;
 use http::Method;
@@ -35,7 +35,7 @@ fn etcdctl_at(cluster: &Cluster, index: usize, line: &str) -> Result<String> {
     run(&mut command(cluster, index, line)?)
 }
 
-fn start_as(cluster: &mut Cluster, kind: Kind, indexes: &[usize]) -> Result<()> {
+fn start_as(cluster: &mut Cluster, kind: ServerKind, indexes: &[usize]) -> Result<()> {
     for &index in indexes {
         cluster.replace_program(index, kind);
         cluster.restart(index)?;
@@ -74,7 +74,7 @@ fn leave_uncommitted(
 ) -> Result<()> {
     cluster.kill(b)?;
     cluster.kill(c)?;
-    let _client = Running(command(cluster, leader, line)?.spawn()?);
+    let _client = ChildGuard(command(cluster, leader, line)?.spawn()?);
     let log = cluster.data_dir(leader).join("member/wal");
     eventually("the entry", || Ok(run(Command::new("grep").args(["-rq", text]).arg(&log))))?;
     cluster.kill(leader)
@@ -83,7 +83,7 @@ fn leave_uncommitted(
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_down() -> Result<()> {
-    for etcd in Kind::etcds() {
+    for etcd in ServerKind::available_etcds() {
         let mut cluster = Cluster::start_with(
             etcd,
             3,
@@ -92,29 +92,29 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
         let [a, b, down] = leader_first(&cluster).await?;
         cluster.kill(down)?;
         let mut client = member(&cluster, a).await?;
-        client.fill().await?;
+        client.populate().await?;
         let mut add = command(&cluster, a, "member add n4 --learner --peer-urls")?;
         let learner = cluster.join(|url| run(add.arg(url)).map(drop))?;
         wait_for_log(&cluster, learner, "ready to serve client requests")?;
         let newest = client.put("only in the log", b"", 77).await?;
         let (expected, members) =
-            (client.picture(&[newest]).await?, etcdctl_at(&cluster, a, "member list")?);
+            (client.visible_state(&[newest]).await?, etcdctl_at(&cluster, a, "member list")?);
         eventually("the learner", || {
             Ok(!etcdctl_at(&cluster, learner, "get only --prefix --consistency=s")?.is_empty())
         })?;
         kill_all(&mut cluster)?;
         for indexes in [&[a, b][..], &[down]] {
-            start_as(&mut cluster, Kind::Coracle, indexes)?;
+            start_as(&mut cluster, ServerKind::Coracle, indexes)?;
             cluster.wait_healthy()?;
             for &index in indexes {
                 ensure!(
-                    member(&cluster, index).await?.picture(&[newest]).await? == expected,
+                    member(&cluster, index).await?.visible_state(&[newest]).await? == expected,
                     "{etcd:?}: member {index}"
                 );
                 assert_eq!(etcdctl_at(&cluster, index, "member list")?, members, "{etcd:?}");
             }
         }
-        start_as(&mut cluster, Kind::Coracle, &[learner])?;
+        start_as(&mut cluster, ServerKind::Coracle, &[learner])?;
         wait_for_log(&cluster, learner, "compared the hashes of all members")?;
         ensure!(
             etcdctl(&cluster, "alarm list")?.is_empty()
@@ -129,7 +129,7 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_lagging_member_keeps_its_data_and_divergence_raises_the_alarm() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 3)?;
+    let mut cluster = Cluster::start(ServerKind::Etcd, 3)?;
     let [leader, lagging, other] = leader_first(&cluster).await?;
     etcdctl_at(&cluster, lagging, "put a right-value")?;
     cluster.stop(lagging)?;
@@ -139,7 +139,7 @@ async fn fs_01_a_lagging_member_keeps_its_data_and_divergence_raises_the_alarm()
     run(Command::new("sed")
         .args(["-i", "s/right-value/wrong-value/g"])
         .arg(cluster.data_dir(leader).join("member/snap/db")))?;
-    start_as(&mut cluster, Kind::Coracle, &[leader, lagging])?;
+    start_as(&mut cluster, ServerKind::Coracle, &[leader, lagging])?;
     wait_for_log(&cluster, lagging, "this member refuses clients")?;
     let alarms = etcdctl_at(&cluster, lagging, "alarm list")?;
     ensure!(alarms.contains("CORRUPT"), "{alarms}");
@@ -154,22 +154,22 @@ async fn fs_01_a_lagging_member_keeps_its_data_and_divergence_raises_the_alarm()
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_uncommitted_entries_of_a_deposed_leader_are_discarded() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &NO_FLUSH_FLAGS)?;
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 3, &NO_FLUSH_FLAGS)?;
     let [deposed, b, c] = leader_first(&cluster).await?;
     leave_uncommitted(&mut cluster, [deposed, b, c], "put key-lost 1", "key-lost")?;
-    start_as(&mut cluster, Kind::Etcd, &[b, c])?;
+    start_as(&mut cluster, ServerKind::Etcd, &[b, c])?;
     cluster.wait_healthy()?;
     etcdctl_at(&cluster, b, "put key-kept 1")?;
     kill_all(&mut cluster)?;
     // Prevent an election before `b` is converted back to etcd.
     cluster.add_flags(&["--election-timeout=50000"]);
-    start_as(&mut cluster, Kind::Coracle, &[b, c])?;
+    start_as(&mut cluster, ServerKind::Coracle, &[b, c])?;
     wait_for_log(&cluster, b, "took over the state of etcd")?;
     kill_all(&mut cluster)?;
     cluster.convert_to_etcd(b)?;
     cluster.add_flags(&["--election-timeout=2000"]);
     for indexes in [&[deposed, b][..], &[c]] {
-        start_as(&mut cluster, Kind::Coracle, indexes)?;
+        start_as(&mut cluster, ServerKind::Coracle, indexes)?;
         cluster.wait_healthy()?;
         ensure!(etcdctl_at(&cluster, indexes[0], "get key --prefix")? == "key-kept\n1\n");
     }
@@ -179,12 +179,12 @@ async fn fs_01_uncommitted_entries_of_a_deposed_leader_are_discarded() -> Result
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_member_that_is_migrated_alone_waits_and_can_roll_back() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 3)?;
+    let mut cluster = Cluster::start(ServerKind::Etcd, 3)?;
     let [a, b, early] = leader_first(&cluster).await?;
     for round in 1..=2 {
         cluster.stop(early)?;
         let before = fingerprint(&cluster.data_dir(early))?;
-        start_as(&mut cluster, Kind::Coracle, &[early])?;
+        start_as(&mut cluster, ServerKind::Coracle, &[early])?;
         let known = cluster.log(early).len();
         eventually("the reason", || {
             Ok(cluster.log(early)[known..].contains("it seems to run etcd"))
@@ -195,16 +195,16 @@ async fn fs_01_a_member_that_is_migrated_alone_waits_and_can_roll_back() -> Resu
         }
         // The kill leaves a prepared import behind, which must not be used later.
         cluster.kill(early)?;
-        start_as(&mut cluster, Kind::Etcd, &[early])?;
+        start_as(&mut cluster, ServerKind::Etcd, &[early])?;
         cluster.wait_healthy()?;
     }
     cluster.kill(b)?;
     etcdctl_at(&cluster, a, "put a 1")?;
     cluster.kill(early)?;
-    start_as(&mut cluster, Kind::Coracle, &[early, b])?;
+    start_as(&mut cluster, ServerKind::Coracle, &[early, b])?;
     ensure!(eventually("a leader", || Ok(etcdctl_at(&cluster, b, "get a")))? == "a\n1\n");
     cluster.kill(b)?;
-    start_as(&mut cluster, Kind::Etcd, &[b])?;
+    start_as(&mut cluster, ServerKind::Etcd, &[b])?;
     ensure!(!cluster.wait_for_exit(b)?.success());
     Ok(())
 }
@@ -212,7 +212,7 @@ async fn fs_01_a_member_that_is_migrated_alone_waits_and_can_roll_back() -> Resu
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_pending_membership_change_blocks_the_migration() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &["--strict-reconfig-check=false"])?;
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 3, &["--strict-reconfig-check=false"])?;
     let roles @ [leader, ..] = leader_first(&cluster).await?;
     leave_uncommitted(
         &mut cluster,
@@ -221,7 +221,7 @@ async fn fs_01_a_pending_membership_change_blocks_the_migration() -> Result<()> 
         "127.0.0.77",
     )?;
     let before = fingerprint(&cluster.data_dir(leader))?;
-    start_as(&mut cluster, Kind::Coracle, &[leader])?;
+    start_as(&mut cluster, ServerKind::Coracle, &[leader])?;
     ensure!(
         !cluster.wait_for_exit(leader)?.success()
             && fingerprint(&cluster.data_dir(leader))? == before
@@ -237,16 +237,15 @@ async fn fs_01_a_pending_membership_change_blocks_the_migration() -> Result<()> 
 #[ignore = "needs etcd"]
 async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
     let mut cluster = Cluster::start_with(
-        Kind::Etcd,
+        ServerKind::Etcd,
         1,
         &["--election-timeout=5000", "--heartbeat-interval=100"],
     )?;
-    let (database, old) =
-        (cluster.data_dir(0).join("member/snap/db"), cluster.folder().join("old"));
+    let (database, old) = (cluster.data_dir(0).join("member/snap/db"), cluster.dir().join("old"));
     cluster.stop(0)?;
     // Once this copy is put back, all later writes exist only in the WAL.
     std::fs::copy(&database, &old)?;
-    cluster.move_to(Kind::Etcd)?;
+    cluster.migrate_to(ServerKind::Etcd)?;
     add_users(&cluster)?;
     for line in ["auth enable", "put /own 1", "put /own 2", "compact 3"] {
         etcdctl(&cluster, &format!("{line} --user=eve:password"))?;
@@ -256,11 +255,11 @@ async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
     let ttl = client.lease.lease_grant(LeaseGrantRequest { id: 7, ttl: 1 }).await?.into_inner().ttl;
     etcdctl(&cluster, "auth disable --user=root:secret")?;
     client.put("last", b"", 0).await?;
-    let expected = client.picture(&[4]).await?;
+    let expected = client.visible_state(&[4]).await?;
     ensure!(ttl == 8 && expected.leases.contains_key(&7));
     cluster.kill(0)?;
     std::fs::copy(&old, &database)?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     check_state(&cluster, &expected).await?;
     crate::snapshots::check_users(&cluster)
 }
@@ -268,7 +267,7 @@ async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &NO_FLUSH_FLAGS)?;
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 1, &NO_FLUSH_FLAGS)?;
     add_users(&cluster)?;
     etcdctl(&cluster, "auth enable")?;
     let mut client = HttpClient::new(&cluster.client_address(0));
@@ -279,7 +278,7 @@ async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart(
     let inner = json!({ "success": [{ "requestPut": { "key": "YQ==" } }] });
     let nested = json!({ "success": [{ "requestTxn": inner }] });
     client
-        .ask(
+        .send(
             Method::POST,
             "/v3/kv/txn",
             &[("authorization", login["token"].as_str().context("a token")?)],
@@ -288,10 +287,10 @@ async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart(
         .await?;
     etcdctl(&cluster, "put /own 1 --user=eve:password")?;
     cluster.kill(0)?;
-    let log = startup_failure(&mut cluster, Kind::Coracle)?.context("it starts")?;
+    let log = startup_failure(&mut cluster, ServerKind::Coracle)?.context("it starts")?;
     ensure!(log.contains("some etcd releases permit that request"), "{log}");
-    cluster.move_to(Kind::Etcd)?;
-    cluster.move_to(Kind::Coracle)?;
+    cluster.migrate_to(ServerKind::Etcd)?;
+    cluster.migrate_to(ServerKind::Coracle)?;
     ensure!(etcdctl(&cluster, "get a --user=root:secret")? == "a\n\n");
     Ok(())
 }
@@ -299,7 +298,7 @@ async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart(
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_check_takeover_lists_differences_and_problems() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &["--enable-v2"])?;
+    let mut cluster = Cluster::start_with(ServerKind::Etcd, 3, &["--enable-v2"])?;
     let check = |cluster: &Cluster| {
         let output = commands::coracle_ctl()?
             .args([

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::wait::eventually;
 use regex::Regex;
 
@@ -103,7 +103,7 @@ fn check_rules(page: &str) -> Result<()> {
 fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let flag = format!("--backup-to={}", dir.path().display());
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag, "--peer-auto-tls"])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&flag, "--peer-auto-tls"])?;
     let page = eventually("the backup's metrics", || {
         let page = http_get(&cluster.client_address(0), "/metrics")?;
         Ok(page.contains(BACKUP_PREFIX).then_some(page))

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::Result;
 use coracle_tests::commands;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually;
 
 use super::TestCluster;
@@ -14,7 +14,7 @@ use super::TestCluster;
 /// A running client program that is given all endpoints of a cluster, and the file that captures
 /// its output.
 struct ClientProgram {
-    running: Running,
+    running: ChildGuard,
     output: PathBuf,
 }
 
@@ -24,7 +24,7 @@ impl ClientProgram {
         for name in ["ETCD_ENDPOINTS", "ETCDCTL_ENDPOINTS"] {
             command.env(name, cluster.field("/env/ETCD_ENDPOINTS"));
         }
-        let running = Running(command.stdout(File::try_clone(&file)?).stderr(file).spawn()?);
+        let running = ChildGuard(command.stdout(File::try_clone(&file)?).stderr(file).spawn()?);
         Ok(ClientProgram { running, output })
     }
 
@@ -221,7 +221,7 @@ mod long {
         let mut build = cargo("build", Path::new("../crates/concurrency"))?;
         stdout_on_success(build.args(["--example", "worker"]).output()?)?;
         let worker =
-            fs::canonicalize(programs::scratch()?.join("client-smoke/debug/examples/worker"))?;
+            fs::canonicalize(programs::scratch_dir()?.join("client-smoke/debug/examples/worker"))?;
         run_under_faults("--faults", &[&worker.to_string_lossy()])?;
         let start = |cluster: &TestCluster| {
             (0..3).map(|_| ClientProgram::start(cluster, &mut Command::new(&worker))).collect()

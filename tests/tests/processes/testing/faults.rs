@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use serde_json::{Value, json};
 
 use super::{TestCluster, stdout_on_success, text};
@@ -170,7 +170,7 @@ async fn one_lease_of_a_stream_expires_and_a_resumed_watch_is_compacted() -> Res
         "lock/",
         "--rev=1",
     ]);
-    let mut watch = Running(watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?);
+    let mut watch = ChildGuard(watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?);
     for (id, ttl, key) in [(1, 8, "lock/z"), (2, 500, "lock/a")] {
         json.post("/v3/lease/grant", &json!({ "ID": id, "TTL": ttl }).to_string()).await?;
         cluster.ctl(FIRST_ENDPOINT, &format!("put {key} v --lease={id}"))?;
@@ -179,7 +179,7 @@ async fn one_lease_of_a_stream_expires_and_a_resumed_watch_is_compacted() -> Res
     let expiry = cluster.fault_command("expire-lease lock/")?.stdout(Stdio::piped()).spawn()?;
     let mut overtaken = 0;
     'renewing: loop {
-        renewals.say("{\"ID\": 1}\n{\"ID\": 2}\n").await?;
+        renewals.send("{\"ID\": 1}\n{\"ID\": 2}\n").await?;
         let mut is_renewed = false;
         loop {
             let line = renewals.line().await?.context("the stream has ended")?;
@@ -277,7 +277,7 @@ async fn interception_preserves_keep_alive_order_and_metrics() -> Result<()> {
     let cluster = TestCluster::start(&["--members=1"])?;
     let mut json = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
     let mut renewals = json.post_stream("/v3/lease/keepalive").await?;
-    renewals.say(&String::from_iter((1..=500).map(|id| format!("{{\"ID\": {id}}}\n")))).await?;
+    renewals.send(&String::from_iter((1..=500).map(|id| format!("{{\"ID\": {id}}}\n")))).await?;
     for id in 1..=500 {
         let line = renewals.line().await?.context("the stream has ended")?;
         assert_eq!(line["result"]["ID"], id.to_string());
@@ -327,7 +327,7 @@ async fn an_invalid_request_gets_one_error_and_members_serve_no_fault_route() ->
         ("explode", &[("authorization", &token)], "", 404),
     ] {
         let reply =
-            client.ask(http::Method::POST, &format!("/faults/{verb}"), headers, body).await?;
+            client.send(http::Method::POST, &format!("/faults/{verb}"), headers, body).await?;
         assert_eq!(reply.status, status, "{}", reply.text());
     }
     cluster.close()

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use coracle_tests::programs;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
@@ -83,7 +83,7 @@ fn nothing_is_left_after_a_signal_to_the_launcher_its_group_or_the_supervisor() 
         let script = format!("{LEFTOVERS_SCRIPT}\necho $PPID >supervisor; sleep 999");
         let mut command = coracle_test(directory.path(), &["--members=1"])?;
         command.args(faults).args(["--", "sh", "-c", &script]).stdout(Stdio::null());
-        let mut running = Running(command.process_group(0).spawn()?);
+        let mut running = ChildGuard(command.process_group(0).spawn()?);
         let supervisor = eventually("the command's start", || {
             let id = fs::read_to_string(directory.path().join("supervisor")).unwrap_or_default();
             Ok(id.trim().parse().ok().and_then(Pid::from_raw))
@@ -125,7 +125,7 @@ fn a_signal_reaches_the_command_once_and_an_interrupt_kills_the_launcher() -> Re
     let script = "trap 'echo >>terms' TERM; : >terms; while :; do sleep 0.05 & wait; done";
     let directory = TempDir::new()?;
     let mut command = coracle_test(directory.path(), &["--members=1", "--", "sh", "-c", script])?;
-    let mut running = Running(command.process_group(0).spawn()?);
+    let mut running = ChildGuard(command.process_group(0).spawn()?);
     let (launcher, terms) = (Pid::from_child(&running.0), directory.path().join("terms"));
     let has =
         |count| eventually("a signal", || Ok(fs::read(&terms).is_ok_and(|it| it.len() >= count)));

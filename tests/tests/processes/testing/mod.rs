@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::{commands, programs};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -50,7 +50,7 @@ fn is_cleaned_up(directory: &Path) -> Result<bool> {
 
 /// A test cluster, started by running `coracle test` without a command.
 struct TestCluster {
-    running: Running,
+    running: ChildGuard,
     /// The JSON description of the cluster that `coracle test` printed.
     description: Value,
     directory: TempDir,
@@ -60,7 +60,7 @@ impl TestCluster {
     fn start(arguments: &[&str]) -> Result<TestCluster> {
         let directory = TempDir::new()?;
         let mut command = coracle_test(directory.path(), arguments)?;
-        let mut running = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+        let mut running = ChildGuard(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         let mut line = String::new();
         BufReader::new(running.0.stdout.take().context("no output")?).read_line(&mut line)?;
         Ok(TestCluster { running, description: serde_json::from_str(&line)?, directory })

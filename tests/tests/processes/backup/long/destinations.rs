@@ -9,7 +9,7 @@ use std::{env, io, thread};
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::programs;
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -48,7 +48,7 @@ pub(super) enum Fault {
 }
 
 pub(super) struct Destination {
-    server: Option<Running>,
+    server: Option<ChildGuard>,
     pub(super) backup: Backup,
 }
 
@@ -113,7 +113,7 @@ impl Destination {
     }
 }
 
-fn signal(server: &Running, signal: Signal) -> Result<()> {
+fn signal(server: &ChildGuard, signal: Signal) -> Result<()> {
     Ok(kill_process(Pid::from_child(&server.0), signal)?)
 }
 
@@ -123,7 +123,7 @@ fn fill_disk(ballast: &Path) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<Running> {
+pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<ChildGuard> {
     let log = File::create(backup.dir.path().join("seaweedfs.log"))?;
     let mut command = Command::new("env");
     command
@@ -140,7 +140,7 @@ pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<Running> {
     ]);
     command.args(flags);
     let server =
-        Running(command.current_dir(&backup.dir).stdout(log.try_clone()?).stderr(log).spawn()?);
+        ChildGuard(command.current_dir(&backup.dir).stdout(log.try_clone()?).stderr(log).spawn()?);
     let put = |path: &str| {
         let mut curl = Command::new("curl");
         curl.args([

@@ -1,7 +1,7 @@
 //! Tests that the packaged binary, with only the container image's files available, writes a
 //! compressed and encrypted backup to a real S3 server over TLS.
 
-use coracle_tests::running::Running;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::tls::pki::Pki;
 
 use super::destinations::{CREDENTIALS, in_namespace, start_server};
@@ -36,8 +36,8 @@ impl Image {
         run(&mut self.command(line))
     }
 
-    fn serve(&self, flags: &str) -> Result<Running> {
-        let member = Running(self.command(&format!("etcd {flags}")).spawn()?);
+    fn serve(&self, flags: &str) -> Result<ChildGuard> {
+        let member = ChildGuard(self.command(&format!("etcd {flags}")).spawn()?);
         eventually("the member", || Ok(self.run("etcdctl endpoint health"))).map(|_| member)
     }
 }
@@ -73,12 +73,12 @@ fn back_up_and_restore() -> Result<()> {
     server.variables =
         vec![format!("AWS_ACCESS_KEY_ID={id}"), format!("AWS_SECRET_ACCESS_KEY={secret}")];
     let tls =
-        pki.fill("-s3.port.https=8443 -s3.cert.file=$D/server.pem -s3.key.file=$D/server.key");
+        pki.expand("-s3.port.https=8443 -s3.cert.file=$D/server.pem -s3.key.file=$D/server.key");
     let _server = start_server(&server, &Vec::from_iter(tls.split(' ')))?;
 
     let mut image = Image { root: TempDir::new()?, variables: server.variables.clone() };
     run(Command::new("cp").arg("-a").arg(files.join(".")).arg(image.root.path()))?;
-    fs::copy(pki.folder().join("ca.pem"), image.root.path().join("tmp/ca.pem"))?;
+    fs::copy(pki.dir().join("ca.pem"), image.root.path().join("tmp/ca.pem"))?;
     let key = image.root.path().join("tmp/key");
     let keygen = programs::from_environment("CORACLE_DECODERS", "a folder")?.join("age-keygen");
     run(Command::new(&keygen).arg("-o").arg(&key))?;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 
-use coracle_tests::running::{Running, free_port};
+use coracle_tests::subprocess::{ChildGuard, free_port};
 
 use crate::backup::*;
 
@@ -20,7 +20,7 @@ impl Kubernetes {
     fn command(&self, line: &str) -> Command {
         let mut command = commands::isolated("bash");
         let path = std::env::var("PATH").unwrap_or_default();
-        let dir = self.cluster.folder();
+        let dir = self.cluster.dir();
         command.env("PATH", format!("{}:{}:{path}", dir.display(), self.programs.display()));
         command.env("HOME", dir).env("KUBECONFIG", "config").env("NO_PROXY", "*");
         command.env("ETCDCTL_ENDPOINTS", self.cluster.endpoints());
@@ -32,14 +32,14 @@ impl Kubernetes {
         run(&mut self.command(line))
     }
 
-    fn spawn(&self, line: &str) -> Result<Running> {
-        let log = File::create(self.cluster.folder().join(&line[..10]))?;
-        Ok(Running(self.command(&format!("exec {line}")).stderr(log).spawn()?))
+    fn spawn(&self, line: &str) -> Result<ChildGuard> {
+        let log = File::create(self.cluster.dir().join(&line[..10]))?;
+        Ok(ChildGuard(self.command(&format!("exec {line}")).stderr(log).spawn()?))
     }
 
-    fn start_api_server(&self) -> Result<Running> {
+    fn start_api_server(&self) -> Result<ChildGuard> {
         let port = free_port()?;
-        std::os::unix::fs::symlink(programs::coracle()?, self.cluster.folder().join("coracle"))?;
+        std::os::unix::fs::symlink(programs::coracle()?, self.cluster.dir().join("coracle"))?;
         self.run(&format!(
             "openssl genrsa -out key; echo example,admin,1,system:masters > tokens
              kubectl config set-cluster c --server=https://127.0.0.1:{port} \
@@ -57,7 +57,7 @@ impl Kubernetes {
         eventually("the API server", || Ok(self.run("kubectl get --raw /readyz"))).map(|_| server)
     }
 
-    fn start_controllers(&self) -> Result<Running> {
+    fn start_controllers(&self) -> Result<ChildGuard> {
         self.spawn(
             "kube-controller-manager --kubeconfig=config --secure-port=0 --leader-elect=false \
              --flex-volume-plugin-dir=plugins --kube-api-qps=500 --kube-api-burst=500",
@@ -108,7 +108,7 @@ fn documented_steps() -> Result<String> {
 #[ignore = "needs --long and Kubernetes"]
 fn undo_restores_a_deleted_namespace_completely() -> Result<()> {
     let programs = programs::from_environment("CORACLE_APPLICATIONS", "a folder with Kubernetes")?;
-    let kubernetes = Kubernetes { cluster: Cluster::start(Kind::Coracle, 1)?, programs };
+    let kubernetes = Kubernetes { cluster: Cluster::start(ServerKind::Coracle, 1)?, programs };
     let _server = kubernetes.start_api_server()?;
     let mut controllers = Some(kubernetes.start_controllers()?);
     let manifest = fs::canonicalize("data/backups/shop.yaml")?;

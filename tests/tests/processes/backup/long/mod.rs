@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_core::sync::Mutex;
-use coracle_tests::extent::seed;
-use coracle_tests::member::DEFAULT_ELECTIONS;
-use coracle_tests::picture::Member;
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
+use coracle_tests::scale::seed;
+use coracle_tests::visible_state::Member;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
@@ -86,7 +86,7 @@ fn survives_faults(is_s3: bool) -> Result<()> {
     let (mut destination, mut random) = (Destination::new(is_s3)?, StdRng::seed_from_u64(seed()?));
     let mut cluster = destination.backup.start(
         3,
-        &[DEFAULT_ELECTIONS, "--snapshot-count=1000", "--backup-snapshot-interval=15s"],
+        &[DEFAULT_ELECTION_TIMEOUT, "--snapshot-count=1000", "--backup-snapshot-interval=15s"],
     )?;
     ctl(&cluster, "user add ann:a; role add reader")?;
     let (load, acknowledged, mut restore_points) =
@@ -136,7 +136,7 @@ fn survives_faults(is_s3: bool) -> Result<()> {
     for (number, (revision, expected)) in
         restore_points.iter().sample(&mut random, RESTORES).into_iter().enumerate()
     {
-        let kind = if number == 0 { Kind::Etcd } else { Kind::Coracle };
+        let kind = if number == 0 { ServerKind::Etcd } else { ServerKind::Coracle };
         let restored =
             backup.restore(kind, 1, &format!("--rev={revision} --keep-revisions"))?.started()?;
         let found = cluster_state(&restored, 0)?;

@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{copy_folder, http_get};
+use coracle_tests::cluster::{copy_dir, http_get};
 use coracle_tests::wait::eventually;
 
 use crate::joining::from_backup::{
@@ -48,7 +48,7 @@ fn mismatched_flags_and_a_second_generation_are_reported() -> Result<()> {
     let other = member_after_disk_loss("")?;
     let foreign = generation_dirs(&other.path("backup"))?.remove(0);
     let copy = machines.path("backup").join(foreign.file_name().unwrap_or_default());
-    copy_folder(&foreign, &copy)?;
+    copy_dir(&foreign, &copy)?;
     expect_finding(&machines, "none continues the others", true)?;
     ensure!(has_metric(&machines, 0, "coracle_dry_run_failing{check=\"backup\"} 1")?);
     fs::remove_dir_all(copy)?;

@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::{copy_folder, initial_cluster};
+use coracle_tests::cluster::{copy_dir, initial_cluster};
 
 use crate::backup::expect_error;
 use crate::joining::from_backup::{
@@ -234,7 +234,7 @@ fn a_restore_is_undone_from_the_old_data_of_one_member() -> Result<()> {
 
     let kept = fs::read_dir(&machines.members[0].data_dir)?.flatten().map(|entry| entry.path());
     let (kept, copy) = (kept.max().context("old data")?, machines.path("before"));
-    copy_folder(&kept, &copy)?;
+    copy_dir(&kept, &copy)?;
     fs::rename(copy.join("member/wal"), machines.path("elsewhere"))?;
     expect_error(restore(&format!("{} --dry-run", copy.display())), "has no WAL")?;
     fs::rename(machines.path("elsewhere"), copy.join("member/wal"))?;

@@ -4,9 +4,9 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind, copy_folder, http_get, initial_cluster};
-use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
-use coracle_tests::running::free_address;
+use coracle_tests::cluster::{Cluster, ServerKind, copy_dir, http_get, initial_cluster};
+use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, Member};
+use coracle_tests::subprocess::free_address;
 use coracle_tests::wait::eventually;
 
 use crate::backup::{ctl, wait_for_backup};
@@ -165,8 +165,8 @@ struct PlaintextMember(Member);
 
 impl PlaintextMember {
     fn new(cluster: &Cluster, name: &str) -> Result<PlaintextMember> {
-        let flags = [DEFAULT_ELECTIONS, NO_PEER_WAIT];
-        let mut member = Member::new(Kind::Coracle, cluster.folder(), name, &flags)?;
+        let flags = [DEFAULT_ELECTION_TIMEOUT, NO_PEER_WAIT];
+        let mut member = Member::new(ServerKind::Coracle, cluster.dir(), name, &flags)?;
         member.health_address = free_address()?.to_string();
         member.flags.push(format!("--listen-metrics-urls=http://{}", member.health_address));
         Ok(PlaintextMember(member))
@@ -189,10 +189,10 @@ fn a_rehearsal_with_settings_of_production_waits_until_they_are_corrected() -> R
     let dir = tempfile::tempdir()?;
     let backup_to = format!("--backup-to={}", dir.path().display());
     let mut production =
-        Cluster::start_with(Kind::Coracle, 1, &[&backup_to, "--backup-max-lag=1s"])?;
+        Cluster::start_with(ServerKind::Coracle, 1, &[&backup_to, "--backup-max-lag=1s"])?;
     ctl(&production, "put a 1")?;
     wait_for_backup(&production, 0)?;
-    let other = Cluster::start(Kind::Coracle, 1)?;
+    let other = Cluster::start(ServerKind::Coracle, 1)?;
     let mut trial = PlaintextMember::new(&production, "trial")?;
     let list = format!("--initial-cluster={}", initial_cluster(std::slice::from_ref(&trial.0)));
     let both = format!("--join={},{}", production.endpoint(0), other.endpoint(0));
@@ -209,7 +209,7 @@ fn a_rehearsal_with_settings_of_production_waits_until_they_are_corrected() -> R
 
 #[test]
 fn a_member_whose_peers_have_data_suggests_correcting_join() -> Result<()> {
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[DEFAULT_ELECTIONS])?;
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[DEFAULT_ELECTION_TIMEOUT])?;
     let mut second = PlaintextMember::new(&cluster, "second")?;
     ctl(&cluster, &format!("member add second --learner --peer-urls={}", second.0.peer_url))?;
     let list = format!("--initial-cluster=second={}", second.0.peer_url);
@@ -221,7 +221,7 @@ fn a_member_whose_peers_have_data_suggests_correcting_join() -> Result<()> {
 
     // This cluster advertises a client URL at which it cannot be reached.
     let closed = format!("--advertise-client-urls=http://{}", free_address()?);
-    let hidden = Cluster::start_with(Kind::Coracle, 1, &[DEFAULT_ELECTIONS, &closed])?;
+    let hidden = Cluster::start_with(ServerKind::Coracle, 1, &[DEFAULT_ELECTION_TIMEOUT, &closed])?;
     let mut third = PlaintextMember::new(&hidden, "third")?;
     let list = format!("--initial-cluster={},third={}", hidden.initial_cluster(), third.0.peer_url);
     third.restart_with(&[&list, &nowhere])?;
@@ -232,10 +232,10 @@ fn a_member_whose_peers_have_data_suggests_correcting_join() -> Result<()> {
 
 #[test]
 fn a_joiner_that_finds_only_a_diverged_member_suggests_diagnose() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
-    let earlier = cluster.folder().join("earlier");
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
+    let earlier = cluster.dir().join("earlier");
     (0..3).try_for_each(|member| cluster.stop(member).map(drop))?;
-    copy_folder(&cluster.data_dir(2), &earlier)?;
+    copy_dir(&cluster.data_dir(2), &earlier)?;
     (0..3).try_for_each(|member| fs::remove_dir_all(cluster.data_dir(member)))?;
     (0..3).try_for_each(|member| cluster.restart(member))?;
     cluster.wait_healthy()?;
