@@ -460,7 +460,8 @@ impl Member {
     /// When a hibernating member must wake up, in Unix milliseconds.
     pub fn alarm_at(&self) -> Option<u64> {
         let streams = self.context.streams.lock();
-        let due_at = |stream: &SharedStream| stream.lock().watch.as_ref()?.save().due_at();
+        let due_at =
+            |stream: &SharedStream| stream.lock().watch.as_ref()?.save().progress_deadline();
         let expiry = self.node()?.lessor().next_expiry();
         streams
             .values()

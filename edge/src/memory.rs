@@ -104,12 +104,12 @@ impl MemoryPlan {
         (limits.log_cache_bytes, limits.pending_bytes) = (self.cache, self.cache);
         // The host keeps copies of each message in flight.
         limits.replication_window_bytes = 256 * 1024;
-        limits.overlapping_renewals = 128;
+        limits.max_in_flight_renewals = 128;
         (limits.watch_ring_bytes, limits.watch_batch_bytes) = (self.cache / 2, 64 * KIB);
         (limits.response_budget_bytes, limits.snapshot_chunk_bytes) = (self.budget, 256 * KIB);
-        limits.largest_response_bytes = self.max_response;
-        limits.largest_revision_events = self.max_events;
-        limits.largest_lease_weight = Some(self.largest_lease());
+        limits.max_response_bytes = self.max_response;
+        limits.max_revision_events = self.max_events;
+        limits.max_lease_weight = Some(self.largest_lease());
     }
 
     /// The maximum weight of a lease that can be revoked in one revision. Puts leave a margin below

@@ -30,12 +30,11 @@ pub(crate) async fn respond(
     let AdmittedRequest { node, caller, .. } = request;
     match call.method.name() {
         "Txn" => {
-            send(node.kv().txn_in_pieces(caller, decode(message)?).await?, call, memory, reply)
-                .await
+            send(node.kv().txn_chunked(caller, decode(message)?).await?, call, memory, reply).await
         }
         "DeleteRange" => {
             send(
-                node.kv().delete_range_in_pieces(caller, decode(message)?).await?,
+                node.kv().delete_range_chunked(caller, decode(message)?).await?,
                 call,
                 memory,
                 reply,
@@ -46,9 +45,7 @@ pub(crate) async fn respond(
             range if memory.1.is_some() && is_streamable(&range) => {
                 stream_range(request, call, range, memory, reply).await
             }
-            range => {
-                send(node.kv().range_in_pieces(caller, range).await?, call, memory, reply).await
-            }
+            range => send(node.kv().range_chunked(caller, range).await?, call, memory, reply).await,
         },
     }
 }

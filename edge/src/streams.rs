@@ -147,7 +147,7 @@ async fn watch(
     lines: &mut LineWriter<'_>,
 ) -> Result<(), Error> {
     let mut watch = request.node.watch(request.caller.clone()).await;
-    watch.respond_in_pieces();
+    watch.respond_in_chunks();
     if let Some(saved) = &request.head.saved {
         watch.resume(decode::<SavedWatch>(saved.clone().into())?);
     }
@@ -220,7 +220,7 @@ async fn send_response(
             lines.send_chunk(chunk, is_last).await?;
         }
         match &mut stream.lock().watch {
-            Some(watch) if !is_last => chunk = watch.next_piece()?,
+            Some(watch) if !is_last => chunk = watch.next_chunk()?,
             _ => return Ok(()),
         }
     }

@@ -195,7 +195,7 @@ impl BackupSource for MemberSource {
         let revision = self.position().map_or(0, |position| position.revision);
         let saved = self.mark().and_then(|mark| mark.saved).filter(|it| it.revision < revision);
         let made = saved.map(|it| {
-            self.member.cluster_clock().time_of(it.revision + 1).unwrap_or(it.unix_millis)
+            self.member.cluster_clock().revision_time(it.revision + 1).unwrap_or(it.unix_millis)
         });
         let age = made
             .filter(|made| *made != 0)

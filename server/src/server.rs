@@ -696,7 +696,7 @@ fn run_node(
             startup_log::log_member(&member.info(), peers.reject_peers);
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();
-            tokio::spawn(async move { watched.stop_if_superseded().await }.boxed());
+            tokio::spawn(async move { watched.monitor_cluster_id().await }.boxed());
             member.corruption_checker().check_before_serving().await?;
             let (status_sender, cached_status) = watch::channel(CachedNodeStatus::default());
             tokio::spawn(release_caches(Arc::downgrade(&member)).boxed());

@@ -45,7 +45,7 @@ macro_rules! delegate_unary {
 
 crate::rpcs!(delegate_unary);
 
-// Streams, and the RPCs that etcd lacks.
+// The streaming RPCs, and the RPCs that etcd does not have.
 delegate! {
     kv {
         range_stream(pb::RangeRequest) -> NodeRangeStream;
@@ -90,7 +90,8 @@ impl Node {
                 if name.eq_ignore_ascii_case($name) {
                     let invalid = |error| Error::Other(Code::InvalidArgument, format!("{error}"));
                     let request = Message::decode(request).map_err(invalid)?;
-                    // Boxed, so that a small call does not take the memory of the largest one.
+                    // Box the future, so that a small call does not take as much memory as the
+                    // largest RPC's future.
                     return Ok(Box::pin(self.$method(by, request)).await?.encode_to_vec());
                 }
             };

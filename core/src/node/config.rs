@@ -21,7 +21,8 @@ pub enum InitialClusterState {
 pub enum AutoCompaction {
     Periodic(Duration),
     Revision(i64),
-    /// Keeps as much history as fits, and at least this much (`space/compaction.rs`).
+    /// Keeps as much history as fits in the quota, and at least this duration
+    /// (`space/compaction.rs`).
     Space(Duration),
 }
 
@@ -36,11 +37,12 @@ pub struct NodeConfig {
     pub initial_cluster_token: String,
     /// `--initial-cluster-state`
     pub initial_cluster_state: InitialClusterState,
-    /// The member table of a running cluster in which the host has found this member. A member
-    /// without data takes its identity from this table, and ignores the `--initial-cluster*` flags.
+    /// The member table of a running cluster, if the host has already found this member in one. A
+    /// member without data takes its identity from this table, and ignores the `--initial-cluster*`
+    /// flags.
     pub joined_cluster: Option<Box<MembersResponse>>,
     /// Timeout for asking each peer whether this member has already been bootstrapped. Zero skips
-    /// the check, for a host that already knows.
+    /// the check, for a host that has already made it.
     pub bootstrap_timeout: Duration,
     /// How long a member must have been up to count as healthy when members are added or removed
     /// (etcd: `HealthInterval`).
@@ -57,7 +59,7 @@ pub struct NodeConfig {
     pub election_timeout: Duration,
     /// Limits the random part of election timeouts, which is 0.9 of the timeout by default. Only
     /// the laboratory sets it, to show why elections need randomness.
-    pub election_spread: Option<Duration>,
+    pub election_jitter: Option<Duration>,
     /// Whether a follower draws a new, shorter election timeout for each leader (rule 1 of
     /// [`crate::raft`]). Disabled in the laboratory, whose saved runs depend on the random numbers.
     pub redraws_election_timeout: bool,
@@ -65,15 +67,15 @@ pub struct NodeConfig {
     /// a failed leader (rules 22 to 24 of [`crate::raft`]). Disabled in the laboratory, whose saved
     /// runs have the timing of earlier releases.
     pub tolerates_slowness: bool,
-    /// Whether an election timeout waits for a vote that is being synced (rule 7 of
-    /// [`crate::raft`]). Disabled only to replay the laboratory's runs of 0.6.0 and earlier.
+    /// Whether the election timeout is deferred while a vote is being synced to disk (rule 7 of
+    /// [`crate::raft`]). Disabled only to replay laboratory runs saved by 0.6.0 and earlier.
     pub awaits_vote_sync: bool,
     /// Minimum delay before unacknowledged entries are retransmitted. Meant for a transport that
     /// loses messages only when the connection breaks, where a retransmission just queues behind
     /// the original.
-    pub earliest_resend: Duration,
-    /// How long a commit notice may be delayed to piggyback on the next entries (rule 14). Zero: no
-    /// delay.
+    pub min_resend_delay: Duration,
+    /// How long a commit index update may be delayed to piggyback on the next entries (rule 14 of
+    /// [`crate::raft`]). Zero: no delay.
     pub commit_notice_delay: Duration,
     /// `--snapshot-count`: applied entries between raft snapshots.
     pub snapshot_count: u64,
@@ -83,9 +85,9 @@ pub struct NodeConfig {
     /// than a snapshot and the disk has space. Disabled in the laboratory, whose lessons need
     /// snapshots.
     pub keeps_log_for_lagging: bool,
-    /// Whether a snapshot is read on the backend's worker, has several chunks in flight, and is
-    /// abandoned once it is useless. Old entries of the log are then read on a worker too. Disabled
-    /// in the laboratory, whose saved runs have the earlier timing.
+    /// Whether a snapshot for a lagging member is read on the backend worker, is sent with several
+    /// chunks in flight, and is aborted once it is obsolete. Old log entries are then read on a
+    /// worker too. Disabled in the laboratory, whose saved runs depend on the timing without this.
     pub streams_catch_up: bool,
     /// `--quota-backend-bytes`: 0 is the default quota, negative none.
     pub quota_backend_bytes: i64,
@@ -117,7 +119,7 @@ pub struct NodeConfig {
     pub backend_batch_interval: Duration,
     /// Minimum interval between backend flushes under a trickle of small writes, to reduce disk
     /// writes. Zero: small flushes are not delayed.
-    pub small_flush_spacing: Duration,
+    pub small_flush_interval: Duration,
     /// The feature gate `InitialCorruptCheck`.
     pub initial_corrupt_check: bool,
     /// `--corrupt-check-time`; zero: never.
@@ -171,19 +173,19 @@ pub struct Limits {
     /// The size of a raft snapshot chunk sent between members, in bytes.
     pub snapshot_chunk_bytes: usize,
     /// Maximum entries per AppendEntries message.
-    pub payload_entries: u64,
-    /// Whether an AppendEntries message is cut before the first entry of the leader's own term.
-    /// This produces the scenario of figure 8 in the Raft paper, which otherwise needs a message
-    /// that fills up at exactly that entry.
-    pub separates_terms: bool,
+    pub max_payload_entries: u64,
+    /// Whether an AppendEntries message is split before the first entry of the leader's current
+    /// term. This produces the scenario of figure 8 in the Raft paper, which otherwise needs a
+    /// message that fills up at exactly that entry.
+    pub splits_appends_by_term: bool,
     /// See [`BackendOptions`].
     pub large_value_bytes: usize,
     /// See [`limits::STEP_KEYS`].
     pub step_keys: usize,
     /// See [`limits::MAX_IN_FLIGHT_RENEWALS`].
-    pub overlapping_renewals: usize,
+    pub max_in_flight_renewals: usize,
     /// See [`limits::FORWARDED_MESSAGES`].
-    pub forwarded_messages: usize,
+    pub max_forwarded_messages: usize,
     /// See [`limits::MAX_COMMIT_APPLY_GAP`].
     pub commit_apply_gap: u64,
     /// See [`limits::MAX_APPLY_BACKLOG`].
@@ -194,16 +196,16 @@ pub struct Limits {
     pub response_budget_bytes: usize,
     /// Maximum memory for one response, in bytes. A read that needs more is rejected, and a watcher
     /// is cancelled.
-    pub largest_response_bytes: usize,
+    pub max_response_bytes: usize,
     /// See [`limits::BUFFERED_READ_BYTES`]. `None` for a host that measures requests itself.
     pub buffered_read_bytes: Option<usize>,
     /// See [`limits::SNAPSHOT_LOG_BYTES`].
     pub snapshot_log_bytes: u64,
     /// A watcher is cancelled if a single revision has more events for it than this.
-    pub largest_revision_events: usize,
+    pub max_revision_events: usize,
     /// If the total [weight](crate::lease::key_weight) of an expired lease's keys exceeds this,
     /// they are deleted over several revisions, because one deletion would take too much memory.
-    pub largest_lease_weight: Option<usize>,
+    pub max_lease_weight: Option<usize>,
     /// The bytes of events that the watch hub keeps in memory, and that a stream reads per batch.
     pub watch_ring_bytes: usize,
     pub watch_batch_bytes: usize,
@@ -220,21 +222,21 @@ impl Limits {
     pub const DEFAULT: Limits = Limits {
         watch_ring_revisions: limits::WATCH_RING_REVISIONS,
         snapshot_chunk_bytes: limits::PEER_SNAPSHOT_CHUNK_BYTES,
-        payload_entries: limits::PAYLOAD_ENTRIES,
-        separates_terms: false,
+        max_payload_entries: limits::PAYLOAD_ENTRIES,
+        splits_appends_by_term: false,
         large_value_bytes: limits::LARGE_VALUE_BYTES,
         step_keys: limits::STEP_KEYS,
-        overlapping_renewals: limits::MAX_IN_FLIGHT_RENEWALS,
-        forwarded_messages: limits::FORWARDED_MESSAGES,
+        max_in_flight_renewals: limits::MAX_IN_FLIGHT_RENEWALS,
+        max_forwarded_messages: limits::FORWARDED_MESSAGES,
         commit_apply_gap: limits::MAX_COMMIT_APPLY_GAP,
         apply_backlog: limits::MAX_APPLY_BACKLOG,
         revoke_batch: limits::REVOKE_BATCH,
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
-        largest_response_bytes: limits::LARGEST_RESPONSE_BYTES,
+        max_response_bytes: limits::LARGEST_RESPONSE_BYTES,
         buffered_read_bytes: Some(limits::BUFFERED_READ_BYTES),
         snapshot_log_bytes: limits::SNAPSHOT_LOG_BYTES,
-        largest_revision_events: usize::MAX,
-        largest_lease_weight: None,
+        max_revision_events: usize::MAX,
+        max_lease_weight: None,
         watch_ring_bytes: limits::WATCH_RING_BYTES,
         watch_batch_bytes: usize::MAX,
         replication_window_bytes: limits::REPLICATION_WINDOW_BYTES,
@@ -304,18 +306,18 @@ impl NodeConfig {
             compaction_batch_limit: limits::COMPACTION_BATCH,
             compaction_sleep_interval: Some(Duration::from_millis(10)),
             backend_batch_interval: Duration::from_millis(100),
-            small_flush_spacing: Duration::ZERO,
+            small_flush_interval: Duration::ZERO,
             initial_corrupt_check: false,
             corrupt_check_time: Duration::ZERO,
             compact_hash_check: None,
             downgrade_check_time: Duration::from_secs(5),
             fast_lease_keep_alive: true,
             warning_apply_duration: Duration::from_millis(100),
-            election_spread: None,
+            election_jitter: None,
             redraws_election_timeout: false,
             tolerates_slowness: false,
             awaits_vote_sync: true,
-            earliest_resend: Duration::ZERO,
+            min_resend_delay: Duration::ZERO,
             commit_notice_delay: Duration::ZERO,
             lease_reads: false,
             self_healing: false,

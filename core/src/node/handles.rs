@@ -23,7 +23,7 @@ use crate::trace::Trace;
 /// Handles to the host, Raft and the replicated state. Each component's constructor clones those
 /// that it uses; no component stores this struct.
 pub(super) struct Handles {
-    // The host.
+    // The host's configuration and services.
     pub config: Arc<NodeConfig>,
     pub identity: MemberIdentity,
     pub platform: Arc<dyn Platform>,
@@ -32,7 +32,7 @@ pub(super) struct Handles {
     /// The peer transport, which checks for divergence on each request.
     pub transport: Arc<dyn Transport>,
     pub trace: Trace,
-    pub meters: Arc<NodeMetrics>,
+    pub metrics: Arc<NodeMetrics>,
 
     // Raft, and the state that it replicates.
     pub state: Arc<ReplicatedState>,
@@ -41,7 +41,7 @@ pub(super) struct Handles {
     pub shared: Arc<StateMachineContext>,
     pub leader_state: Arc<LeaderState>,
     pub leader_transfer: Arc<LeaderTransfer>,
-    pub lost_cluster: Arc<LostCluster>,
+    pub former_cluster: Arc<FormerCluster>,
 
     // The member's health and resources.
     pub stop: Arc<StopSignal>,
@@ -53,10 +53,10 @@ pub(super) struct Handles {
     pub response_budget: Arc<ResponseBudget>,
 }
 
-/// What remains of the former cluster after `--force-new-cluster`.
-pub(super) struct LostCluster {
+/// The members of the former cluster that are still to be removed after `--force-new-cluster`.
+pub(super) struct FormerCluster {
     /// Whether the other members of the former cluster still have to be removed.
     pub has_members: AtomicBool,
     /// The former cluster's initial members that the log had not recorded yet.
-    pub seeds: Vec<Member>,
+    pub unrecorded_members: Vec<Member>,
 }

@@ -2,7 +2,7 @@
 //! host.
 //!
 //! Each component is a struct with one job. It holds only the handles that it uses, and never the
-//! node. The layers, from the bottom:
+//! node.
 //!
 //! The modules form layers, listed from the bottom. Each uses only the rows above it in this table,
 //! and imports from the module that defines an item, not from the re-exports of this file.
@@ -114,7 +114,7 @@ pub use version::{ETCD_VERSION, STORAGE_VERSION};
 /// A running member.
 pub struct Node {
     handles: Handles,
-    path: RequestPath,
+    request_path: RequestPath,
 
     // etcd's services.
     kv: Arc<KvService>,
@@ -125,7 +125,7 @@ pub struct Node {
     auth: Arc<AuthService>,
     lock: Arc<LockService>,
     election: Arc<ElectionService>,
-    queue: Arc<WaitQueue>,
+    wait_queue: Arc<WaitQueue>,
 
     // Handlers for requests from other members.
     peer_service: Arc<PeerService>,
@@ -147,7 +147,7 @@ pub struct Node {
     publisher: Arc<Publisher>,
     quota_guard: Arc<QuotaGuard>,
     role_monitor: Arc<RoleMonitor>,
-    versions: Arc<VersionMonitor>,
+    version_monitor: Arc<VersionMonitor>,
 }
 
 impl Node {
@@ -160,10 +160,10 @@ impl Node {
         let kv = KvService::new(base, path, &admission, &quota_guard, &compactor);
         let watch = WatchService::new(base, path);
         let lease = LeaseService::new(base, path, &quota_guard);
-        let queue = WaitQueue::new(base, &kv, &watch, &lease);
+        let wait_queue = WaitQueue::new(base, &kv, &watch, &lease);
         let commit_monitor = CommitMonitor::new(base);
         let reporter = Reporter::new(base, path, &commit_monitor);
-        let versions = VersionMonitor::new(base, path);
+        let version_monitor = VersionMonitor::new(base, path);
         let corruption_checker = CorruptionChecker::new(base, path);
         let lease_expirer = LeaseExpirer::new(base, path);
         let forward_receiver = ForwardReceiver::new(base, path);
@@ -175,12 +175,12 @@ impl Node {
                 base,
                 path,
                 &reporter,
-                &versions,
+                &version_monitor,
                 &corruption_checker,
             ),
             auth: AuthService::new(base, path),
-            lock: LockService::new(&kv, &queue),
-            election: ElectionService::new(&kv, &watch, &queue),
+            lock: LockService::new(&kv, &wait_queue),
+            election: ElectionService::new(&kv, &watch, &wait_queue),
             peer_service: PeerService::new(
                 base,
                 path,
@@ -194,12 +194,16 @@ impl Node {
             backup: BackupSource::new(base, path),
             hibernation: Hibernation::new(base, path, &lease_expirer),
             cluster_id_monitor: ClusterIdMonitor::new(base, path),
-            role_monitor: RoleMonitor::new(base, path, &InitialMembers::new(base, path, &versions)),
+            role_monitor: RoleMonitor::new(
+                base,
+                path,
+                &InitialMembers::new(base, path, &version_monitor),
+            ),
             publisher: Publisher::new(base, path),
             kv,
             watch,
             lease,
-            queue,
+            wait_queue,
             forward_receiver,
             snapshot_receiver,
             reporter,
@@ -208,8 +212,8 @@ impl Node {
             corruption_checker,
             lease_expirer,
             quota_guard,
-            versions,
-            path: request_path,
+            version_monitor,
+            request_path,
             handles,
         }
     }
@@ -219,11 +223,11 @@ impl Node {
     }
 
     pub fn authenticator(&self) -> &Authenticator {
-        &self.path.authenticator
+        &self.request_path.authenticator
     }
 
     pub fn cluster_clock(&self) -> &ClusterClock {
-        &self.path.cluster_clock
+        &self.request_path.cluster_clock
     }
 
     pub fn reporter(&self) -> &Reporter {
@@ -262,17 +266,17 @@ impl Node {
 
     /// The IDs of all other members of the cluster.
     pub fn peer_ids(&self) -> Vec<u64> {
-        self.path.peers.peer_ids()
+        self.request_path.peers.peer_ids()
     }
 
     /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
     pub fn has_leader(&self) -> bool {
-        self.path.leader.has_leader()
+        self.request_path.leader.has_leader()
     }
 
     /// Returns once the leader is lost; see [`LeaderLossDetector`].
     pub fn leader_lost(&self) -> impl Future<Output = ()> {
-        self.path.leader.leader_lost()
+        self.request_path.leader.leader_lost()
     }
 
     /// The error with which all reads and writes are rejected while this member's data may have
@@ -298,19 +302,19 @@ impl Node {
     }
 
     /// Grants the session lease for a lock or election request that specifies no lease. A host that
-    /// counts its clients' leases calls this first, with an `id` of its choice.
+    /// tracks leases per client calls this beforehand, with an `id` of its choice.
     pub async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
-        self.queue.grant_session(by, id).await
+        self.wait_queue.grant_session(by, id).await
     }
 
     /// Waits until this member may serve clients: the member table has its name and client URLs.
-    pub async fn published(&self) {
-        self.publisher.published().await;
+    pub async fn wait_until_published(&self) {
+        self.publisher.wait_until_published().await;
     }
 
-    /// Stops this member, or rejects its clients, once its voting peers turn out to belong to
-    /// another cluster. Hosts whose members are restored one by one run this as a task.
-    pub async fn stop_if_superseded(&self) {
+    /// Stops this member, or makes it reject clients, once its voting peers report another cluster
+    /// ID. Hosts whose members are restored one by one run this as a task.
+    pub async fn monitor_cluster_id(&self) {
         self.cluster_id_monitor.stop_if_superseded().await;
     }
 
@@ -327,8 +331,8 @@ impl Node {
     }
 
     /// This node's metrics.
-    pub fn meters(&self) -> &NodeMetrics {
-        &self.handles.meters
+    pub fn metrics(&self) -> &NodeMetrics {
+        &self.handles.metrics
     }
 
     /// Campaigns now, without waiting for the election timeout.
@@ -354,7 +358,7 @@ impl Node {
     pub async fn shutdown_after(&self, drained: BoxFuture<'_, ()>) {
         let is_corrupt = matches!(self.handles.stop.reason(), Some(StopReason::Damaged(_)));
         if !is_corrupt {
-            self.handles.leader_transfer.to_any_voter().await;
+            self.handles.leader_transfer.transfer_to_any_voter().await;
             join(drained, self.forward_receiver.drain_forwarded_writes()).await;
         }
         self.handles.stop.stop(StopReason::Shutdown);
@@ -377,7 +381,7 @@ impl Node {
     }
 
     /// Evicts the log entries up to `index` from memory. They can still be read from disk.
-    pub fn release_entries(&self, index: u64) {
+    pub fn evict_log_entries(&self, index: u64) {
         self.handles.log.release_cached(index);
     }
 

@@ -6,7 +6,7 @@ use crate::cluster::Version;
 pub const ETCD_VERSION: &str = "3.7.1";
 /// The storage version that Coracle reports. Its patch number is always 0.
 pub const STORAGE_VERSION: &str = "3.7.0";
-/// The version that this release speaks: [`crate::node::ETCD_VERSION`] without its patch number.
-pub(super) const OWN_VERSION: Version = Version { major: 3, minor: 7 };
+/// This release's etcd version: [`crate::node::ETCD_VERSION`] without its patch number.
+pub(super) const LOCAL_VERSION: Version = Version { major: 3, minor: 7 };
 /// The cluster version until all members have reported theirs (etcd: `MinClusterVersion`).
 pub(super) const OLDEST_VERSION: Version = Version { major: 3, minor: 0 };

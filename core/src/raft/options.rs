@@ -12,7 +12,7 @@ pub struct ConsensusOptions {
     pub heartbeat_interval: Duration,
     pub election_timeout: Duration,
     /// Upper bound on the random part of election timeouts; see
-    /// [`NodeConfig::election_spread`](crate::node::NodeConfig::election_spread).
+    /// [`NodeConfig::election_jitter`](crate::node::NodeConfig::election_jitter).
     pub election_spread: Option<Duration>,
     /// Whether a follower draws a new, shorter election timeout for each leader (rule 1).
     pub redraws_election_timeout: bool,
@@ -23,7 +23,7 @@ pub struct ConsensusOptions {
     /// [`NodeConfig::awaits_vote_sync`](crate::node::NodeConfig::awaits_vote_sync).
     pub awaits_vote_sync: bool,
     /// Minimum delay before unacknowledged entries are resent; see
-    /// [`NodeConfig::earliest_resend`](crate::node::NodeConfig::earliest_resend).
+    /// [`NodeConfig::min_resend_delay`](crate::node::NodeConfig::min_resend_delay).
     pub earliest_resend: Duration,
     /// How long a commit notice may wait for the next entries (rule 14).
     pub commit_notice_delay: Duration,
@@ -49,7 +49,7 @@ pub struct ConsensusOptions {
     /// Maximum number of entries in one message to a follower.
     pub payload_entries: u64,
     /// Whether a message ends before the first entry of the leader's own term; see
-    /// [`Limits::separates_terms`](crate::node::Limits::separates_terms).
+    /// [`Limits::splits_appends_by_term`](crate::node::Limits::splits_appends_by_term).
     pub separates_terms: bool,
     /// The size of one chunk of a raft snapshot, in bytes.
     pub snapshot_chunk_bytes: usize,

@@ -63,7 +63,7 @@ impl CounterReading {
         CounterReading {
             long_syncs: share_above(&info.wal_fsync, SLOW_SYNC_SECONDS),
             long_commits: share_above(
-                &member.meters().backend_commit.histogram(),
+                &member.metrics().backend_commit.histogram(),
                 SLOW_COMMIT_SECONDS,
             ),
             failed_proposals: info.proposals_failed,

@@ -140,7 +140,7 @@ impl Recorder {
     }
 
     pub(crate) fn identify_caller(&self, by: &Caller, remote: &RemoteInfo) -> CallerId {
-        let user = self.member().and_then(|member| member.authenticator().user_of(by));
+        let user = self.member().and_then(|member| member.authenticator().user_name(by));
         let address = remote.address.map(|it| it.ip().to_canonical().to_string());
         CallerId {
             user: short_name(&user.unwrap_or_default()),

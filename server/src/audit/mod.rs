@@ -142,7 +142,7 @@ impl Audit {
     /// The authenticated user of `by`. `None` for an invalid token, whose user cannot be trusted.
     pub(crate) fn user_of(&self, by: &Caller) -> Option<String> {
         let member = self.member.lock().upgrade()?;
-        member.authenticator().user_of(by)
+        member.authenticator().user_name(by)
     }
 
     /// Returns a login's user name only if that user exists. An unknown name may be a mistyped

@@ -144,10 +144,10 @@ impl ClientConnection {
         let (Some(member), Caller::Client(credentials)) = (self.callers.member(), &by) else {
             return self.anonymous.clone();
         };
-        let mut user = member.authenticator().user_of(&by);
+        let mut user = member.authenticator().user_name(&by);
         // This waits if the token was just issued by another member.
         if user.is_none() && member.authenticator().require_user_for_status(&by).await.is_ok() {
-            user = member.authenticator().user_of(&by);
+            user = member.authenticator().user_name(&by);
         }
         match user {
             Some(user) => self.session_of(user, credentials.token.clone().unwrap_or_default()),

@@ -213,7 +213,7 @@ fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), Stri
         election_timeout: Duration::from_millis(election),
         redraws_election_timeout: true,
         tolerates_slowness: true,
-        earliest_resend: MIN_RESEND_DELAY,
+        min_resend_delay: MIN_RESEND_DELAY,
         commit_notice_delay: coracle_core::limits::COMMIT_NOTICE_DELAY,
         snapshot_count: values.number_or_default("snapshot-count"),
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),
@@ -239,7 +239,7 @@ fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), Stri
             Duration::ZERO => DEFAULT_BATCH_INTERVAL,
             interval => interval,
         },
-        small_flush_spacing: match values.duration("backend-batch-interval") {
+        small_flush_interval: match values.duration("backend-batch-interval") {
             Duration::ZERO => SMALL_FLUSH_INTERVAL,
             _ => Duration::ZERO,
         },

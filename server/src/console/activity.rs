@@ -158,7 +158,7 @@ impl MemberReporter {
 /// The user name under which the caller's requests are counted. An empty name is an error, since it
 /// would match all callers.
 pub(super) fn caller_user_name(member: &Node, by: &Caller) -> Result<String, Error> {
-    let name = member.authenticator().user_of(by).filter(|name| !name.is_empty());
+    let name = member.authenticator().user_name(by).filter(|name| !name.is_empty());
     Ok(short_name(&name.ok_or(Error::UserEmpty)?))
 }
 

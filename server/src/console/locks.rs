@@ -202,7 +202,7 @@ async fn read_lock(member: &Node, by: &Caller, name: &[u8]) -> Result<Option<Loc
 
 fn seconds_since(member: &Node, revision: i64) -> Option<u64> {
     let clock = member.cluster_clock();
-    Some(clock.cluster_time().saturating_sub(clock.time_of(revision).ok()?) / 1_000)
+    Some(clock.cluster_time().saturating_sub(clock.revision_time(revision).ok()?) / 1_000)
 }
 
 /// Binary-searches for the revision at which the last of the `older` keys was deleted, which is

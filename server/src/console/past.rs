@@ -83,7 +83,11 @@ impl Console {
 
     /// When `revision` was created, in Unix seconds.
     pub(super) fn time_of(&self, revision: i64) -> Option<i64> {
-        self.member.cluster_clock().time_of(revision).ok().map(|millis| (millis / 1_000) as i64)
+        self.member
+            .cluster_clock()
+            .revision_time(revision)
+            .ok()
+            .map(|millis| (millis / 1_000) as i64)
     }
 
     fn past_change(&self, summary: ChangeSummary) -> PastChange {

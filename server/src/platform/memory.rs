@@ -17,7 +17,7 @@ pub(crate) async fn release_caches(member: Weak<Node>) {
     for count in (1..=READ_CACHE_INTERVALS).cycle() {
         tokio::time::sleep(SHRINK_INTERVAL).await;
         let Some(member) = member.upgrade() else { return };
-        member.release_entries(applied);
+        member.evict_log_entries(applied);
         applied = member.progress().applied;
         if count == READ_CACHE_INTERVALS {
             member.evict_unread().await;

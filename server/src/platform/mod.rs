@@ -79,7 +79,7 @@ impl NativePlatform {
 pub(crate) fn reaches(member: &Node, peer: u64) -> bool {
     let traffic = NativePlatform::of(member).traffic();
     let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
-    is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_silent)
+    is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_unresponsive)
 }
 
 impl Platform for NativePlatform {

@@ -15,7 +15,7 @@ pub(super) async fn range(context: CallContext, call: Call) {
         if !request.serializable && context.is_learner() {
             return Err(Error::NotSupportedForLearner);
         }
-        context.member.kv().range_in_pieces(&by, request).await
+        context.member.kv().range_chunked(&by, request).await
     })
     .await;
 }
@@ -27,10 +27,10 @@ pub(super) async fn put(context: CallContext, call: Call) {
 
 pub(super) async fn delete_range(context: CallContext, call: Call) {
     let by = context.caller(&call);
-    call.respond_to(|request| context.member.kv().delete_range_in_pieces(&by, request)).await;
+    call.respond_to(|request| context.member.kv().delete_range_chunked(&by, request)).await;
 }
 
 pub(super) async fn txn(context: CallContext, call: Call) {
     let by = context.caller(&call);
-    call.traced(|request| context.member.kv().txn_in_pieces(&by, request)).await;
+    call.traced(|request| context.member.kv().txn_chunked(&by, request)).await;
 }

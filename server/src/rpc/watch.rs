@@ -43,7 +43,7 @@ pub(super) async fn watch(
     responses: &mut ResponseSender,
 ) -> Result<(), StreamAbort> {
     let mut watch = context.member.watch(by).await;
-    watch.respond_in_pieces();
+    watch.respond_in_chunks();
     let tracker = responses.client.take().map(|tracker| WatchTracker::new(*tracker));
     let watchers = WatcherPermits::new(context.session.clone());
     let mut stream = WatchCall {
@@ -118,7 +118,7 @@ impl WatchCall {
                 }
             }
             if self.watch.unsent_bytes() > 0 {
-                match self.watch.next_piece() {
+                match self.watch.next_chunk() {
                     Ok(chunk) => responses.send_chunk(chunk.into()),
                     Err(error) => {
                         self.has_lost_chunk = true;
@@ -170,7 +170,7 @@ impl WatchCall {
             && self.watch.unsent_bytes() > 0
             && poll_fn(|cx| responses.poll_ready(cx)).await
         {
-            responses.send_chunk(self.watch.next_piece()?.into());
+            responses.send_chunk(self.watch.next_chunk()?.into());
             yield_now().await;
         }
         Ok(())
@@ -196,7 +196,7 @@ impl WatchCall {
                 Some(error.message()),
             );
         }
-        self.watchers.reduce_to(self.watch.watchers());
+        self.watchers.reduce_to(self.watch.watcher_count());
     }
 
     fn wait(&self, is_for_client: bool) -> Poll<StreamAbort> {
@@ -210,7 +210,7 @@ impl WatchCall {
         response: &WatchResponse,
         cx: &mut task::Context<'_>,
     ) {
-        self.watchers.reduce_to(self.watch.watchers());
+        self.watchers.reduce_to(self.watch.watcher_count());
         let start = Instant::now();
         match self.watch.unsent_bytes() {
             0 => responses.send(response),
@@ -238,7 +238,7 @@ impl WatchCall {
         let mut count = 0;
         while !response.events.is_empty()
             && responses.poll_ready(cx) == Poll::Ready(true)
-            && let Some(watch_id) = self.watch.next_alike()
+            && let Some(watch_id) = self.watch.next_identical()
         {
             let encoded = encoded.get_or_insert_with(|| EncodedEvents::from_response(response));
             encoded.watch_id = watch_id;
@@ -251,7 +251,7 @@ impl WatchCall {
 
 impl Drop for WatchCall {
     fn drop(&mut self) {
-        if self.watch.watchers() > STEP_KEYS
+        if self.watch.watcher_count() > STEP_KEYS
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             let watchers = self.watch.take_watchers();

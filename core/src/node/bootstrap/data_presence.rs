@@ -18,7 +18,7 @@ use crate::wal;
 pub enum DataDirState {
     /// No identity, no state, no entry and no vote. An interrupted first start may have left files.
     Empty,
-    /// Only a log: it is on a separate disk, and the database was lost.
+    /// Only a WAL: it is on a separate disk, and the database was lost.
     OnlyLog,
     /// A member's data. Includes an unreadable database, whose error is reported at startup.
     MemberData,

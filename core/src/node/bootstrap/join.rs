@@ -17,7 +17,7 @@ use crate::cluster::{MemberIdentity, Members, Version};
 use crate::node::config::NodeConfig;
 use crate::node::divergence::DIVERGENCE_MESSAGE;
 use crate::node::repair::StartError;
-use crate::node::version::OWN_VERSION;
+use crate::node::version::LOCAL_VERSION;
 use crate::platform::Runtime;
 use crate::platform::{Clock, PeerTarget, Platform};
 use crate::protocol;
@@ -45,17 +45,17 @@ pub(in crate::node) async fn join(
     loop {
         responses.collect(runtime, config, platform).await;
         let waited = clock.since(begin);
-        if responses.find_own(config).is_err()
+        if responses.find_local_member(config).is_err()
             && let Some(urls) = responses.equivalent_urls(config, platform).await
         {
             config.advertise_peer_urls = urls;
         }
-        match responses.find_own(config) {
+        match responses.find_local_member(config) {
             Ok((table, own)) => {
-                // A record with a name belongs to the member that this one replaces, or to this
-                // member before it lost its data.
+                // A member record that already has a name belongs to the member that this one
+                // replaces, or to this member before it lost its data.
                 let is_new = own.name.is_empty();
-                let is_settled = match responses.are_from_majority(table, own) {
+                let is_settled = match responses.has_quorum(table, own) {
                     true => is_new || waited > MEMBER_ADD_TIMEOUT,
                     false if waited <= JOIN_TIMEOUT => false,
                     // As in etcd, a new member can start while most others are down.
@@ -74,7 +74,7 @@ pub(in crate::node) async fn join(
 }
 
 /// This member's URLs in `--initial-cluster`.
-pub(in crate::node) fn listed_urls(config: &NodeConfig) -> Vec<String> {
+pub(in crate::node) fn initial_cluster_urls(config: &NodeConfig) -> Vec<String> {
     config
         .initial_cluster
         .iter()
@@ -136,10 +136,13 @@ impl MemberResponses {
     }
 
     /// A table that lists this member, and the member's record in it.
-    fn find_own(&self, config: &NodeConfig) -> Result<(&pb::MembersResponse, &Member), StartError> {
+    fn find_local_member(
+        &self,
+        config: &NodeConfig,
+    ) -> Result<(&pb::MembersResponse, &Member), StartError> {
         let mut unknown = None;
         for table in self.tables.values() {
-            match own_record(config, table) {
+            match local_record(config, table) {
                 Ok(own) => return Ok((table, own)),
                 Err(error) => unknown = Some(error),
             }
@@ -161,7 +164,7 @@ impl MemberResponses {
         config: &NodeConfig,
         platform: &dyn Platform,
     ) -> Option<Vec<String>> {
-        let (transport, listed) = (platform.transport(), listed_urls(config));
+        let (transport, listed) = (platform.transport(), initial_cluster_urls(config));
         let members = self.tables.values().flat_map(|table| &table.members);
         let mut comparisons = FuturesUnordered::new();
         for Member { peer_ur_ls: urls, .. } in
@@ -180,8 +183,9 @@ impl MemberResponses {
     }
 
     /// Whether a majority of the table's voters has responded. This member and other unstarted
-    /// members cannot respond but are counted anyway, or they could wait for each other forever.
-    fn are_from_majority(&self, table: &pb::MembersResponse, own: &Member) -> bool {
+    /// members cannot respond, but are counted anyway to avoid a deadlock in which they wait for
+    /// each other.
+    fn has_quorum(&self, table: &pb::MembersResponse, own: &Member) -> bool {
         let voters = || table.members.iter().filter(|member| !member.is_learner);
         let present = voters().filter(|member| {
             member.id == own.id
@@ -213,12 +217,12 @@ pub(in crate::node) fn adopt_identity(
     reply: &pb::MembersResponse,
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
-    let own = own_record(config, reply)?;
+    let own = local_record(config, reply)?;
     members.seed(reply.members.clone(), false);
     Ok(MemberIdentity { member_id: own.id, cluster_id: reply.cluster_id })
 }
 
-fn own_record<'a>(
+fn local_record<'a>(
     config: &NodeConfig,
     reply: &'a pb::MembersResponse,
 ) -> Result<&'a Member, StartError> {
@@ -245,11 +249,11 @@ fn own_record<'a>(
             own.name
         )));
     }
-    if reply.cluster_version.parse().is_ok_and(|version: Version| version > OWN_VERSION) {
+    if reply.cluster_version.parse().is_ok_and(|version: Version| version > LOCAL_VERSION) {
         return Err(StartError::Join(format!(
             "incompatible with current running cluster: its version is {}, this member's {}",
             reply.cluster_version,
-            OWN_VERSION.to_semver()
+            LOCAL_VERSION.to_semver()
         )));
     }
     Ok(own)
@@ -264,7 +268,7 @@ mod tests {
     use crate::platform::MemoryDisk;
 
     #[test]
-    fn cl_07_a_member_does_not_join_a_cluster_that_speaks_a_newer_version() {
+    fn cl_07_member_does_not_join_cluster_with_newer_version() {
         let config = NodeConfig::single("new", "http://n:2380");
         let disk = Arc::new(MemoryDisk::default());
         let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());

@@ -8,7 +8,7 @@ pub(super) mod leader_lease;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use self::join::{adopt_identity, fetch_members, join, listed_urls};
+use self::join::{adopt_identity, fetch_members, initial_cluster_urls, join};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{Member, MemberUpdateRequest};
 use crate::backend::Backend;
@@ -19,13 +19,13 @@ use crate::cluster::{
 use crate::error::Fatal;
 use crate::node::config::{InitialClusterState, NodeConfig};
 use crate::node::repair::StartError;
-use crate::node::version::{ETCD_VERSION, OWN_VERSION};
+use crate::node::version::{ETCD_VERSION, LOCAL_VERSION};
 use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, parse_peer_url};
 
-/// `--name` of a member that is started without the flag.
+/// The default value of `--name`.
 pub const DEFAULT_NAME: &str = "default";
-/// `--initial-advertise-peer-urls` of a member that is started without the flag.
+/// The default value of `--initial-advertise-peer-urls`.
 pub const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// The result of [`bootstrap`].
@@ -49,8 +49,8 @@ pub(super) enum DirectoryStatus {
 }
 
 impl Bootstrap {
-    /// Stores the identity and the [lease promise](lease_promise::store). Call this only after the
-    /// log has been validated, so that a failed start changes nothing.
+    /// Stores the identity and the [leader lease duration](leader_lease::store). Call this only
+    /// after the log has been validated, so that a failed start changes nothing.
     pub(super) fn store(
         &self,
         config: &NodeConfig,
@@ -89,7 +89,7 @@ pub(super) async fn bootstrap(
     let (identity, initial_voters) = match (&config.joined_cluster, config.initial_cluster_state) {
         (Some(table), _) => (adopt_identity(config, table, members)?, BTreeSet::new()),
         (None, InitialClusterState::New) => {
-            let (listed, mut config) = (listed_urls(config), config.clone());
+            let (listed, mut config) = (initial_cluster_urls(config), config.clone());
             if platform.transport().are_same_urls(&listed, &config.advertise_peer_urls).await {
                 config.advertise_peer_urls = listed;
             }
@@ -125,7 +125,7 @@ impl NodeConfig {
 /// Rejects data that a newer release may have written: this release could misread it.
 pub(super) fn check_version(stored: &ClusterVersion) -> Result<(), StartError> {
     match stored.get() {
-        Some(version) if version > OWN_VERSION => Err(StartError::Config(format!(
+        Some(version) if version > LOCAL_VERSION => Err(StartError::Config(format!(
             "invalid downgrade; server version is lower than determined cluster version \
              (current-server-version: {}, determined-cluster-version: {version})",
             ETCD_VERSION
@@ -134,9 +134,9 @@ pub(super) fn check_version(stored: &ClusterVersion) -> Result<(), StartError> {
     }
 }
 
-/// Returns the identity with which the member continues, usually the stored one. The first release
-/// stored the leader's identity when it installed a snapshot; that is corrected, because two
-/// members with one identity could both be elected.
+/// Returns the identity that the member runs with, usually the stored one. Corrects a data
+/// directory in which the first release stored the leader's identity during a snapshot install,
+/// because two members with one identity could both be elected.
 fn confirm_identity(
     config: &NodeConfig,
     stored: MemberIdentity,
@@ -221,9 +221,9 @@ fn seed_new_cluster(
     Ok((identity, voters))
 }
 
-/// Whether `response` comes from a cluster that has the same members as `own`'s but was restored
-/// from a snapshot. A member without data cannot compute the ID of such a cluster, so it joins
-/// instead of bootstrapping.
+/// Whether `response` comes from a cluster that has the same initial members as `own`'s cluster,
+/// but another ID because it was restored from a snapshot. A member without data cannot compute
+/// that ID, so it joins instead of bootstrapping.
 fn is_restored(response: &pb::MembersResponse, own: MemberIdentity) -> bool {
     response.cluster_id != own.cluster_id && cluster_id(&response.members) == own.cluster_id
 }

@@ -1,8 +1,7 @@
-//! The divergence log: the members that have diverged from this one, and whether a majority agrees
-//! with this one.
+//! The divergence log: which peers have diverged, and whether a majority agrees with this member.
 //!
 //! The log reads no clock and sends no messages. It is stored in its own file, so that the member
-//! still rejects clients after a restart. The database is left untouched, because it is the
+//! still rejects clients after a restart. The database is left unmodified, to preserve the
 //! evidence.
 
 use std::collections::BTreeSet;
@@ -14,8 +13,8 @@ use crate::lineage::compare::Agreement;
 use crate::platform::Disk;
 use crate::record_file;
 
-/// The divergence log's file, and a copy that is written first. A crash can corrupt only one of
-/// them.
+/// The divergence log's two files in write order: a copy, then the main file. A crash can corrupt
+/// only one of them.
 pub const DIVERGENCE_LOG_FILES: [&str; 2] = ["differences.copy", "differences"];
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,8 +47,8 @@ pub struct Divergence {
     /// The other members that agree with this member at the point of divergence.
     #[prost(uint64, repeated, tag = "5")]
     pub agreeing: Vec<u64>,
-    /// Whether a majority has agreed with this member against the peer. Stays set when members are
-    /// replaced.
+    /// Whether a majority has agreed with this member rather than with the peer. Stays set when
+    /// members are replaced.
     #[prost(bool, tag = "6")]
     pub is_outvoted: bool,
 }
@@ -84,9 +83,9 @@ impl DivergenceLog {
         self.differences.iter().find(|it| it.member.id == member)
     }
 
-    /// Whether this member and `member` each claim a majority against the other. Some member must
-    /// then have changed sides, so both must recount.
-    pub(super) fn has_rival_majority(&self, member: u64, summary: &LineageSummary) -> bool {
+    /// Whether this member and `member` each claim that a majority agrees with them. Some voter
+    /// must then have been counted by both, so both must tally again.
+    pub(super) fn has_conflicting_majority(&self, member: u64, summary: &LineageSummary) -> bool {
         summary.has_majority
             && summary.finding.is_some_and(|reported| reported.copy == self.copy)
             && self.find(member).is_some_and(|it| it.is_outvoted)
@@ -107,13 +106,14 @@ impl DivergenceLog {
             let is_over = summary.copy != it.finding.copy || went_back || covers(&it.finding);
             it.member.id != member || !is_over
         });
-        if self.has_rival_majority(member, summary) {
+        if self.has_conflicting_majority(member, summary) {
             for divergence in self.differences.iter_mut().filter(|it| it.member.id == member) {
                 divergence.is_outvoted = false;
                 divergence.agreeing.clear();
             }
         }
-        // The member that is behind may be unable to verify the other member's finding.
+        // Also accept the evidence that the peer reports, because a lagging member may be unable to
+        // verify it.
         let reported =
             summary.finding.filter(|reported| reported.copy == self.copy && !covers(reported));
         match compared.as_ref().err().copied().or(reported) {
@@ -165,9 +165,9 @@ impl DivergenceLog {
 
     /// Tallies the voters on each divergence, and returns whether this member must reject clients.
     ///
-    /// `listed` is this member's member table. A diverged member that is not in it counts too,
-    /// because the table of a wiped or rolled-back member may list only itself. The members in
-    /// `ignored` do not count.
+    /// `listed` is this member's member table. A diverged member that is not in it counts as a
+    /// voter too, because the table of a wiped or rolled-back member may list only itself. The
+    /// members in `ignored` do not count.
     pub(in crate::node) fn tally(&mut self, listed: &[Member], ignored: &BTreeSet<u64>) -> bool {
         let diverged = self.differences.iter().map(|it| &it.member);
         let unlisted = diverged.filter(|member| listed.iter().all(|it| it.id != member.id));
@@ -195,12 +195,12 @@ mod tests {
         LineageSummary { applied, ..LineageSummary::default() }
     }
 
-    fn agrees(upto: u64) -> Result<Agreement, DivergenceEvidence> {
+    fn agreement_up_to(upto: u64) -> Result<Agreement, DivergenceEvidence> {
         Ok(Agreement { entries: Some(upto), ..Agreement::default() })
     }
 
-    /// The log of member 1, which has found that member 2, at applied index 12, has a different
-    /// entry 10.
+    /// The divergence log of member 1 after it has detected that member 2, at applied index 12, has
+    /// a different entry at index 10.
     fn divergence_log() -> DivergenceLog {
         let mut divergence_log = DivergenceLog::new(1, 0);
         divergence_log.record_comparison(
@@ -212,7 +212,7 @@ mod tests {
         divergence_log
     }
 
-    fn table(voters: &[u64], learners: &[u64]) -> Vec<Member> {
+    fn member_table(voters: &[u64], learners: &[u64]) -> Vec<Member> {
         let member =
             |id: &u64| Member { id: *id, is_learner: learners.contains(id), ..<_>::default() };
         voters.iter().chain(learners).map(member).collect()
@@ -221,17 +221,17 @@ mod tests {
     #[test]
     fn a_member_serves_only_with_a_majority_of_the_voters() {
         for (case, listed, third_upto, ignored, must_reject) in [
-            ("the third one agrees", table(&[1, 2, 3], &[]), 10, None, false),
-            ("the third one lags", table(&[1, 2, 3], &[]), 9, None, true),
-            ("two of four", table(&[1, 2, 3, 4], &[]), 10, None, true),
-            ("a learner agrees", table(&[1, 2], &[3]), 10, None, true),
-            ("a learner differs", table(&[1], &[2]), 0, None, false),
-            ("this member is the learner", table(&[2], &[1]), 0, None, true),
-            ("alone by its own table", table(&[1], &[]), 0, None, true),
-            ("the other one is being removed", table(&[1, 2], &[]), 0, Some(2), false),
+            ("the third one agrees", member_table(&[1, 2, 3], &[]), 10, None, false),
+            ("the third one lags", member_table(&[1, 2, 3], &[]), 9, None, true),
+            ("two of four", member_table(&[1, 2, 3, 4], &[]), 10, None, true),
+            ("a learner agrees", member_table(&[1, 2], &[3]), 10, None, true),
+            ("a learner differs", member_table(&[1], &[2]), 0, None, false),
+            ("this member is the learner", member_table(&[2], &[1]), 0, None, true),
+            ("alone by its own table", member_table(&[1], &[]), 0, None, true),
+            ("the other one is being removed", member_table(&[1, 2], &[]), 0, Some(2), false),
         ] {
             let mut ledger = divergence_log();
-            ledger.record_comparison(3, &summary(third_upto), &agrees(third_upto), 0);
+            ledger.record_comparison(3, &summary(third_upto), &agreement_up_to(third_upto), 0);
             let ignored = ignored.into_iter().collect();
             assert_eq!(ledger.tally(&listed, &ignored), must_reject, "{case}");
         }
@@ -246,20 +246,20 @@ mod tests {
             ("it has taken the cluster's data", LineageSummary { copy: 7, ..summary(12) }, 9, true),
         ] {
             let mut ledger = divergence_log();
-            ledger.record_comparison(2, &past, &agrees(upto), 0);
+            ledger.record_comparison(2, &past, &agreement_up_to(upto), 0);
             assert_eq!(ledger.differences.is_empty(), is_over, "{case}");
         }
     }
 
     #[test]
-    fn a_finding_of_the_other_member_counts_unless_it_is_outdated() {
+    fn divergence_reported_by_peer_is_recorded_unless_stale() {
         let finding = Some(DivergenceEvidence::new(Kind::Entries, 10));
         for (copy, upto, differences) in [(0, 9, 1), (0, 10, 0), (7, 9, 0)] {
             let mut divergence_log = DivergenceLog::new(1, copy);
             divergence_log.record_comparison(
                 2,
                 &LineageSummary { finding, ..summary(12) },
-                &agrees(upto),
+                &agreement_up_to(upto),
                 0,
             );
             assert_eq!(divergence_log.differences.len(), differences, "{copy} {upto}");
@@ -267,9 +267,9 @@ mod tests {
     }
 
     #[test]
-    fn two_members_that_both_claim_a_majority_recount() {
-        let (mut ledger, listed) = (divergence_log(), table(&[1, 2, 3], &[]));
-        ledger.record_comparison(3, &summary(10), &agrees(10), 0);
+    fn conflicting_majority_claims_reset_the_tally() {
+        let (mut ledger, listed) = (divergence_log(), member_table(&[1, 2, 3], &[]));
+        ledger.record_comparison(3, &summary(10), &agreement_up_to(10), 0);
         assert!(!ledger.tally(&listed, &BTreeSet::new()));
         let finding = DivergenceEvidence::new(Kind::Entries, 10);
         let rival = LineageSummary { finding: Some(finding), has_majority: true, ..summary(12) };

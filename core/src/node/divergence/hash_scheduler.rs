@@ -17,7 +17,7 @@ use crate::platform::Runtime;
 use crate::platform::{Worker, in_steps};
 
 /// The minimum interval between two hash checkpoints of one leader, in election timeouts.
-const MIN_INTERVAL_TIMEOUTS: u32 = 5;
+const MIN_CHECKPOINT_INTERVAL_FACTOR: u32 = 5;
 
 pub(in crate::node) struct HashScheduler {
     pub detector: Arc<DivergenceDetector>,
@@ -48,7 +48,8 @@ impl HashScheduler {
         loop {
             self.runtime.sleep(self.election_timeout).await;
             let own = self.leader_lineage();
-            // After a change of origin or digest start, a peer may merely not have applied it yet.
+            // Skip the round after a change of origin or digest start, because a peer that differs
+            // may just not have applied the change yet.
             let is_steady =
                 (own.origin, own.digest_start) == (earlier.origin, earlier.digest_start);
             let since = std::mem::replace(&mut earlier, own).applied;
@@ -58,12 +59,12 @@ impl HashScheduler {
             if is_settled
                 && is_steady
                 && !is_postponed
-                && let Some(checkpoint) = self.due_checkpoint(own, since)
+                && let Some(checkpoint) = self.needed_checkpoint(own, since)
             {
                 assert!(own.origin == 0 || checkpoint.origin == own.origin, "a known origin stays");
                 // On failure, a later round retries.
-                let _ = proposer.propose_mark(role.term, checkpoint).await;
-                self.runtime.sleep(self.election_timeout * MIN_INTERVAL_TIMEOUTS).await;
+                let _ = proposer.propose_hash_checkpoint(role.term, checkpoint).await;
+                self.runtime.sleep(self.election_timeout * MIN_CHECKPOINT_INTERVAL_FACTOR).await;
             }
         }
     }
@@ -80,10 +81,10 @@ impl HashScheduler {
 
     /// The hash checkpoint to propose now, if any. Only peers that have applied index `since` can
     /// trigger one.
-    fn due_checkpoint(&self, own: LeaderLineage, since: u64) -> Option<ComparisonMark> {
+    fn needed_checkpoint(&self, own: LeaderLineage, since: u64) -> Option<ComparisonMark> {
         let DivergenceDetector { members, platform, .. } = &*self.detector;
         let mut others = members.list();
-        others.retain(|member| member.id != self.detector.own.member_id);
+        others.retain(|member| member.id != self.detector.identity.member_id);
         let state = self.detector.state.lock();
         let peers = others.iter().filter(|member| state.divergence_log.find(member.id).is_none());
         let peers = peers.filter_map(|member| state.peers.get(&member.id));
@@ -91,8 +92,9 @@ impl HashScheduler {
         let mut current = peers.iter().filter(|peer| peer.applied >= Some(since)).peekable();
         current.peek()?;
 
-        // A member that applied the first command under an older release lacks the origin. So the
-        // leader generates one only if all members have reported that they have none.
+        // A member that applied the first command under an older release lacks the origin, although
+        // others may have it. The leader therefore generates an origin only if all members have
+        // reported that they have none.
         let equal = peers.iter().filter(|peer| peer.agreement.entries.is_some());
         let known = [own.origin].into_iter().chain(equal.map(|it| it.origin)).find(|it| *it != 0);
         let has_none = |peer: &&PeerLineage| peer.origin == 0 && peer.applied >= Some(since);
@@ -106,14 +108,16 @@ impl HashScheduler {
         let age =
             Duration::from_millis(platform.unix_millis().abs_diff(own.checkpoint_unix_millis));
         let is_old = !self.interval.is_zero() && age >= self.interval;
-        // A member that has restarted since a divergence can take a side only at a new checkpoint.
+        // A member that has restarted since a divergence needs a new checkpoint before its data can
+        // be compared with either side.
         let is_undecided = self.detector.is_rejecting()
             && state.divergence_log.differences.iter().any(|it| {
                 matches!(it.finding.kind(), Kind::Changes | Kind::Stored)
                     && own.digest_start <= Some(it.finding.index)
             });
-        // After a rollback, this leader may lack entries of its own term that a peer has applied.
-        // That looks like lag until the leader has a different entry at the same index.
+        // After its data directory was rolled back, this leader may lack entries of its own term
+        // that a peer has applied. That is indistinguishable from lag until the leader appends a
+        // different entry at the same index.
         let is_overtaken =
             own.applied == since && peers.iter().any(|peer| peer.applied > Some(own.applied));
         (gives_origin || is_lacking || is_old || is_undecided || is_overtaken).then(|| {

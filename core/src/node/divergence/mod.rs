@@ -1,5 +1,4 @@
-//! Divergence detection: members compare what they have applied, and a member that may have the
-//! wrong data serves no clients.
+//! Divergence detection: members compare their applied state, and reject clients if it differs.
 //!
 //! Every request and response between members carries the sender's lineage summary, a short form of
 //! its [lineage](crate::lineage). The receiver compares it with its own before Raft sees the
@@ -12,12 +11,12 @@
 //! 2. Each queries all other members (`resolver.rs`), and rejects clients until a majority of the
 //!    voters agrees with it (`divergence_log.rs`). Meanwhile it still runs Raft with the members
 //!    that have not diverged, because a lagging member must catch up before it can agree with
-//!    either side. It sends them no snapshot, which would impose its own data, and accepts none,
-//!    which would replace its files.
+//!    either side. It sends them no snapshot, which would overwrite their data, and accepts none,
+//!    which would overwrite its own.
 //! 3. Nothing is repaired, because the minority may have the only good data. An operator decides,
 //!    and creates the file [`REPLACE_FILE`] for the member that should take the cluster's state.
-//! 4. A member that is not in the member table is forgotten once it is outvoted and has gone
-//!    silent.
+//! 4. A diverged member that is not in the member table is dropped from the divergence log once a
+//!    majority disagrees with it and it has stopped sending messages.
 
 mod divergence_log;
 mod entries;
@@ -48,34 +47,34 @@ use crate::platform::Runtime;
 use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
-/// A member that finds this file quarantines its data, and fetches the cluster's state.
+/// The marker file that tells a member to quarantine its data and fetch the cluster's state.
 pub const REPLACE_FILE: &str = "replace-data";
 /// The error message of a member that rejects clients because of a divergence. Its status reports
 /// the same message.
 pub const DIVERGENCE_MESSAGE: &str = "etcdserver: this member's data differs from another \
     member's, and no majority agrees with it; use another member, and run `coracle ctl diagnose`";
-/// A peer that is not in the member table counts as gone after this many election timeouts without
-/// a message.
-const SILENT_TIMEOUTS: u32 = 5;
+/// A peer that is not in the member table is evicted after this many election timeouts without a
+/// message.
+const PEER_EXPIRY_FACTOR: u32 = 5;
 /// How often a waiting request polls whether a majority has agreed with this member.
 const VERDICT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Tracks whether the other members' data agrees with this member's.
 pub(super) struct DivergenceDetector {
-    own: MemberIdentity,
+    identity: MemberIdentity,
     members: Arc<Members>,
     lineage: Arc<Lineage>,
     platform: Arc<dyn Platform>,
     clock: Clock,
-    started: Duration,
+    started_at: Duration,
     /// How long requests wait for a majority to agree after a divergence is detected.
     grace_period: Duration,
-    /// The members that this one removes after `--force-new-cluster`.
+    /// The former members that `--force-new-cluster` removes from the cluster.
     lost_members: BTreeSet<u64>,
     state: Mutex<DetectorState>,
     is_rejecting: AtomicBool,
-    /// Set while too many voters belong to another cluster; see `task/cluster_id_monitor.rs`.
-    pub(super) is_superseded: AtomicBool,
+    /// Set while too many voters report another cluster ID; see `task/cluster_id_monitor.rs`.
+    pub(super) has_cluster_id_mismatch: AtomicBool,
     /// Suspends hash checkpoints while another check compares the stored data, so that the result
     /// does not depend on a race between the two.
     pub(super) postpones_checkpoints: AtomicBool,
@@ -86,7 +85,7 @@ pub(super) struct DivergenceDetector {
 
 struct DetectorState {
     divergence_log: DivergenceLog,
-    is_unsaved: bool,
+    is_dirty: bool,
     /// The end of the grace period, until which requests wait for a majority to agree.
     grace_deadline: Duration,
     peers: BTreeMap<u64, PeerLineage>,
@@ -95,7 +94,7 @@ struct DetectorState {
     has_rejected_snapshot: bool,
 }
 
-/// What a peer's last lineage summary said.
+/// The contents of a peer's last lineage summary.
 #[derive(Clone, Default)]
 struct PeerLineage {
     /// The peer's applied index. `None` if it responded without a lineage summary, as older
@@ -104,7 +103,7 @@ struct PeerLineage {
     origin: u64,
     digest_start: Option<u64>,
     agreement: Agreement,
-    heard_at: Duration,
+    last_contact: Duration,
 }
 
 /// Whether this member's empty data directory is new, or may have been wiped.
@@ -112,7 +111,7 @@ struct PeerLineage {
 pub(super) enum WipeStatus {
     /// The member started without data, and has not accepted a leader yet.
     New,
-    /// A peer, which has applied this entry, knows that this member had data before.
+    /// A peer knows that this member had data before. Holds the log ID that the peer has applied.
     Wiped(LogId),
     HasData,
 }
@@ -123,8 +122,8 @@ pub(super) enum PeerVerdict {
     Accept,
     /// The two members have diverged.
     Diverged,
-    /// The lineage summary omits terms that this member needs. The response tells the sender which
-    /// ones.
+    /// The lineage summary omits Raft terms that this member needs for the comparison. The response
+    /// tells the sender which ones.
     Incomplete,
     /// This member has lost its data.
     Wiped,
@@ -138,8 +137,8 @@ pub struct DivergenceStatus {
 }
 
 /// The inputs of [`DivergenceDetector::new`].
-pub(super) struct DetectorHost {
-    pub own: MemberIdentity,
+pub(super) struct DetectorParams {
+    pub identity: MemberIdentity,
     pub members: Arc<Members>,
     pub lineage: Arc<Lineage>,
     pub platform: Arc<dyn Platform>,
@@ -156,16 +155,16 @@ pub(super) fn is_read_only(request: &Request) -> bool {
     matches!(request, Ping(_) | Members(_) | HashKv(_) | Report(_) | FetchValues(_))
 }
 
-/// The error for clients of a member that may have diverged. Its status code makes them try another
-/// member.
-pub(super) fn rejection() -> Error {
+/// The error returned to clients by a member that may have diverged. Its status code makes them
+/// retry on another member.
+pub(super) fn divergence_error() -> Error {
     Error::Other(Code::Unavailable, DIVERGENCE_MESSAGE.to_owned())
 }
 
 impl DivergenceDetector {
-    pub(super) fn new(host: DetectorHost) -> DivergenceDetector {
-        let DetectorHost {
-            own,
+    pub(super) fn new(host: DetectorParams) -> DivergenceDetector {
+        let DetectorParams {
+            identity,
             members,
             lineage,
             platform,
@@ -174,15 +173,15 @@ impl DivergenceDetector {
             wipe_status,
             runtime,
         } = host;
-        let mut divergence_log = DivergenceLog::load(&*platform.disk(), own.member_id);
+        let mut divergence_log = DivergenceLog::load(&*platform.disk(), identity.member_id);
         // With `--force-new-cluster`, the operator has chosen this member's data.
-        let is_unsaved =
+        let is_dirty =
             lost_members.is_some() && !std::mem::take(&mut divergence_log.differences).is_empty();
         let lost_members = lost_members.unwrap_or_default();
         let is_rejecting = AtomicBool::new(divergence_log.tally(&members.list(), &lost_members));
         let state = DetectorState {
             divergence_log,
-            is_unsaved,
+            is_dirty,
             grace_deadline: Duration::ZERO,
             peers: BTreeMap::new(),
             wipe_status,
@@ -191,17 +190,17 @@ impl DivergenceDetector {
         let clock = Clock::from_platform(&platform);
         DivergenceDetector {
             runtime,
-            own,
+            identity,
             members,
             lineage,
-            started: clock.now(),
+            started_at: clock.now(),
             clock,
             platform,
             grace_period: election_timeout,
             lost_members,
             state: Mutex::new(state),
             is_rejecting,
-            is_superseded: AtomicBool::new(false),
+            has_cluster_id_mismatch: AtomicBool::new(false),
             postpones_checkpoints: AtomicBool::new(false),
             changed: Notify::default(),
         }
@@ -219,7 +218,7 @@ impl DivergenceDetector {
     }
 
     pub(super) fn has_stopped_serving(&self) -> bool {
-        self.is_superseded.load(Ordering::Acquire) || self.has_diverged()
+        self.has_cluster_id_mismatch.load(Ordering::Acquire) || self.has_diverged()
     }
 
     /// Fails if this member rejects clients. Right after a divergence is detected, it first waits
@@ -234,7 +233,7 @@ impl DivergenceDetector {
     /// The error with which all reads and writes are rejected while this member may have the wrong
     /// data.
     pub(super) fn rejection(&self) -> Option<Error> {
-        self.has_stopped_serving().then(rejection)
+        self.has_stopped_serving().then(divergence_error)
     }
 
     pub(super) fn status(&self) -> DivergenceStatus {
@@ -248,17 +247,17 @@ impl DivergenceDetector {
     /// Builds the lineage summary that this member sends to `member`.
     pub(super) fn summary_for(&self, member: u64) -> Box<LineageSummary> {
         let state = self.state.lock();
-        // A peer that sends no summary needs no terms, and a peer never heard from needs all of
-        // them.
+        // A peer of an older release sends no summary and needs no term boundaries; a peer that has
+        // not been in contact yet needs all of them.
         let theirs = state.peers.get(&member).map_or(0, |peer| peer.applied.unwrap_or(u64::MAX));
         let divergence = state.divergence_log.find(member);
         let finding = divergence.map(|divergence| divergence.finding);
         let has_majority = divergence.is_some_and(|divergence| divergence.is_outvoted);
         let copy = state.divergence_log.copy;
         drop(state);
-        let sender = finding.and_then(|_| self.members.get(self.own.member_id)).map(Box::new);
+        let sender = finding.and_then(|_| self.members.get(self.identity.member_id)).map(Box::new);
         let receiver_has_run = self.members.has_started(member);
-        let cluster_id = self.own.cluster_id;
+        let cluster_id = self.identity.cluster_id;
         let summary = self.lineage.state().summary_for(theirs);
         Box::new(LineageSummary {
             cluster_id,
@@ -277,9 +276,10 @@ impl DivergenceDetector {
         member: u64,
         summary: Option<&LineageSummary>,
     ) -> PeerVerdict {
-        let Some(summary) = summary.filter(|summary| summary.cluster_id == self.own.cluster_id)
+        let Some(summary) =
+            summary.filter(|summary| summary.cluster_id == self.identity.cluster_id)
         else {
-            return self.verdict_about(member);
+            return self.verdict_for(member);
         };
         let lineage = self.lineage.state();
         let compared = compare(&lineage, summary);
@@ -298,7 +298,7 @@ impl DivergenceDetector {
             origin: summary.origin,
             digest_start: summary.digest.map(|digest| digest.start),
             agreement: compared.clone().unwrap_or_default(),
-            heard_at: self.clock.now(),
+            last_contact: self.clock.now(),
         };
         if !self.record_peer(&mut state, member, peer) {
             return PeerVerdict::Incomplete;
@@ -307,7 +307,7 @@ impl DivergenceDetector {
             || summary.finding.is_some()
             || !state.divergence_log.differences.is_empty()
         {
-            if state.divergence_log.has_rival_majority(member, summary) {
+            if state.divergence_log.has_conflicting_majority(member, summary) {
                 state.peers.values_mut().for_each(|peer| peer.agreement = Agreement::default());
             }
             let now = self.platform.unix_millis();
@@ -316,7 +316,7 @@ impl DivergenceDetector {
             });
         }
         let begins_later = summary.terms.first().is_some_and(|first| first.index > applied);
-        let verdict = state.verdict_about(member);
+        let verdict = state.verdict_for(member);
         if verdict == PeerVerdict::Accept && compared.is_err() {
             assert!(self.members.is_removed(member), "nothing passes between differing members");
         }
@@ -328,15 +328,15 @@ impl DivergenceDetector {
         }
     }
 
-    /// The verdict on `member`, based on the summaries received so far.
-    pub(super) fn verdict_about(&self, member: u64) -> PeerVerdict {
-        self.state.lock().verdict_about(member)
+    /// Whether messages to and from `member` are accepted, based on the summaries received so far.
+    pub(super) fn verdict_for(&self, member: u64) -> PeerVerdict {
+        self.state.lock().verdict_for(member)
     }
 
     /// Whether `member` has diverged from this member. If so, it receives no entries and does not
     /// count towards a quorum.
     pub(super) fn has_diverged_from(&self, member: u64) -> bool {
-        self.verdict_about(member) == PeerVerdict::Diverged
+        self.verdict_for(member) == PeerVerdict::Diverged
     }
 
     /// Records that `member` responded without a lineage summary.
@@ -374,8 +374,8 @@ impl DivergenceDetector {
         });
     }
 
-    /// Called before this member accepts a message from a leader with this `summary`. From then on,
-    /// this member may publish its name.
+    /// Records that this member is about to accept a message from a leader with this `summary`, and
+    /// so no longer counts as new. From then on, it may publish its name.
     pub(super) fn record_leader(&self, summary: Option<&LineageSummary>) {
         let mut state = self.state.lock();
         if state.wipe_status != WipeStatus::New {
@@ -383,8 +383,9 @@ impl DivergenceDetector {
         }
         state.wipe_status = WipeStatus::HasData;
         drop(state);
-        // Older releases may have lost the origin in the first command, which this member is about
-        // to apply. The cluster then has a different origin, so the leader's is adopted.
+        // Adopt the leader's origin. If older releases dropped the origin in the first command,
+        // which this member is about to apply, the cluster has a different origin from that
+        // command's.
         let mut lineage = self.lineage.state();
         if lineage.record.origin == 0 {
             lineage.record.origin = summary.map_or(0, |summary| summary.origin);
@@ -411,19 +412,20 @@ impl DivergenceDetector {
         false
     }
 
-    /// Re-evaluates the divergences against the current member table, and forgets unlisted members
-    /// that have gone silent.
+    /// Re-evaluates the divergences against the current member table, and evicts peers that are not
+    /// in it and have stopped sending messages.
     fn reevaluate(&self) {
         let mut state = self.state.lock();
         self.update_log(&mut state, |_| ());
-        // Forgetting a voter could turn this member's minority into a majority.
+        // Evict no peer while rejecting clients: one voter fewer could turn this member's minority
+        // into a majority.
         if self.is_rejecting() {
             return;
         }
         let is_gone = |id: &u64| {
-            let heard_at = state.peers.get(id).map_or(self.started, |peer| peer.heard_at);
+            let heard_at = state.peers.get(id).map_or(self.started_at, |peer| peer.last_contact);
             self.members.get(*id).is_none()
-                && self.clock.since(heard_at) >= self.grace_period * SILENT_TIMEOUTS
+                && self.clock.since(heard_at) >= self.grace_period * PEER_EXPIRY_FACTOR
         };
         let diverged = state.divergence_log.differences.iter().map(|it| it.member.id);
         let gone: Vec<u64> = diverged.filter(is_gone).collect();
@@ -454,14 +456,14 @@ impl DivergenceDetector {
         }
         self.is_rejecting.store(must_reject, Ordering::Release);
         if state.divergence_log != before {
-            state.is_unsaved = true;
+            state.is_dirty = true;
             self.changed.notify();
         }
     }
 }
 
 impl DetectorState {
-    fn verdict_about(&self, member: u64) -> PeerVerdict {
+    fn verdict_for(&self, member: u64) -> PeerVerdict {
         match self.wipe_status {
             WipeStatus::Wiped(_) => PeerVerdict::Wiped,
             _ if self.divergence_log.find(member).is_some() => PeerVerdict::Diverged,

@@ -18,9 +18,9 @@ use crate::raft::{LogStore, PeerError};
 use crate::watch::Hub;
 
 /// The interval for reconnecting to a member with a different origin, in election timeouts.
-const REDIAL_TIMEOUTS: u32 = 3;
+const RECONNECT_INTERVAL_FACTOR: u32 = 3;
 
-const UNLISTED_REMEDY: &str = "run `coracle ctl diagnose`; this member's table lacks the \
+const UNKNOWN_MEMBER_REMEDY: &str = "run `coracle ctl diagnose`; this member's table lacks the \
     differing peers. Start the members that are down. If this is the only member, and those peers \
     are left from a former cluster, stop them, and start it once with --force-new-cluster";
 
@@ -59,22 +59,25 @@ impl DivergenceResolver {
             }
             detector.reevaluate();
             self.log_changes(&mut logged);
-            let is_unsaved = detector.state.lock().is_unsaved;
+            let is_unsaved = detector.state.lock().is_dirty;
             if logged.members.is_empty() && !is_unsaved {
                 detector.changed.notified().await;
                 continue;
             }
-            if detector.clock.since(disconnected_at) >= self.election_timeout * REDIAL_TIMEOUTS {
+            if detector.clock.since(disconnected_at)
+                >= self.election_timeout * RECONNECT_INTERVAL_FACTOR
+            {
                 disconnected_at = detector.clock.now();
                 self.disconnect_other_clusters();
             }
             self.ping_all();
-            // A hung disk must not block the pings.
+            // Submit the disk job without waiting for it, so that a hung disk does not block the
+            // pings.
             if !has_job.swap(true, Ordering::AcqRel) {
                 self.submit_disk_job(has_job.clone());
             }
-            // Each response may change the divergence log, which must not cause a busy loop of
-            // pings.
+            // Sleep first: each response may change the divergence log, which would otherwise cause
+            // a busy loop of pings.
             self.runtime.sleep(self.election_timeout / 20).await;
             let _ =
                 self.runtime.timeout(self.election_timeout / 5, detector.changed.notified()).await;
@@ -92,15 +95,16 @@ impl DivergenceResolver {
 
     /// Pings every other member. The transport compares the lineage summaries in the responses.
     fn ping_all(&self) {
-        let DivergenceDetector { members, own, .. } = &*self.detector;
+        let DivergenceDetector { members, identity, .. } = &*self.detector;
         let diverged = self.detector.status().divergences.into_iter().map(|it| it.member);
         let unlisted = diverged.filter(|member| members.get(member.id).is_none());
         let all = members.list().into_iter().chain(unlisted);
-        for member in all.filter(|it| it.id != own.member_id && !it.peer_ur_ls.is_empty()) {
+        for member in all.filter(|it| it.id != identity.member_id && !it.peer_ur_ls.is_empty()) {
             let ping = PeerRequest::new(Request::Ping(Default::default()));
             let call = self.transport.call(members.target(member), ping, self.election_timeout * 2);
             let stop = self.stop.clone();
-            // Raft sends nothing to a diverged member, so only this ping can reveal a removal.
+            // Raft sends nothing to a diverged member, so only the response to this ping can tell
+            // this member that it was removed.
             self.runtime.spawn(async move {
                 if let Ok(PeerResponse { response: Some(Response::Error(status)), .. }) = call.await
                     && PeerError::from_wire(&status) == PeerError::Removed
@@ -120,12 +124,11 @@ impl DivergenceResolver {
         self.worker.submit(Box::new(move || {
             let disk = detector.platform.disk();
             let mut state = detector.state.lock();
-            let unsaved =
-                std::mem::take(&mut state.is_unsaved).then(|| state.divergence_log.clone());
+            let unsaved = std::mem::take(&mut state.is_dirty).then(|| state.divergence_log.clone());
             drop(state);
             // The next round retries, for example once a full disk has space again.
             if unsaved.is_some_and(|divergence_log| divergence_log.store(&*disk).is_err()) {
-                detector.state.lock().is_unsaved = true;
+                detector.state.lock().is_dirty = true;
             }
             if detector.has_stopped_serving() && disk.open(REPLACE_FILE, false).is_ok() {
                 // If the flush fails, the quarantined log still has the last entries.
@@ -161,12 +164,12 @@ impl DivergenceResolver {
             let is_listed = |it: &Divergence| self.detector.members.get(it.member.id).is_some();
             let remedy = match open.clone().any(is_listed) {
                 true => "run `coracle ctl diagnose`",
-                false => UNLISTED_REMEDY,
+                false => UNKNOWN_MEMBER_REMEDY,
             };
             crate::log!(
                 error,
                 differing_peers = hex_list(open.clone().map(|it| it.member.id)),
-                agreeing_peers = hex_list(agreeing_with_all(open)),
+                agreeing_peers = hex_list(members_agreeing_on_all(open)),
                 remedy,
                 "this member refuses clients, because no majority agrees with its data"
             );
@@ -177,7 +180,7 @@ impl DivergenceResolver {
     }
 }
 
-fn agreeing_with_all<'a>(
+fn members_agreeing_on_all<'a>(
     mut differences: impl Iterator<Item = &'a Divergence> + Clone,
 ) -> impl Iterator<Item = u64> {
     let first = differences.next().map(|it| it.agreeing.clone()).unwrap_or_default();

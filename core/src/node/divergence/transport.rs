@@ -28,9 +28,9 @@ impl Transport for DivergenceTransport {
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
         let detector = self.detector.clone();
         let member = target.id;
-        // This data directory may be a copy, and the members that `--force-new-cluster` dropped may
-        // still run with the original. Older releases would mistake this connection for the
-        // original's.
+        // Never contact the members that `--force-new-cluster` dropped. This data directory may be
+        // a copy, and they may still run with the original member; older releases would mistake
+        // this connection for the original's.
         if detector.lost_members.contains(&member) {
             let text = "--force-new-cluster has given this member up".to_owned();
             return Box::pin(ready(Err(TransportError::Unreachable(text))));
@@ -40,7 +40,7 @@ impl Transport for DivergenceTransport {
         let is_snapshot = matches!(request.request, Some(Request::Snapshot(_)));
         let verdict = match is_snapshot && detector.is_rejecting() {
             true => PeerVerdict::Diverged,
-            false => detector.verdict_about(member),
+            false => detector.verdict_for(member),
         };
         if let Some(rejection) = verdict.rejection().filter(|_| !passes) {
             return Box::pin(ready(Err(TransportError::Refused(PeerMismatch::Other(
@@ -58,7 +58,8 @@ impl Transport for DivergenceTransport {
             // A response changes no committed entry, so an incomplete summary is acceptable.
             match verdict.rejection().filter(|_| !passes && verdict != PeerVerdict::Incomplete) {
                 None => Ok(response),
-                // The leader may already have executed the write.
+                // Report a broken connection rather than a rejection, because the leader may
+                // already have executed the write.
                 Some(rejection) if is_write => Err(TransportError::Broken(rejection.to_string())),
                 Some(rejection) => {
                     Err(TransportError::Refused(PeerMismatch::Other(rejection.to_string())))

@@ -1,4 +1,4 @@
-//! How a node fails: why it stops, what a storage failure leads to, and errors for peers.
+//! Failure handling: stop reasons, the storage failure policy, and errors sent to peers.
 
 pub(super) mod peer_status;
 pub(super) mod stop;

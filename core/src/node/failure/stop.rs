@@ -1,4 +1,4 @@
-//! Why and when a node stops, and the tasks that are cancelled then.
+//! The node's stop signal, its reasons, and a spawner of tasks that are cancelled on stop.
 
 use std::sync::Arc;
 
@@ -13,8 +13,7 @@ use crate::sync::Mutex;
 pub enum StopReason {
     /// Storage failed or an invariant was violated: the process must exit with an error.
     Fatal(String),
-    /// A file is damaged. The host should start the node again, and
-    /// [repair](crate::node::Repair) it.
+    /// A file is corrupt. The host should restart the node and [repair](crate::node::Repair) it.
     Damaged(String),
     /// The member was removed from its cluster.
     Removed,
@@ -42,7 +41,7 @@ impl StopSignal {
         }
         state.reason = Some(reason);
         for waiter in state.waiters.drain(..) {
-            // Fails if the waiter is gone.
+            // The send fails if the receiver was dropped.
             let _ = waiter.send(());
         }
     }
@@ -63,7 +62,7 @@ impl StopSignal {
                 state.waiters.push(sender);
                 receiver
             };
-            // Woken or cancelled, the loop checks the reason again.
+            // Ignore the result: the loop checks the reason again either way.
             let _ = receiver.await;
         }
     }
@@ -81,7 +80,7 @@ impl Spawner {
         self.spawn_boxed(Box::pin(task));
     }
 
-    /// Starts the task that `task` creates from a clone of `part`.
+    /// Spawns the future that `task` creates from a clone of the component `part`.
     pub(in crate::node) fn spawn_on<T: ?Sized, F>(
         &self,
         part: &Arc<T>,
@@ -92,7 +91,7 @@ impl Spawner {
         self.spawn(task(part.clone()));
     }
 
-    /// Takes a boxed task, so that this code is not monomorphized for each task type.
+    /// Spawns a boxed task, so that this code is not monomorphized for each task type.
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         let stop = self.stop.clone();
         self.runtime.spawn(async move {

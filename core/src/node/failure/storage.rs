@@ -15,7 +15,7 @@ use crate::sync::Mutex;
 
 /// Decides whether a running node stops or repairs itself when its storage fails.
 pub(in crate::node) struct StorageFailurePolicy {
-    pub is_enabled: bool,
+    pub self_healing: bool,
     pub platform: Arc<dyn Platform>,
     pub clock: Clock,
     pub members: Arc<Members>,
@@ -36,7 +36,7 @@ impl StorageFailurePolicy {
         stop: &Arc<StopSignal>,
     ) -> Arc<StorageFailurePolicy> {
         Arc::new(StorageFailurePolicy {
-            is_enabled: config.self_healing,
+            self_healing: config.self_healing,
             platform: platform.clone(),
             clock: Clock::from_platform(platform),
             members: members.clone(),
@@ -49,14 +49,15 @@ impl StorageFailurePolicy {
     }
 
     /// Stops the node immediately: for a restart and repair if self-healing can fix `fatal`,
-    /// otherwise for good.
+    /// otherwise permanently.
     pub(in crate::node) fn fail(&self, fatal: Fatal) {
         if let Some(StopReason::Damaged(_)) = self.stop.reason() {
             return;
         }
-        // After a flush has hit corruption, the backend only reports that it has failed before.
+        // After a flush has hit corruption, the backend returns only a generic error, so treat that
+        // as corruption too.
         let follows_corruption = self.is_repairing() && matches!(fatal, Fatal::Backend(_));
-        let may_repair = self.is_enabled && self.members.list().len() > 1;
+        let may_repair = self.self_healing && self.members.list().len() > 1;
         if may_repair
             && (fatal.corruption().is_some() || follows_corruption)
             && journal::allow_repair(&*self.platform)
@@ -76,7 +77,7 @@ impl StorageFailurePolicy {
     /// Handles a failed read, which has left the in-memory state intact. Returns the error for the
     /// client.
     pub(in crate::node) fn report(&self, fatal: Fatal) -> Error {
-        if !self.is_enabled || fatal.corruption().is_none() {
+        if !self.self_healing || fatal.corruption().is_none() {
             self.fail(fatal);
             return Error::Stopped;
         }

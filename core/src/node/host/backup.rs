@@ -29,8 +29,8 @@ use crate::snapshot::Export;
 /// Maximum size of one read from the log, which is locked while the entries are located.
 const LOG_READ_BYTES: usize = 256 << 10;
 /// Maximum attempts to propose the end of a backup. An attempt fails if the backup writer's next
-/// mark is committed first.
-const END_ATTEMPTS: usize = 8;
+/// backup mark is committed first.
+const MAX_END_BACKUP_ATTEMPTS: usize = 8;
 
 /// Provides applied commands and snapshots, and replicates the progress of the backup.
 pub struct BackupSource {
@@ -62,7 +62,7 @@ impl BackupSource {
         })
     }
 
-    /// The position of the last applied command, up to which a backup can go.
+    /// The position of the last applied command, which is the latest that can be backed up.
     pub fn position(&self) -> Option<Position> {
         self.state.timeline.position()
     }
@@ -97,9 +97,9 @@ impl BackupSource {
     ) -> Result<EndBackupResponse, Error> {
         self.authenticator.require_admin(by).await?;
         self.read_index.linearize().await?;
-        for _ in 0..END_ATTEMPTS {
+        for _ in 0..MAX_END_BACKUP_ATTEMPTS {
             let former = self.backup_mark();
-            let ended = former.unwrap_or_default().ended(self.platform.random());
+            let ended = former.unwrap_or_default().end_generation(self.platform.random());
             self.propose_backup_mark(ended).await?;
             if self.backup_mark().map(|it| it.history) != former.map(|it| it.history) {
                 let generation = former.filter(|it| !it.is_ended).map(|it| it.history);
@@ -120,7 +120,8 @@ impl BackupSource {
 
     /// Starts a snapshot export, and returns it with the exact position of its content.
     pub async fn backup_snapshot(&self) -> Result<(Position, Export), Error> {
-        // The state has no position if an older release has applied its last entry.
+        // Apply a no-op first, because the state has no position if an older release applied its
+        // last entry.
         self.proposer.propose(&Identity::Internal, no_op_request()).await?;
         let backend = self.state.backend.clone();
         let begin = move || {
@@ -131,7 +132,8 @@ impl BackupSource {
         let (position, export) =
             self.failure_policy.or_stop(on_worker(&self.shared.worker, begin).await)?;
         let mut position = position.ok_or(Error::LeaderChanged)?;
-        // The snapshot may contain writes without a timestamp, made after its last timestamp.
+        // Without a trusted cluster time, the snapshot may contain writes made after its last
+        // timestamp, so clear that timestamp.
         if self.cluster_clock.trusted_time().is_none() {
             position.unix_millis = 0;
         }
@@ -153,9 +155,10 @@ impl BackupMark {
         if self.is_ended { self.ended_history } else { self.history }
     }
 
-    /// Returns the mark that ends this mark's generation. Release 0.3.0 ignores `is_ended` and
-    /// writes to the generation that the mark names, so the mark must name a `random` one.
-    pub fn ended(self, random: u64) -> BackupMark {
+    /// Returns the backup mark that ends this mark's generation. Release 0.3.0 ignores `is_ended`
+    /// and keeps writing to the generation in the mark, so the new mark names a `random` generation
+    /// instead.
+    pub fn end_generation(self, random: u64) -> BackupMark {
         BackupMark {
             sequence: self.sequence + 1,
             history: random,

@@ -24,7 +24,7 @@ use crate::raft::{LogStore, RaftGroup};
 /// Prepares the member for being unloaded, and resumes it.
 pub struct Hibernation {
     read_index: Arc<ReadIndexBatcher>,
-    primary: Arc<PrimaryLessor>,
+    primary_lessor: Arc<PrimaryLessor>,
     lease_expirer: Arc<LeaseExpirer>,
     backend: Arc<Backend>,
     lessor: Arc<Lessor>,
@@ -37,7 +37,7 @@ pub struct Hibernation {
     log: LogStore,
     leader_state: Arc<LeaderState>,
     failure_policy: Arc<StorageFailurePolicy>,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
 }
 
 impl Hibernation {
@@ -48,7 +48,7 @@ impl Hibernation {
     ) -> Arc<Self> {
         Arc::new(Hibernation {
             read_index: path.read_index.clone(),
-            primary: path.primary.clone(),
+            primary_lessor: path.primary_lessor.clone(),
             lease_expirer: lease_expirer.clone(),
             backend: handles.state.backend.clone(),
             lessor: handles.state.lessor.clone(),
@@ -61,7 +61,7 @@ impl Hibernation {
             log: handles.log.clone(),
             leader_state: handles.leader_state.clone(),
             failure_policy: handles.failure_policy.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
         })
     }
 
@@ -70,14 +70,14 @@ impl Hibernation {
     pub async fn resume_leases(&self, deadlines: BTreeMap<i64, Duration>) -> Result<(), Error> {
         self.read_index.linearize().await?;
         // The lease clock must be running, or the deadlines would be discarded.
-        self.primary.start_lease_clock(self.leader_state.term());
+        self.primary_lessor.start_lease_clock(self.leader_state.term());
         self.lessor.resume(self.clock.now(), deadlines);
         loop {
             let expired = self.lessor.expired(self.clock.now(), self.config.limits.revoke_batch);
             if expired.is_empty() {
                 return Ok(());
             }
-            self.meters.leases_expired.add(expired.len() as u64);
+            self.metrics.leases_expired.add(expired.len() as u64);
             self.lease_expirer.revoke_all(self.leader_state.term(), expired).await;
         }
     }

@@ -21,7 +21,7 @@ use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::peers::client::PeerClient;
 use crate::node::peers::cluster_clock::ClusterClock;
-use crate::node::peers::contacts::Contacts;
+use crate::node::peers::contacts::PeerContacts;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
 use crate::node::request_path::read_index::ReadIndexBatcher;
@@ -33,7 +33,7 @@ use crate::trace::Change;
 pub struct Inspector {
     peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,
-    contacts: Arc<Contacts>,
+    contacts: Arc<PeerContacts>,
     read_index: Arc<ReadIndexBatcher>,
     authenticator: Arc<Authenticator>,
     platform: Arc<dyn Platform>,
@@ -138,8 +138,8 @@ impl Inspector {
         self.state.auth.check_unchanged(&who).map(|()| scan.finish())
     }
 
-    /// The index, term and content of the last `count` entries of the log, the oldest first. A
-    /// transaction also has its first write.
+    /// The index, term and content of the last `count` log entries, oldest first. For a
+    /// transaction, also returns its first write.
     pub fn log_tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
         self.log.tail(count)
     }
@@ -208,7 +208,7 @@ impl Inspector {
             let revision = if request.revision > 0 { request.revision } else { newest };
             return Ok(Moment {
                 revision,
-                unix_millis: Some(self.cluster_clock.time_of(revision)?),
+                unix_millis: Some(self.cluster_clock.revision_time(revision)?),
             });
         };
         let latest = self
@@ -220,10 +220,10 @@ impl Inspector {
             return Err(Error::Other(Code::OutOfRange, text.to_owned()));
         }
         let revision = self.failure_policy.or_stop(self.state.timeline.revision_at(at))??;
-        if let Ok(next) = self.cluster_clock.time_of(revision + 1) {
+        if let Ok(next) = self.cluster_clock.revision_time(revision + 1) {
             check_next_write(at, next, self.cluster_clock.cluster_time())?;
         }
-        Ok(Moment { revision, unix_millis: self.cluster_clock.time_of(revision).ok() })
+        Ok(Moment { revision, unix_millis: self.cluster_clock.revision_time(revision).ok() })
     }
 
     /// Measures the size of a range in the local store, without a permission check. Stops reading

@@ -15,7 +15,8 @@ impl Inspector {
     pub fn peek_keys(&self, request: &RangeRequest) -> Result<(RangeResponse, i64), Error> {
         let view = self.state.store.view();
         let found = view.range(request);
-        // A corrupt store stops the member when a client reads it, not here.
+        // Return the error without stopping the member: only a client's read of a corrupt store
+        // does that.
         let found = found.map_err(|fatal| Error::Other(Code::Internal, fatal.to_string()))??;
         Ok((found, view.compact_revision().max(0)))
     }

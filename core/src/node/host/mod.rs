@@ -1,4 +1,4 @@
-//! What a node offers its host besides etcd's API: reports, inspection, backup and hibernation.
+//! The node's interfaces for its host: status reports, inspection, backup and hibernation.
 
 pub(super) mod backup;
 pub(super) mod hibernation;

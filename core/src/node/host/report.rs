@@ -1,4 +1,4 @@
-//! What a member reports about itself, for Maintenance.Status, health checks and metrics.
+//! A member's status report, for Maintenance.Status, health checks and metrics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use crate::node::divergence::{DivergenceDetector, DivergenceStatus};
 use crate::node::handles::Handles;
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
-use crate::node::peers::contacts::{Contacts, PeerContact};
+use crate::node::peers::contacts::{PeerContact, PeerContacts};
 use crate::node::replication::commit_stall::CommitMonitor;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
-use crate::node::version::{OLDEST_VERSION, OWN_VERSION};
+use crate::node::version::{LOCAL_VERSION, OLDEST_VERSION};
 use crate::raft::storage::log::LogMetrics;
 use crate::raft::{LogStore, RaftGroup, StateMachineContext};
 
 /// Reads the state and the counters of this member, without checking permissions.
 pub struct Reporter {
     commit_monitor: Arc<CommitMonitor>,
-    contacts: Arc<Contacts>,
+    contacts: Arc<PeerContacts>,
     leader: Arc<LeaderTracker>,
     proposer: Arc<Proposer>,
     identity: MemberIdentity,
@@ -88,8 +88,8 @@ impl Reporter {
             watchers: watches.watchers as u64,
             watch_streams: watches.streams as u64,
             leader_changes_seen: self.leader_state.changes_seen(),
-            proposals_pending: self.proposer.pending(),
-            proposals_failed: self.proposer.failed(),
+            proposals_pending: self.proposer.pending_count(),
+            proposals_failed: self.proposer.failed_count(),
             puts: operations.puts,
             ranges: operations.ranges,
             deletes: operations.deletes,
@@ -131,8 +131,8 @@ impl Reporter {
         }
     }
 
-    /// The members that vote according to the last membership in the log, committed or not, as Raft
-    /// counts them.
+    /// The voters in the log's last membership entry, committed or not, which is the one that Raft
+    /// uses.
     pub fn raft_voters(&self) -> BTreeSet<u64> {
         self.consensus.voters()
     }
@@ -154,7 +154,7 @@ impl Reporter {
     /// The storage version of this member's state: the cluster version, once that is known.
     pub fn storage_version(&self) -> String {
         let known = self.cluster_version().filter(|version| *version > OLDEST_VERSION);
-        known.unwrap_or(OWN_VERSION).to_semver()
+        known.unwrap_or(LOCAL_VERSION).to_semver()
     }
 
     /// The cluster version, which all members support; `None` until the first leader has recorded
@@ -163,7 +163,7 @@ impl Reporter {
         self.state.version.get()
     }
 
-    /// The current downgrade, if `enabled`.
+    /// The state of the cluster downgrade; `enabled` is set while one is in progress.
     pub fn downgrade_info(&self) -> pb::DowngradeInfo {
         self.state.version.downgrade()
     }

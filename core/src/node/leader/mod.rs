@@ -1,4 +1,4 @@
-//! The leader as this member sees it: who leads, whether it is live, and leadership transfer.
+//! Leader tracking: the current leader, its liveness, and leadership transfer.
 
 pub(super) mod proposals;
 pub(super) mod state;

@@ -7,14 +7,14 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::Outcome;
 use crate::auth::Identity;
 
-/// The methods of `Proposer`, which documents them, for the parts that are created before it. They
-/// take it as an argument and never store it, which could form a reference cycle.
+/// The proposal methods of `Proposer` (documented there), for components that are created before
+/// it. They take it as an argument and never store it, to avoid a reference cycle.
 pub(in crate::node) trait Propose: Sync {
     fn propose<'a>(&'a self, who: &'a Identity, request: CommandRequest) -> BoxFuture<'a, Outcome>;
 
-    fn propose_if_led(&self, request: CommandRequest) -> BoxFuture<'_, Outcome>;
+    fn propose_if_leader_known(&self, request: CommandRequest) -> BoxFuture<'_, Outcome>;
 
     fn propose_as_leader(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome>;
 
-    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome>;
+    fn propose_hash_checkpoint(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome>;
 }

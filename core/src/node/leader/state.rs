@@ -1,5 +1,4 @@
-//! The current leader and role, readable from any thread without asking Raft, and a way to wait for
-//! a change.
+//! The cached leader and role, readable from any thread, with notification of changes.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -49,7 +48,8 @@ impl LeaderState {
         former
     }
 
-    /// Wakes the waiting tasks, for example because the leader accepts writes now.
+    /// Wakes the waiting tasks without a role change, for example when the leader starts accepting
+    /// writes.
     pub(crate) fn wake(&self) {
         let woken = {
             let mut waiters = self.waiters.lock();
@@ -119,7 +119,7 @@ impl Drop for RoleChanged<'_> {
 /// that require a leader are then cancelled, as in etcd (W-06).
 #[derive(Default)]
 pub struct LeaderLossDetector {
-    misses: u32,
+    leaderless_checks: u32,
 }
 
 impl LeaderLossDetector {
@@ -128,8 +128,9 @@ impl LeaderLossDetector {
 
     /// Records whether there is a leader now. Returns whether the leader counts as lost.
     pub fn check(&mut self, has_leader: bool) -> bool {
-        self.misses = if has_leader { 0 } else { self.misses.saturating_add(1) };
-        self.misses >= 3 * Self::CHECKS_PER_TIMEOUT
+        self.leaderless_checks =
+            if has_leader { 0 } else { self.leaderless_checks.saturating_add(1) };
+        self.leaderless_checks >= 3 * Self::CHECKS_PER_TIMEOUT
     }
 }
 
@@ -154,7 +155,7 @@ mod tests {
         let role = Role { term: 1, leader: Some(1), ..Role::default() };
         leadership.update(role);
         assert!(waiting.iter_mut().all(|one| one.poll_unpin(&mut context).is_ready()));
-        // Neither the same role again nor an earlier change wakes a new waiter.
+        // A new waiter is woken neither by an update with the same role nor by an earlier change.
         let mut next = leadership.changed();
         leadership.update(role);
         assert!(next.poll_unpin(&mut context).is_pending());

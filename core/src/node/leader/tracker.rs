@@ -1,4 +1,4 @@
-//! Tracks whether there is a live leader, and provides waits that end on a leader change.
+//! Tracks whether there is a live leader, and lets tasks wait for a leader change.
 
 use std::future::Future;
 use std::pin::pin;

@@ -21,18 +21,18 @@ pub(in crate::node) struct LeaderTransfer {
 
 impl LeaderTransfer {
     /// If this member leads, transfers the leadership to any other voter that can take it.
-    pub(in crate::node) async fn to_any_voter(&self) {
+    pub(in crate::node) async fn transfer_to_any_voter(&self) {
         let status = self.consensus.status();
         let mut others = Vec::from_iter(status.voters);
         others.retain(|id| *id != self.own_id);
         if status.is_leader && !others.is_empty() {
-            // `to_one_of` logs any failure.
-            let _ = self.to_one_of(&others, self.election_timeout * 2).await;
+            // `transfer_to_one_of` logs any failure.
+            let _ = self.transfer_to_one_of(&others, self.election_timeout * 2).await;
         }
     }
 
     /// Transfers leadership to one of `successors`, and waits up to `limit` for it to take over.
-    pub(in crate::node) async fn to_one_of(
+    pub(in crate::node) async fn transfer_to_one_of(
         &self,
         successors: &[u64],
         limit: Duration,

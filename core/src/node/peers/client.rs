@@ -31,8 +31,8 @@ pub(in crate::node) struct PeerClient {
     leader_state: Arc<LeaderState>,
     leader_link: Arc<LeaderLink>,
     stop: Arc<StopSignal>,
-    /// When the node was started, by `clock`.
-    started: Duration,
+    /// When the node was started, according to `clock`.
+    started_at: Duration,
 }
 
 impl PeerClient {
@@ -47,7 +47,7 @@ impl PeerClient {
             leader_state: handles.leader_state.clone(),
             leader_link: leader_link.clone(),
             stop: handles.stop.clone(),
-            started: handles.clock.now(),
+            started_at: handles.clock.now(),
         })
     }
 
@@ -102,7 +102,8 @@ impl PeerClient {
             Some(Response::Error(status))
                 if PeerError::from_wire(&status) == PeerError::Removed =>
             {
-                // A member that knows of its removal stops automatically.
+                // If the removal is already in the local member table, the member stops through
+                // that path instead.
                 if !self.members.is_removed(self.identity.member_id) {
                     self.stop.stop(StopReason::Removed);
                 }
@@ -138,6 +139,6 @@ impl PeerClient {
     }
 
     pub(in crate::node) fn local_uptime(&self) -> Duration {
-        self.clock.since(self.started)
+        self.clock.since(self.started_at)
     }
 }

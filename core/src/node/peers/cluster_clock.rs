@@ -2,8 +2,8 @@
 //!
 //! Timestamps never decrease, so one clock that is a year ahead would freeze them for a year. A
 //! member therefore uses the median of all members' clocks if its own is far from the median. If
-//! the cluster time jumps too, as it can with a single member, commands get no timestamp until the
-//! jump is reverted or has persisted.
+//! the cluster time itself jumps, as it can with a single member, commands get no timestamp until
+//! the jump is reverted or has lasted long enough to be accepted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ struct ClockReading {
 }
 
 impl ClockReading {
-    fn agrees_with(self, later: ClockReading) -> bool {
+    fn is_consistent_with(self, later: ClockReading) -> bool {
         let passed = later.at.saturating_sub(self.at).as_millis() as u64;
         self.unix_millis.saturating_add(passed).abs_diff(later.unix_millis) <= JUMP_THRESHOLD_MS
     }
@@ -61,16 +61,16 @@ struct JumpDetector {
 impl JumpDetector {
     /// Whether the reading `now` can be trusted. `last_command` is the timestamp of the last
     /// applied command, or 0.
-    fn trusts(&mut self, now: ClockReading, last_command: u64) -> bool {
+    fn is_trusted(&mut self, now: ClockReading, last_command: u64) -> bool {
         let is_steady = match self.trusted {
-            Some(trusted) => trusted.agrees_with(now),
+            Some(trusted) => trusted.is_consistent_with(now),
             None => {
                 last_command == 0
                     || now.unix_millis.saturating_sub(last_command) <= STARTUP_JUMP_THRESHOLD_MS
             }
         };
         if !is_steady {
-            let since = self.pending_jump.filter(|it| it.agrees_with(now)).unwrap_or(now);
+            let since = self.pending_jump.filter(|it| it.is_consistent_with(now)).unwrap_or(now);
             if now.at.saturating_sub(since.at) < JUMP_ACCEPT_DELAY {
                 if self.pending_jump.replace(since).is_none() {
                     crate::log!(
@@ -140,7 +140,7 @@ impl ClusterClock {
     pub fn trusted_time(&self) -> Option<u64> {
         let last_command = self.state.timeline.position().map_or(0, |it| it.unix_millis);
         let now = ClockReading { at: self.clock.now(), unix_millis: self.cluster_time() };
-        self.jump_detector.lock().trusts(now, last_command).then_some(now.unix_millis)
+        self.jump_detector.lock().is_trusted(now, last_command).then_some(now.unix_millis)
     }
 
     /// Appends a timestamp to an encoded command. This works because protobuf merges concatenated
@@ -158,7 +158,7 @@ impl ClusterClock {
     }
 
     /// When `revision` was written, in Unix milliseconds.
-    pub fn time_of(&self, revision: i64) -> Result<u64, Error> {
+    pub fn revision_time(&self, revision: i64) -> Result<u64, Error> {
         self.failure_policy.or_stop(self.state.timeline.time_of(revision))?
     }
 }
@@ -175,7 +175,7 @@ fn agreed_time(own: u64, peers: impl Iterator<Item = u64>) -> u64 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn one_wrong_clock_does_not_set_the_time() {
+    fn one_skewed_clock_does_not_affect_cluster_time() {
         for (own, peers, time) in [
             (50_000, &[][..], 50_000),
             (50_000, &[49_800, 49_900], 50_000),

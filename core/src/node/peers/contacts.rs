@@ -1,5 +1,4 @@
-//! Tracks when each peer last responded, and its clock offset. This is only reported; the node does
-//! not act on it.
+//! Tracks when each peer last responded, and its clock offset, for reporting only.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,9 +9,9 @@ use crate::node::handles::Handles;
 use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
-/// A peer counts as silent after this many consecutive failed probes. A single probe can also fail
-/// because this member itself was paused.
-const SILENT_PROBES: u32 = 2;
+/// A peer counts as unresponsive after this many consecutive failed probes. One failure is not
+/// enough, because this member itself may have been paused.
+const PROBE_FAILURE_THRESHOLD: u32 = 2;
 /// Clock drift above this is logged, as in etcd. A probe with a longer round trip is not used to
 /// measure drift.
 const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(1);
@@ -21,7 +20,7 @@ const DRIFT_LOG_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Default)]
 struct ProbeRecord {
     /// The time of the last response, or of the first probe if there was none.
-    at: Duration,
+    last_contact: Duration,
     has_responded: bool,
     failed_probes: u32,
     clock_ahead_ms: Option<i64>,
@@ -34,21 +33,21 @@ pub struct PeerContact {
     pub has_responded: bool,
     /// The time since the peer's last response, or since the first probe if there was none.
     pub silent_for: Duration,
-    pub is_silent: bool,
+    pub is_unresponsive: bool,
     pub clock_ahead_ms: Option<i64>,
 }
 
 /// Records the results of probes.
-pub(in crate::node) struct Contacts {
+pub(in crate::node) struct PeerContacts {
     config: Arc<NodeConfig>,
     platform: Arc<dyn Platform>,
     clock: Clock,
     records: Mutex<BTreeMap<u64, ProbeRecord>>,
 }
 
-impl Contacts {
+impl PeerContacts {
     pub(in crate::node) fn new(handles: &Handles) -> Arc<Self> {
-        Arc::new(Contacts {
+        Arc::new(PeerContacts {
             config: handles.config.clone(),
             platform: handles.platform.clone(),
             clock: handles.clock.clone(),
@@ -59,8 +58,8 @@ impl Contacts {
     pub(in crate::node) fn contact(&self, peer: u64) -> Option<PeerContact> {
         self.records.lock().get(&peer).map(|record| PeerContact {
             has_responded: record.has_responded,
-            silent_for: self.clock.since(record.at),
-            is_silent: record.failed_probes >= SILENT_PROBES,
+            silent_for: self.clock.since(record.last_contact),
+            is_unresponsive: record.failed_probes >= PROBE_FAILURE_THRESHOLD,
             clock_ahead_ms: record.clock_ahead_ms,
         })
     }
@@ -97,14 +96,15 @@ impl Contacts {
     pub(in crate::node) fn record_response(&self, peer: u64, now: Duration) {
         let mut all = self.records.lock();
         let record = all.entry(peer).or_default();
-        record.at = now;
+        record.last_contact = now;
         record.has_responded = true;
         record.failed_probes = 0;
     }
 
-    pub(in crate::node) fn probe_failed(&self, peer: u64, sent: Duration) {
+    pub(in crate::node) fn record_failure(&self, peer: u64, sent: Duration) {
         let mut all = self.records.lock();
-        let record = all.entry(peer).or_insert(ProbeRecord { at: sent, ..ProbeRecord::default() });
+        let record =
+            all.entry(peer).or_insert(ProbeRecord { last_contact: sent, ..ProbeRecord::default() });
         record.failed_probes = record.failed_probes.saturating_add(1);
     }
 }

@@ -1,7 +1,8 @@
 //! Detects whether a follower's requests reach the leader.
 //!
 //! Each member dials the others, so a leader may reach its followers while they cannot reach it.
-//! They report this in their heartbeat responses, and the leader then transfers leadership.
+//! The followers report this in their heartbeat responses, and the leader then transfers
+//! leadership.
 //!
 //! A link with a wrong MTU loses only large requests, so large requests are checked separately.
 
@@ -24,7 +25,8 @@ use crate::raft::RaftGroup;
 /// The size of a large probe. It exceeds any MTU, and the server sends it on the connection for
 /// large requests, where its loss does not block small ones.
 const LARGE_PROBE_BYTES: usize = 40 * 1024;
-/// The interval between large probes, in election timeouts. A failure is reported for that long.
+/// The interval between large probes, in election timeouts. A failed probe is reported until the
+/// interval ends.
 const LARGE_PROBE_INTERVAL: u32 = 5;
 
 /// The state of this member's requests to the leader.
@@ -38,10 +40,10 @@ pub(in crate::node) struct LeaderLink {
     large_check_requested: Notify,
     /// The sizes of the largest lost and the largest delivered forwarded message since the last
     /// large probe started, in bytes.
-    largest_lost: AtomicUsize,
-    largest_delivered: AtomicUsize,
+    max_lost_bytes: AtomicUsize,
+    max_delivered_bytes: AtomicUsize,
     /// The ID of the leader that this member's large requests do not reach, or 0.
-    unreachable_for_large: AtomicU64,
+    large_unreachable_leader: AtomicU64,
 }
 
 impl LeaderLink {
@@ -64,9 +66,9 @@ impl LeaderLink {
     /// Records whether the leader responded to a forwarded batch of `bytes` bytes.
     pub(in crate::node) fn record_forwarded(&self, bytes: usize, has_response: bool) {
         if has_response {
-            self.largest_delivered.fetch_max(bytes, Ordering::Relaxed);
+            self.max_delivered_bytes.fetch_max(bytes, Ordering::Relaxed);
         } else {
-            self.largest_lost.fetch_max(bytes, Ordering::Relaxed);
+            self.max_lost_bytes.fetch_max(bytes, Ordering::Relaxed);
             self.large_check_requested.notify();
         }
     }
@@ -74,7 +76,8 @@ impl LeaderLink {
     pub(in crate::node) fn cannot_reach(&self, leader: u64) -> bool {
         let names_leader = |verdict: &AtomicU64| verdict.load(Ordering::Relaxed) == leader;
         leader != 0
-            && (names_leader(&self.unreachable_leader) || names_leader(&self.unreachable_for_large))
+            && (names_leader(&self.unreachable_leader)
+                || names_leader(&self.large_unreachable_leader))
     }
 }
 
@@ -116,7 +119,8 @@ impl LeaderLinkChecker {
             self.runtime.sleep(self.config.election_timeout / 2).await;
             let has_responded = link.responded.swap(false, Ordering::Relaxed);
             if has_responded {
-                // The response also covers the requests that were sent during the wait.
+                // Discard any check that was requested during the wait, because the response covers
+                // it too.
                 link.check_requested.notified().now_or_never();
             }
             let unreachable_leader = match self.leader.live_leader() {
@@ -134,15 +138,16 @@ impl LeaderLinkChecker {
         let link = &self.leader_link;
         loop {
             if link.large_check_requested.notified().now_or_never().is_none() {
-                link.unreachable_for_large.store(0, Ordering::Relaxed);
+                link.large_unreachable_leader.store(0, Ordering::Relaxed);
                 link.large_check_requested.notified().await;
             }
             let own_id = self.own_id;
             let Some(leader) = self.leader.live_leader().filter(|id| *id != own_id) else {
                 continue;
             };
-            let verdict = if self.is_large_loss_leader_only(leader).await { leader } else { 0 };
-            link.unreachable_for_large.store(verdict, Ordering::Relaxed);
+            let verdict =
+                if self.only_leader_loses_large_requests(leader).await { leader } else { 0 };
+            link.large_unreachable_leader.store(verdict, Ordering::Relaxed);
             self.runtime.sleep(self.config.election_timeout * LARGE_PROBE_INTERVAL).await;
         }
     }
@@ -150,17 +155,18 @@ impl LeaderLinkChecker {
     /// Whether large requests fail to reach `leader`, but quickly reach a majority of the other
     /// members. Otherwise the fault is in this member's link or in all links, and another leader
     /// would not help.
-    async fn is_large_loss_leader_only(&self, leader: u64) -> bool {
+    async fn only_leader_loses_large_requests(&self, leader: u64) -> bool {
         let (link, limit) = (&self.leader_link, self.config.election_timeout * 2);
-        let suspect_bytes = match link.largest_lost.swap(0, Ordering::Relaxed) {
+        let suspect_bytes = match link.max_lost_bytes.swap(0, Ordering::Relaxed) {
             0 => LARGE_PROBE_BYTES,
             lost => lost.min(LARGE_PROBE_BYTES),
         };
-        link.largest_delivered.store(0, Ordering::Relaxed);
+        link.max_delivered_bytes.store(0, Ordering::Relaxed);
         let probe = Request::Ping(vec![0; LARGE_PROBE_BYTES].into());
-        // On a congested link, the probe is late but other requests arrive.
+        // A late probe is not a failure if other large requests arrive: the link is then merely
+        // congested.
         if self.peers.call_peer(leader, probe, limit).await.is_ok()
-            || link.largest_delivered.load(Ordering::Relaxed) >= suspect_bytes
+            || link.max_delivered_bytes.load(Ordering::Relaxed) >= suspect_bytes
         {
             return false;
         }

@@ -1,6 +1,6 @@
 //! Periodic probes between all members, not only between the leader and its followers.
 //!
-//! They open connections before they are needed, inform a member that it was removed while it was
+//! Probes open connections before they are needed, inform a member that it was removed while it was
 //! down, and measure the round-trip time to every member.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use futures_util::future::{join_all, select_ok};
 
 use super::client::PeerClient;
 use super::cluster_clock::ClusterClock;
-use super::contacts::Contacts;
+use super::contacts::PeerContacts;
 use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerReply;
@@ -21,17 +21,17 @@ use crate::node::handles::Handles;
 use crate::platform::{Clock, Runtime, TransportError};
 
 /// While any peer is unresponsive, all peers are probed this many times as often.
-const SILENT_PROBE_SPEEDUP: u32 = 4;
+const FAST_PROBE_FACTOR: u32 = 4;
 
 /// Probes the peers, and records their round-trip times and clocks.
 pub(in crate::node) struct Prober {
     peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,
-    contacts: Arc<Contacts>,
+    contacts: Arc<PeerContacts>,
     config: Arc<NodeConfig>,
     runtime: Runtime,
     clock: Clock,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
 }
 
 impl Prober {
@@ -39,7 +39,7 @@ impl Prober {
         handles: &Handles,
         peers: &Arc<PeerClient>,
         cluster_clock: &Arc<ClusterClock>,
-        contacts: &Arc<Contacts>,
+        contacts: &Arc<PeerContacts>,
     ) -> Arc<Self> {
         Arc::new(Prober {
             peers: peers.clone(),
@@ -48,7 +48,7 @@ impl Prober {
             config: handles.config.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
         })
     }
 
@@ -58,9 +58,9 @@ impl Prober {
         if interval.is_zero() {
             return;
         }
-        // Gives the host time to pass this member's identity to its transport.
+        // Wait briefly, so that the host can pass this member's identity to its transport.
         self.runtime.sleep(self.config.heartbeat_interval).await;
-        // For each silent member: when it went silent, or when its silence was last logged.
+        // For each unresponsive member: when it stopped responding, or when that was last logged.
         let mut silent = BTreeMap::new();
         loop {
             let others = self.peers.peer_ids();
@@ -72,18 +72,18 @@ impl Prober {
                     Ok(()) => _ = silent.remove(&id),
                     Err(error) => {
                         let since = silent.entry(id).or_insert_with(|| self.clock.now());
-                        self.log_silent_peer(id, &error, since);
+                        self.log_unresponsive_peer(id, &error, since);
                     }
                 }
             }
             self.runtime
-                .sleep(if silent.is_empty() { interval } else { interval / SILENT_PROBE_SPEEDUP })
+                .sleep(if silent.is_empty() { interval } else { interval / FAST_PROBE_FACTOR })
                 .await;
         }
     }
 
     pub(in crate::node) async fn probe(&self, id: u64) -> Result<(), TransportError> {
-        let (start, peer) = (self.clock.now(), self.meters.peer(id));
+        let (start, peer) = (self.clock.now(), self.metrics.peer(id));
         let request = PeerMessage::Members(Members {});
         let response = self.peers.call_peer(id, request, self.config.election_timeout).await;
         match &response {
@@ -93,7 +93,7 @@ impl Prober {
             }
             Err(_) => {
                 peer.send_failures.add(1);
-                self.contacts.probe_failed(id, start);
+                self.contacts.record_failure(id, start);
             }
         }
         if let Ok(PeerReply::Members(response)) = &response {
@@ -104,7 +104,7 @@ impl Prober {
     }
 
     /// Logs etcd's warning about an unresponsive peer, at most once per probe interval.
-    fn log_silent_peer(&self, id: u64, error: &TransportError, since: &mut Duration) {
+    fn log_unresponsive_peer(&self, id: u64, error: &TransportError, since: &mut Duration) {
         if self.clock.since(*since) < self.config.probe_interval {
             return;
         }

@@ -14,7 +14,7 @@ use crate::lineage::LineageState;
 use crate::lineage::compare::compare;
 
 /// Maximum attempts to get a confirmation from a second member, which may be lagging.
-const CONFIRMATION_ROUNDS: u32 = 8;
+const MAX_CONFIRMATION_ATTEMPTS: u32 = 8;
 
 /// What a corrupt member can still read of its own lineage.
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub(super) struct LocalLineage {
     pub from_member_file: LineageState,
 }
 
-/// A state that a peer offers.
+/// The replicated state that a peer offers for a repair.
 #[derive(Clone, Copy)]
 pub(super) struct StateOffer<'a> {
     pub applied: LogId,
@@ -65,7 +65,8 @@ impl LocalLineage {
         for own in readable() {
             is_proven &= offer.check(own, theirs)?;
         }
-        // An older release reports only the last entry of its state.
+        // An older release reports only the last entry of its state, so the check against the
+        // retained log has to suffice.
         let is_older_with_log = offer.summary.is_none() && offer.keeps_log;
         Ok(if is_proven || is_older_with_log { Continuity::Verified } else { Continuity::Unknown })
     }
@@ -79,7 +80,8 @@ impl StateOffer<'_> {
             format!("its data differs from this member's: {}", finding.describe())
         })?;
         match own.applied > self.applied.index {
-            // If the log is kept and the state is behind it, the repair compares the two later.
+            // A state that is behind the retained log is acceptable here; the repair compares the
+            // two later.
             true if self.keeps_log => Ok(true),
             true => Err(format!(
                 "its data ends at entry {}, and this member has the committed entry {}",
@@ -98,24 +100,25 @@ pub(super) async fn is_confirmed(
     source: u64,
     offer: StateOffer<'_>,
 ) -> bool {
-    // A pre-vote for term 0 changes nothing, and every release responds with its last log id.
+    // Query with a pre-vote for term 0: it has no side effects, and every release responds with its
+    // last log ID.
     let vote = Some(Vote { node_id: own_id, ..Vote::default() });
     let request = Request::PreVote(VoteRequest { vote, ..VoteRequest::default() });
-    for _ in 0..CONFIRMATION_ROUNDS {
+    for _ in 0..MAX_CONFIRMATION_ATTEMPTS {
         let others = peers.targets.iter().filter(|target| target.id != source);
         let mut responses: FuturesUnordered<_> =
             others.map(|target| peers.call(target, request.clone(), peers.timeout)).collect();
         while let Some(response) = responses.next().await {
-            if response.is_ok_and(|response| confirms(&response, offer)) {
+            if response.is_ok_and(|response| confirms_offer(&response, offer)) {
                 return true;
             }
         }
-        peers.runtime.sleep(peers.timeout / CONFIRMATION_ROUNDS).await;
+        peers.runtime.sleep(peers.timeout / MAX_CONFIRMATION_ATTEMPTS).await;
     }
     false
 }
 
-fn confirms(response: &PeerResponse, offer: StateOffer<'_>) -> bool {
+fn confirms_offer(response: &PeerResponse, offer: StateOffer<'_>) -> bool {
     let Some(Response::PreVote(log)) = &response.response else { return false };
     let LogId { term, index, .. } = offer.applied;
     let Some(second) = &response.past else {
@@ -132,7 +135,7 @@ mod tests {
     use super::*;
     use crate::api::coraclepb::TermStart;
 
-    fn entry(term: u64, index: u64) -> LogId {
+    fn log_id(term: u64, index: u64) -> LogId {
         LogId { term, index, node_id: 0 }
     }
 
@@ -152,7 +155,7 @@ mod tests {
         use Continuity::*;
         let own = || LineageState::from_summary(&summary(7, 10, 20));
         let database = LocalLineage { applied: Some(own()), ..LocalLineage::default() };
-        let log = LocalLineage { committed: Some(entry(2, 20)), ..LocalLineage::default() };
+        let log = LocalLineage { committed: Some(log_id(2, 20)), ..LocalLineage::default() };
         let note = LocalLineage {
             from_member_file: LineageState::from_record(own().record),
             ..LocalLineage::default()
@@ -172,7 +175,7 @@ mod tests {
         ] {
             let keeps_log = own.committed.is_some();
             let offer =
-                StateOffer { applied: entry(2, index), summary: theirs.as_ref(), keeps_log };
+                StateOffer { applied: log_id(2, index), summary: theirs.as_ref(), keeps_log };
             assert_eq!(own.check_offer(offer).ok(), expected, "{case}");
         }
     }

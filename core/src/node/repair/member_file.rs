@@ -49,7 +49,8 @@ impl MemberFile {
     ) -> Result<MemberFile, Fatal> {
         let MemberIdentity { cluster_id, member_id } = identity;
         let mut own = local_records::records(backend)?;
-        // Startup stores the identity only after it has validated the log.
+        // Use the identity from the argument, because startup stores it in the backend only after
+        // validating the log.
         own.retain(|(key, _)| key != local_records::IDENTITY);
         let own = own.into_iter().chain([identity.record()]);
         Ok(MemberFile {
@@ -77,8 +78,8 @@ impl MemberFile {
         let (stored, mut listed) = (MemberFile::load(disk), members.list());
         let is_listed = listed.extract_if(.., |it| it.id == self.owner.member_id).count() > 0;
         self.others = match &stored {
-            // Until a new member has applied its own addition, its table is empty or older than the
-            // list that it got when it joined.
+            // Keep the stored list: until a new member has applied its own addition, its member
+            // table is empty or older than the list that it received when it joined.
             Some(stored) if !is_listed && stored.owner == self.owner => stored.others.clone(),
             _ => listed,
         };
@@ -90,7 +91,7 @@ impl MemberFile {
             .map_err(|source| Fatal::Io { action: "write", file: MEMBER_FILE.to_owned(), source })
     }
 
-    /// Fails if the database or the log that this member once had is gone.
+    /// Fails if this member once had a database or a log that is now missing.
     pub(in crate::node) fn check_files(
         &self,
         config: &NodeConfig,

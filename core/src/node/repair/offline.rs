@@ -58,7 +58,7 @@ impl MissingState {
         StartError::MissingState(Box::new(MissingState { member, cause: RepairCause::Requested }))
     }
 
-    fn explanation(&self) -> Diagnosis {
+    fn diagnosis(&self) -> Diagnosis {
         let id = self.member.owner.member_id;
         match self.cause {
             RepairCause::Requested => Diagnosis::new(
@@ -80,7 +80,7 @@ impl MissingState {
 
 impl fmt::Display for MissingState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.explanation().fmt(f)
+        self.diagnosis().fmt(f)
     }
 }
 
@@ -89,10 +89,10 @@ impl fmt::Display for MissingState {
 ///
 /// # Why a lost log is safe to replace
 ///
-/// The member has forgotten which entries it acknowledged and how it voted. So the peer first
-/// commits a new entry, the *barrier*, which only a majority without this member can do now. Let
-/// its term be *t*. The member installs a state that contains the barrier, and casts no vote in
-/// *t*.
+/// A member that has lost its log no longer knows which entries it acknowledged or how it voted.
+/// The peer therefore first commits a new entry, the *barrier*, which needs a majority without this
+/// member. Let its term be *t*. The member installs a state that contains the barrier, and casts no
+/// vote in *t*.
 ///
 /// - No leader of a later term existed when this member stopped: one of its other voters would have
 ///   rejected the barrier. So each acknowledged entry that can ever be committed precedes the
@@ -107,7 +107,7 @@ pub struct Repair {
     disk: Arc<dyn Disk>,
     worker: Arc<dyn Worker>,
     cause: RepairCause,
-    cause_text: String,
+    cause_message: String,
     /// The backend, open only if the corruption is limited to values. Other members may need the
     /// intact values.
     backend: Option<Arc<Backend>>,
@@ -147,7 +147,7 @@ impl Repair {
         }
         let cause_text = match error {
             _ if cause == RepairCause::Requested => "the operator has asked for it".to_owned(),
-            StartError::MissingState(missing) => missing.explanation().cause,
+            StartError::MissingState(missing) => missing.diagnosis().cause,
             StartError::Storage(fatal) => fatal.without_advice(),
             other => other.to_string(),
         };
@@ -176,7 +176,7 @@ impl Repair {
             member,
             disk,
             cause,
-            cause_text,
+            cause_message: cause_text,
             backend,
             applied,
             new_divergence_log,
@@ -229,7 +229,8 @@ impl Repair {
             (Some(Request::FetchValues(request)), Some(backend)) if self.is_known_peer(from) => {
                 Response::FetchValues(values::serve(backend, &request, &drop))
             }
-            // The sender retries these requests on the next leader.
+            // Respond with `NotLeader`, so that the sender retries these requests on the next
+            // leader.
             (
                 Some(
                     Request::Propose(_)
@@ -262,7 +263,7 @@ impl Repair {
         let own = self.local_lineage(log);
         let kept_log = log.filter(|_| self.cause != RepairCause::Corruption(Corruption::Log));
         let mut oldest = kept_log.map(|log| log.oldest_state);
-        let silent = |peer: &PeerTarget| (peer.id, FetchError::Silent);
+        let silent = |peer: &PeerTarget| (peer.id, FetchError::Unresponsive);
         let mut failures: BTreeMap<_, _> = self.peers.targets.iter().map(silent).collect();
         let timeout = self.config.election_timeout * REPAIR_ELECTION_TIMEOUTS;
         let mut progress_at = self.clock.now();
@@ -283,7 +284,7 @@ impl Repair {
                     }
                     Ok(fetched) => return self.install(fetched, oldest.is_some(), peer.id),
                     Err(why) => {
-                        // Only an operator can resolve this, so it is logged immediately.
+                        // Only an operator can disarm the CORRUPT alarm, so log this immediately.
                         if why == FetchError::Corrupt && !failures.values().any(|it| *it == why) {
                             let reason = format!("member {:x}: {why}", peer.id);
                             crate::log!(warn, reason, "waiting for a copy of the data");
@@ -446,7 +447,7 @@ impl Repair {
         let named = self.member.others.iter().find(|it| it.id == peer && !it.name.is_empty());
         let peer = named.map_or_else(|| format!("member {peer:x}"), |it| it.name.clone());
         let text = format!("replaced its {what} by the state of {peer} at entry {}", applied.index);
-        journal::record_repair(&*self.peers.platform, action, text, self.cause_text.clone());
+        journal::record_repair(&*self.peers.platform, action, text, self.cause_message.clone());
         let note = Note::StateReplaced { index: applied.index, keeps_log };
         self.peers.platform.trace().emit(|| Event::Note(note));
         Ok(())

@@ -1,8 +1,8 @@
 //! Online repair: fixes corruption while the node keeps running.
 //!
-//! A node often still has in memory, or no longer needs, what its files have lost. It can then
-//! rewrite them without help from peers. That also works in a single-member cluster, and does not
-//! risk a quorum that needs this member.
+//! The data that is corrupt on disk is often still in memory, or no longer needed. The node can
+//! then rewrite its files without help from peers. That also works in a single-member cluster, and
+//! does not risk a quorum that needs this member.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,9 +18,9 @@ use crate::platform::Runtime;
 use crate::raft::LogStore;
 
 /// Maximum attempts to fetch corrupt values before the node stops to fetch a whole state.
-const VALUE_ATTEMPTS: u32 = 3;
+const MAX_VALUE_FETCH_ATTEMPTS: u32 = 3;
 /// How long to wait for the entries of a corrupt log to be applied, in election timeouts.
-const LOG_TIMEOUTS: u32 = 10;
+const LOG_APPLY_TIMEOUT_FACTOR: u32 = 10;
 
 pub(in crate::node) struct OnlineRepair {
     pub failure_policy: Arc<StorageFailurePolicy>,
@@ -41,7 +41,7 @@ impl OnlineRepair {
             self.failure_policy.wake.notified().await;
             let Some(fatal) = self.failure_policy.pending_failure.lock().take() else { continue };
             assert!(
-                self.failure_policy.is_enabled,
+                self.failure_policy.self_healing,
                 "without --self-healing, damage stops the member"
             );
             assert!(fatal.corruption().is_some(), "any other failure stops the member");
@@ -50,7 +50,7 @@ impl OnlineRepair {
                 _ => self.rewrite(fatal).await,
             };
             if let Err(fatal) = repaired {
-                self.leader_transfer.to_any_voter().await;
+                self.leader_transfer.transfer_to_any_voter().await;
                 return self.failure_policy.fail(fatal);
             }
             let found = self.failure_policy.pending_failure.lock();
@@ -59,7 +59,7 @@ impl OnlineRepair {
     }
 
     async fn fetch_values(&self, mut fatal: Fatal) -> Result<(), Fatal> {
-        for attempt in 0..VALUE_ATTEMPTS {
+        for attempt in 0..MAX_VALUE_FETCH_ATTEMPTS {
             let peers = self.member_file.current()?.peers(
                 &self.config,
                 &self.failure_policy.platform,
@@ -84,7 +84,7 @@ impl OnlineRepair {
             return Err(fatal);
         }
         // Transfers leadership first, because reading the corrupt part would stop the node at once.
-        self.leader_transfer.to_any_voter().await;
+        self.leader_transfer.transfer_to_any_voter().await;
         let (action, what) = match fatal.corruption() {
             Some(Corruption::Log) if self.replace_wal_segments().await => {
                 (Action::RepairLog, "began a new log")
@@ -102,8 +102,8 @@ impl OnlineRepair {
     /// Rotates the WAL to a new segment, which starts with the vote, and removes the older segments
     /// once the database has their entries.
     async fn replace_wal_segments(&self) -> bool {
-        let deadline =
-            self.failure_policy.clock.now() + self.config.election_timeout * LOG_TIMEOUTS;
+        let deadline = self.failure_policy.clock.now()
+            + self.config.election_timeout * LOG_APPLY_TIMEOUT_FACTOR;
         let Some(corrupt) = self.log.rotate().await else { return false };
         while self.failure_policy.clock.now() < deadline {
             self.leader_transfer.consensus.purge_applied().await;

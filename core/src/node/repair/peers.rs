@@ -35,11 +35,11 @@ pub(super) struct RepairResponse {
     pub summary: Option<Box<LineageSummary>>,
 }
 
-/// Why a peer provides no usable data. The messages are for the operator.
+/// Why fetching data from a peer failed. The messages are for the operator.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("it does not respond")]
-    Silent,
+    Unresponsive,
     #[error(transparent)]
     Transport(TransportError),
     #[error(transparent)]

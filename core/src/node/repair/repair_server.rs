@@ -118,7 +118,7 @@ impl RepairServer {
         request: FetchState,
         proposer: &dyn Propose,
     ) -> Result<(), Error> {
-        // This member may be the one that has diverged.
+        // During a CORRUPT alarm, send no state: this member may be the one that has diverged.
         if self.alarms.is_raised(AlarmType::Corrupt) {
             return Err(Error::Corrupt);
         }
@@ -180,11 +180,11 @@ impl RepairServer {
     }
 }
 
-/// Commits and applies a barrier entry that changes nothing; [`Repair`](super::Repair) explains
-/// why. Leaders of all releases support the command, which lists the alarms.
+/// Commits and applies a no-op barrier entry; [`Repair`](super::Repair) explains why. The command
+/// lists the alarms, because leaders of all releases support that.
 async fn commit_barrier(proposer: &dyn Propose) -> Result<(), Error> {
     let barrier = CommandRequest::Alarm(AlarmRequest::default());
-    if proposer.propose_if_led(barrier).await.is_err() {
+    if proposer.propose_if_leader_known(barrier).await.is_err() {
         return Err(unavailable("the other members cannot commit without this one"));
     }
     Ok(())

@@ -37,8 +37,8 @@ impl Scrubber {
         if interval.is_zero() {
             return;
         }
-        // Startup has just read everything. Jitter keeps members that started together from
-        // scrubbing at the same time.
+        // Delay the first scrub, because startup has just read everything. Jitter keeps members
+        // that started together from scrubbing at the same time.
         let mut pause = interval / 2_000 * (1_000 + (platform.random() % 1_000) as u32);
         loop {
             self.runtime.sleep(pause).await;
@@ -58,7 +58,7 @@ impl Scrubber {
                 }
                 Err(fatal) => {
                     self.failure_policy.report(fatal);
-                    // The remaining files are checked after the repair.
+                    // Scrub again soon, to check the remaining files after the repair.
                     interval.min(self.config.election_timeout * 60)
                 }
             };

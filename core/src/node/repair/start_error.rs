@@ -1,4 +1,4 @@
-//! The error of a failed start, from which a repair learns what to replace.
+//! The error of a failed start, which tells a repair what to replace.
 
 use super::MissingState;
 use crate::api::etcdserverpb::Member;

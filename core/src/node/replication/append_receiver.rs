@@ -1,7 +1,7 @@
-//! The follower's side of AppendEntries. It also detects that this member's log was rolled back: an
-//! old copy of its data directory was restored, or the log was truncated.
+//! The follower's side of AppendEntries, which also detects a rollback of this member's log.
 //!
-//! Such a member has acknowledged entries that it no longer has. With its vote, a leader could be
+//! A rollback happens when an old copy of the data directory is restored, or the log is truncated.
+//! The member has then acknowledged entries that it no longer has. With its vote, a leader could be
 //! elected that lacks them too, and acknowledged writes would be lost. So the member stops as soon
 //! as it detects this. `raft/election/recovery.rs` keeps it from voting before that.
 
@@ -19,7 +19,8 @@ use crate::node::request_path::RequestPath;
 use crate::platform::Clock;
 use crate::raft::{LogStore, PeerError, RaftGroup, StateMachineContext};
 
-/// Passes the leader's messages to Raft, and records what they say about the leader.
+/// Passes the leader's AppendEntries messages to Raft, and records the leader status that they
+/// carry.
 pub(in crate::node) struct AppendReceiver {
     commit_monitor: Arc<CommitMonitor>,
     clock: Clock,

@@ -11,7 +11,7 @@ use crate::platform::Runtime;
 use crate::raft::{LogStore, RaftGroup};
 
 /// After this many election timeouts without a commit, the health checks fail.
-const STALL_TIMEOUTS: u32 = 3;
+const STALL_TIMEOUT_FACTOR: u32 = 3;
 
 /// Detects commit stalls for the health checks.
 pub(in crate::node) struct CommitMonitor {
@@ -21,7 +21,7 @@ pub(in crate::node) struct CommitMonitor {
     log: LogStore,
     leader_state: Arc<LeaderState>,
     is_stalled: AtomicBool,
-    /// Whether the leader's last message reported a stall. A follower cannot tell by itself,
+    /// Whether the leader's last message reported a stall. A follower cannot detect one locally,
     /// because it may never receive the pending entries.
     is_leader_stalled: AtomicBool,
 }
@@ -44,7 +44,7 @@ impl CommitMonitor {
         self.is_stalled.load(Ordering::Relaxed)
             || (self.is_leader_stalled.load(Ordering::Relaxed)
                 && !self.leader_state.role().is_leader)
-            || self.log.stalled_for() > self.config.election_timeout * STALL_TIMEOUTS
+            || self.log.stalled_for() > self.config.election_timeout * STALL_TIMEOUT_FACTOR
     }
 
     /// Polls commit progress. Counts rounds instead of reading the clock, so that a pause of this
@@ -52,7 +52,7 @@ impl CommitMonitor {
     pub(in crate::node) async fn run(self: Arc<Self>) {
         let (mut waiting_at, mut rounds) = (None, 0);
         loop {
-            let is_stalled = rounds >= STALL_TIMEOUTS;
+            let is_stalled = rounds >= STALL_TIMEOUT_FACTOR;
             self.is_stalled.store(is_stalled, Ordering::Relaxed);
             self.consensus.set_commit_stalled(is_stalled);
             // Polls faster during a stall, so that its end is detected quickly.
@@ -65,8 +65,11 @@ impl CommitMonitor {
                 .await;
             let progress = self.consensus.progress();
             let now = Some(progress.committed).filter(|index| *index < progress.last_log_index);
-            rounds =
-                if now.is_some() && now == waiting_at { STALL_TIMEOUTS.min(rounds + 1) } else { 0 };
+            rounds = if now.is_some() && now == waiting_at {
+                STALL_TIMEOUT_FACTOR.min(rounds + 1)
+            } else {
+                0
+            };
             waiting_at = now;
         }
     }

@@ -32,7 +32,7 @@ const EARLY_RESPONSE_BACKLOG: u64 = 256;
 pub(in crate::node) struct ForwardReceiver {
     leader: Arc<LeaderTracker>,
     member_changes: Arc<MemberChanges>,
-    primary: Arc<PrimaryLessor>,
+    primary_lessor: Arc<PrimaryLessor>,
     proposer: Arc<Proposer>,
     config: Arc<NodeConfig>,
     runtime: Runtime,
@@ -49,7 +49,7 @@ impl ForwardReceiver {
         Arc::new(ForwardReceiver {
             leader: path.leader.clone(),
             member_changes: path.member_changes.clone(),
-            primary: path.primary.clone(),
+            primary_lessor: path.primary_lessor.clone(),
             proposer: path.proposer.clone(),
             config: handles.config.clone(),
             runtime: handles.runtime,
@@ -63,10 +63,11 @@ impl ForwardReceiver {
     /// Proposes the commands that another member forwarded. They are never forwarded again.
     pub(in crate::node) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
         *self.received_at.lock() = Some(self.clock.now());
-        // Throttled lease grants must leave most of a follower's message slots to other writes.
+        // Let lease grants wait for the throttle only while few messages are in flight, so that
+        // most of a follower's message slots stay free for other writes.
         let handled = &self.in_flight;
         let may_wait =
-            handled.load(Ordering::Relaxed) < self.config.limits.forwarded_messages as u64 / 3;
+            handled.load(Ordering::Relaxed) < self.config.limits.max_forwarded_messages as u64 / 3;
         let _handled = PendingGuard::new(handled);
         let proposals = message.commands.into_iter().map(|command| async move {
             match self.propose_forwarded(command, may_wait).await {
@@ -80,12 +81,12 @@ impl ForwardReceiver {
     /// Proposes a command that another member forwarded; returns its log index.
     ///
     /// A leader accepts no proposals just after its election, and while it changes the voters. The
-    /// command waits here, because a rejection would cost another round trip. `may_wait` says
-    /// whether a grant may also wait for the throttle.
+    /// command waits here, because a rejection would cost another round trip. If `may_wait` is set,
+    /// a lease grant may also wait for the grant throttle.
     async fn propose_forwarded(&self, command: Bytes, may_wait: bool) -> Result<u64, Error> {
-        let ForwardedCommand { change, is_grant } = self.check_on_leader(&command)?;
-        if is_grant {
-            Box::pin(self.primary.admit_grant(may_wait)).await?;
+        let ForwardedCommand { change, is_lease_grant } = self.check_on_leader(&command)?;
+        if is_lease_grant {
+            Box::pin(self.primary_lessor.admit_grant(may_wait)).await?;
         }
         let backlog = self.proposer.backlog();
         check_backlog(backlog, self.config.limits.commit_apply_gap)?;
@@ -94,8 +95,8 @@ impl ForwardReceiver {
         let started = self.clock.now();
         loop {
             match self.member_changes.submit(command.clone(), change, awaited).await {
-                // If applying it fails, the member that forwarded it gets the same error from its
-                // own apply.
+                // Ignore the outcome: the member that forwarded the command gets the same one,
+                // error or not, when it applies the entry.
                 Ok((index, _)) => return Ok(index),
                 Err(ProposeError::Unknown) => return Err(Error::TimeoutDueToLeaderFail),
                 Err(ProposeError::Stopped) => return Err(Error::NotLeader),
@@ -106,7 +107,8 @@ impl ForwardReceiver {
                 || !self.leader_state.role().is_leader
                 || self.leader.wait_before_retry().await.is_err()
             {
-                // The command is in no log, so it may be forwarded to the next leader.
+                // The command was not appended to any log, so the follower may retry it on the next
+                // leader.
                 return Err(Error::NotLeader);
             }
         }
@@ -124,7 +126,7 @@ impl ForwardReceiver {
         }
         Ok(ForwardedCommand {
             change: request.as_ref().and_then(MemberChange::from_request),
-            is_grant: matches!(request, Some(CommandRequest::LeaseGrant(_))),
+            is_lease_grant: matches!(request, Some(CommandRequest::LeaseGrant(_))),
         })
     }
 
@@ -144,8 +146,8 @@ impl ForwardReceiver {
     }
 }
 
-/// What the leader must know about a forwarded command.
+/// The properties of a forwarded command that the leader needs in order to propose it.
 struct ForwardedCommand {
     change: Option<MemberChange>,
-    is_grant: bool,
+    is_lease_grant: bool,
 }

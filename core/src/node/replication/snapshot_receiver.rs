@@ -1,4 +1,4 @@
-//! Receiving a raft snapshot: one at a time, chunk by chunk, as fast as this member's disk allows.
+//! Receives Raft snapshots: one at a time, chunk by chunk, as fast as this member's disk allows.
 //!
 //! A leader that gets no response to a chunk retries. It then gets the response, or learns that
 //! this member is still writing: a slow disk takes minutes to install a large state. The transfer
@@ -34,7 +34,7 @@ use crate::sync::Mutex;
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an out-of-order chunk waits for its predecessors. After that, the leader resends it in
 /// order.
-const EARLY_CHUNK_TIMEOUT: Duration = Duration::from_secs(25);
+const OUT_OF_ORDER_TIMEOUT: Duration = Duration::from_secs(25);
 /// Maximum number of buffered out-of-order chunks. Allows for a leader with a smaller chunk size.
 const MAX_EARLY_CHUNKS: usize = 2 * SNAPSHOT_WINDOW_CHUNKS as usize;
 const UNEXPECTED_CHUNK: PeerError =
@@ -48,7 +48,7 @@ struct IncomingSnapshot(Mutex<Option<SnapshotTransfer>>);
 /// `installed` are `None`.
 struct SnapshotTransfer {
     key: TransferKey,
-    started: Duration,
+    started_at: Duration,
     /// The offsets of the last accepted chunk and of the next expected one.
     offset: u64,
     next_offset: u64,
@@ -58,7 +58,7 @@ struct SnapshotTransfer {
     /// The response to the last chunk, once the state is installed.
     installed: Option<pb::Vote>,
     /// The disk's operation count at the last check, and when the transfer last made progress.
-    operations: u64,
+    disk_operations: u64,
     progressed_at: Duration,
     /// Counts the transfer in the metrics. `None` once the state is installed.
     in_flight: Option<InFlightGuard>,
@@ -100,7 +100,7 @@ enum ChunkAction {
     /// no restorer yet.
     Write(Option<Box<Restorer>>, Duration),
     Respond(pb::Vote),
-    /// Decide again when the chunks before it are written.
+    /// Wait until the earlier chunks are written, then re-evaluate this chunk.
     Wait(oneshot::Receiver<()>),
 }
 
@@ -108,8 +108,9 @@ enum ChunkAction {
 struct ChunkGuard<'a> {
     incoming: &'a IncomingSnapshot,
     key: TransferKey,
-    /// Distinguishes two transfers to which a leader of the first release gave the same key.
-    started: Duration,
+    /// When the transfer started. Distinguishes two transfers with the same key, which a leader
+    /// running the first release can send.
+    started_at: Duration,
 }
 
 /// Writes a leader's snapshot to disk, and has Raft install it.
@@ -120,7 +121,7 @@ pub(in crate::node) struct SnapshotReceiver {
     clock: Clock,
     consensus: Arc<dyn RaftGroup>,
     leader_state: Arc<LeaderState>,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
     spawner: Spawner,
     window_bytes: u64,
     incoming: IncomingSnapshot,
@@ -135,7 +136,7 @@ impl SnapshotReceiver {
             clock: handles.clock.clone(),
             consensus: handles.consensus.clone(),
             leader_state: handles.leader_state.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
             spawner: handles.spawner.clone(),
             window_bytes: handles.config.snapshot_window_bytes(),
             incoming: IncomingSnapshot::default(),
@@ -151,7 +152,7 @@ impl SnapshotReceiver {
         if self.window_bytes == 0 {
             return self.receive_chunk(from, chunk).await;
         }
-        // With a window, a chunk is almost always being written. The write must outlive its
+        // With pipelined chunks, one is almost always being written. The write must outlive its
         // request, or every broken connection would abort the transfer.
         let (sender, taken) = oneshot::channel();
         self.spawner.spawn_on(self, |receiver| async move {
@@ -166,7 +167,7 @@ impl SnapshotReceiver {
         chunk: pb::SnapshotChunk,
     ) -> Result<pb::Vote, PeerError> {
         let (first, done) = (chunk.offset == 0, chunk.done);
-        let peer = self.meters.peer(from);
+        let peer = self.metrics.peer(from);
         if first && !chunk.again {
             crate::log!(
                 info,
@@ -205,7 +206,7 @@ impl SnapshotReceiver {
             transfer.restorer.is_some() && (is_stale || is_silent)
         };
         let Some(transfer) = self.incoming.lock().take_if(is_abandoned) else { return };
-        self.meters.peer(transfer.key.from).snapshots_receive_failed.add(1);
+        self.metrics.peer(transfer.key.from).snapshots_receive_failed.add(1);
         self.worker.submit(Box::new(move || drop(transfer)));
     }
 
@@ -215,17 +216,17 @@ impl SnapshotReceiver {
         chunk: pb::SnapshotChunk,
     ) -> Result<pb::Vote, PeerError> {
         let key = TransferKey { from, vote: chunk.vote, id: chunk.transfer };
-        let (restorer, started) = loop {
+        let (restorer, started_at) = loop {
             match self.chunk_action(key, &chunk)? {
                 ChunkAction::Write(restorer, started) => break (restorer, started),
                 ChunkAction::Respond(vote) => return Ok(vote),
                 ChunkAction::Wait(ready) => {
-                    let waited = self.spawner.runtime.timeout(EARLY_CHUNK_TIMEOUT, ready).await;
+                    let waited = self.spawner.runtime.timeout(OUT_OF_ORDER_TIMEOUT, ready).await;
                     _ = waited.map_err(|_| PeerError::ChunkInProgress)?;
                 }
             }
         };
-        let guard = ChunkGuard { incoming: &self.incoming, key, started };
+        let guard = ChunkGuard { incoming: &self.incoming, key, started_at };
         let sender = chunk.vote.unwrap_or_default();
         if chunk.done {
             let restorer = restorer.ok_or(PeerError::SnapshotAborted("a snapshot of nothing"))?;
@@ -236,13 +237,13 @@ impl SnapshotReceiver {
                 incoming_snapshot_index = snapshot_index(&chunk),
                 incoming_snapshot_size_bytes = chunk.offset,
                 incoming_snapshot_size = humanize_bytes(chunk.offset),
-                download_took = humanize_duration(self.clock.since(started)),
+                download_took = humanize_duration(self.clock.since(started_at)),
                 "received and saved database snapshot"
             );
             let vote = self.consensus.install_received(chunk, *restorer).await?;
             guard
                 .finish(|transfer| (transfer.installed, transfer.in_flight) = (Some(vote), None))?;
-            self.meters.peer(from).snapshot_receive.observe_duration(self.clock.since(started));
+            self.metrics.peer(from).snapshot_receive.observe_duration(self.clock.since(started_at));
             return Ok(vote);
         }
         let next = chunk.offset + chunk.data.len() as u64;
@@ -268,7 +269,7 @@ impl SnapshotReceiver {
         key: TransferKey,
         chunk: &pb::SnapshotChunk,
     ) -> Result<ChunkAction, PeerError> {
-        let (now, operations) = (self.clock.now(), self.backend.io_operations());
+        let (now, disk_operations) = (self.clock.now(), self.backend.io_operations());
         let mut current = self.incoming.lock();
         let known = current.as_mut().filter(|transfer| transfer.key == key);
         let Some(transfer) = known.filter(|_| chunk.offset > 0 || chunk.again) else {
@@ -277,26 +278,29 @@ impl SnapshotReceiver {
             }
             let former = current.replace(SnapshotTransfer {
                 key,
-                started: now,
+                started_at: now,
                 offset: 0,
                 next_offset: 0,
                 restorer: None,
                 early_chunks: BTreeMap::new(),
                 installed: None,
-                operations,
+                disk_operations,
                 progressed_at: now,
-                in_flight: Some(InFlightGuard::new(self.meters.peer(key.from))),
+                in_flight: Some(InFlightGuard::new(self.metrics.peer(key.from))),
             });
-            // The worker drops the former transfer, since removing its file takes a while.
+            // Drop the previous transfer on the worker, because deleting its file is slow.
             self.worker.submit(Box::new(move || drop(former)));
             return Ok(ChunkAction::Write(None, now));
         };
         let has_window = self.window_bytes > 0;
         if (chunk.again || has_window) && transfer.offset == chunk.offset {
-            return transfer.duplicate_response(chunk, operations, now).map(ChunkAction::Respond);
+            return transfer
+                .duplicate_response(chunk, disk_operations, now)
+                .map(ChunkAction::Respond);
         }
         if has_window && !chunk.done {
-            // The response was lost, and later chunks have been written since.
+            // A retransmission of a chunk whose response was lost; later chunks have been written
+            // since.
             if chunk.offset < transfer.offset {
                 return Ok(ChunkAction::Respond(chunk.vote.unwrap_or_default()));
             }
@@ -306,9 +310,9 @@ impl SnapshotReceiver {
         }
         let is_next = transfer.next_offset == chunk.offset;
         let restorer = transfer.restorer.take_if(|_| is_next).ok_or(UNEXPECTED_CHUNK)?;
-        (transfer.offset, transfer.operations, transfer.progressed_at) =
-            (chunk.offset, operations, now);
-        Ok(ChunkAction::Write(Some(restorer), transfer.started))
+        (transfer.offset, transfer.disk_operations, transfer.progressed_at) =
+            (chunk.offset, disk_operations, now);
+        Ok(ChunkAction::Write(Some(restorer), transfer.started_at))
     }
 }
 
@@ -349,8 +353,8 @@ impl SnapshotTransfer {
         if self.restorer.is_some() || self.installed.is_some() {
             return Ok(self.installed.or(chunk.vote).unwrap_or_default());
         }
-        if self.operations != operations {
-            (self.operations, self.progressed_at) = (operations, now);
+        if self.disk_operations != operations {
+            (self.disk_operations, self.progressed_at) = (operations, now);
         }
         match now.saturating_sub(self.progressed_at) {
             still if still < STALL_TIMEOUT => Err(PeerError::ChunkInProgress),
@@ -372,19 +376,24 @@ impl ChunkGuard<'_> {
     /// Records the chunk's outcome in the transfer. Fails if another transfer has replaced it.
     fn finish(self, update: impl FnOnce(&mut SnapshotTransfer)) -> Result<(), PeerError> {
         let mut current = self.incoming.lock();
-        update(current.as_mut().filter(|transfer| self.is_for(transfer)).ok_or(UNEXPECTED_CHUNK)?);
+        update(
+            current
+                .as_mut()
+                .filter(|transfer| self.belongs_to(transfer))
+                .ok_or(UNEXPECTED_CHUNK)?,
+        );
         Ok(())
     }
 
-    fn is_for(&self, transfer: &SnapshotTransfer) -> bool {
-        (transfer.key, transfer.started) == (self.key, self.started)
+    fn belongs_to(&self, transfer: &SnapshotTransfer) -> bool {
+        (transfer.key, transfer.started_at) == (self.key, self.started_at)
     }
 }
 
 impl Drop for ChunkGuard<'_> {
     fn drop(&mut self) {
         let is_unfinished = |transfer: &mut SnapshotTransfer| {
-            self.is_for(transfer) && transfer.restorer.is_none() && transfer.installed.is_none()
+            self.belongs_to(transfer) && transfer.restorer.is_none() && transfer.installed.is_none()
         };
         drop(self.incoming.lock().take_if(is_unfinished));
     }

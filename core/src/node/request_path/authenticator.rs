@@ -83,8 +83,8 @@ impl Authenticator {
         &self,
         credentials: &Credentials,
     ) -> Result<Option<Identity>, Error> {
-        // The revision is read before the token, so that a user who is deleted and added again in
-        // between counts as another user.
+        // Read the auth revision before the token, so that a user who is deleted and re-created
+        // between the two reads counts as a different user.
         let revision = self.auth.revision();
         let user = |name: String| Ok(Some(Identity::User { name, revision }));
         match (&credentials.token, &credentials.common_name) {
@@ -114,7 +114,7 @@ impl Authenticator {
     }
 
     /// Returns a permission checker for `who`.
-    pub(in crate::node) fn permit<'a>(&'a self, who: &'a Identity) -> Authorizer<'a> {
+    pub(in crate::node) fn authorizer<'a>(&'a self, who: &'a Identity) -> Authorizer<'a> {
         Authorizer { auth: &self.auth, leases: &*self.lessor, who }
     }
 
@@ -141,7 +141,7 @@ impl Authenticator {
     }
 
     /// The caller's user name, if this member can determine it without waiting.
-    pub fn user_of(&self, by: &Caller) -> Option<String> {
+    pub fn user_name(&self, by: &Caller) -> Option<String> {
         let Caller::Client(credentials) = by else { return None };
         match self.auth.is_enabled().then(|| self.identify_locally(credentials)) {
             Some(Ok(Some(Identity::User { name, .. }))) => Some(name),

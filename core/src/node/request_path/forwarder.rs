@@ -25,14 +25,14 @@ use crate::raft::{RaftGroup, StateMachineContext};
 use crate::sync::Mutex;
 
 /// Maximum size of a batch of forwarded commands, in bytes. Larger batches would save little work.
-const BATCH_BYTES: usize = 16 * 1024;
+const MAX_BATCH_BYTES: usize = 16 * 1024;
 
 struct QueuedCommand {
     leader: u64,
     command: Bytes,
     /// Reports a failed attempt. Dropped without a value if the outcome will come from applying the
     /// command.
-    failed: oneshot::Sender<ProposeAttempt>,
+    failure_sender: oneshot::Sender<ProposeAttempt>,
 }
 
 /// Counts the messages in flight to the current leader. Messages to a former leader, which may be
@@ -66,8 +66,8 @@ pub(in crate::node) struct Forwarder {
     leader_link: Arc<LeaderLink>,
     stop: Arc<StopSignal>,
     /// The commands that have arrived since the node's thread last ran.
-    waiting: Mutex<Vec<QueuedCommand>>,
-    arrived: Notify,
+    queue: Mutex<Vec<QueuedCommand>>,
+    enqueued: Notify,
 }
 
 impl Forwarder {
@@ -85,8 +85,8 @@ impl Forwarder {
             leader_state: handles.leader_state.clone(),
             leader_link: leader_link.clone(),
             stop: handles.stop.clone(),
-            waiting: Mutex::default(),
-            arrived: Notify::default(),
+            queue: Mutex::default(),
+            enqueued: Notify::default(),
         })
     }
 
@@ -103,9 +103,9 @@ impl Forwarder {
         }
         let applied_here = self.shared.forwarded.register(id);
         let _forgotten = UnregisterOnDrop { shared: &self.shared, id };
-        let (failed, failure) = oneshot::channel();
-        self.waiting.lock().push(QueuedCommand { leader, command, failed });
-        self.arrived.notify();
+        let (failure_sender, failure) = oneshot::channel();
+        self.queue.lock().push(QueuedCommand { leader, command, failure_sender });
+        self.enqueued.notify();
         let outcome = match select(applied_here, failure).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right((Ok(attempt), _)) => return attempt,
@@ -119,24 +119,24 @@ impl Forwarder {
     pub(in crate::node) async fn forward_batches(self: Arc<Self>) {
         let mut in_flight = InFlightMessages::default();
         loop {
-            self.arrived.notified().await;
-            let mut queued = std::mem::take(&mut *self.waiting.lock()).into_iter().peekable();
+            self.enqueued.notified().await;
+            let mut queued = std::mem::take(&mut *self.queue.lock()).into_iter().peekable();
             while let Some(first) = queued.next() {
                 let (leader, mut bytes, mut batch) =
                     (first.leader, first.command.len(), vec![first]);
                 while let Some(next) = queued.next_if(|next| {
-                    next.leader == leader && bytes + next.command.len() <= BATCH_BYTES
+                    next.leader == leader && bytes + next.command.len() <= MAX_BATCH_BYTES
                 }) {
                     bytes += next.command.len();
                     batch.push(next);
                 }
                 let Some(slot) =
-                    in_flight.try_acquire(leader, self.config.limits.forwarded_messages)
+                    in_flight.try_acquire(leader, self.config.limits.max_forwarded_messages)
                 else {
-                    // Sending fails if the caller has given up.
-                    batch
-                        .into_iter()
-                        .for_each(|queued| _ = queued.failed.send(ProposeAttempt::Rejected));
+                    // The send fails if the caller was cancelled.
+                    batch.into_iter().for_each(|queued| {
+                        _ = queued.failure_sender.send(ProposeAttempt::Rejected)
+                    });
                     continue;
                 };
                 // Avoids `Spawner::spawn`, whose cost grows with the number of running tasks.
@@ -150,12 +150,12 @@ impl Forwarder {
         assert!(batch.iter().all(|queued| queued.leader == leader), "a batch has one receiver");
         let term = self.leader_state.term();
         let (commands, callers): (Vec<_>, Vec<_>) =
-            batch.into_iter().map(|queued| (queued.command, queued.failed)).unzip();
+            batch.into_iter().map(|queued| (queued.command, queued.failure_sender)).unzip();
         let bytes = commands.iter().map(Bytes::len).sum();
         let message = Request::Propose(Propose { commands });
         let call = pin!(self.peers.call_peer(leader, message, self.config.request_timeout()));
         let silent = pin!(async {
-            self.wait_for_successor(term).await;
+            self.wait_for_next_term(term).await;
             // After a leadership transfer, the former leader's rejection may still be in flight.
             self.runtime.sleep(self.config.election_timeout).await;
             Err(TransportError::Timeout(self.config.election_timeout))
@@ -164,7 +164,7 @@ impl Forwarder {
         drop(slot);
         self.leader_link.record_forwarded(bytes, response.is_ok());
 
-        // Sending to a caller fails if it already has its result, or has given up.
+        // A send fails if the caller already has its result, or was cancelled.
         let mut unknown = Vec::new();
         for (index, caller) in callers.into_iter().enumerate() {
             match command_error(&response, index) {
@@ -177,14 +177,15 @@ impl Forwarder {
         // The leader may have appended these commands, so they are never sent again. If the next
         // leader has them, they are applied before its first entry, or come with a snapshot.
         for mut caller in unknown {
-            select(caller.cancellation(), pin!(self.wait_for_successor(term))).await;
+            select(caller.cancellation(), pin!(self.wait_for_next_term(term))).await;
             _ = caller.send(ProposeAttempt::Done(Err(Error::TimeoutDueToLeaderFail)));
         }
     }
 
     /// Waits until this member has applied an entry from a term after `term`.
-    async fn wait_for_successor(&self, term: u64) {
-        // Unlike the applied index, the role rarely changes.
+    async fn wait_for_next_term(&self, term: u64) {
+        // Wait for a role change first, which causes far fewer wake-ups than watching the applied
+        // index.
         loop {
             let changed = self.leader_state.changed();
             if self.leader_state.term() > term {
@@ -213,7 +214,7 @@ fn command_error(response: &Result<Response, TransportError>, index: usize) -> O
     }
 }
 
-/// Unregisters a forwarded proposal when its caller gives up waiting.
+/// Unregisters a forwarded proposal when its caller is cancelled.
 struct UnregisterOnDrop<'a> {
     shared: &'a StateMachineContext,
     id: u64,

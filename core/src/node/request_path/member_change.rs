@@ -32,7 +32,7 @@ use crate::apply::Outcome;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
-use crate::node::handles::{Handles, LostCluster};
+use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::leader::transfer::LeaderTransfer;
@@ -45,11 +45,11 @@ use crate::sync::Mutex;
 /// A command's log index and outcome.
 type ProposeOutcome = Result<(u64, Outcome), ProposeError>;
 
-/// What a command does to a member, if it succeeds.
+/// A command's effect on the membership, if it succeeds.
 #[derive(Clone, Copy)]
 pub(in crate::node) enum MemberChange {
-    Voter(u64),
-    Learner,
+    AddVoter(u64),
+    AddLearner,
     Remove(u64),
 }
 
@@ -57,10 +57,10 @@ impl MemberChange {
     pub(in crate::node) fn from_request(request: &CommandRequest) -> Option<MemberChange> {
         match request {
             CommandRequest::MemberAdd(add) => match add.member.as_ref()? {
-                member if member.is_learner => Some(MemberChange::Learner),
-                member => Some(MemberChange::Voter(member.id)),
+                member if member.is_learner => Some(MemberChange::AddLearner),
+                member => Some(MemberChange::AddVoter(member.id)),
             },
-            CommandRequest::MemberPromote(request) => Some(MemberChange::Voter(request.id)),
+            CommandRequest::MemberPromote(request) => Some(MemberChange::AddVoter(request.id)),
             CommandRequest::MemberRemove(request) => Some(MemberChange::Remove(request.id)),
             _ => None,
         }
@@ -87,7 +87,7 @@ pub(in crate::node) struct MemberChanges {
     log: LogStore,
     leader_state: Arc<LeaderState>,
     leader_transfer: Arc<LeaderTransfer>,
-    lost_cluster: Arc<LostCluster>,
+    former_cluster: Arc<FormerCluster>,
     /// The changes that wait for the membership task.
     queue: Mutex<VecDeque<QueuedChange>>,
     /// Notified when a change is queued, and when this member becomes the leader.
@@ -114,7 +114,7 @@ impl MemberChanges {
             log: handles.log.clone(),
             leader_state: handles.leader_state.clone(),
             leader_transfer: handles.leader_transfer.clone(),
-            lost_cluster: handles.lost_cluster.clone(),
+            former_cluster: handles.former_cluster.clone(),
             queue: Mutex::default(),
             wake: Notify::default(),
             writable_term: AtomicU64::new(0),
@@ -176,15 +176,15 @@ impl MemberChanges {
                 // A removed member stays a learner for now, so that it learns of its removal.
                 self.sync_with_table(term, true).await;
                 if is_raft_first {
-                    // Tells a majority that the command is committed, so that a new member can join
-                    // through them if this one fails now. A failure here does not change the
-                    // result.
+                    // Propagate the commit index to a majority, so that a new member can join
+                    // through those members if this leader fails now. A failure here does not
+                    // change the result.
                     let _ = self.consensus.read_index(LeadershipEvidence::default()).await;
                 }
             }
         };
         self.leader.while_leading(term, changing).await;
-        // Fails if the caller has given up.
+        // The send fails if the caller was cancelled.
         let _ = done.send(outcome);
     }
 
@@ -200,24 +200,24 @@ impl MemberChanges {
         }
         let mut voters = status.voters.clone();
         let changes_voters = match change {
-            _ if self.lost_cluster.has_members.load(Ordering::Acquire) => false,
-            MemberChange::Voter(id) => voters.insert(id),
+            _ if self.former_cluster.has_members.load(Ordering::Acquire) => false,
+            MemberChange::AddVoter(id) => voters.insert(id),
             MemberChange::Remove(id) => voters.remove(&id),
-            MemberChange::Learner => false,
+            MemberChange::AddLearner => false,
         };
         if !changes_voters || voters.is_empty() {
             return Some(false);
         }
         if !voters.contains(&self.identity.member_id) {
-            // The next leader removes this member.
-            self.leader_transfer.to_any_voter().await;
+            // A leader does not remove itself: transfer leadership, and let the next leader do it.
+            self.leader_transfer.transfer_to_any_voter().await;
             return None;
         }
         self.reject_writes();
         let is_raft_first = voters.len() % 2 == 1;
         if is_raft_first {
             self.append_membership(voters, &status.voters | &status.learners).await?;
-            self.apply_whole_log().await;
+            self.wait_for_log_applied().await;
         }
         Some(is_raft_first)
     }
@@ -226,8 +226,8 @@ impl MemberChanges {
     /// new member knows only the log, so its member table would lack that voter.
     fn must_record_initial_members(&self, change: MemberChange, status: &RaftStatus) -> bool {
         let is_further = match change {
-            MemberChange::Voter(id) => !status.voters.contains(&id),
-            MemberChange::Learner => true,
+            MemberChange::AddVoter(id) => !status.voters.contains(&id),
+            MemberChange::AddLearner => true,
             MemberChange::Remove(_) => false,
         };
         let unrecorded = self.members.unrecorded_seeds();
@@ -238,7 +238,7 @@ impl MemberChanges {
     /// voters.
     async fn sync_with_table(&self, term: u64, keeps_removed: bool) {
         if !self.is_writable() {
-            self.apply_whole_log().await;
+            self.wait_for_log_applied().await;
             if !self.consensus.has_applied_this_term() {
                 return;
             }
@@ -247,7 +247,7 @@ impl MemberChanges {
             return self.reject_writes();
         }
         let status = self.consensus.status();
-        let (voters, mut members) = self.listed_membership(&status);
+        let (voters, mut members) = self.desired_membership(&status);
         let in_raft = &status.voters | &status.learners;
         if keeps_removed {
             members.extend(&in_raft);
@@ -256,8 +256,9 @@ impl MemberChanges {
         if !has_voters(&status) {
             self.reject_writes();
         }
-        // After a restart, this member must know from its log that the second member is listed,
-        // because it cannot commit anything without that member.
+        // Sync the log before going from one voter to two. After a restart, this member must know
+        // from its log that the second member exists, because it cannot commit anything without
+        // that member.
         if status.voters.len() == 1 && voters.len() > 1 && self.log.flush().await.is_err() {
             return;
         }
@@ -270,16 +271,18 @@ impl MemberChanges {
         }
     }
 
-    /// The voters and all members that Raft should have.
-    fn listed_membership(&self, status: &RaftStatus) -> (BTreeSet<u64>, BTreeSet<u64>) {
+    /// The voters, and all members, that Raft should have according to the member table.
+    fn desired_membership(&self, status: &RaftStatus) -> (BTreeSet<u64>, BTreeSet<u64>) {
         let in_raft = &status.voters | &status.learners;
         let mut listed = self.members.list();
-        // A member that joined later knows initial members that the log has not recorded yet.
+        // Include initial members that the log has not recorded yet, which a member that joined
+        // later knows from its seeded member table.
         listed.extend(in_raft.iter().filter_map(|id| self.members.get(*id)));
         let voters = listed.iter().filter(|member| !member.is_learner);
         let voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
-        // After `--force-new-cluster`, the table still has the lost members.
-        if self.lost_cluster.has_members.load(Ordering::Acquire) || voters.is_empty() {
+        // Keep Raft's membership while the table still lists the members dropped by
+        // `--force-new-cluster`.
+        if self.former_cluster.has_members.load(Ordering::Acquire) || voters.is_empty() {
             return (status.voters.clone(), in_raft);
         }
         let members = listed.iter().map(|member| member.id).chain(voters.clone()).collect();
@@ -294,7 +297,7 @@ impl MemberChanges {
             .ok()
     }
 
-    async fn apply_whole_log(&self) {
+    async fn wait_for_log_applied(&self) {
         self.consensus.wait_applied(self.consensus.progress().last_log_index).await;
     }
 
@@ -311,7 +314,7 @@ impl MemberChanges {
     /// Rejects all queued changes, so that their callers retry.
     pub(in crate::node) fn reject_all(&self) {
         for queued in self.queue.lock().drain(..) {
-            // Fails if the caller has given up.
+            // The send fails if the caller was cancelled.
             let _ = queued.done.send(Err(ProposeError::NotAccepted));
         }
     }

@@ -21,7 +21,7 @@ use crate::node::handles::Handles;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
 use crate::node::peers::cluster_clock::ClusterClock;
-use crate::node::peers::contacts::Contacts;
+use crate::node::peers::contacts::PeerContacts;
 use crate::node::peers::leader_reachability::LeaderLink;
 use crate::node::peers::probe::Prober;
 
@@ -33,12 +33,12 @@ pub(super) struct RequestPath {
     pub leader_link: Arc<LeaderLink>,
     pub peers: Arc<PeerClient>,
     pub cluster_clock: Arc<ClusterClock>,
-    pub contacts: Arc<Contacts>,
+    pub contacts: Arc<PeerContacts>,
     pub prober: Arc<Prober>,
     pub read_index: Arc<ReadIndexBatcher>,
     pub member_changes: Arc<MemberChanges>,
     pub forwarder: Arc<Forwarder>,
-    pub primary: Arc<PrimaryLessor>,
+    pub primary_lessor: Arc<PrimaryLessor>,
     pub proposer: Arc<Proposer>,
     pub authenticator: Arc<Authenticator>,
 }
@@ -50,7 +50,7 @@ impl RequestPath {
         let leader_link = Arc::default();
         let peers = PeerClient::new(handles, &leader_link);
         let cluster_clock = ClusterClock::new(handles);
-        let contacts = Contacts::new(handles);
+        let contacts = PeerContacts::new(handles);
         let prober = Prober::new(handles, &peers, &cluster_clock, &contacts);
         let read_index = ReadIndexBatcher::new(handles, &leader, &peers);
         let member_changes = MemberChanges::new(handles, &leader, &cluster_clock, &prober);
@@ -59,7 +59,7 @@ impl RequestPath {
             Proposer::new(handles, &leader, &peers, &cluster_clock, &member_changes, &forwarder);
         RequestPath {
             headers: HeaderBuilder::new(handles),
-            primary: PrimaryLessor::new(handles),
+            primary_lessor: PrimaryLessor::new(handles),
             authenticator: Authenticator::new(handles, &read_index),
             leader,
             leader_link,

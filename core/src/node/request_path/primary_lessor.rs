@@ -1,5 +1,4 @@
-//! The duties of the leader's lessor (the primary, in etcd's terms) other than renewals: it starts
-//! the lease clock, and throttles grants while lease expiry is behind schedule.
+//! The primary (leader's) lessor: starts the lease clock, and throttles grants while expiry lags.
 
 use std::sync::Arc;
 
@@ -76,7 +75,7 @@ impl PrimaryLessor {
         is_admitted.then_some(()).ok_or(Error::RequestTooManyRequests)
     }
 
-    pub(in crate::node) fn admit_grants_if_on_time(&self) {
+    pub(in crate::node) fn unthrottle_if_caught_up(&self) {
         if !self.is_expiry_late() {
             self.grant_throttle.admit_all();
         }

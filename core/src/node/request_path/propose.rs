@@ -62,8 +62,8 @@ pub(in crate::node) struct Proposer {
     trace: Trace,
     /// Audits the cluster's internal commands.
     auditor: Option<Arc<dyn Auditor>>,
-    pending: AtomicU64,
-    failed: AtomicU64,
+    pending_count: AtomicU64,
+    failed_count: AtomicU64,
 }
 
 impl Proposer {
@@ -92,8 +92,8 @@ impl Proposer {
             divergence: handles.divergence.clone(),
             trace: handles.trace.clone(),
             auditor: handles.platform.auditor(),
-            pending: AtomicU64::new(0),
-            failed: AtomicU64::new(0),
+            pending_count: AtomicU64::new(0),
+            failed_count: AtomicU64::new(0),
         })
     }
 
@@ -101,8 +101,9 @@ impl Proposer {
     /// member.
     ///
     /// Fails with `RequestTooLarge`, `RequestTooManyRequests`, a timeout (the write may or may not
-    /// take place; the error names a leader's failure if the leader changed meanwhile), etcd's
-    /// `context deadline exceeded` (no leader accepted it), `Stopped`, or the error of applying it.
+    /// be applied; the error blames a leader failure if the leader changed meanwhile), etcd's
+    /// `context deadline exceeded` (no leader accepted the write), `Stopped`, or the error from
+    /// applying the write.
     pub(in crate::node) fn propose(
         &self,
         who: &Identity,
@@ -241,7 +242,7 @@ impl Proposer {
         // This also blocks lease expiry and compaction, which would destroy evidence of the
         // divergence.
         if self.divergence.has_stopped_serving() {
-            return Err(divergence::rejection());
+            return Err(divergence::divergence_error());
         }
         let command =
             Command { id, request: Some(request), asker: who.to_requester(), ..Command::default() };
@@ -257,10 +258,10 @@ impl Proposer {
         &self,
         proposed: impl Future<Output = Outcome> + Send,
     ) -> Outcome {
-        let _pending = PendingGuard::new(&self.pending);
+        let _pending = PendingGuard::new(&self.pending_count);
         let outcome = self.runtime.timeout(self.config.request_timeout(), proposed).await;
         outcome.unwrap_or_else(|_| {
-            self.failed.fetch_add(1, Ordering::Relaxed);
+            self.failed_count.fetch_add(1, Ordering::Relaxed);
             Err(Error::Timeout)
         })
     }
@@ -284,9 +285,9 @@ impl Proposer {
                     self.propose_locally(command.clone(), change).await
                 }
                 Some(leader) => self.forwarder.forward(leader, id, command.clone()).await,
-                // Raft may still report a leader that has lost its quorum. A command that it
-                // accepted would wait for that quorum, and be dropped if another leader is elected
-                // first.
+                // Do not fall back to the leader that Raft reports, which may have lost its quorum.
+                // A command that it accepted would wait for that quorum, and be dropped if another
+                // leader is elected first.
                 None => ProposeAttempt::Rejected,
             };
             match attempt {
@@ -371,13 +372,13 @@ impl Proposer {
     }
 
     /// The number of proposals that are waiting for their outcome.
-    pub(in crate::node) fn pending(&self) -> u64 {
-        self.pending.load(Ordering::Relaxed)
+    pub(in crate::node) fn pending_count(&self) -> u64 {
+        self.pending_count.load(Ordering::Relaxed)
     }
 
     /// The number of proposals that have timed out since startup.
-    pub(in crate::node) fn failed(&self) -> u64 {
-        self.failed.load(Ordering::Relaxed)
+    pub(in crate::node) fn failed_count(&self) -> u64 {
+        self.failed_count.load(Ordering::Relaxed)
     }
 }
 
@@ -411,7 +412,7 @@ impl Propose for Proposer {
         Box::pin(Proposer::propose(self, who, request))
     }
 
-    fn propose_if_led(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
+    fn propose_if_leader_known(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
         Box::pin(Proposer::propose_if_leader_known(self, request))
     }
 
@@ -419,12 +420,16 @@ impl Propose for Proposer {
         Box::pin(Proposer::propose_as_leader(self, term, request))
     }
 
-    fn propose_mark(&self, term: u64, checkpoint: ComparisonMark) -> BoxFuture<'_, Outcome> {
+    fn propose_hash_checkpoint(
+        &self,
+        term: u64,
+        checkpoint: ComparisonMark,
+    ) -> BoxFuture<'_, Outcome> {
         Box::pin(Proposer::propose_hash_checkpoint(self, term, checkpoint))
     }
 }
 
-/// Reports that a command got the reply of another kind of command, which is a bug.
+/// The error for a command whose reply has the type of another command's, which is a bug.
 pub(in crate::node) fn unexpected_reply(reply: Reply) -> Error {
     let reply = format!("{:?}", std::mem::discriminant(&reply));
     crate::log!(error, reply, "a command was answered with another command's reply");
@@ -436,7 +441,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lim_02_five_thousand_writes_may_wait() {
+    fn lim_02_apply_backlog_is_limited_to_5000_entries() {
         let limit = crate::node::config::Limits::DEFAULT.commit_apply_gap;
         assert_eq!(check_backlog(5_000, limit), Ok(()));
         assert_eq!(check_backlog(5_001, limit), Err(Error::RequestTooManyRequests));

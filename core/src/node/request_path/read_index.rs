@@ -32,7 +32,7 @@ use crate::sync::Mutex;
 use crate::trace::{Event, Note, Trace};
 
 /// A ReadIndex request that takes longer than this counts as slow and is retried, as in etcd.
-const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
+const SLOW_READ_INDEX_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// A read that waits for its read index.
 struct ReadWaiter {
@@ -49,7 +49,7 @@ struct ReadIndexQueue {
     /// The queued reads; `None` once the node has stopped.
     waiting: Mutex<Option<Vec<ReadWaiter>>>,
     /// Notified when a read joins an empty queue.
-    arrived: Notify,
+    enqueued: Notify,
     /// When a slow confirmation was last logged.
     warned_at: Mutex<Duration>,
 }
@@ -58,7 +58,7 @@ impl ReadIndexQueue {
     fn new() -> ReadIndexQueue {
         ReadIndexQueue {
             waiting: Mutex::new(Some(Vec::new())),
-            arrived: Notify::default(),
+            enqueued: Notify::default(),
             warned_at: Mutex::default(),
         }
     }
@@ -71,7 +71,7 @@ impl ReadIndexQueue {
             waiting.len() == 1
         });
         if first {
-            self.arrived.notify();
+            self.enqueued.notify();
         }
         receiver
     }
@@ -80,8 +80,7 @@ impl ReadIndexQueue {
         self.waiting.lock().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Whether to log a slow confirmation. Of those that are in flight together, only one is
-    /// logged.
+    /// Whether to log a slow confirmation. Only one of several concurrent confirmations is logged.
     fn may_warn(&self, started: Duration, now: Duration) -> bool {
         let mut warned_at = self.warned_at.lock();
         let is_first = started >= *warned_at;
@@ -115,7 +114,7 @@ pub(in crate::node) struct ReadIndexBatcher {
     stop: Arc<StopSignal>,
     divergence: Arc<DivergenceDetector>,
     trace: Trace,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
     queue: ReadIndexQueue,
 }
 
@@ -138,7 +137,7 @@ impl ReadIndexBatcher {
             stop: handles.stop.clone(),
             divergence: handles.divergence.clone(),
             trace: handles.trace.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
             queue: ReadIndexQueue::new(),
         })
     }
@@ -177,7 +176,7 @@ impl ReadIndexBatcher {
         let mut in_flight = FuturesUnordered::new();
         let mut last_started = Duration::ZERO;
         loop {
-            let mut arrived = pin!(self.queue.arrived.notified());
+            let mut arrived = pin!(self.queue.enqueued.notified());
             while let Either::Left((ended, _)) = select(in_flight.next(), arrived.as_mut()).await {
                 if ended.is_none() {
                     arrived.await;
@@ -187,7 +186,8 @@ impl ReadIndexBatcher {
             while in_flight.len() >= MAX_PIPELINED {
                 in_flight.next().await;
             }
-            // More reads join the batch during this pause, which ends early once none is in flight.
+            // Pause so that more reads join the batch. The pause ends early once no confirmation is
+            // in flight.
             let pause =
                 send_spacing(in_flight.len()).saturating_sub(self.clock.since(last_started));
             if !pause.is_zero() {
@@ -207,9 +207,9 @@ impl ReadIndexBatcher {
         let confirm =
             self.runtime.timeout(self.config.request_timeout(), self.confirm_read_index());
         let result = confirm.await.unwrap_or(Err(Error::Timeout));
-        if self.clock.since(start) > SLOW_READ_INDEX {
-            self.meters.read_indexes_slow.add(1);
-            let retry_timeout = humanize_duration(SLOW_READ_INDEX);
+        if self.clock.since(start) > SLOW_READ_INDEX_THRESHOLD {
+            self.metrics.read_indexes_slow.add(1);
+            let retry_timeout = humanize_duration(SLOW_READ_INDEX_THRESHOLD);
             if self.queue.may_warn(start, self.clock.now()) {
                 crate::log!(
                     warn,
@@ -228,7 +228,7 @@ impl ReadIndexBatcher {
             }
         }
         if result.is_err() {
-            self.meters.read_indexes_failed.add(1);
+            self.metrics.read_indexes_failed.add(1);
         }
         let Ok(index) = result else {
             notify_waiters(batch, &result);
@@ -293,7 +293,7 @@ impl ReadIndexBatcher {
         };
         let response = Box::pin(hedged_request(
             self.runtime,
-            SLOW_READ_INDEX,
+            SLOW_READ_INDEX_THRESHOLD,
             self.config.request_timeout(),
             send,
         ));
@@ -324,7 +324,7 @@ impl ReadIndexBatcher {
 
 fn notify_waiters(waiters: Vec<ReadWaiter>, confirmed: &ReadIndexResult) {
     for waiter in waiters {
-        // Fails if the caller has given up.
+        // The send fails if the caller was cancelled.
         let _ = waiter.done.send(confirmed.clone());
     }
 }

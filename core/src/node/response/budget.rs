@@ -35,7 +35,7 @@ struct BudgetEntry {
 
 struct SendProgress {
     started: Duration,
-    /// When the client last read a piece.
+    /// When the client last read a piece of the response.
     last_read: Duration,
     /// Frees the response's memory.
     evict: Box<dyn FnOnce() + Send>,
@@ -189,9 +189,9 @@ pub(in crate::node) fn too_large(largest: usize) -> Error {
     Error::Other(Code::ResourceExhausted, text)
 }
 
-/// The error that replaces the rest of a write's evicted response. The client must not retry the
-/// write.
-pub(in crate::node) fn write_read_too_slowly() -> Error {
+/// The error sent instead of the rest of a write's response after that was evicted. The write was
+/// applied, so the client must not retry it.
+pub(in crate::node) fn write_response_evicted() -> Error {
     let text = "etcdserver: the write was carried out, but its response was ended because the \
                 client read it too slowly";
     Error::Other(Code::DeadlineExceeded, text.to_owned())
@@ -207,7 +207,7 @@ mod tests {
     const START: Duration = Duration::ZERO;
 
     #[test]
-    fn readers_wait_for_the_oldest_and_the_oldest_for_finished_responses() {
+    fn only_the_oldest_reader_may_exceed_the_budget() {
         let budget = Arc::new(ResponseBudget::new(10 * MIB));
         let (mut first, mut second, mut small) =
             (budget.reserve(), budget.reserve(), budget.reserve());

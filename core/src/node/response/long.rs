@@ -48,7 +48,7 @@ pub struct LongResponse {
     /// The encoder of the unsent parts. `None` if the response was evicted to free its memory.
     unsent: Arc<Mutex<Option<ResponseEncoder>>>,
     length: usize,
-    count: i64,
+    key_count: i64,
     reservation: Reservation,
     /// Builds the error that is returned after the response was evicted.
     pub(in crate::node) eviction_error: fn() -> Error,
@@ -64,7 +64,7 @@ pub(in crate::node) struct ResponseEncoder {
     /// How many of the `length` bytes are still on disk.
     bytes_on_disk: usize,
     /// The number of keys in the ranges or deletions, as reported in their responses.
-    count: i64,
+    key_count: i64,
 }
 
 enum ResponsePart {
@@ -78,7 +78,8 @@ enum ResponsePart {
 impl ResponseEncoder {
     /// The encoder of a `RangeResponse`.
     pub(in crate::node) fn for_range((response, rest): RangeOutput) -> ResponseEncoder {
-        let mut encoder = ResponseEncoder { count: response.count, ..ResponseEncoder::default() };
+        let mut encoder =
+            ResponseEncoder { key_count: response.count, ..ResponseEncoder::default() };
         let RangeResponse { header, kvs, more, count } = response;
         encoder.push(RangeResponse { header, ..Default::default() }.encode_to_vec());
         encoder.push_key_values(KVS_FIELD, kvs);
@@ -94,14 +95,16 @@ impl ResponseEncoder {
     }
 
     pub(in crate::node) fn for_delete_range(mut response: DeleteRangeResponse) -> ResponseEncoder {
-        let mut encoder = ResponseEncoder { count: response.deleted, ..ResponseEncoder::default() };
+        let mut encoder =
+            ResponseEncoder { key_count: response.deleted, ..ResponseEncoder::default() };
         let prev_kvs = std::mem::take(&mut response.prev_kvs);
         encoder.push(response.encode_to_vec());
         encoder.push_key_values(PREV_KVS_FIELD, prev_kvs);
         encoder
     }
 
-    /// The encoder of `response`, whose own responses are followed by those of `ranges`.
+    /// The encoder of a `TxnResponse` that has the responses in `response`, followed by those of
+    /// `ranges`.
     pub(in crate::node) fn for_txn(
         mut response: TxnResponse,
         ranges: Vec<RangeOutput>,
@@ -141,7 +144,7 @@ impl ResponseEncoder {
         self.parts.append(&mut response.parts);
         self.length += response.length;
         self.bytes_on_disk += response.bytes_on_disk;
-        self.count += response.count;
+        self.key_count += response.key_count;
     }
 
     fn push_key_values(&mut self, field: u32, kvs: Vec<KeyValue>) {
@@ -160,7 +163,8 @@ impl ResponseEncoder {
     }
 
     fn next_piece(&mut self) -> Result<Vec<u8>, Fatal> {
-        // The last key-value usually overshoots the target size of a piece.
+        // Reserve extra capacity, because the last key-value usually overshoots the target size of
+        // a piece.
         let mut piece = Vec::with_capacity(self.length.min(RANGE_STEP_BYTES * 5 / 4));
         while piece.len() < RANGE_STEP_BYTES
             && let Some(part) = self.parts.pop_front()
@@ -226,7 +230,7 @@ impl LongResponse {
         clock: Clock,
         failure_policy: Arc<StorageFailurePolicy>,
     ) -> Self {
-        let (length, count) = (encoder.length, encoder.count);
+        let (length, key_count) = (encoder.length, encoder.key_count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();
         reservation.begin_sending(clock.now(), move || drop(evicted.lock().take()));
@@ -235,7 +239,7 @@ impl LongResponse {
             failure_policy,
             unsent,
             length,
-            count,
+            key_count,
             reservation,
             eviction_error: Error::read_too_slowly,
         }
@@ -248,7 +252,7 @@ impl LongResponse {
 
     /// The number of keys in the requested ranges or deletions.
     pub fn count(&self) -> i64 {
-        self.count
+        self.key_count
     }
 
     /// Returns the next piece of the encoded message, or `None` at its end. Each piece of a

@@ -1,8 +1,8 @@
 //! Admission control: rejects a write that would take too much memory or time, before it enters the
 //! log. Once it is in the log, every member has to apply it, again at each restart.
 //!
-//! The member that receives the write measures its reads against the current state. This is an
-//! estimate, because writes that are applied in between can add to them.
+//! The member that receives the write measures how much the write would read in the current state.
+//! This is an estimate, because other writes that are applied first can increase it.
 
 use std::sync::Arc;
 
@@ -82,12 +82,13 @@ impl WriteAdmission {
             Access::visit(request, succeeds, &mut |access| accesses.push(access));
             accesses
         });
-        // A lagging member would underestimate the reads, or miss a new permission. Locks and
-        // elections read only the first key of a range, and are spared the round trip.
-        let is_denied = self.authenticator.permit(who).check_command(request).is_err();
+        // Linearize first, because a lagging member would underestimate the reads, or miss a new
+        // permission. Locks and elections read only the first key of a range, and skip this round
+        // trip.
+        let is_denied = self.authenticator.authorizer(who).check_command(request).is_err();
         if is_denied || !branches.iter().all(|accesses| returns_few_keys(accesses)) {
             self.read_index.linearize().await?;
-            self.authenticator.permit(who).check_command(request)?;
+            self.authenticator.authorizer(who).check_command(request)?;
         }
         let started = self.clock.now();
         let (mut reservation, mut taken) = (self.response_budget.reserve(), 0);
@@ -109,7 +110,7 @@ impl WriteAdmission {
                 }
                 self.runtime.sleep(BUDGET_RETRY_INTERVAL).await;
             }
-            // The keys may have grown during the wait.
+            // Measure again, because the data may have grown during the wait.
             taken = bytes;
         }
     }
@@ -137,7 +138,8 @@ impl WriteAdmission {
     async fn measure_range(&self, range: &RangeRequest, limit: usize) -> Result<usize, Error> {
         let store = &self.store;
         for _ in 0..READ_ATTEMPTS {
-            // A future revision may exist when the write is applied.
+            // Clamp a future revision instead of failing, because it may exist by the time the
+            // write is applied.
             let revision = range.revision.min(store.current_revision());
             let range = &RangeRequest { revision, ..range.clone() };
             let mut reader = RangeReader::new(store.view(), range)?;

@@ -72,7 +72,7 @@ impl AuthService {
             let text = format!("bcrypt: password length exceeds {MAX_PASSWORD_BYTES} bytes");
             return Err(Error::Other(Code::Unknown, text));
         }
-        self.passwords()?.hash(password).await
+        self.password_hasher()?.hash(password).await
     }
 
     /// Decodes a password that the client has already hashed (base64).
@@ -84,7 +84,7 @@ impl AuthService {
     ) -> Result<String, Error> {
         self.read_index.linearize().await?;
         self.authenticator.require_admin(by).await?;
-        self.passwords()?;
+        self.password_hasher()?;
         match STANDARD.decode(hashed).ok().and_then(|hash| String::from_utf8(hash).ok()) {
             Some(hash) => Ok(hash),
             // An unknown user is reported before a malformed hash.
@@ -92,7 +92,7 @@ impl AuthService {
         }
     }
 
-    fn passwords(&self) -> Result<Arc<dyn PasswordHasher>, Error> {
+    fn password_hasher(&self) -> Result<Arc<dyn PasswordHasher>, Error> {
         self.platform.passwords().ok_or_else(|| {
             let text = "passwords are not available on this host";
             Error::Other(Code::Unimplemented, text.to_owned())
@@ -140,7 +140,7 @@ auth_mutations! {
         AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
 }
 
-/// Methods that do more than propose their request.
+/// The Auth RPCs that do more than propose their request unchanged.
 impl AuthService {
     /// Auth.AuthStatus; needs no authentication. AUTH-04.
     pub(in crate::node) async fn auth_status(
@@ -156,18 +156,19 @@ impl AuthService {
         })
     }
 
-    /// Auth.Authenticate: a token for a name and its password. AUTH-02, AUTH-03.
+    /// Auth.Authenticate: verifies a user name and password, and issues a token. AUTH-02, AUTH-03.
     ///
-    /// Comparing the password takes a while. If users or roles change meanwhile, the password may
-    /// have changed too, so it is compared again.
+    /// Verifying the password is slow. If users or roles change meanwhile, the password may have
+    /// changed too, so it is verified again.
     pub(in crate::node) async fn authenticate(
         &self,
         _by: &Caller,
         request: pb::AuthenticateRequest,
     ) -> Result<pb::AuthenticateResponse, Error> {
         self.log_in(request).await.map_err(|error| match self.stop.reason() {
-            // etcd's Go client logs in before it reopens a watch. It abandons the watch on any of
-            // etcd's own error messages, but retries on other messages with this code.
+            // Replace the message while stopping. etcd's Go client logs in before it reopens a
+            // watch; it abandons the watch on any of etcd's own error messages, but retries on
+            // other messages with this code.
             Some(_) if error.code() == Code::Unavailable => {
                 Error::Other(Code::Unavailable, "the member is stopping; log in again".to_owned())
             }
@@ -180,7 +181,7 @@ impl AuthService {
         request: pb::AuthenticateRequest,
     ) -> Result<pb::AuthenticateResponse, Error> {
         self.read_index.linearize().await?;
-        let passwords = self.passwords()?;
+        let passwords = self.password_hasher()?;
         loop {
             let known = self.auth.password_hash(&request.name);
             // An unknown user must take as long as a wrong password, to avoid a timing leak.

@@ -42,7 +42,7 @@ pub(in crate::node) struct ClusterService {
     platform: Arc<dyn Platform>,
     leader_state: Arc<LeaderState>,
     divergence: Arc<DivergenceDetector>,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
 }
 
 impl ClusterService {
@@ -60,7 +60,7 @@ impl ClusterService {
             platform: handles.platform.clone(),
             leader_state: handles.leader_state.clone(),
             divergence: handles.divergence.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
         })
     }
 
@@ -76,7 +76,7 @@ impl ClusterService {
         check_peer_urls(&request.peer_ur_ls)?;
         request.peer_ur_ls.sort_unstable();
         let who = self.authenticator.require_admin(by).await?;
-        self.check_started(&request)?;
+        self.check_started_quorum(&request)?;
         self.check_quorum_after_add(request.is_learner).await?;
         let added_at = self.platform.unix_millis() / 1000;
         let member = pb::Member {
@@ -86,7 +86,7 @@ impl ClusterService {
             client_ur_ls: Vec::new(),
             is_learner: request.is_learner,
         };
-        self.check_new(&member)?;
+        self.check_new_member(&member)?;
         let max_learners = Some(self.config.max_learners as u64);
         let add = MemberAdd { member: Some(member.clone()), max_learners };
         let command = CommandRequest::MemberAdd(add);
@@ -100,7 +100,7 @@ impl ClusterService {
 
     /// Validates a new member in etcd's order: its ID is new, its URLs are unused, and there are
     /// not too many learners.
-    fn check_new(&self, member: &pb::Member) -> Result<(), Error> {
+    fn check_new_member(&self, member: &pb::Member) -> Result<(), Error> {
         let members = self.members.list();
         if members.iter().any(|other| other.id == member.id) {
             return Err(Error::MemberExist);
@@ -118,7 +118,7 @@ impl ClusterService {
     }
 
     /// With `--strict-reconfig-check`, a quorum of the enlarged cluster must have started.
-    fn check_started(&self, request: &pb::MemberAddRequest) -> Result<(), Error> {
+    fn check_started_quorum(&self, request: &pb::MemberAddRequest) -> Result<(), Error> {
         let members = self.members.list();
         if !self.config.strict_reconfig_check || request.is_learner {
             return Ok(());
@@ -183,7 +183,7 @@ impl ClusterService {
         if healthy < voters.len().div_ceil(2) + 1 { Err(Error::Unhealthy) } else { Ok(()) }
     }
 
-    /// A responding voter may be removed only if the other responding voters are a quorum of the
+    /// Checks that, without a responding voter, the other responding voters are a quorum of the
     /// remaining cluster. A voter that is down may always be removed.
     async fn check_quorum_after_remove(&self, id: u64) -> Result<(), Error> {
         let voters = self.members.voter_ids();
@@ -193,7 +193,8 @@ impl ClusterService {
         let mut reachable = self.reachable(&voters).await;
         reachable.retain(|id, _| !self.divergence.has_diverged_from(*id));
         let quorum_left = (voters.len() - 1) / 2 + 1;
-        // Not `healthy_count - 1 < quorum_left`, which underflows if a learner counts 0.
+        // Equivalent to `healthy_count - 1 < quorum_left`, which would underflow on a learner that
+        // counts no healthy voters.
         if reachable.contains_key(&id) && self.healthy_count(&reachable) <= quorum_left {
             return Err(Error::Unhealthy);
         }
@@ -207,8 +208,8 @@ impl ClusterService {
         ids.iter().zip(responses).filter_map(|(id, up)| Some((*id, up?))).collect()
     }
 
-    /// How many of the `reachable` members count as healthy: this one, and those that have been up
-    /// for the health interval, if this one has been up as long. etcd requires the same of its
+    /// How many of the `reachable` members count as healthy. This member always counts; another
+    /// counts if both have been up for the health interval. etcd requires the same of its
     /// connections (`HealthInterval`).
     fn healthy_count(&self, reachable: &BTreeMap<u64, Duration>) -> usize {
         let is_healthy =
@@ -251,18 +252,18 @@ impl ClusterService {
         if self.leader_state.role().is_leader
             && let Err(error) = self.member_changes.check_learner_ready(request.id)
         {
-            self.meters.learner_promotions_failed.add(1);
+            self.metrics.learner_promotions_failed.add(1);
             return Err(error);
         }
         let command = CommandRequest::MemberPromote(request);
         let members = self.propose_member_change(by, &who, command).await?;
         if self.leader_state.role().is_leader {
-            self.meters.learner_promotions.add(1);
+            self.metrics.learner_promotions.add(1);
         }
         Ok(pb::MemberPromoteResponse { header: Some(self.headers.at_revision(0)), members })
     }
 
-    /// Cluster.MemberList: linearizable if the request says so. CL-05.
+    /// Cluster.MemberList: linearizable if the request sets that option. CL-05.
     pub(in crate::node) async fn member_list(
         &self,
         by: &Caller,

@@ -40,7 +40,7 @@ const SESSION_TTL: i64 = 60;
 /// A key in the queue, which is deleted on drop unless [`QueueKey::keep`] was called.
 pub(in crate::node) struct QueueKey {
     kv: Arc<KvService>,
-    by: Caller,
+    caller: Caller,
     runtime: Runtime,
     pub(in crate::node) key: Bytes,
     /// The key's create revision, which is its position in the queue.
@@ -50,34 +50,36 @@ pub(in crate::node) struct QueueKey {
     /// Whether the key is the first in the queue.
     pub(in crate::node) is_first: bool,
     pub(in crate::node) header: Option<pb::ResponseHeader>,
-    kept: bool,
+    keep_on_drop: bool,
 }
 
 impl QueueKey {
     /// Keeps the key in the queue after this guard is dropped.
     pub(in crate::node) fn keep(mut self) {
-        self.kept = true;
+        self.keep_on_drop = true;
     }
 }
 
 impl Drop for QueueKey {
     fn drop(&mut self) {
-        // A key that existed before belongs to another call of the same session. The key is deleted
-        // with internal permissions, because the client's token may have expired.
-        if self.kept || self.previous_value.is_some() {
+        // Keep a key that already existed, because it belongs to another call of the same session.
+        // Otherwise delete the key with internal permissions, because the client's token may have
+        // expired.
+        if self.keep_on_drop || self.previous_value.is_some() {
             return;
         }
         let (kv, by, leave) =
-            (self.kv.clone(), self.by.clone(), dequeue_txn(&self.key, self.revision));
+            (self.kv.clone(), self.caller.clone(), dequeue_txn(&self.key, self.revision));
         self.runtime.spawn(async move {
             // If this fails, the key is deleted when its lease expires. There is no retry: the
             // session may have re-entered the queue meanwhile, and hold the lock with the same key.
-            let _ = kv.clean_up_after(&by, leave).await;
+            let _ = kv.propose_cleanup(&by, leave).await;
         });
     }
 }
 
-/// Enters queues and waits in them, as a client of the other services would.
+/// Enqueues sessions and waits until they are first, using the KV, Watch and Lease services as a
+/// client would.
 pub(in crate::node) struct WaitQueue {
     kv: Arc<KvService>,
     watch: Arc<WatchService>,
@@ -119,10 +121,10 @@ impl WaitQueue {
         granted.map(|granted| granted.id).map_err(to_etcd_client_error)
     }
 
-    /// Puts the session's key into the queue `name`, or finds it there.
+    /// Creates the session's key in the queue `name`, or returns the existing one.
     ///
-    /// The proposal runs in its own task, so that it completes even if the caller is cancelled.
-    /// Only its result shows which key has to be deleted again.
+    /// The proposal runs in its own task, so that it completes even if the caller is cancelled. Its
+    /// result is needed to know which key to clean up in that case.
     pub(in crate::node) async fn enqueue(
         self: &Arc<Self>,
         by: &Caller,
@@ -134,7 +136,8 @@ impl WaitQueue {
         let (key, first) = (session_key(name, lease), first_key_request(name));
         let (sender, receiver) = oneshot::channel();
         self.runtime.spawn(async move {
-            // If the caller is gone, sending fails, and the dropped `QueueKey` deletes its key.
+            // If the caller was cancelled, the send fails, and the dropped `QueueKey` deletes its
+            // key.
             let _ = sender.send(this.create_queue_key(&by, key, value, lease, first).await);
         });
         receiver.await.unwrap_or(Err(Error::Stopped))
@@ -152,12 +155,12 @@ impl WaitQueue {
         let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
         let first = request_op(OpRequest::RequestRange(first));
         let request = pb::TxnRequest {
-            compare: vec![created_at(&key, 0)],
+            compare: vec![compare_create_revision(&key, 0)],
             success: vec![request_op(OpRequest::RequestPut(put)), first.clone()],
             failure: vec![request_op(OpRequest::RequestRange(get)), first],
         };
         let response = self.kv.txn(by, request).await?;
-        let mut found = response.responses.into_iter().map(only_kv);
+        let mut found = response.responses.into_iter().map(first_kv);
         let (own, owner) = (found.next().flatten(), found.next().flatten());
         let revision = match &own {
             Some(kv) => kv.create_revision,
@@ -165,19 +168,19 @@ impl WaitQueue {
         };
         Ok(QueueKey {
             kv: self.kv.clone(),
-            by: by.clone(),
+            caller: by.clone(),
             runtime: self.runtime,
             key,
             revision,
             previous_value: own.map(|kv| kv.value),
             is_first: owner.is_none_or(|owner| owner.create_revision == revision),
             header: response.header,
-            kept: false,
+            keep_on_drop: false,
         })
     }
 
     /// Waits until `queue_key` is the first in the queue. Returns the header of a read that found
-    /// the key, or `None` if the key is gone.
+    /// the key, or `None` if the key was deleted.
     pub(in crate::node) async fn wait_until_first(
         &self,
         by: &Caller,
@@ -214,7 +217,8 @@ impl WaitQueue {
         Ok(response.header.filter(|_| is_there))
     }
 
-    /// Returns when one of `keys` was deleted at `revision` or later, or may have been.
+    /// Waits until one of `keys` is deleted at `revision` or later. May also return spuriously, so
+    /// the caller must check again.
     async fn wait_deleted(
         &self,
         by: &Caller,
@@ -228,7 +232,7 @@ impl WaitQueue {
         loop {
             let response = watch.next().await.ok_or(Error::Stopped)?;
             let deleted = |event: &crate::api::mvccpb::Event| event.r#type() == EventType::Delete;
-            // A compaction that overtakes the watch cancels it. The caller then reads the keys
+            // The watch is cancelled if its revision is compacted. The caller then reads the keys
             // again.
             if response.canceled || response.events.iter().any(deleted) {
                 return Ok(());
@@ -277,14 +281,14 @@ pub(in crate::node) fn first_key_request(name: &[u8]) -> pb::RangeRequest {
 pub(in crate::node) fn dequeue_txn(key: &Bytes, revision: i64) -> pb::TxnRequest {
     let delete = pb::DeleteRangeRequest { key: key.clone(), ..Default::default() };
     pb::TxnRequest {
-        compare: vec![created_at(key, revision)],
+        compare: vec![compare_create_revision(key, revision)],
         success: vec![request_op(OpRequest::RequestDeleteRange(delete))],
         failure: Vec::new(),
     }
 }
 
 /// A compare that holds if `key` was created at `revision`; 0 means that it does not exist.
-pub(in crate::node) fn created_at(key: &Bytes, revision: i64) -> pb::Compare {
+pub(in crate::node) fn compare_create_revision(key: &Bytes, revision: i64) -> pb::Compare {
     pb::Compare {
         result: CompareResult::Equal as i32,
         target: CompareTarget::Create as i32,
@@ -298,16 +302,16 @@ pub(in crate::node) fn request_op(request: OpRequest) -> pb::RequestOp {
     pb::RequestOp { request: Some(request) }
 }
 
-fn only_kv(response: pb::ResponseOp) -> Option<KeyValue> {
+fn first_kv(response: pb::ResponseOp) -> Option<KeyValue> {
     match response.response {
         Some(OpResponse::ResponseRange(range)) => range.kvs.into_iter().next(),
         _ => None,
     }
 }
 
-/// Converts an error as etcd does. etcd serves locks and elections through its own client, which
-/// replaces known errors with its own, so callers get only the message. LK-01. `Stopped` is
-/// unchanged, because the caller's connection closes as well.
+/// Converts an error as etcd does. etcd serves locks and elections through an internal client,
+/// which converts known errors to client errors, so callers get only the message and not the status
+/// code. LK-01. `Stopped` is unchanged, because the caller's connection closes as well.
 pub(in crate::node) fn to_etcd_client_error(error: Error) -> Error {
     match error {
         Error::Other(..)
@@ -332,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cc_02_keys_are_named_as_go_names_them() {
+    fn cc_02_session_keys_match_the_go_client_format() {
         for (lease, key) in [
             (0x694d_7c8c_9b6c_6b0a, "q/694d7c8c9b6c6b0a"),
             (10, "q/a"),

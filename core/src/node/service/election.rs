@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::concurrency::{
-    WaitQueue, created_at, dequeue_txn, first_key_request, queue_range, request_op,
+    WaitQueue, compare_create_revision, dequeue_txn, first_key_request, queue_range, request_op,
     to_etcd_client_error, unknown_error, watch_key,
 };
 use super::kv::KvService;
@@ -37,8 +37,8 @@ impl ElectionService {
         Arc::new(ElectionService { kv: kv.clone(), watch: watch.clone(), queue: queue.clone() })
     }
 
-    /// Election.Campaign: waits until the session leads. If the call is dropped earlier, the
-    /// session leaves the queue.
+    /// Election.Campaign: waits until the session is the leader. If the call is cancelled before
+    /// that, the session leaves the queue.
     pub(in crate::node) async fn campaign_in(
         &self,
         by: &Caller,
@@ -60,7 +60,8 @@ impl ElectionService {
         if queue_key.previous_value.as_ref().is_some_and(|former| *former != value)
             && let Err(error) = self.put_leader_value(by, &leader, value).await
         {
-            // The session must not lead with its former value.
+            // The update failed, so leave the queue: the session must not become the leader with
+            // its previous value.
             let _ = self.kv.txn(by, dequeue_txn(&leader.key, leader.rev)).await;
             return Err(error);
         }
@@ -80,7 +81,7 @@ impl ElectionService {
         by: &Caller,
         request: pb::ProclaimRequest,
     ) -> Result<pb::ProclaimResponse, Error> {
-        let mut leader = request.leader.ok_or_else(missing_leader)?;
+        let mut leader = request.leader.ok_or_else(missing_leader_key_error)?;
         let put_leader_value = async {
             leader.lease = self.queue.session_lease(by, leader.lease).await?;
             self.put_leader_value(by, &leader, request.value).await
@@ -98,7 +99,7 @@ impl ElectionService {
         let key = leader.key.clone();
         let put = PutRequest { key, value, lease: leader.lease, ..Default::default() };
         let request = TxnRequest {
-            compare: vec![created_at(&leader.key, leader.rev)],
+            compare: vec![compare_create_revision(&leader.key, leader.rev)],
             success: vec![request_op(OpRequest::RequestPut(put))],
             failure: Vec::new(),
         };
@@ -126,15 +127,15 @@ impl ElectionService {
     /// Election.Observe: streams every leader and every proclaimed value from now on.
     pub(in crate::node) fn observe(
         self: &Arc<Self>,
-        by: Caller,
+        caller: Caller,
         request: pb::LeaderRequest,
     ) -> NodeObserver {
         let (service, pending) = (self.clone(), VecDeque::new());
-        NodeObserver { service, by, name: request.name, leader: None, pending }
+        NodeObserver { service, caller, name: request.name, leader_watch: None, pending }
     }
 
-    /// Waits for the first key in an empty queue.
-    async fn first_put(
+    /// Waits until a key is put into the empty queue `name`.
+    async fn wait_for_first_key(
         &self,
         by: &Caller,
         name: &[u8],
@@ -158,13 +159,14 @@ impl ElectionService {
         }
     }
 
-    /// Election.Resign: leaves the queue. It is no error if the session did not lead.
+    /// Election.Resign: removes the session's key from the queue. Succeeds even if the session was
+    /// not the leader.
     pub(in crate::node) async fn resign(
         &self,
         by: &Caller,
         request: pb::ResignRequest,
     ) -> Result<pb::ResignResponse, Error> {
-        let leader = request.leader.ok_or_else(missing_leader)?;
+        let leader = request.leader.ok_or_else(missing_leader_key_error)?;
         let left = self
             .kv
             .txn(by, dequeue_txn(&leader.key, leader.rev))
@@ -174,17 +176,17 @@ impl ElectionService {
     }
 }
 
-fn missing_leader() -> Error {
+fn missing_leader_key_error() -> Error {
     unknown_error("\"leader\" field must be provided")
 }
 
-/// A stream of an election's leaders. It reads ahead only when the next one is requested.
+/// A stream of an election's leaders. It is lazy: it reads only when the next one is requested.
 pub struct NodeObserver {
     service: Arc<ElectionService>,
-    by: Caller,
+    caller: Caller,
     name: Bytes,
     /// A watch of the leader's key.
-    leader: Option<NodeWatch>,
+    leader_watch: Option<NodeWatch>,
     pending: VecDeque<pb::LeaderResponse>,
 }
 
@@ -195,7 +197,7 @@ impl NodeObserver {
             if let Some(pending) = self.pending.pop_front() {
                 return Ok(pending);
             }
-            let Some(watch) = &mut self.leader else {
+            let Some(watch) = &mut self.leader_watch else {
                 let leader = self.next_leader().await.map_err(to_etcd_client_error)?;
                 return Ok(leader);
             };
@@ -206,19 +208,19 @@ impl NodeObserver {
 
     /// Waits for a leader, then starts to watch its key.
     async fn next_leader(&mut self) -> Result<pb::LeaderResponse, Error> {
-        let found = self.service.kv.range(&self.by, first_key_request(&self.name)).await?;
+        let found = self.service.kv.range(&self.caller, first_key_request(&self.name)).await?;
         let revision = found.header.map_or(0, |header| header.revision);
         let pending = match found.kvs.into_iter().next() {
             Some(kv) => pb::LeaderResponse { header: found.header, kv: Some(kv) },
-            None => self.service.first_put(&self.by, &self.name, revision + 1).await?,
+            None => self.service.wait_for_first_key(&self.caller, &self.name, revision + 1).await?,
         };
         let (key, seen) = match (&pending.kv, &pending.header) {
             (Some(kv), Some(header)) => (kv.key.clone(), header.revision),
             _ => return Err(Error::Stopped),
         };
-        let mut watch = self.service.watch.watch(self.by.clone()).await;
+        let mut watch = self.service.watch.watch(self.caller.clone()).await;
         watch_key(&mut watch, key, Bytes::new(), seen + 1);
-        self.leader = Some(watch);
+        self.leader_watch = Some(watch);
         Ok(pending)
     }
 
@@ -226,11 +228,11 @@ impl NodeObserver {
     /// cancels the watch, the next call looks up the leader again.
     fn handle_watch_response(&mut self, response: WatchResponse) {
         if response.canceled {
-            self.leader = None;
+            self.leader_watch = None;
         }
         for event in response.events {
             if event.r#type() == EventType::Delete {
-                self.leader = None;
+                self.leader_watch = None;
                 return;
             }
             self.pending.push_back(pb::LeaderResponse { header: response.header, kv: event.kv });

@@ -6,8 +6,8 @@
 //! renewals.
 //!
 //! If a renewal has waited a second for apply, a stream with one lease fails, as in etcd. On a
-//! stream with several leases, the renewal is requeued instead. The other leases must not depend on
-//! a new stream, which with authentication needs a login, and so waits for apply too.
+//! stream with several leases, the renewal is requeued instead. Failing that stream would endanger
+//! the other leases: with authentication, a new stream needs a login, which also waits for apply.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -32,7 +32,7 @@ type RenewalResult = Result<LeaseKeepAliveResponse, Error>;
 
 pub struct NodeKeepAlive<'a> {
     service: &'a LeaseService,
-    by: &'a Caller,
+    caller: &'a Caller,
     running: FuturesUnordered<BoxFuture<'a, CompletedRenewal>>,
     /// One slot per pending request, in request order.
     slots: VecDeque<ResponseSlot>,
@@ -42,7 +42,7 @@ pub struct NodeKeepAlive<'a> {
     completed: u64,
     is_input_closed: bool,
     /// This stream's contribution to [`RenewalCounts::renewals`].
-    counted: usize,
+    counted_renewals: usize,
 }
 
 /// Counts the renewals in flight across all keep-alive streams of a member.
@@ -61,11 +61,11 @@ struct ResponseSlot {
 
 struct CompletedRenewal {
     /// The sequence number of the request within its stream.
-    number: u64,
+    sequence: u64,
     result: RenewalResult,
 }
 
-/// What [`NodeKeepAlive::next`] has done.
+/// The outcome of one call to [`NodeKeepAlive::next`].
 #[derive(Debug, PartialEq)]
 pub enum KeepAliveStep {
     /// A request, or the end of the request stream, was consumed.
@@ -78,17 +78,17 @@ pub enum KeepAliveStep {
 
 impl LeaseService {
     /// Opens a keep-alive stream.
-    pub(in crate::node) fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
+    pub(in crate::node) fn keep_alive<'a>(&'a self, caller: &'a Caller) -> NodeKeepAlive<'a> {
         NodeKeepAlive {
             service: self,
-            by,
+            caller,
             running: FuturesUnordered::new(),
             slots: VecDeque::new(),
             first_lease: None,
             has_several_leases: false,
             completed: 0,
             is_input_closed: false,
-            counted: 0,
+            counted_renewals: 0,
         }
     }
 }
@@ -119,10 +119,10 @@ impl NodeKeepAlive<'_> {
 
     fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<Result<KeepAliveStep, Error>> {
         loop {
-            while let Poll::Ready(Some(CompletedRenewal { number, result })) =
+            while let Poll::Ready(Some(CompletedRenewal { sequence, result })) =
                 self.running.poll_next_unpin(cx)
             {
-                self.slots[(number - self.completed) as usize].result = Some(result);
+                self.slots[(sequence - self.completed) as usize].result = Some(result);
             }
             assert!(self.running.len() <= self.slots.len(), "each renewal has a slot");
             self.update_counts(self.running.len());
@@ -135,8 +135,8 @@ impl NodeKeepAlive<'_> {
             if !self.has_several_leases || result != Err(Error::TimeoutWaitAppliedIndex) {
                 return Poll::Ready(result.map(KeepAliveStep::Respond));
             }
-            // A later request for the same lease replaces the retry, so that retries do not pile
-            // up.
+            // Requeue the renewal unless a later request for the same lease is pending, so that
+            // retries do not pile up.
             if self.slots.iter().all(|later| later.lease != lease) {
                 self.accept_request(Some(Ok(LeaseKeepAliveRequest { id: lease })));
             }
@@ -151,7 +151,7 @@ impl NodeKeepAlive<'_> {
     /// member's limit equally, and each may always have one.
     fn has_capacity(&self) -> bool {
         let RenewalCounts { streams, renewals } = &self.service.renewal_counts;
-        let limit = self.service.config.limits.overlapping_renewals;
+        let limit = self.service.config.limits.max_in_flight_renewals;
         let share = (limit / streams.load(Relaxed).max(1)).max(1);
         let may_overlap = self.running.len() < share && renewals.load(Relaxed) < limit;
         !self.is_input_closed
@@ -162,8 +162,8 @@ impl NodeKeepAlive<'_> {
     fn accept_request(&mut self, request: Option<Result<LeaseKeepAliveRequest, Error>>) {
         match request {
             Some(Ok(request)) => {
-                let (service, by) = (self.service, self.by);
-                let number = self.completed + self.slots.len() as u64;
+                let (service, by) = (self.service, self.caller);
+                let sequence = self.completed + self.slots.len() as u64;
                 self.slots.push_back(ResponseSlot { lease: request.id, result: None });
                 self.has_several_leases |=
                     *self.first_lease.get_or_insert(request.id) != request.id;
@@ -173,7 +173,7 @@ impl NodeKeepAlive<'_> {
                     OnApplyTimeout::Retry
                 };
                 self.running.push(Box::pin(async move {
-                    CompletedRenewal { number, result: service.renew(by, request, behind).await }
+                    CompletedRenewal { sequence, result: service.renew(by, request, behind).await }
                 }));
             }
             Some(Err(error)) => {
@@ -186,7 +186,7 @@ impl NodeKeepAlive<'_> {
 
     fn update_counts(&mut self, running: usize) {
         let RenewalCounts { streams, renewals } = &self.service.renewal_counts;
-        let former = std::mem::replace(&mut self.counted, running);
+        let former = std::mem::replace(&mut self.counted_renewals, running);
         if former != running {
             // If the count fell, the wrapping addition subtracts.
             renewals.fetch_add(running.wrapping_sub(former), Relaxed);

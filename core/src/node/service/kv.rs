@@ -46,7 +46,7 @@ pub struct KvService {
     pub(super) response_budget: Arc<ResponseBudget>,
     pub(super) failure_policy: Arc<StorageFailurePolicy>,
     pub(super) trace: Trace,
-    pub(super) meters: Arc<NodeMetrics>,
+    pub(super) metrics: Arc<NodeMetrics>,
 }
 
 impl KvService {
@@ -75,7 +75,7 @@ impl KvService {
             response_budget: handles.response_budget.clone(),
             failure_policy: handles.failure_policy.clone(),
             trace: handles.trace.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
         })
     }
 
@@ -90,7 +90,7 @@ impl KvService {
         let who = self.authenticator.identify(by).await?;
         match self.proposer.propose_for(by, &who, CommandRequest::Put(request)).await? {
             Reply::Put(mut response) => {
-                response.header = Some(self.headers.at_revision(revision_of(&response.header)));
+                response.header = Some(self.headers.at_revision(header_revision(&response.header)));
                 Ok(response)
             }
             other => Err(unexpected_reply(other)),
@@ -119,7 +119,7 @@ impl KvService {
         let reservation = self.admission.admit(&who, &request).await?;
         match self.proposer.propose_for(by, &who, request).await? {
             Reply::DeleteRange(mut response) => {
-                response.header = Some(self.headers.at_revision(revision_of(&response.header)));
+                response.header = Some(self.headers.at_revision(header_revision(&response.header)));
                 Ok((response, reservation))
             }
             other => Err(unexpected_reply(other)),
@@ -138,9 +138,9 @@ impl KvService {
         }
     }
 
-    /// Executes a transaction in which the host has wrapped writes with compares. If it has a
-    /// single put, only that key and value count towards the size limit, so that any value that a
-    /// put has stored can be written again.
+    /// Executes a transaction in which the host has guarded writes with compares. If it has a
+    /// single put, only that key and value count towards the size limit, so that the compares do
+    /// not make a value too large that a plain put accepts.
     pub async fn guarded_write(
         &self,
         by: &Caller,
@@ -162,7 +162,7 @@ impl KvService {
         max_bytes: usize,
     ) -> Result<(pb::TxnResponse, Option<Reservation>), Error> {
         validate::check_txn(&request, self.config.max_txn_ops)?;
-        // A transaction without puts may free space, so it passes without this check (MNT-02).
+        // A transaction without puts may free space, so it is exempt from the quota check (MNT-02).
         let cost = txn_cost(&request);
         if cost > 0 {
             self.quota_guard.check_quota(cost).await?;
@@ -171,16 +171,16 @@ impl KvService {
         let reservation = self.admission.admit(&who, &request).await?;
         match self.proposer.propose_with_limit(max_bytes, by, &who, request).await? {
             Reply::Txn(mut response) => {
-                response.header = Some(self.headers.at_revision(revision_of(&response.header)));
+                response.header = Some(self.headers.at_revision(header_revision(&response.header)));
                 Ok((response, reservation))
             }
             other => Err(unexpected_reply(other)),
         }
     }
 
-    /// Proposes a cleanup transaction for a call of `by`, with internal permissions. `request` must
-    /// read nothing.
-    pub(super) async fn clean_up_after(&self, by: &Caller, request: pb::TxnRequest) -> Outcome {
+    /// Proposes a cleanup transaction on behalf of the caller `by`, with internal permissions.
+    /// `request` must contain no reads.
+    pub(super) async fn propose_cleanup(&self, by: &Caller, request: pb::TxnRequest) -> Outcome {
         self.proposer.propose_for(by, &Identity::Internal, CommandRequest::Txn(request)).await
     }
 
@@ -200,12 +200,12 @@ impl KvService {
         if physical {
             self.compactor.finish_compaction().await?;
         }
-        response.header = Some(self.headers.at_revision(revision_of(&response.header)));
+        response.header = Some(self.headers.at_revision(header_revision(&response.header)));
         Ok(response)
     }
 }
 
 /// The revision in a response's header.
-fn revision_of(header: &Option<pb::ResponseHeader>) -> i64 {
+fn header_revision(header: &Option<pb::ResponseHeader>) -> i64 {
     header.as_ref().map_or(0, |header| header.revision)
 }

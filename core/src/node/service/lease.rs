@@ -44,7 +44,7 @@ use crate::trace::{Event, Trace};
 
 /// How long a renewal waits for the entry that may have granted its lease (etcd: `applyTimeout`).
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
-const NO_LEASE: LeaseTimeToLiveReply =
+const LEASE_NOT_FOUND_REPLY: LeaseTimeToLiveReply =
     LeaseTimeToLiveReply { ttl: -1, granted_ttl: 0, keys: Vec::new() };
 
 /// What a follower does if the leader reports that a renewal has timed out after [`APPLY_TIMEOUT`].
@@ -63,7 +63,7 @@ pub(in crate::node) struct LeaseService {
     leader: Arc<LeaderTracker>,
     peers: Arc<PeerClient>,
     read_index: Arc<ReadIndexBatcher>,
-    primary: Arc<PrimaryLessor>,
+    primary_lessor: Arc<PrimaryLessor>,
     proposer: Arc<Proposer>,
     authenticator: Arc<Authenticator>,
     quota_guard: Arc<QuotaGuard>,
@@ -77,7 +77,7 @@ pub(in crate::node) struct LeaseService {
     shared: Arc<StateMachineContext>,
     leader_state: Arc<LeaderState>,
     trace: Trace,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
     /// The number of TTL requests in flight to the leader.
     forwarded_ttl_requests: AtomicU64,
     pub(super) renewal_counts: RenewalCounts,
@@ -94,7 +94,7 @@ impl LeaseService {
             leader: path.leader.clone(),
             peers: path.peers.clone(),
             read_index: path.read_index.clone(),
-            primary: path.primary.clone(),
+            primary_lessor: path.primary_lessor.clone(),
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
             quota_guard: quota_guard.clone(),
@@ -108,7 +108,7 @@ impl LeaseService {
             shared: handles.shared.clone(),
             leader_state: handles.leader_state.clone(),
             trace: handles.trace.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
             forwarded_ttl_requests: AtomicU64::new(0),
             renewal_counts: RenewalCounts::default(),
         })
@@ -131,7 +131,7 @@ impl LeaseService {
         // The log carries the final TTL, so that members with other election timeouts agree on it.
         request.ttl = request.ttl.max(self.min_lease_ttl());
         let who = self.authenticator.identify(by).await?;
-        self.primary.admit_grant(true).await?;
+        self.primary_lessor.admit_grant(true).await?;
         match self.proposer.propose_for(by, &who, CommandRequest::LeaseGrant(request)).await? {
             Reply::LeaseGrant(mut response) => {
                 response.header =
@@ -159,7 +159,8 @@ impl LeaseService {
         }
     }
 
-    /// One request of Lease.LeaseKeepAlive: TTL 0 says that the lease is gone. LEASE-05.
+    /// Handles one Lease.LeaseKeepAlive request. A TTL of 0 means that the lease has expired or
+    /// does not exist. LEASE-05.
     pub(in crate::node) async fn lease_keep_alive(
         &self,
         by: &Caller,
@@ -232,8 +233,8 @@ impl LeaseService {
         let message = PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
         match self.peers.call_leader(who, leader, message).await {
             Ok(PeerReply::LeaseKeepAlive(reply)) => Ok(reply),
-            // The request arrived after this member had become the leader; see
-            // `record_leader_renewal`.
+            // This member became the leader before the request arrived, so the receiver took it for
+            // a broadcast; see `record_leader_renewal`.
             Ok(PeerReply::LeaseTimeToLive(_)) => Err(Error::NotLeader),
             Ok(PeerReply::Error(status)) => Err(decode_leader_error(status)),
             Ok(_) => {
@@ -244,10 +245,10 @@ impl LeaseService {
         }
     }
 
-    /// Renews on the leader, after a quorum has confirmed that it still leads (LEASE-10). A known
-    /// lease is renewed at once; for an unknown one, all committed entries must be applied first
-    /// (LEASE-09). A new leader first applies the entries of earlier ones, because they may revoke
-    /// the lease.
+    /// Renews a lease on the leader, after a quorum has confirmed its leadership (LEASE-10). A
+    /// known lease is renewed at once; for an unknown one, all committed entries must be applied
+    /// first (LEASE-09). A new leader first applies the entries of earlier terms, because they may
+    /// revoke the lease.
     pub(in crate::node) async fn handle_lease_keep_alive(
         &self,
         who: &Identity,
@@ -259,7 +260,7 @@ impl LeaseService {
                 return Err(Error::NotLeader);
             }
             let hold = |limit| {
-                if self.authenticator.permit(who).check_lease_change(id).is_ok() {
+                if self.authenticator.authorizer(who).check_lease_change(id).is_ok() {
                     self.state.lessor.extend_for_renewal(id, self.clock.now(), limit);
                 }
             };
@@ -270,13 +271,14 @@ impl LeaseService {
             {
                 let applied = self.shared.applied.wait(committed);
                 if self.runtime.timeout(APPLY_TIMEOUT, applied).await.is_err() {
-                    // Extends the lease, because the retry may arrive only after its deadline.
+                    // Extend the lease, because the client's retry may arrive only after the
+                    // lease's deadline.
                     hold(Duration::MAX);
                     return Err(Error::TimeoutWaitAppliedIndex);
                 }
             }
-            self.primary.start_lease_clock(term);
-            self.authenticator.permit(who).check_lease_change(id)?;
+            self.primary_lessor.start_lease_clock(term);
+            self.authenticator.authorizer(who).check_lease_change(id)?;
             match self.state.lessor.renew(id, self.clock.now()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
                     if clear_checkpoint && self.state.lessor.records_renewals() {
@@ -284,7 +286,7 @@ impl LeaseService {
                     } else if clear_checkpoint {
                         self.clear_checkpoint(term, id).await?;
                     }
-                    self.meters.leases_renewed.add(1);
+                    self.metrics.leases_renewed.add(1);
                     self.trace.emit(|| Event::LeaseKeptAlive { id, ttl });
                     return Ok(LeaseKeepAliveReply { ttl });
                 }
@@ -296,8 +298,9 @@ impl LeaseService {
         }
     }
 
-    /// Fails if a backlog delays the revocation of the expired lease `id`. The wait is bounded,
-    /// because a forwarded renewal occupies a slot of the follower's connection.
+    /// Waits until the expired lease `id` is revoked, and fails if an apply backlog delays that.
+    /// The wait is bounded, because a forwarded renewal occupies a slot of the follower's
+    /// connection.
     async fn await_revocation(&self, id: i64) -> Result<(), Error> {
         let (begun, mut settled) = (self.clock.now(), pin!(self.state.lessor.wait_revoked(id)));
         while self.clock.since(begun) < self.config.request_timeout() {
@@ -316,16 +319,17 @@ impl LeaseService {
     /// leader applies the entry before it starts its lease clock.
     async fn clear_checkpoint(&self, term: u64, id: i64) -> Result<(), Error> {
         self.proposer
-            .commit_as_leader(term, cleared_checkpoint(id))
+            .commit_as_leader(term, clear_checkpoint_request(id))
             .await
             .map_err(retry_on_leader_failure)?;
         self.state.lessor.record_checkpoint_cleared(id);
         Ok(())
     }
 
-    /// Makes all members record a renewal or, if one does not, clears the checkpoint that marks the
-    /// lease as recorded (`lease::renewals`). Either must happen in the term of the renewal,
-    /// because the next leader relies on the state that it finds when it takes over.
+    /// Broadcasts a renewal so that all members record it. If any does not, clears the lease's
+    /// checkpoint, which indicates that its renewals are recorded (`lease::renewals`). Either must
+    /// happen in the term of the renewal, because the next leader relies on that state when it
+    /// takes over.
     async fn broadcast_renewal(&self, id: i64) -> Result<(), Error> {
         let term = self.leader_state.term();
         if self.state.lessor.is_marked(id) {
@@ -343,7 +347,7 @@ impl LeaseService {
             }
         }
         self.proposer
-            .propose_as_leader(term, cleared_checkpoint(id))
+            .propose_as_leader(term, clear_checkpoint_request(id))
             .await
             .map(drop)
             .map_err(retry_on_leader_failure)
@@ -413,7 +417,8 @@ impl LeaseService {
     ) -> Result<LeaseTimeToLiveReply, Error> {
         let in_flight = &self.forwarded_ttl_requests;
         if in_flight.load(Ordering::Relaxed) >= limits::FORWARDED_TTL_REQUESTS {
-            // The caller retries. The rest of the connection's capacity is reserved for renewals.
+            // Too many TTL requests are in flight, so make the caller retry. The rest of the
+            // connection's capacity is reserved for renewals.
             return Err(Error::NotLeader);
         }
         let _in_flight = PendingGuard::new(in_flight);
@@ -440,13 +445,13 @@ impl LeaseService {
         if !self.leader_state.role().is_leader {
             return Err(Error::NotLeader);
         }
-        self.primary.start_lease_clock(term);
+        self.primary_lessor.start_lease_clock(term);
         // As in etcd, a lease never shows its full TTL: a new lease's clock starts now, and is read
         // a nanosecond later.
         let now = self.clock.now();
         self.state.lessor.tick(now);
         let lease = self.state.lessor.time_to_live(request.id, now + Duration::from_nanos(1));
-        let reply = lease.map_or(NO_LEASE, |lease| LeaseTimeToLiveReply {
+        let reply = lease.map_or(LEASE_NOT_FOUND_REPLY, |lease| LeaseTimeToLiveReply {
             ttl: lease.remaining,
             granted_ttl: lease.granted,
             keys: Vec::new(),
@@ -478,13 +483,13 @@ impl LeaseService {
             from = next;
             yield_now().await;
         }
-        let exists = reply != NO_LEASE && lessor.exists(id);
-        // The check covers exactly the keys that are returned. AUTH-07.
-        self.authenticator.permit(who).check_read_keys(if exists { &keys } else { &[] })?;
-        Ok(if exists { LeaseTimeToLiveReply { keys, ..reply } } else { NO_LEASE })
+        let exists = reply != LEASE_NOT_FOUND_REPLY && lessor.exists(id);
+        // Check read permission for exactly the keys that are returned. AUTH-07.
+        self.authenticator.authorizer(who).check_read_keys(if exists { &keys } else { &[] })?;
+        Ok(if exists { LeaseTimeToLiveReply { keys, ..reply } } else { LEASE_NOT_FOUND_REPLY })
     }
 
-    /// Lease.LeaseLeases: this member's list. LEASE-07.
+    /// Lease.LeaseLeases: lists the leases in this member's state. LEASE-07.
     pub(in crate::node) async fn lease_leases(
         &self,
         by: &Caller,
@@ -499,7 +504,7 @@ impl LeaseService {
             let mut entries = Vec::new();
             from = self.state.lessor.list(first, &mut entries);
             for entry in entries {
-                self.authenticator.permit(&who).check_read_lease_keys(entry.id)?;
+                self.authenticator.authorizer(&who).check_read_lease_keys(entry.id)?;
                 sorted.push(Reverse(entry));
             }
             if from.is_some() {
@@ -519,14 +524,15 @@ impl LeaseService {
         })
     }
 
-    /// 1.5 election timeouts in whole seconds, rounded up: a lease must outlive an election.
+    /// The minimum lease TTL: 1.5 election timeouts, rounded up to whole seconds, so that a lease
+    /// outlives an election.
     fn min_lease_ttl(&self) -> i64 {
         let millis = self.config.election_timeout.as_millis() * 3 / 2;
         i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
     }
 }
 
-fn cleared_checkpoint(id: i64) -> CommandRequest {
+fn clear_checkpoint_request(id: i64) -> CommandRequest {
     let checkpoints = vec![pb::LeaseCheckpoint { id, remaining_ttl: 0 }];
     CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints })
 }

@@ -22,7 +22,7 @@ impl LockService {
         Arc::new(LockService { kv: kv.clone(), queue: queue.clone() })
     }
 
-    /// Lock.Lock: waits until the session owns the lock. If the call is dropped earlier, the
+    /// Lock.Lock: waits until the session owns the lock. If the call is cancelled before that, the
     /// session leaves the queue.
     pub(in crate::node) async fn lock(
         &self,

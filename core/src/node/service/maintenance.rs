@@ -49,7 +49,7 @@ pub(in crate::node) struct MaintenanceService {
     proposer: Arc<Proposer>,
     authenticator: Arc<Authenticator>,
     reporter: Arc<Reporter>,
-    versions: Arc<VersionMonitor>,
+    version_monitor: Arc<VersionMonitor>,
     corruption_checker: Arc<CorruptionChecker>,
     worker: Arc<dyn Worker>,
     config: Arc<NodeConfig>,
@@ -61,7 +61,7 @@ pub(in crate::node) struct MaintenanceService {
     leader_transfer: Arc<LeaderTransfer>,
     failure_policy: Arc<StorageFailurePolicy>,
     divergence: Arc<DivergenceDetector>,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
     defragmenter: Defragmenter,
 }
 
@@ -80,7 +80,7 @@ impl MaintenanceService {
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
             reporter: reporter.clone(),
-            versions: versions.clone(),
+            version_monitor: versions.clone(),
             corruption_checker: corruption_checker.clone(),
             worker: handles.shared.worker.clone(),
             config: handles.config.clone(),
@@ -92,7 +92,7 @@ impl MaintenanceService {
             leader_transfer: handles.leader_transfer.clone(),
             failure_policy: handles.failure_policy.clone(),
             divergence: handles.divergence.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
             defragmenter: handles.space.defragmenter.clone(),
         })
     }
@@ -138,7 +138,8 @@ impl MaintenanceService {
         }
         errors.extend(self.divergence.rejection().map(|rejection| rejection.message().to_owned()));
         errors.extend(info.alarms.iter().map(|alarm| {
-            // Formatted as Go prints the message, which leaves out fields with default values.
+            // Format the alarm as Go prints a protobuf message, omitting fields with default
+            // values.
             let member = match alarm.member_id {
                 0 => String::new(),
                 id => format!("memberID:{id} "),
@@ -189,7 +190,7 @@ impl MaintenanceService {
             in_steps(&self.worker, move || steps.step()).await
         };
         let hash = hash.await;
-        self.meters.hash.observe_duration(self.clock.since(start));
+        self.metrics.hash.observe_duration(self.clock.since(start));
         let hash = self.failure_policy.or_stop(hash)?;
         Ok(pb::HashResponse {
             header: Some(self.headers.at_revision(self.state.store.current_revision())),
@@ -209,7 +210,7 @@ impl MaintenanceService {
             Some(hash) => Ok(hash),
             None => self.corruption_checker.local_hash(request.revision).await,
         };
-        self.meters.hash_kv.observe_duration(self.clock.since(start));
+        self.metrics.hash_kv.observe_duration(self.clock.since(start));
         hash.map(|hash| self.corruption_checker.hash_kv_response(hash))
     }
 
@@ -228,7 +229,7 @@ impl MaintenanceService {
         }
         if request.target_id != self.identity.member_id {
             self.leader_transfer
-                .to_one_of(&[request.target_id], self.config.request_timeout())
+                .transfer_to_one_of(&[request.target_id], self.config.request_timeout())
                 .await?;
         }
         Ok(pb::MoveLeaderResponse { header: None })
@@ -254,10 +255,10 @@ impl MaintenanceService {
 
         Ok(MaintenanceSnapshot {
             blobs,
-            total: 0,
-            meters: self.meters.clone(),
+            total_bytes: 0,
+            metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            started: Some(self.clock.now()),
+            started_at: Some(self.clock.now()),
         })
     }
 
@@ -275,7 +276,7 @@ impl MaintenanceService {
             }
             Ok(DowngradeAction::Enable) => {
                 let target = self.check_downgrade(&request.version).await?;
-                self.versions.set_downgrade(&who, true, target.to_semver()).await?;
+                self.version_monitor.set_downgrade(&who, true, target.to_semver()).await?;
             }
             Ok(DowngradeAction::Cancel) => self.cancel_downgrade(&who).await?,
             Err(_) => return Err(unknown_method()),
@@ -308,7 +309,7 @@ impl MaintenanceService {
             crate::log!(warn, error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
             return Ok(());
         }
-        self.versions.set_downgrade(who, false, String::new()).await
+        self.version_monitor.set_downgrade(who, false, String::new()).await
     }
 }
 
@@ -322,11 +323,11 @@ fn unknown_method() -> Error {
 pub struct MaintenanceSnapshot {
     blobs: mpsc::Receiver<Result<pb::SnapshotResponse, Error>>,
     /// The size of the file in bytes; 0 until the first message is ready.
-    total: u64,
-    meters: Arc<NodeMetrics>,
+    total_bytes: u64,
+    metrics: Arc<NodeMetrics>,
     clock: Clock,
     /// When the snapshot started. `None` after a failure, and once the duration is recorded.
-    started: Option<Duration>,
+    started_at: Option<Duration>,
 }
 
 impl MaintenanceSnapshot {
@@ -334,26 +335,26 @@ impl MaintenanceSnapshot {
     pub async fn next(&mut self) -> Option<Result<pb::SnapshotResponse, Error>> {
         let blob = self.blobs.next().await;
         match &blob {
-            Some(Ok(first)) if self.total == 0 => {
-                self.total = first.remaining_bytes + first.blob.len() as u64;
-                let (total_bytes, size) = (self.total, humanize_bytes(self.total));
+            Some(Ok(first)) if self.total_bytes == 0 => {
+                self.total_bytes = first.remaining_bytes + first.blob.len() as u64;
+                let (total_bytes, size) = (self.total_bytes, humanize_bytes(self.total_bytes));
                 crate::log!(info, total_bytes, size, "sending database snapshot to client");
             }
             Some(Ok(_)) => {}
-            Some(Err(_)) => self.started = None,
+            Some(Err(_)) => self.started_at = None,
             None => self.record_completion(),
         }
         blob
     }
 
     fn record_completion(&mut self) {
-        let Some(started) = self.started.take() else { return };
+        let Some(started) = self.started_at.take() else { return };
         let took = self.clock.since(started);
-        self.meters.backend_snapshot.observe_duration(took);
+        self.metrics.backend_snapshot.observe_duration(took);
         crate::log!(
             info,
-            total_bytes = self.total,
-            size = humanize_bytes(self.total),
+            total_bytes = self.total_bytes,
+            size = humanize_bytes(self.total_bytes),
             took = humanize_duration(took),
             "successfully sent database snapshot to client"
         );
@@ -372,7 +373,8 @@ async fn send_export(
 ) {
     let view = export.view().clone();
     loop {
-        // The client may go away before the first blob, while the sizes are still being measured.
+        // The client may disconnect before the first blob, while the export is still computing its
+        // size.
         if sender.is_closed() {
             return;
         }
@@ -391,7 +393,7 @@ async fn send_export(
                     false if fatal.corruption().is_some() => failure_policy.report(fatal),
                     false => Error::Other(Code::Internal, fatal.to_string()),
                 };
-                // If this fails, the client is gone.
+                // The send fails only if the client has disconnected.
                 let _ = sender.send(Err(error)).await;
                 return;
             }

@@ -105,11 +105,11 @@ impl PeerService {
                 Some(rejection) => Response::Error(rejection),
                 None => self.dispatch(from, &Identity::from_requester(requester), message).await,
             },
-            None => error(Code::InvalidArgument, "an empty request"),
+            None => error_response(Code::InvalidArgument, "an empty request"),
         };
         let mut summary = summary.filter(|_| from != 0).map(|_| self.divergence.summary_for(from));
-        // A corrupt member's log may record an earlier commit than the lineage summary that it
-        // sent, so it gets the full summary.
+        // A member under repair gets the full lineage summary, because its log may record an
+        // earlier commit than the summary that it sent.
         if let (Some(summary), Response::FetchState(_)) = (&mut summary, &response) {
             let whole = self.lineage.state().summary_for(0);
             summary.applied = whole.applied;
@@ -156,21 +156,21 @@ impl PeerService {
             | Request::LeaseKeepAlive(_)
             | Request::LeaseTimeToLive(_) => is_in_doubt.then(|| to_wire_status(&Error::NotLeader)),
             Request::FetchState(_) if !is_rejected => {
-                is_in_doubt.then(|| to_wire_status(&divergence::rejection()))
+                is_in_doubt.then(|| to_wire_status(&divergence::divergence_error()))
             }
             _ => verdict.rejection().filter(|_| is_rejected).map(|rejection| rejection.to_wire()),
         }
     }
 
-    /// Whether a removed member sends entries as a leader that is still among Raft's voters: it may
-    /// have to replicate its own removal.
+    /// Whether `request` is an AppendEntries from a removed member that is still a Raft voter. A
+    /// removed leader may have to replicate its own removal.
     fn may_still_lead(&self, from: u64, request: &Option<Request>) -> bool {
         matches!(request, Some(Request::AppendEntries(_)))
             && self.consensus.status().voters.contains(&from)
     }
 
-    /// Dispatches `request` to its handler. The futures of rare requests are boxed, because every
-    /// request pays for the size of the largest one.
+    /// Dispatches `request` to its handler. The futures of rare requests are boxed, because
+    /// otherwise every request's future would be as large as the largest one.
     async fn dispatch(&self, from: u64, who: &Identity, request: Request) -> Response {
         let raft = |error: PeerError| Response::Error(error.to_wire());
         match request {
@@ -179,7 +179,8 @@ impl PeerService {
                 .handle_append_entries(from, message)
                 .await
                 .map_or_else(raft, Response::AppendEntries),
-            // A member that stops because it has lost entries must not elect a leader without them.
+            // A member that is stopping because it has lost entries must not vote, or it could
+            // elect a leader that lacks those entries.
             Request::Vote(_) if self.stop.reason().is_some() => raft(PeerError::Stopping),
             Request::Vote(message) => {
                 self.consensus.vote(message).await.map_or_else(raft, Response::Vote)
@@ -208,18 +209,18 @@ impl PeerService {
             Request::ReadIndex(message) => {
                 let index = self.read_index.handle_read_index(from, message).await;
                 self.consensus.expedite_notices(from);
-                reply(index, |index| Response::ReadIndex(pb::ReadIndexResponse { index }))
+                into_response(index, |index| Response::ReadIndex(pb::ReadIndexResponse { index }))
             }
             Request::LeaseKeepAlive(message)
                 if self.lease.record_leader_renewal(from, message.id) =>
             {
                 Response::LeaseTimeToLive(pb::LeaseTimeToLiveReply::default())
             }
-            Request::LeaseKeepAlive(message) => reply(
+            Request::LeaseKeepAlive(message) => into_response(
                 Box::pin(self.lease.handle_lease_keep_alive(who, message.id)).await,
                 Response::LeaseKeepAlive,
             ),
-            Request::LeaseTimeToLive(message) => reply(
+            Request::LeaseTimeToLive(message) => into_response(
                 Box::pin(self.lease.handle_lease_time_to_live(who, &message)).await,
                 Response::LeaseTimeToLive,
             ),
@@ -231,24 +232,29 @@ impl PeerService {
                 let times = self.consensus.measure_links(from, message).await;
                 times.map_or_else(raft, Response::MeasureLinks)
             }
-            Request::FetchValues(message) => reply(
+            Request::FetchValues(message) => into_response(
                 Box::pin(self.repair_server.serve_values(from, message)).await,
                 Response::FetchValues,
             ),
-            Request::FetchState(message) => reply(
+            Request::FetchState(message) => into_response(
                 Box::pin(self.repair_server.serve_state(from, message, &*self.proposer)).await,
                 Response::FetchState,
             ),
             Request::Space(_) => Response::Space(self.space.local_space()),
-            Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
-            Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
+            Request::Report(_) => error_response(Code::Unimplemented, "this host makes no reports"),
+            Request::MoveLeader(_) => {
+                error_response(Code::Unimplemented, "not a request between members")
+            }
         }
     }
 
     /// Responds with the hash of this member's keys up to `revision`.
     async fn hash_kv(&self, revision: i64) -> Response {
         let hash = self.corruption_checker.local_hash(revision).await;
-        reply(hash.map(|hash| self.corruption_checker.hash_kv_response(hash)), Response::HashKv)
+        into_response(
+            hash.map(|hash| self.corruption_checker.hash_kv_response(hash)),
+            Response::HashKv,
+        )
     }
 
     fn members_response(&self) -> pb::MembersResponse {
@@ -267,13 +273,13 @@ impl PeerService {
     }
 }
 
-fn reply<T>(result: Result<T, Error>, wrap: impl FnOnce(T) -> Response) -> Response {
+fn into_response<T>(result: Result<T, Error>, wrap: impl FnOnce(T) -> Response) -> Response {
     match result {
         Ok(value) => wrap(value),
         Err(error) => Response::Error(to_wire_status(&error)),
     }
 }
 
-fn error(code: Code, text: &str) -> Response {
+fn error_response(code: Code, text: &str) -> Response {
     Response::Error(pb::Status { code: code as u32, message: text.to_owned() })
 }

@@ -21,7 +21,7 @@ use crate::limits::{
 };
 use crate::mvcc::{RangeReader, View};
 use crate::node::response::budget::{
-    Reservation, budget_exhausted, too_large, write_read_too_slowly,
+    Reservation, budget_exhausted, too_large, write_response_evicted,
 };
 use crate::node::response::long::{LongResponse, RangeOutput, Response, ResponseEncoder};
 use crate::platform::yield_now;
@@ -30,7 +30,7 @@ use crate::trace::Event;
 /// The state shared by all ranges of one request.
 struct ReadState {
     /// Whether the host can stream the response as a [`LongResponse`].
-    in_pieces: bool,
+    is_chunked: bool,
     /// The memory used by the completed ranges, in bytes.
     bytes: usize,
     /// The request's share of the response budget. `None` as long as each range has needed only one
@@ -46,9 +46,9 @@ struct ReadState {
 }
 
 impl ReadState {
-    fn new(in_pieces: bool) -> ReadState {
+    fn new(is_chunked: bool) -> ReadState {
         ReadState {
-            in_pieces,
+            is_chunked,
             bytes: 0,
             reservation: None,
             waited: Duration::ZERO,
@@ -68,8 +68,8 @@ impl KvService {
         Ok(self.timed_range(by, &request, &mut ReadState::new(false)).await?.0)
     }
 
-    /// [`KvService::range`] for a host that can send a response in pieces.
-    pub async fn range_in_pieces(
+    /// [`KvService::range`] for a host that can stream a response in chunks.
+    pub async fn range_chunked(
         &self,
         by: &Caller,
         request: pb::RangeRequest,
@@ -84,8 +84,8 @@ impl KvService {
         })
     }
 
-    /// [`KvService::txn`] for a host that can send a response in pieces.
-    pub async fn txn_in_pieces(
+    /// [`KvService::txn`] for a host that can stream a response in chunks.
+    pub async fn txn_chunked(
         &self,
         by: &Caller,
         request: pb::TxnRequest,
@@ -107,8 +107,8 @@ impl KvService {
         })
     }
 
-    /// [`KvService::delete_range`] for a host that can send a response in pieces.
-    pub async fn delete_range_in_pieces(
+    /// [`KvService::delete_range`] for a host that can stream a response in chunks.
+    pub async fn delete_range_chunked(
         &self,
         by: &Caller,
         request: pb::DeleteRangeRequest,
@@ -119,7 +119,7 @@ impl KvService {
         ))
     }
 
-    /// Wraps the response to a write, as a long response if it exceeds one step.
+    /// Wraps the response to a write, as a [`LongResponse`] if it exceeds `RANGE_STEP_BYTES`.
     fn write_response<T: Message>(
         &self,
         (response, reserved): (T, Option<Reservation>),
@@ -130,7 +130,7 @@ impl KvService {
         }
         let reserved = reserved.unwrap_or_else(|| self.response_budget.reserve());
         let mut long = self.long_response(encode(response), reserved);
-        long.eviction_error = write_read_too_slowly;
+        long.eviction_error = write_response_evicted;
         Response::Long(long)
     }
 
@@ -174,7 +174,11 @@ impl KvService {
             &result,
             |output| {
                 let found = output.map(|output| {
-                    format!("range_response_count:{} size:{}", key_count(output), size(output))
+                    format!(
+                        "range_response_count:{} size:{}",
+                        key_count(output),
+                        encoded_size(output)
+                    )
                 });
                 (loggable::range(request), found)
             },
@@ -205,7 +209,7 @@ impl KvService {
             }
             attempts += 1;
         };
-        self.meters.observe_range(output.is_ok(), self.clock.since(start));
+        self.metrics.observe_range(output.is_ok(), self.clock.since(start));
         let (mut response, rest) = output?;
         self.auth.check_unchanged(&who)?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -233,7 +237,8 @@ impl KvService {
                 let found = result.map(|(response, ranges)| {
                     let count = |output| format!("range_response_count:{}", key_count(output));
                     let counts = ranges.iter().map(count).collect::<Vec<_>>().join(" ");
-                    let size = response.encoded_len() + ranges.iter().map(size).sum::<usize>();
+                    let size =
+                        response.encoded_len() + ranges.iter().map(encoded_size).sum::<usize>();
                     format!("responses:<{counts}> size:{size}")
                 });
                 (loggable::txn(request), found)
@@ -252,8 +257,9 @@ impl KvService {
             self.read_index.linearize().await?;
         }
         let who = self.authenticator.identify(by).await?;
-        self.authenticator.permit(&who).check_txn(request)?;
-        let is_newest = ranges(request).all(|range| range.is_some_and(|range| range.revision == 0));
+        self.authenticator.authorizer(&who).check_txn(request)?;
+        let is_newest =
+            range_ops(request).all(|range| range.is_some_and(|range| range.revision == 0));
         let mut attempts = 1;
         let result = loop {
             match self.read_txn_at(self.store.view(), request, read_state).await {
@@ -325,7 +331,7 @@ impl KvService {
         let mut reader = RangeReader::new(view, request)?;
         read_state.is_buffered |= request.sort_target() == SortTarget::Value;
         while !self.failure_policy.or_stop(reader.step(&self.store, request))?? {
-            if read_state.in_pieces {
+            if read_state.is_chunked {
                 reader.encode_rest(request, || self.backend.client_view());
             }
             // Boxed, so that the future of a short read stays small.
@@ -340,8 +346,8 @@ impl KvService {
         Ok(output)
     }
 
-    /// Yields to other requests, and waits until the budget allows more memory. A `read_index` that
-    /// can leave its values on disk does that instead of waiting.
+    /// Yields to other requests, and waits until the response budget allows more memory. A `reader`
+    /// that can leave its values on disk does that instead of waiting.
     async fn yield_and_reserve(
         &self,
         read_state: &mut ReadState,
@@ -352,7 +358,7 @@ impl KvService {
         let bytes = read_state.bytes + reader.as_ref().map_or(0, |reader| reader.bytes());
         let limits = &self.config.limits;
         let buffered = limits.buffered_read_bytes.filter(|_| read_state.is_buffered);
-        let largest = limits.largest_response_bytes.min(buffered.unwrap_or(usize::MAX));
+        let largest = limits.max_response_bytes.min(buffered.unwrap_or(usize::MAX));
         if bytes > largest {
             return Err(too_large(largest));
         }
@@ -382,12 +388,12 @@ fn key_count((response, rest): &RangeOutput) -> usize {
     response.kvs.len() + rest.as_ref().map_or(0, |(rest, _)| rest.count())
 }
 
-fn size((response, rest): &RangeOutput) -> usize {
+fn encoded_size((response, rest): &RangeOutput) -> usize {
     response.encoded_len() + rest.as_ref().map_or(0, |(rest, _)| rest.encoded_len())
 }
 
 /// The operations of both branches; `None` for one that is not a range.
-fn ranges(request: &pb::TxnRequest) -> impl Iterator<Item = Option<&pb::RangeRequest>> {
+fn range_ops(request: &pb::TxnRequest) -> impl Iterator<Item = Option<&pb::RangeRequest>> {
     request.success.iter().chain(&request.failure).map(|op| match &op.request {
         Some(OpRequest::RequestRange(range)) => Some(range),
         _ => None,
@@ -397,6 +403,6 @@ fn ranges(request: &pb::TxnRequest) -> impl Iterator<Item = Option<&pb::RangeReq
 /// Whether a read-only transaction may return stale data: it has reads, and all are serializable.
 /// TXN-10.
 fn is_serializable(request: &pb::TxnRequest) -> bool {
-    let mut ranges = ranges(request).peekable();
+    let mut ranges = range_ops(request).peekable();
     ranges.peek().is_some() && ranges.all(|range| range.is_some_and(|range| range.serializable))
 }

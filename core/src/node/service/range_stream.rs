@@ -1,4 +1,4 @@
-//! KV.RangeStream: a range of any length, sent in pieces as fast as the client reads them. RS-01.
+//! KV.RangeStream: a range of any length, sent in chunks as fast as the client reads them. RS-01.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::trace::Event;
 pub struct NodeRangeStream {
     kv: Arc<KvService>,
     cursor: RangeCursor,
-    /// The caller; `None` after an error, which ends the stream.
-    who: Option<Identity>,
+    /// The caller's identity; `None` after an error, which ends the stream.
+    identity: Option<Identity>,
 }
 
 impl KvService {
@@ -28,7 +28,7 @@ impl KvService {
         self.range_stream_with_size(by, request, self.config.max_request_bytes).await
     }
 
-    /// Like [`KvService::range_stream`], with messages of about `chunk_bytes`.
+    /// Like [`KvService::range_stream`], with messages of about `piece_bytes` bytes each.
     pub async fn range_stream_with_size(
         self: &Arc<Self>,
         by: &Caller,
@@ -48,7 +48,7 @@ impl KvService {
         self.auth.check_unchanged(&who)?;
         let revision = cursor.current_revision();
         self.trace.emit(|| Event::Read { serializable, revision });
-        Ok(NodeRangeStream { kv: self.clone(), cursor, who: Some(who) })
+        Ok(NodeRangeStream { kv: self.clone(), cursor, identity: Some(who) })
     }
 }
 
@@ -61,7 +61,7 @@ impl NodeRangeStream {
     /// The next message of the stream; `None` after the last one or an error.
     #[allow(clippy::should_implement_trait)] // The other streams have an asynchronous `next`.
     pub fn next(&mut self) -> Option<Result<pb::RangeStreamResponse, Error>> {
-        let who = self.who.as_ref()?;
+        let who = self.identity.as_ref()?;
         let result = self.cursor.next(&self.kv.store)?;
         // As for every read, the permissions are checked again afterwards. AUTH-07.
         let permitted = self.kv.auth.check_unchanged(who);
@@ -71,7 +71,7 @@ impl NodeRangeStream {
             pb::RangeStreamResponse { range_response: Some(piece) }
         });
         if piece.is_err() {
-            self.who = None;
+            self.identity = None;
         }
         Some(piece)
     }

@@ -24,10 +24,10 @@ use crate::watch::{Hub, SavedStream, WatchStream};
 pub struct NodeWatch {
     service: Arc<WatchService>,
     stream: WatchStream,
-    by: Caller,
+    caller: Caller,
     /// The timer for the next progress notifications. WATCH-13.
-    progress: Sleep,
-    /// When `progress` fires, in Unix milliseconds.
+    progress_timer: Sleep,
+    /// When the progress timer fires, in Unix milliseconds.
     progress_at: u64,
 }
 
@@ -43,7 +43,7 @@ pub struct SavedWatch {
 impl SavedWatch {
     /// When the next progress notification is due, in Unix milliseconds. `None` if no watcher wants
     /// one.
-    pub fn due_at(&self) -> Option<u64> {
+    pub fn progress_deadline(&self) -> Option<u64> {
         self.stream.wants_progress().then_some(self.progress_at)
     }
 }
@@ -81,15 +81,21 @@ impl WatchService {
     }
 
     /// Opens a watch stream. WATCH-01.
-    pub(in crate::node) async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch {
+    pub(in crate::node) async fn watch(self: &Arc<Self>, caller: Caller) -> NodeWatch {
         // Waits until a newly issued token is applied here. Its validity is checked for each
         // watcher.
-        let _ = self.authenticator.identify(&by).await;
-        let (progress, progress_at) = self.progress_sleep();
-        NodeWatch { service: self.clone(), stream: self.hub.stream(), by, progress, progress_at }
+        let _ = self.authenticator.identify(&caller).await;
+        let (progress_timer, progress_at) = self.new_progress_timer();
+        NodeWatch {
+            service: self.clone(),
+            stream: self.hub.stream(),
+            caller,
+            progress_timer,
+            progress_at,
+        }
     }
 
-    fn progress_sleep(&self) -> (Sleep, u64) {
+    fn new_progress_timer(&self) -> (Sleep, u64) {
         let interval = self.config.watch_progress_notify_interval;
         let at = self.platform.unix_millis().saturating_add(interval.as_millis() as u64);
         (self.runtime.sleep(interval), at)
@@ -118,10 +124,10 @@ impl NodeWatch {
     fn check_create(&self, request: &pb::WatchCreateRequest) -> Result<(), Error> {
         let service = &self.service;
         if request.start_revision < 0 {
-            // The stream rejects this for every caller.
+            // The stream rejects a negative start revision regardless of permissions.
             return Ok(());
         }
-        let who = match &self.by {
+        let who = match &self.caller {
             Caller::Internal => return Ok(()),
             Caller::Client(_) if !service.auth.is_enabled() => return Ok(()),
             Caller::Client(credentials) => service
@@ -139,7 +145,7 @@ impl NodeWatch {
     }
 
     /// The number of watchers on this stream.
-    pub fn watchers(&self) -> usize {
+    pub fn watcher_count(&self) -> usize {
         self.stream.watchers()
     }
 
@@ -163,12 +169,12 @@ impl NodeWatch {
     pub fn resume(&mut self, saved: SavedWatch) {
         self.stream.resume(saved.stream);
         let left = saved.progress_at.saturating_sub(self.service.platform.unix_millis());
-        self.progress = self.service.runtime.sleep(Duration::from_millis(left));
+        self.progress_timer = self.service.runtime.sleep(Duration::from_millis(left));
         self.progress_at = saved.progress_at;
     }
 
     /// See [`WatchStream::respond_in_chunks`].
-    pub fn respond_in_pieces(&mut self) {
+    pub fn respond_in_chunks(&mut self) {
         self.stream.respond_in_chunks();
     }
 
@@ -177,8 +183,8 @@ impl NodeWatch {
         self.stream.has_response()
     }
 
-    /// See [`WatchStream::next_identical`]. Such a response is not traced.
-    pub fn next_alike(&mut self) -> Option<i64> {
+    /// See [`WatchStream::next_identical`]. No trace event is emitted for the response.
+    pub fn next_identical(&mut self) -> Option<i64> {
         self.stream.next_identical()
     }
 
@@ -187,13 +193,14 @@ impl NodeWatch {
         self.stream.unsent_bytes()
     }
 
-    /// Records that the client has read more, for a host that buffers a long response.
+    /// Records that the client is still reading, so that the stream does not count as stalled while
+    /// the host sends a buffered long response.
     pub fn record_read_progress(&self) {
         self.stream.mark_reading(self.service.clock.now());
     }
 
     /// See [`WatchStream::next_chunk`].
-    pub fn next_piece(&mut self) -> Result<Vec<u8>, Error> {
+    pub fn next_chunk(&mut self) -> Result<Vec<u8>, Error> {
         self.record_read_progress();
         self.service.failure_policy.or_stop(self.stream.next_chunk())?
     }
@@ -209,9 +216,9 @@ impl NodeWatch {
         if self.service.divergence.has_stopped_serving() {
             return Poll::Ready(None);
         }
-        while self.progress.as_mut().poll(context).is_ready() {
+        while self.progress_timer.as_mut().poll(context).is_ready() {
             self.stream.progress_tick();
-            (self.progress, self.progress_at) = self.service.progress_sleep();
+            (self.progress_timer, self.progress_at) = self.service.new_progress_timer();
         }
         self.record_read_progress();
         match self.stream.poll_next(context) {

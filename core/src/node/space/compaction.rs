@@ -17,8 +17,8 @@ use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::node::leader::proposals::Propose;
 use crate::platform::on_worker;
 
-/// A compaction starts when the data reaches the first percentage of the quota, and aims for the
-/// second. The rest is headroom for concurrent writes.
+/// A compaction starts when the data reaches this percentage of the quota, and aims for
+/// `TARGET_PERCENT`. The rest of the quota is headroom for concurrent writes.
 const TRIGGER_PERCENT: u64 = 70;
 const TARGET_PERCENT: u64 = 55;
 /// How often the revision is sampled per retention period. While the retained history does not fit,

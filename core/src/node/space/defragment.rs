@@ -24,10 +24,10 @@ pub(in crate::node) struct Defragmenter {
     pub worker: Arc<dyn Worker>,
     pub failure_policy: Arc<StorageFailurePolicy>,
     pub stop: Arc<StopSignal>,
-    pub meters: Arc<NodeMetrics>,
+    pub metrics: Arc<NodeMetrics>,
     pub clock: Clock,
     pub retention: Arc<HistoryRetention>,
-    /// Counts the runs with [`PinnedHistory::Await`].
+    /// The number of defragmentations requested with [`PinnedHistory::Await`].
     pub requests: Arc<AtomicU64>,
     pub runtime: Runtime,
 }
@@ -35,9 +35,11 @@ pub(in crate::node) struct Defragmenter {
 /// What a defragmentation does about compacted revisions that watchers are still reading.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::node) enum PinnedHistory {
-    /// Wait until they are removed, for an operator who expects the space to be reclaimed.
+    /// Wait until the revisions are removed, because an operator expects their space to be
+    /// reclaimed.
     Await,
-    /// Copy them, because a repair or another member's defragmentation must not wait for a client.
+    /// Copy the revisions, because a repair or another member's defragmentation must not wait for a
+    /// client.
     Copy,
 }
 
@@ -54,7 +56,7 @@ impl Defragmenter {
         options: BackendOptions,
         pinned: PinnedHistory,
     ) -> Result<(), Error> {
-        let Defragmenter { runtime, worker, failure_policy, meters, clock, requests, .. } =
+        let Defragmenter { runtime, worker, failure_policy, metrics, clock, requests, .. } =
             self.clone();
         let request =
             requests.fetch_add((pinned == PinnedHistory::Await).into(), Ordering::Relaxed) + 1;
@@ -74,21 +76,22 @@ impl Defragmenter {
                 "defragmenting"
             );
             let done = loop {
-                meters.defrag_inflight.add(1);
+                metrics.defrag_inflight.add(1);
                 let outcome = in_steps(&worker, step.clone()).await;
-                meters.defrag_inflight.subtract(1);
+                metrics.defrag_inflight.subtract(1);
                 match outcome {
                     Ok(DefragOutcome::Done(done)) => break done,
                     Err(fatal) => break Err(failure_policy.report(fatal)),
                     Ok(DefragOutcome::BlockedByWatchers) => runtime.sleep(PINNED_RETRY_DELAY).await,
                 }
-                // The retries of a client that times out must not pile up.
+                // Abandon a cancelled request once a newer one exists, so that a client's retries
+                // after timeouts do not pile up.
                 if sender.is_canceled() && requests.load(Ordering::Relaxed) != request {
                     return;
                 }
             };
             let took = clock.since(start);
-            meters.backend_defrag.observe_duration(took);
+            metrics.backend_defrag.observe_duration(took);
             if done.is_ok() {
                 let (size_now, in_use_now) = (measured.size(), measured.size_in_use());
                 crate::log!(
@@ -104,7 +107,7 @@ impl Defragmenter {
                 );
                 crate::log!(info, "finished defragment");
             }
-            // The caller may be gone.
+            // The caller may have been cancelled.
             let _ = sender.send(done);
         });
         done.await.unwrap_or(Err(Error::Stopped))

@@ -47,7 +47,7 @@ const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Keeps the member's database below its quota.
 pub(super) struct SpaceReclaimer {
-    pub own_id: u64,
+    pub local_id: u64,
     /// Also provides the backend, the store, their worker and the metrics.
     pub defragmenter: Defragmenter,
     pub quota: Arc<Quota>,
@@ -122,7 +122,7 @@ impl SpaceReclaimer {
         pb::Space {
             has_room: self.defragmenter.backend.size() <= self.usage().low_watermark(),
             defragments: self.claim.is_claimed.load(Ordering::SeqCst)
-                || self.defragmenter.meters.defrag_inflight.get() > 0,
+                || self.defragmenter.metrics.defrag_inflight.get() > 0,
         }
     }
 
@@ -138,7 +138,7 @@ impl SpaceReclaimer {
                 _ => Some((id, pb::Space::default())),
             }
         };
-        let others = self.members.list().into_iter().filter(|member| member.id != self.own_id);
+        let others = self.members.list().into_iter().filter(|member| member.id != self.local_id);
         join_all(others.map(query)).await.into_iter().flatten().collect()
     }
 
@@ -165,10 +165,10 @@ impl SpaceReclaimer {
         true
     }
 
-    pub(super) async fn defragment_when_due(&self) {
+    pub(super) async fn run_auto_defragment(&self) {
         let mut next_routine = Duration::ZERO;
         loop {
-            // Either the timeout or a waiting write ends the pause.
+            // The wait ends at the timeout, or earlier if a write needs space.
             let _ = self
                 .runtime
                 .timeout(self.config.election_timeout, self.claim.wake.notified())
@@ -191,8 +191,8 @@ impl SpaceReclaimer {
         }
     }
 
-    /// Defragments while this member holds the claim. Returns how long to pause afterwards, so that
-    /// other members can defragment.
+    /// Defragments while this member holds the [`DefragClaim`]. Returns how long to pause
+    /// afterwards, so that other members can defragment.
     async fn defragment_claimed(&self) -> Duration {
         let backend = &self.defragmenter.backend;
         let (started, before, number) = (self.clock.now(), backend.size(), backend.file_number());
@@ -200,7 +200,8 @@ impl SpaceReclaimer {
         {
             return FAILURE_BACKOFF;
         }
-        // Nothing is copied while a snapshot is being received.
+        // An unchanged file number means that the defragmentation was skipped, as it is while a
+        // snapshot is being received.
         if backend.file_number() == number {
             return self.config.election_timeout;
         }
@@ -240,7 +241,7 @@ impl SpaceReclaimer {
         let mut statuses = self.peer_space().await;
         let voters = self.members.list().into_iter().filter(|member| !member.is_learner);
         let voters: Vec<u64> = voters.map(|member| member.id).collect();
-        statuses.push((self.own_id, self.local_space()));
+        statuses.push((self.local_id, self.local_space()));
         statuses.iter().all(|(_, space)| space.has_room)
             && statuses.iter().filter(|(id, _)| voters.contains(id)).count() > voters.len() / 2
     }

@@ -100,7 +100,8 @@ impl HistoryRetention {
             || expected > pin.max_in_use
             || (has_alarm && now - pin.since >= MAX_PIN_DURING_ALARM);
         if needs_space {
-            // A compaction that is queued behind this one must not get a new allowance.
+            // Also release the history of any compaction queued behind this one, so that watchers
+            // cannot pin it with a new size limit.
             state.released_revision = self.store.compact_revision();
             crate::log!(
                 warn,

@@ -21,11 +21,11 @@ use crate::node::Node;
 use crate::node::bootstrap::{self, Bootstrap, DirectoryStatus, leader_lease};
 use crate::node::config::NodeConfig;
 use crate::node::divergence::{
-    DetectorHost, DivergenceDetector, DivergenceTransport, REPLACE_FILE, WipeStatus,
+    DetectorParams, DivergenceDetector, DivergenceTransport, REPLACE_FILE, WipeStatus,
 };
 use crate::node::failure::stop::{Spawner, StopReason, StopSignal};
 use crate::node::failure::storage::StorageFailurePolicy;
-use crate::node::handles::{Handles, LostCluster};
+use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::transfer::LeaderTransfer;
 use crate::node::repair::{MemberFile, MissingState, RepairServer, StartError};
@@ -45,13 +45,13 @@ use crate::watch::WatchOptions;
 
 /// A member's open files, once they are verified to belong together.
 struct OpenedStorage {
-    start: Bootstrap,
+    bootstrap: Bootstrap,
     state: Arc<ReplicatedState>,
     log: LogStore,
     shared: Arc<StateMachineContext>,
     failure_policy: Arc<StorageFailurePolicy>,
     stop: Arc<StopSignal>,
-    former_promise: Option<Duration>,
+    previous_lease_promise: Option<Duration>,
     runtime: Runtime,
 }
 
@@ -70,14 +70,24 @@ impl Node {
         }
         let opened: OpenedStorage = opened?;
         let OpenedStorage {
-            start, state, log, shared, failure_policy, stop, former_promise, ..
+            bootstrap,
+            state,
+            log,
+            shared,
+            failure_policy,
+            stop,
+            previous_lease_promise,
+            ..
         } = &opened;
         let members = &state.members;
-        let forced =
-            config.force_new_cluster && force_new_cluster::<R>(log, start, &state.backend).await?;
+        let forced = config.force_new_cluster
+            && force_new_cluster::<R>(log, bootstrap, &state.backend).await?;
         let divergence = Arc::new(opened.divergence_detector(&config, &platform, forced));
-        let seeds =
-            if forced { seed_sole_member(&config, start.identity, members) } else { Vec::new() };
+        let unrecorded_members = if forced {
+            seed_sole_member(&config, bootstrap.identity, members)
+        } else {
+            Vec::new()
+        };
         let inner = platform.transport();
         let transport: Arc<dyn Transport> = match config.trusts_disks {
             true => inner,
@@ -87,8 +97,8 @@ impl Node {
         let host = ConsensusHost {
             members: members.clone(),
             transport: transport.clone(),
-            identity: start.identity,
-            on_removed: removed_handler(stop),
+            identity: bootstrap.identity,
+            on_removed: stop_on_removal(stop),
             on_corruption: Arc::new(move |fatal| _ = reported.report(fatal)),
             snapshot_reader: config.streams_catch_up.then(|| shared.worker.clone()),
             meters: shared.meters.clone(),
@@ -99,14 +109,15 @@ impl Node {
         let (log_end, entries) = (log.durable_end(), log.entry_reader());
         let machine =
             StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
-        let options = consensus_options(&config, *former_promise);
+        let options = consensus_options(&config, *previous_lease_promise);
         let consensus = Consensus::<R>::start(host, options, log.clone(), machine).await?;
-        if !start.initial_voters.is_empty() {
-            consensus.initialize(start.initial_voters.clone()).await?;
+        if !bootstrap.initial_voters.is_empty() {
+            consensus.initialize(bootstrap.initial_voters.clone()).await?;
         }
         shared.command_ids.begin_at(platform.random());
-        let former_promise = *former_promise;
-        let lost_cluster = Arc::new(LostCluster { has_members: AtomicBool::new(forced), seeds });
+        let former_promise = *previous_lease_promise;
+        let lost_cluster =
+            Arc::new(FormerCluster { has_members: AtomicBool::new(forced), unrecorded_members });
         let parts = ClusterComponents {
             consensus: Arc::new(consensus),
             divergence,
@@ -115,7 +126,7 @@ impl Node {
         };
         let node = Arc::new(Node::new(opened.into_handles(Arc::new(config), platform, parts)));
         node.start_tasks().await;
-        leader_lease::shorten(&node.handles, former_promise);
+        leader_lease::shorten_after_expiry(&node.handles, former_promise);
         Ok(node)
     }
 
@@ -139,7 +150,7 @@ struct ClusterComponents {
     consensus: Arc<dyn RaftGroup>,
     divergence: Arc<DivergenceDetector>,
     transport: Arc<dyn Transport>,
-    lost_cluster: Arc<LostCluster>,
+    lost_cluster: Arc<FormerCluster>,
 }
 
 async fn open<R: AsyncRuntime>(
@@ -154,7 +165,7 @@ async fn open<R: AsyncRuntime>(
     let start =
         bootstrap::bootstrap(runtime, config, &**platform, &clock, &backend, &members).await?;
     let file = || MemberFile::from_backend(start.identity, &backend, &members);
-    // A member that still has its log can replay it.
+    // A wiped database needs no repair if the WAL still exists, because the WAL can be replayed.
     if start.directory == DirectoryStatus::Wiped && !crate::wal::exists_on(&*disk)? {
         return Err(MissingState::wiped(file()?));
     }
@@ -170,10 +181,10 @@ async fn open<R: AsyncRuntime>(
         file()?.store(&members, &*disk)?;
     }
     let state = Arc::new(open_replicated_state(config, &**platform, &backend, &members)?);
-    let shared = Arc::new(shared(config, platform, &failure_policy));
+    let shared = Arc::new(state_machine_context(config, platform, &failure_policy));
     let log = open_log::<R>(config, platform, &shared, &start, &state).await?;
 
-    let former_promise = start.store(config, &backend)?;
+    let previous_lease_promise = start.store(config, &backend)?;
     if is_to_be_replaced {
         let failed = |source| Fatal::Io { action: "remove", file: REPLACE_FILE.into(), source };
         disk.remove(REPLACE_FILE).map_err(failed)?;
@@ -184,7 +195,16 @@ async fn open<R: AsyncRuntime>(
     }
     backend.remove_older()?;
     log.enter_first_term(&backend).await?;
-    Ok(OpenedStorage { start, state, log, shared, failure_policy, stop, former_promise, runtime })
+    Ok(OpenedStorage {
+        bootstrap: start,
+        state,
+        log,
+        shared,
+        failure_policy,
+        stop,
+        previous_lease_promise,
+        runtime,
+    })
 }
 
 impl OpenedStorage {
@@ -194,13 +214,13 @@ impl OpenedStorage {
         platform: &Arc<dyn Platform>,
         is_forced: bool,
     ) -> DivergenceDetector {
-        let own = self.start.identity;
+        let own = self.bootstrap.identity;
         let listed = self.state.members.list().into_iter().map(|member| member.id);
         let lost: BTreeSet<u64> = listed.filter(|id| *id != own.member_id).collect();
-        let is_new = self.start.directory == DirectoryStatus::Empty && self.log.is_new();
-        DivergenceDetector::new(DetectorHost {
+        let is_new = self.bootstrap.directory == DirectoryStatus::Empty && self.log.is_new();
+        DivergenceDetector::new(DetectorParams {
             runtime: self.runtime,
-            own,
+            identity: own,
             members: self.state.members.clone(),
             lineage: self.state.lineage.clone(),
             platform: platform.clone(),
@@ -214,11 +234,20 @@ impl OpenedStorage {
         self,
         config: Arc<NodeConfig>,
         platform: Arc<dyn Platform>,
-        ClusterComponents { consensus, divergence, transport, lost_cluster }: ClusterComponents,
+        ClusterComponents { consensus, divergence, transport, lost_cluster: former_cluster }: ClusterComponents,
     ) -> Handles {
         let leader_state = Arc::new(LeaderState::default());
-        let space = self.space_keeper(&config, &platform, &leader_state, &transport);
-        let OpenedStorage { start, state, log, shared, failure_policy, stop, runtime, .. } = self;
+        let space = self.space_reclaimer(&config, &platform, &leader_state, &transport);
+        let OpenedStorage {
+            bootstrap: start,
+            state,
+            log,
+            shared,
+            failure_policy,
+            stop,
+            runtime,
+            ..
+        } = self;
         let leader_transfer = LeaderTransfer {
             runtime,
             own_id: start.identity.member_id,
@@ -239,13 +268,13 @@ impl OpenedStorage {
             runtime,
             identity: start.identity,
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
-            meters: shared.meters.clone(),
+            metrics: shared.meters.clone(),
             clock: shared.clock.clone(),
             trace: platform.trace(),
             spawner: Spawner { runtime, stop: stop.clone() },
             leader_transfer: Arc::new(leader_transfer),
             state,
-            lost_cluster,
+            former_cluster,
             leader_state,
             platform,
             transport,
@@ -261,7 +290,7 @@ impl OpenedStorage {
         }
     }
 
-    fn space_keeper(
+    fn space_reclaimer(
         &self,
         config: &Arc<NodeConfig>,
         platform: &Arc<dyn Platform>,
@@ -286,12 +315,12 @@ impl OpenedStorage {
             worker: self.shared.worker.clone(),
             failure_policy: self.failure_policy.clone(),
             stop: self.stop.clone(),
-            meters: self.shared.meters.clone(),
+            metrics: self.shared.meters.clone(),
             clock: self.shared.clock.clone(),
         };
         SpaceReclaimer {
             runtime: self.runtime,
-            own_id: self.start.identity.member_id,
+            local_id: self.bootstrap.identity.member_id,
             defragmenter,
             quota: self.state.quota.clone(),
             alarms: self.state.alarms.clone(),
@@ -360,8 +389,8 @@ fn open_replicated_state(
         ring_revisions: config.limits.watch_ring_revisions,
         ring_bytes: config.limits.watch_ring_bytes,
         batch_bytes: config.limits.watch_batch_bytes,
-        largest_response_bytes: config.limits.largest_response_bytes,
-        largest_revision_events: config.limits.largest_revision_events,
+        largest_response_bytes: config.limits.max_response_bytes,
+        largest_revision_events: config.limits.max_revision_events,
         step_keys: config.limits.step_keys,
     };
     let keys = match LoadedKeySpace::from_checkpoint(&**backend, |part| {
@@ -401,8 +430,8 @@ async fn open_log<R: AsyncRuntime>(
         defers_committed_votes: config.tolerates_slowness,
         ..LogOptions::default()
     };
-    // kubeadm copies a backup over the directory. That replaces the log, but leaves a database that
-    // was defragmented since.
+    // kubeadm restores by copying a backup over the data directory. That replaces the log, but
+    // leaves behind a database file that a later defragmentation created.
     let is_overwritten = options.is_only_member
         && Backend::has_older(&*host.disk)?
         && crate::wal::exists_on(&*host.disk)?;
@@ -462,11 +491,11 @@ fn consensus_options(
         apply_backlog: config.limits.apply_backlog,
         heartbeat_interval: config.heartbeat_interval,
         election_timeout: config.election_timeout,
-        election_spread: config.election_spread,
+        election_spread: config.election_jitter,
         redraws_election_timeout: config.redraws_election_timeout,
         tolerates_slowness: config.tolerates_slowness,
         awaits_vote_sync: config.awaits_vote_sync,
-        earliest_resend: config.earliest_resend,
+        earliest_resend: config.min_resend_delay,
         commit_notice_delay: config.commit_notice_delay,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,
@@ -476,8 +505,8 @@ fn consensus_options(
         trusts_disks: config.trusts_disks,
         previous_lease_promise,
         window_bytes: config.limits.replication_window_bytes,
-        payload_entries: config.limits.payload_entries,
-        separates_terms: config.limits.separates_terms,
+        payload_entries: config.limits.max_payload_entries,
+        separates_terms: config.limits.splits_appends_by_term,
         snapshot_chunk_bytes: config.limits.snapshot_chunk_bytes,
         snapshot_log_bytes: match u64::try_from(config.quota_backend_bytes) {
             Ok(quota @ 1..) => {
@@ -493,7 +522,7 @@ fn consensus_options(
     }
 }
 
-fn shared(
+fn state_machine_context(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
     failure_policy: &Arc<StorageFailurePolicy>,
@@ -512,7 +541,7 @@ fn shared(
     }
 }
 
-fn removed_handler(stop: &Arc<StopSignal>) -> Arc<dyn Fn() + Send + Sync> {
+fn stop_on_removal(stop: &Arc<StopSignal>) -> Arc<dyn Fn() + Send + Sync> {
     let stop = stop.clone();
     Arc::new(move || stop.stop(StopReason::Removed))
 }

@@ -18,12 +18,16 @@ use crate::node::task::tokens::TokenExpirer;
 /// Starts all tasks on the calling runtime. Their order is part of the behaviour: on the step
 /// executor it decides which task runs first, and so the outcome of a run with a saved seed.
 pub(super) fn spawn_all(node: &Node) {
-    let Node { handles, path, .. } = node;
+    let Node { handles, request_path, .. } = node;
     let spawner = &handles.spawner;
     spawner.spawn(node.role_monitor.clone().follow_role());
     spawn_raft(node);
-    let link_checker =
-        LeaderLinkChecker::new(handles, &path.leader, &path.peers, &path.leader_link);
+    let link_checker = LeaderLinkChecker::new(
+        handles,
+        &request_path.leader,
+        &request_path.peers,
+        &request_path.leader_link,
+    );
     spawner.spawn(link_checker.clone().run());
     if handles.config.tolerates_slowness {
         spawner.spawn(link_checker.check_large_requests());
@@ -31,25 +35,25 @@ pub(super) fn spawn_all(node: &Node) {
     spawner.spawn(node.lease_expirer.clone().run());
     spawner.spawn(BackendFlusher::new(handles, &node.snapshot_receiver).run());
     spawner.spawn(node.compactor.clone().run());
-    spawner.spawn(path.read_index.clone().confirm_reads());
-    spawner.spawn(path.forwarder.clone().forward_batches());
+    spawner.spawn(request_path.read_index.clone().confirm_reads());
+    spawner.spawn(request_path.forwarder.clone().forward_batches());
     spawner.spawn(node.quota_guard.clone().watch_quota());
-    spawner.spawn(MembershipReconciler::new(handles, path).run());
+    spawner.spawn(MembershipReconciler::new(handles, request_path).run());
     spawner.spawn(node.publisher.clone().run());
     spawner.spawn(TokenExpirer::new(handles).run());
-    spawner.spawn(AutoCompactor::new(handles, path).run());
+    spawner.spawn(AutoCompactor::new(handles, request_path).run());
     let checker = &node.corruption_checker;
     spawner.spawn(checker.clone().check_corruption_periodically());
     spawner.spawn(checker.clone().check_compact_hashes());
-    spawner.spawn(node.versions.clone().monitor_versions());
-    spawner.spawn(node.versions.clone().finish_downgrades());
-    spawner.spawn(ProtocolUpgrader::new(handles, path).run());
-    spawner.spawn(path.prober.clone().run());
+    spawner.spawn(node.version_monitor.clone().monitor_versions());
+    spawner.spawn(node.version_monitor.clone().finish_downgrades());
+    spawner.spawn(ProtocolUpgrader::new(handles, request_path).run());
+    spawner.spawn(request_path.prober.clone().run());
     spawner.spawn(node.commit_monitor.clone().run());
     if handles.config.self_healing {
-        spawn_self_healing(handles, path.proposer.clone());
+        spawn_self_healing(handles, request_path.proposer.clone());
     }
-    spawn_divergence_tasks(handles, path.proposer.clone());
+    spawn_divergence_tasks(handles, request_path.proposer.clone());
 }
 
 fn spawn_raft(node: &Node) {
@@ -100,7 +104,7 @@ fn spawn_self_healing(handles: &Handles, proposer: Arc<Proposer>) {
     spawner.spawn(async move { online_repair.run().await });
     spawner.spawn(async move { scrubber.run().await });
     spawner.spawn(async move { member_file.run().await });
-    spawner.spawn_on(&handles.space, |it| async move { it.defragment_when_due().await });
+    spawner.spawn_on(&handles.space, |it| async move { it.run_auto_defragment().await });
     spawner.spawn_on(&handles.space, |it| async move { it.disarm_no_space(&*proposer).await });
 }
 

@@ -41,21 +41,21 @@ struct CompactionSchedule {
     /// Periodic mode: the revisions sampled during one retention period, oldest first.
     samples: VecDeque<i64>,
     /// How long after `last_success` the next compaction is due.
-    wait: Duration,
+    next_delay: Duration,
     last_success: Duration,
     last_revision: i64,
 }
 
 impl CompactionSchedule {
     fn new(mode: AutoCompaction, now: Duration) -> CompactionSchedule {
-        let wait = match mode {
+        let next_delay = match mode {
             AutoCompaction::Periodic(retention) => retention,
             _ => REVISION_INTERVAL,
         };
         CompactionSchedule {
             mode,
             samples: VecDeque::new(),
-            wait,
+            next_delay,
             last_success: now,
             last_revision: 0,
         }
@@ -83,7 +83,7 @@ impl CompactionSchedule {
     fn due_revision(&self, now: Duration, current: i64) -> Option<i64> {
         let (revision, waited) = match self.mode {
             AutoCompaction::Periodic(_) => {
-                (*self.samples.front()?, now.saturating_sub(self.last_success) >= self.wait)
+                (*self.samples.front()?, now.saturating_sub(self.last_success) >= self.next_delay)
             }
             AutoCompaction::Revision(retention) => (current - retention, true),
             AutoCompaction::Space(_) => return None,
@@ -94,7 +94,7 @@ impl CompactionSchedule {
     /// Records that `revision` is compacted, by this schedule or by another request.
     fn record_compaction(&mut self, now: Duration, revision: i64) {
         if let AutoCompaction::Periodic(retention) = self.mode {
-            self.wait = retention.min(HOUR);
+            self.next_delay = retention.min(HOUR);
         }
         self.last_success = now;
         self.last_revision = revision;

@@ -108,7 +108,7 @@ impl ClusterIdMonitor {
     }
 
     fn reject_clients(&self, rejects: bool) {
-        match (self.divergence.is_superseded.swap(rejects, Ordering::AcqRel), rejects) {
+        match (self.divergence.has_cluster_id_mismatch.swap(rejects, Ordering::AcqRel), rejects) {
             (false, true) => {
                 self.hub.wake_streams();
                 crate::log!(

@@ -15,8 +15,9 @@ use crate::node::handles::Handles;
 use crate::node::space::{HistoryRetention, PINNED_RETRY_DELAY};
 use crate::platform::{Clock, Platform, Runtime, Worker, on_worker};
 
-/// Without a fixed interval, a compaction pauses for as long as it has spent deleting, within these
-/// limits. Timers are too coarse for shorter pauses, and a slow sync should not count twice.
+/// Without a fixed interval, a compaction pauses for as long as it has spent deleting, clamped
+/// between `MIN_PAUSE` and `MAX_PAUSE`. Timers are too coarse for shorter pauses, and a slow fsync
+/// should not also cause a long pause.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(250);
 
@@ -30,10 +31,10 @@ pub(in crate::node) struct Compactor {
     runtime: Runtime,
     clock: Clock,
     failure_policy: Arc<StorageFailurePolicy>,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
     retention: Arc<HistoryRetention>,
     /// The newest revision whose compaction was reported as finished.
-    reported: AtomicI64,
+    reported_revision: AtomicI64,
 }
 
 impl Compactor {
@@ -47,9 +48,9 @@ impl Compactor {
             runtime: handles.runtime,
             clock: handles.clock.clone(),
             failure_policy: handles.failure_policy.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
             retention: handles.space.defragmenter.retention.clone(),
-            reported: AtomicI64::new(0),
+            reported_revision: AtomicI64::new(0),
         })
     }
 
@@ -88,9 +89,9 @@ impl Compactor {
             };
             self.runtime.sleep(pause).await;
         }
-        // Requests with `physical` run this alongside the background task; only one of them
-        // reports.
-        let reported = self.reported.fetch_max(compact_revision, Ordering::Relaxed);
+        // Compaction requests with `physical` run this function concurrently with the background
+        // task; only one of the callers reports completion.
+        let reported = self.reported_revision.fetch_max(compact_revision, Ordering::Relaxed);
         if reported >= compact_revision {
             return Ok(());
         }
@@ -105,14 +106,14 @@ impl Compactor {
             current_db_size_in_use = humanize_bytes(in_use),
             "finished scheduled compaction"
         );
-        self.meters.compaction_total.observe(millis(self.clock.since(started)));
-        self.meters.compaction_last.set(self.platform.unix_millis() / 1000);
+        self.metrics.compaction_total.observe(millis(self.clock.since(started)));
+        self.metrics.compaction_last.set(self.platform.unix_millis() / 1000);
         Ok(())
     }
 
     /// Runs one step on the worker, and measures it.
     async fn step(&self) -> Result<(CompactionStep, Duration), Fatal> {
-        let (retention, meters) = (self.retention.clone(), self.meters.clone());
+        let (retention, meters) = (self.retention.clone(), self.metrics.clone());
         let (backend, batch) = (self.backend.clone(), self.config.compaction_batch_limit);
         let clock = self.clock.clone();
         let step = move || {

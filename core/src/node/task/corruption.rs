@@ -166,7 +166,7 @@ impl CorruptionChecker {
         let suspects =
             find_corrupt_members(self.identity.member_id, first, second, &peers, members);
         for member in &suspects {
-            self.raise_corrupt(*member).await;
+            self.raise_corrupt_alarm(*member).await;
         }
         // A member that is known to have diverged gets no more entries, so it may lack that
         // revision.
@@ -227,8 +227,8 @@ impl CorruptionChecker {
             // Gives the peers time to reach this revision.
             self.runtime.sleep(self.config.election_timeout).await;
             let is_complete = is_current && self.check_compact_hash(revision).await == Ok(true);
-            // Checkpoints stay postponed, because the first election may outlast the request
-            // timeout.
+            // Hash checkpoints stay postponed if the read index failed, because the first election
+            // may outlast the request timeout.
             postpones_checkpoints
                 .fetch_and(!is_current && self.divergence.rejection().is_none(), Ordering::Relaxed);
             if is_complete {
@@ -257,7 +257,7 @@ impl CorruptionChecker {
         let hashes = comparable_hashes(self.identity.member_id, own, &peers);
         let members = self.members.list().len();
         for member in minority_members(&hashes, members) {
-            self.raise_corrupt(member).await;
+            self.raise_corrupt_alarm(member).await;
         }
         Ok(hashes.len() == members)
     }
@@ -297,7 +297,7 @@ impl CorruptionChecker {
         None
     }
 
-    async fn raise_corrupt(&self, member_id: u64) {
+    async fn raise_corrupt_alarm(&self, member_id: u64) {
         crate::log!(
             error,
             member_id = format!("{member_id:x}"),
@@ -393,7 +393,7 @@ fn minority_members(hashes: &BTreeMap<u64, u32>, members: usize) -> Vec<u64> {
 mod tests {
     use super::*;
 
-    fn own(hash: u32, hash_revision: i64, compact_revision: i64) -> HashKv {
+    fn local_hash(hash: u32, hash_revision: i64, compact_revision: i64) -> HashKv {
         HashKv { hash, compact_revision, hash_revision }
     }
 
@@ -403,7 +403,7 @@ mod tests {
 
     #[test]
     fn mnt_03_the_periodic_check_reports_the_diverged_member() {
-        let (first, second) = (own(7, 10, 3), own(8, 12, 3));
+        let (first, second) = (local_hash(7, 10, 3), local_hash(8, 12, 3));
         for (peers, suspects) in [
             (vec![], None),
             (vec![peer(2, 7, 10, 3), peer(3, 7, 12, 3)], None),
@@ -418,7 +418,7 @@ mod tests {
             let found = find_corrupt_members(1, first, second, &peers, 3);
             assert_eq!(found, Vec::from_iter(suspects), "{peers:?}");
         }
-        assert_eq!(find_corrupt_members(1, first, own(8, 10, 3), &[], 3), [1]);
+        assert_eq!(find_corrupt_members(1, first, local_hash(8, 10, 3), &[], 3), [1]);
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(in crate::node) struct BackendFlusher {
     failure_policy: Arc<StorageFailurePolicy>,
     repair_server: Arc<RepairServer>,
     trace: Trace,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
 }
 
 impl BackendFlusher {
@@ -55,7 +55,7 @@ impl BackendFlusher {
             failure_policy: handles.failure_policy.clone(),
             repair_server: handles.repair_server.clone(),
             trace: handles.trace.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
         })
     }
 
@@ -69,7 +69,8 @@ impl BackendFlusher {
             self.repair_server.discard_abandoned();
             let next = self.shared.applied.get() + 1;
             if self.backend.pending_bytes() == 0 {
-                // An idle member does not wake up for every interval.
+                // Wait for an entry, so that an idle member does not wake up at every flush
+                // interval.
                 let applied = Box::pin(self.shared.applied.wait(next));
                 select(applied, self.runtime.sleep(IDLE_TICK)).await;
                 continue;
@@ -82,7 +83,7 @@ impl BackendFlusher {
                 continue;
             }
             let applied = self.shared.applied.get();
-            let (backend, meters) = (self.backend.clone(), self.meters.clone());
+            let (backend, meters) = (self.backend.clone(), self.metrics.clone());
             let clock = self.clock.clone();
             let flush = move || {
                 let start = clock.now();
@@ -103,7 +104,7 @@ impl BackendFlusher {
     /// used up. `spaced_until` is when the earlier small flushes would have ended, had each kept
     /// the minimum spacing.
     fn postpones_flush(&self, spaced_until: &mut Duration) -> bool {
-        let spacing = self.config.small_flush_spacing;
+        let spacing = self.config.small_flush_interval;
         if spacing.is_zero() || !self.backend.can_postpone_flush() {
             return false;
         }

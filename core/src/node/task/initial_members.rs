@@ -1,5 +1,4 @@
-//! What a new leader adds to the member table after a bootstrap, or removes from it after
-//! `--force-new-cluster`.
+//! Updates the member table on a new leader, after a bootstrap or `--force-new-cluster`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,15 +12,15 @@ use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::node::bootstrap::peer_url_update;
 use crate::node::config::NodeConfig;
-use crate::node::handles::{Handles, LostCluster};
+use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::node::request_path::read_index::ReadIndexBatcher;
 
-/// Records the initial members, or removes the lost ones. If this leader fails, the next one
-/// continues.
+/// Records the initial members in the log, or removes the other members after
+/// `--force-new-cluster`. If this leader fails, the next one resumes the work.
 pub(in crate::node) struct InitialMembers {
     leader: Arc<LeaderTracker>,
     read_index: Arc<ReadIndexBatcher>,
@@ -31,7 +30,7 @@ pub(in crate::node) struct InitialMembers {
     config: Arc<NodeConfig>,
     identity: MemberIdentity,
     leader_state: Arc<LeaderState>,
-    lost_cluster: Arc<LostCluster>,
+    lost_cluster: Arc<FormerCluster>,
 }
 
 impl InitialMembers {
@@ -49,7 +48,7 @@ impl InitialMembers {
             config: handles.config.clone(),
             identity: handles.identity,
             leader_state: handles.leader_state.clone(),
-            lost_cluster: handles.lost_cluster.clone(),
+            lost_cluster: handles.former_cluster.clone(),
         })
     }
 
@@ -67,7 +66,7 @@ impl InitialMembers {
                 // On a slow network a proposal may time out although this member still leads.
                 let is_stopped = self.leader.wait_before_retry().await.is_err();
                 if is_stopped || !self.leader_state.role().is_leader {
-                    // The next leader continues.
+                    // The next leader proposes the remaining members.
                     return;
                 }
             }
@@ -101,14 +100,14 @@ impl InitialMembers {
         }
     }
 
-    /// The next change towards a member table with only this voter. Initial members that the table
-    /// never held are added and then removed, because otherwise the next startup would seed them
-    /// from the flags again.
+    /// The next command needed to leave this member as the only voter in the member table. Initial
+    /// members that the table never held are added and then removed, because otherwise the next
+    /// startup would seed them from the flags again.
     fn next_cleanup_change(&self) -> Option<CommandRequest> {
         let add = |member| {
             CommandRequest::MemberAdd(pb::MemberAdd { member: Some(member), max_learners: None })
         };
-        // After `--force-new-cluster` this member is the only seed.
+        // After `--force-new-cluster`, this member is the only one seeded into the member table.
         if let Some(own) = self.members.unrecorded_seeds().into_iter().next() {
             return Some(add(own));
         }
@@ -118,8 +117,11 @@ impl InitialMembers {
         {
             return Some(CommandRequest::MemberRemove(MemberRemoveRequest { id: *id }));
         }
-        if let Some(lost) =
-            self.lost_cluster.seeds.iter().find(|seed| !self.members.is_removed(seed.id))
+        if let Some(lost) = self
+            .lost_cluster
+            .unrecorded_members
+            .iter()
+            .find(|seed| !self.members.is_removed(seed.id))
         {
             return Some(add(Member { is_learner: true, ..lost.clone() }));
         }

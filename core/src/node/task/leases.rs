@@ -28,7 +28,7 @@ use crate::platform::{Clock, Platform, Runtime, yield_now};
 use crate::raft::Role;
 use crate::trace::{Event, Trace};
 
-/// How often the leader looks for expired leases (etcd: `expiredLeaseC`). LEASE-03.
+/// How often the leader checks for expired leases (etcd: `expiredLeaseC`). LEASE-03.
 const LEASE_TICK: Duration = Duration::from_millis(500);
 /// The total weight of the keys deleted per entry, when a lease has too many keys for a single
 /// deletion.
@@ -45,7 +45,7 @@ struct ExpiredBatch {
 /// Proposes revocations and checkpoints.
 pub(in crate::node) struct LeaseExpirer {
     read_index: Arc<ReadIndexBatcher>,
-    primary: Arc<PrimaryLessor>,
+    primary_lessor: Arc<PrimaryLessor>,
     proposer: Arc<Proposer>,
     lessor: Arc<Lessor>,
     config: Arc<NodeConfig>,
@@ -54,14 +54,14 @@ pub(in crate::node) struct LeaseExpirer {
     clock: Clock,
     leader_state: Arc<LeaderState>,
     trace: Trace,
-    meters: Arc<NodeMetrics>,
+    metrics: Arc<NodeMetrics>,
 }
 
 impl LeaseExpirer {
     pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
         Arc::new(LeaseExpirer {
             read_index: path.read_index.clone(),
-            primary: path.primary.clone(),
+            primary_lessor: path.primary_lessor.clone(),
             proposer: path.proposer.clone(),
             lessor: handles.state.lessor.clone(),
             config: handles.config.clone(),
@@ -70,7 +70,7 @@ impl LeaseExpirer {
             clock: handles.clock.clone(),
             leader_state: handles.leader_state.clone(),
             trace: handles.trace.clone(),
-            meters: handles.meters.clone(),
+            metrics: handles.metrics.clone(),
         })
     }
 
@@ -79,7 +79,7 @@ impl LeaseExpirer {
         loop {
             self.runtime.sleep(LEASE_TICK).await;
             self.advance_lease_clock().await;
-            self.primary.admit_grants_if_on_time();
+            self.primary_lessor.unthrottle_if_caught_up();
             let Role { term, is_leader, .. } = self.leader_state.role();
             if !is_leader || !self.lessor.is_primary() {
                 continue;
@@ -115,8 +115,11 @@ impl LeaseExpirer {
             }
             self.advance_lease_clock().await;
             let former = std::mem::replace(&mut grants, self.lessor.grants());
-            let growth =
-                if self.primary.is_expiry_late() { largest } else { (grants - former) as usize };
+            let growth = if self.primary_lessor.is_expiry_late() {
+                largest
+            } else {
+                (grants - former) as usize
+            };
             let next = self.find_expired(term, largest.min(smallest + growth));
             let revoked = join(self.revoke_all(term, ids), self.propose_checkpoints(term));
             expired = join(revoked, next).await.1;
@@ -130,7 +133,7 @@ impl LeaseExpirer {
         }
         let ids = self.lessor.expired(self.clock.now(), limit);
         assert!(ids.len() <= limit, "a full batch is recognized by its length");
-        self.meters.leases_expired.add(ids.len() as u64);
+        self.metrics.leases_expired.add(ids.len() as u64);
         for id in &ids {
             self.trace.emit(|| Event::LeaseExpired { id: *id });
         }
@@ -172,9 +175,9 @@ impl LeaseExpirer {
         is_current
     }
 
-    /// Proposes the revocations in `term`, whose lease clock expired them; the next leader has its
-    /// own clock. Leases whose revocation fails are still expired, and a later round finds them
-    /// again.
+    /// Proposes the revocation of `ids` only in `term`, whose lease clock expired them; the next
+    /// leader has its own clock. Leases whose revocation fails are still expired, so a later round
+    /// retries them.
     pub(in crate::node) async fn revoke_all(&self, term: u64, mut ids: Vec<i64>) {
         // A lease may have been revoked since it was found, and its ID granted again.
         let now = self.clock.now();
@@ -183,16 +186,16 @@ impl LeaseExpirer {
         let mut revocations = FuturesUnordered::from_iter(revocations);
         while let Some(outcome) = revocations.next().await {
             if outcome.is_ok() {
-                self.primary.record_revocation();
+                self.primary_lessor.record_revocation();
             }
         }
-        self.primary.admit_grants_if_on_time();
+        self.primary_lessor.unthrottle_if_caught_up();
     }
 
     async fn revoke_expired(&self, term: u64, id: i64) -> Outcome {
-        let (lessor, most) = (&self.lessor, self.config.limits.largest_lease_weight);
+        let (lessor, most) = (&self.lessor, self.config.limits.max_lease_weight);
         if most.is_some_and(|most| lessor.key_weight_exceeds(id, most)) {
-            while let Some(part) = delete_first_keys(lessor, id) {
+            while let Some(part) = delete_key_batch_txn(lessor, id) {
                 self.proposer.propose_as_leader(term, CommandRequest::Txn(part)).await?;
             }
         }
@@ -202,13 +205,13 @@ impl LeaseExpirer {
     }
 }
 
-/// The transaction that deletes the first keys of lease `id`, unless a client moves one of them to
-/// another lease meanwhile. `None` if no such key is left.
-fn delete_first_keys(lessor: &Lessor, id: i64) -> Option<TxnRequest> {
+/// Builds a transaction that deletes the next batch of keys of lease `id`, provided that they are
+/// all still attached to it. `None` if no such key is left.
+fn delete_key_batch_txn(lessor: &Lessor, id: i64) -> Option<TxnRequest> {
     let (mut txn, mut weight) = (TxnRequest::default(), 0);
     lessor.all_keys(id, &mut |key| {
-        // Skips a key that would make the entry too large. Its tombstone reuses the memory of the
-        // lease's copy of the key, so the revocation can delete it.
+        // Skip a key that would make the entry too large, and leave it to the revocation. That is
+        // cheap, because the tombstone shares its memory with the lease's copy of the key.
         if key_weight(key) > DELETE_BATCH_WEIGHT {
             return true;
         }

@@ -14,7 +14,7 @@ use crate::api::etcdserverpb::Member;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
 use crate::node::failure::stop::{StopReason, StopSignal};
-use crate::node::handles::{Handles, LostCluster};
+use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
@@ -24,7 +24,7 @@ use crate::platform::Runtime;
 use crate::raft::RaftGroup;
 
 /// How often a leader compares Raft's membership with the member table.
-const RECONCILE_TICK: Duration = Duration::from_millis(200);
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs the reconciliation rounds of [`MemberChanges`].
 pub(in crate::node) struct MembershipReconciler {
@@ -37,7 +37,7 @@ pub(in crate::node) struct MembershipReconciler {
     runtime: Runtime,
     consensus: Arc<dyn RaftGroup>,
     leader_state: Arc<LeaderState>,
-    lost_cluster: Arc<LostCluster>,
+    lost_cluster: Arc<FormerCluster>,
     stop: Arc<StopSignal>,
 }
 
@@ -53,7 +53,7 @@ impl MembershipReconciler {
             runtime: handles.runtime,
             consensus: handles.consensus.clone(),
             leader_state: handles.leader_state.clone(),
-            lost_cluster: handles.lost_cluster.clone(),
+            lost_cluster: handles.former_cluster.clone(),
             stop: handles.stop.clone(),
         })
     }
@@ -63,7 +63,7 @@ impl MembershipReconciler {
         while !self.members.is_removed(self.identity.member_id) {
             let is_urgent =
                 self.leader_state.role().is_leader && !self.member_changes.is_writable();
-            let pause = if is_urgent { RECONCILE_TICK / 10 } else { RECONCILE_TICK };
+            let pause = if is_urgent { RECONCILE_INTERVAL / 10 } else { RECONCILE_INTERVAL };
             let tick = self.runtime.sleep(pause);
             select(pin!(self.member_changes.round_requested()), tick).await;
             let role = self.leader_state.role();
@@ -77,8 +77,8 @@ impl MembershipReconciler {
             let in_raft = status.voters.contains(own_id) || status.learners.contains(own_id);
             let may_be_removed = self.leader.live_leader().is_none() || !in_raft;
             if may_be_removed && !self.lost_cluster.has_members.load(Ordering::Acquire) {
-                // Stops waiting for the responses on a role change, because a new leader has work
-                // to do.
+                // A role change cancels the removal check, because a new leader must start
+                // reconciling at once.
                 let query = Box::pin(self.check_if_removed());
                 select(self.leader_state.changed(), query).await;
             }

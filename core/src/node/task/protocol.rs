@@ -1,4 +1,4 @@
-//! How the leader upgrades the protocol that its cluster uses. See [`crate::protocol`].
+//! Upgrades the cluster's protocol version, on the leader. See [`crate::protocol`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::platform::Runtime;
 use crate::protocol::newest_from_reported;
 
 /// How often the leader polls the members for the newest protocol that they support.
-const PROTOCOL_TICK: Duration = Duration::from_secs(1);
+const PROTOCOL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Proposes the newest protocol that all members support.
 pub(in crate::node) struct ProtocolUpgrader {
@@ -49,7 +49,7 @@ impl ProtocolUpgrader {
     /// member's newest one.
     pub(in crate::node) async fn run(self: Arc<Self>) {
         while !self.members.protocol.is_at_least(self.members.protocol.newest()) {
-            self.runtime.sleep(PROTOCOL_TICK).await;
+            self.runtime.sleep(PROTOCOL_POLL_INTERVAL).await;
             let role = self.leader_state.role();
             if !role.is_leader {
                 continue;

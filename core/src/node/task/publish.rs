@@ -10,13 +10,13 @@ use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
 use crate::node::divergence::DivergenceDetector;
-use crate::node::handles::{Handles, LostCluster};
+use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::platform::Runtime;
 
-/// How often [`Publisher::published`] checks the member table.
+/// How often [`Publisher::wait_until_published`] checks the member table.
 const PUBLISH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Publishes this member's attributes with retries, and lets the host wait until they are in the
@@ -28,7 +28,7 @@ pub(in crate::node) struct Publisher {
     config: Arc<NodeConfig>,
     identity: MemberIdentity,
     runtime: Runtime,
-    lost_cluster: Arc<LostCluster>,
+    lost_cluster: Arc<FormerCluster>,
     divergence: Arc<DivergenceDetector>,
 }
 
@@ -41,7 +41,7 @@ impl Publisher {
             config: handles.config.clone(),
             identity: handles.identity,
             runtime: handles.runtime,
-            lost_cluster: handles.lost_cluster.clone(),
+            lost_cluster: handles.former_cluster.clone(),
             divergence: handles.divergence.clone(),
         })
     }
@@ -71,7 +71,7 @@ impl Publisher {
     ///
     /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
     /// after a restart could be told that there is no leader, and be cancelled.
-    pub(in crate::node) async fn published(&self) {
+    pub(in crate::node) async fn wait_until_published(&self) {
         let is_electing = || {
             !self.leader.has_leader()
                 && self.members.voter_ids().iter().eq([&self.identity.member_id])

@@ -62,9 +62,9 @@ impl QuotaGuard {
     /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
     pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
         if let Some(error) = self.alarm_error() {
-            // The alarm may have been disarmed by an entry that this member has not applied. The
-            // write is not simply proposed, because rejected writes would fill the log on a full
-            // disk.
+            // Catch up first, because an entry that this member has not applied may have disarmed
+            // the alarm. Proposing the write instead would let rejected writes fill the log on a
+            // full disk.
             Box::pin(self.read_index.linearize()).await.map_err(|_| error)?;
             self.alarm_error().map_or(Ok(()), Err)?;
         }

@@ -20,7 +20,7 @@ use crate::trace::{self, Event, Trace};
 pub(in crate::node) struct RoleMonitor {
     leader: Arc<LeaderTracker>,
     member_changes: Arc<MemberChanges>,
-    primary: Arc<PrimaryLessor>,
+    primary_lessor: Arc<PrimaryLessor>,
     initial_members: Arc<InitialMembers>,
     lessor: Arc<Lessor>,
     identity: MemberIdentity,
@@ -41,7 +41,7 @@ impl RoleMonitor {
         Arc::new(RoleMonitor {
             leader: path.leader.clone(),
             member_changes: path.member_changes.clone(),
-            primary: path.primary.clone(),
+            primary_lessor: path.primary_lessor.clone(),
             initial_members: initial_members.clone(),
             lessor: handles.state.lessor.clone(),
             identity: handles.identity,
@@ -68,7 +68,8 @@ impl RoleMonitor {
         self.trace.emit(|| Event::Role { role: role.state, term: role.term, leader: role.leader });
         self.log_role_change(former, role);
         match (former.is_leader, role.is_leader) {
-            // Another member may have led between two terms of this leader.
+            // Only an unchanged term means uninterrupted leadership: another member may have led
+            // between two terms of this leader.
             (true, true) if former.term == role.term => {}
             (_, true) => {
                 self.lessor.record_elected(role.term, self.clock.now());
@@ -80,7 +81,7 @@ impl RoleMonitor {
                 self.spawner.spawn_on(self, |this| async move {
                     let caught_up = this.consensus.wait_applied_after(role.term - 1);
                     if this.leader.while_leading(role.term, caught_up).await.is_some() {
-                        this.primary.start_lease_clock(role.term);
+                        this.primary_lessor.start_lease_clock(role.term);
                     }
                 });
             }

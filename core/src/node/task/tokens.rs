@@ -9,7 +9,7 @@ use crate::node::handles::Handles;
 use crate::platform::{Clock, Runtime};
 
 /// How often unused simple tokens are removed.
-const TOKEN_TICK: Duration = Duration::from_secs(1);
+const TOKEN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Removes expired simple tokens. Each member does this independently.
 pub(in crate::node) struct TokenExpirer {
@@ -32,7 +32,7 @@ impl TokenExpirer {
     /// Removes tokens that were not used for `--auth-token-ttl`.
     pub(in crate::node) async fn run(self: Arc<Self>) {
         loop {
-            self.runtime.sleep(TOKEN_TICK).await;
+            self.runtime.sleep(TOKEN_SWEEP_INTERVAL).await;
             self.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);
         }
     }

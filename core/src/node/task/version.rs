@@ -1,4 +1,4 @@
-//! The cluster's version, which is that of its oldest member, and downgrades. CL-07, MNT-09.
+//! Maintains the cluster version (the lowest member version), and downgrades. CL-07, MNT-09.
 //!
 //! The leader polls the members for their versions and records the cluster version. etcd polls
 //! forever; here the leader stops once the cluster version equals its own.
@@ -23,15 +23,15 @@ use crate::node::leader::state::LeaderState;
 use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::{Proposer, unexpected_reply};
-use crate::node::version::{OLDEST_VERSION, OWN_VERSION};
+use crate::node::version::{LOCAL_VERSION, OLDEST_VERSION};
 use crate::platform::Runtime;
 
 /// How often the leader polls the members for their versions.
-const VERSION_TICK: Duration = Duration::from_secs(1);
-/// The poll interval while the cluster has no version yet, and how many polls may fail before it
-/// falls back to the oldest version.
-const UNDECIDED_TICK: Duration = Duration::from_millis(200);
-const UNDECIDED_ATTEMPTS: u32 = 20;
+const VERSION_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The poll interval while the cluster has no version yet. After `INITIAL_POLL_ATTEMPTS` failed
+/// polls, the leader falls back to the oldest version.
+const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const INITIAL_POLL_ATTEMPTS: u32 = 20;
 
 /// Records the cluster's version and the state of a downgrade.
 pub(in crate::node) struct VersionMonitor {
@@ -87,11 +87,13 @@ impl VersionMonitor {
         let mut failed_attempts = 0;
         loop {
             let undecided = self.version.get().is_none();
-            self.runtime.sleep(if undecided { UNDECIDED_TICK } else { VERSION_TICK }).await;
+            self.runtime
+                .sleep(if undecided { INITIAL_POLL_INTERVAL } else { VERSION_POLL_INTERVAL })
+                .await;
             let is_leader = self.leader_state.role().is_leader;
             let decided = is_leader && self.update_cluster_version().await;
             failed_attempts = if decided || !is_leader { 0 } else { failed_attempts + 1 };
-            if failed_attempts >= UNDECIDED_ATTEMPTS && self.version.get().is_none() {
+            if failed_attempts >= INITIAL_POLL_ATTEMPTS && self.version.get().is_none() {
                 self.record_cluster_version(OLDEST_VERSION).await;
             }
         }
@@ -101,7 +103,7 @@ impl VersionMonitor {
     /// Returns false if a member did not report its version.
     pub(in crate::node) async fn update_cluster_version(&self) -> bool {
         let (cluster, downgrade) = (self.version.get(), self.version.downgrade());
-        if cluster == Some(OWN_VERSION) && !downgrade.enabled {
+        if cluster == Some(LOCAL_VERSION) && !downgrade.enabled {
             return true;
         }
         let Some(versions) = self.member_versions().await else { return false };
@@ -114,7 +116,7 @@ impl VersionMonitor {
     /// On the leader: completes a downgrade when every member runs the target version.
     pub(in crate::node) async fn finish_downgrades(self: Arc<Self>) {
         loop {
-            self.runtime.sleep(self.config.downgrade_check_time.max(VERSION_TICK)).await;
+            self.runtime.sleep(self.config.downgrade_check_time.max(VERSION_POLL_INTERVAL)).await;
             let downgrade = self.version.downgrade();
             if !self.leader_state.role().is_leader || !downgrade.enabled {
                 continue;
@@ -143,7 +145,7 @@ impl VersionMonitor {
 
     async fn version_of(&self, id: u64) -> Option<Version> {
         if id == self.identity.member_id {
-            return Some(OWN_VERSION);
+            return Some(LOCAL_VERSION);
         }
         let request = PeerMessage::Members(coraclepb::Members {});
         match self.peers.call_peer(id, request, self.config.election_timeout).await {
@@ -153,8 +155,8 @@ impl VersionMonitor {
     }
 }
 
-/// The version that the cluster must change to, if any. The rules are etcd's: down only by one
-/// version and only for a downgrade, up to the oldest member's.
+/// The version that the cluster must change to, if any. As in etcd, it rises to the lowest member
+/// version, and falls only during a downgrade, by one version.
 fn next_cluster_version(
     cluster: Option<Version>,
     members: &[Version],
@@ -176,8 +178,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cl_07_the_version_rises_with_the_oldest_member_and_falls_with_a_downgrade() {
-        assert_eq!(crate::node::version::ETCD_VERSION.parse(), Ok(OWN_VERSION));
+    fn cl_07_cluster_version_follows_the_oldest_member_and_downgrades() {
+        assert_eq!(crate::node::version::ETCD_VERSION.parse(), Ok(LOCAL_VERSION));
         let of = |minor| Version { major: 3, minor };
         let none = pb::DowngradeInfo::default();
         let to = |text: &str| pb::DowngradeInfo { enabled: true, target_version: text.to_owned() };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use super::cluster::{CLIENT, Cluster, RunOnCluster};
+use super::cluster::{CLIENT_TAG, Cluster, RunOnCluster};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
@@ -25,7 +25,7 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Makes each deletion a long entry, applied on the backend's worker. A leader then transfers
+/// Makes each deletion costly enough to be applied on the backend's worker. A leader then transfers
 /// leadership after 10 s without progress.
 fn slow_deletions(config: &mut NodeConfig) {
     config.limits.step_keys = 1;
@@ -38,27 +38,27 @@ fn stall_apply(cluster: &Cluster, tags: &[Tag], length: Duration) {
     tags.iter().for_each(|tag| cluster.slow_down(*tag, "backend", length));
     let node = cluster.nodes[&cluster.leader()].clone();
     let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
-    drop(cluster.spawn_on(CLIENT, async move { node.delete_range(CALLER, delete).await }));
+    drop(cluster.spawn_on(CLIENT_TAG, async move { node.delete_range(CALLER, delete).await }));
     cluster.run(seconds(1) / 20);
     tags.iter().for_each(|tag| cluster.slow_down(*tag, "backend", Duration::ZERO));
 }
 
 fn grant(cluster: &Cluster, ttl: i64) {
     let node = &cluster.nodes[&cluster.leader()];
-    node.lease_grant(CALLER, pb::LeaseGrantRequest { id: LEASE, ttl }).on(cluster).unwrap();
+    node.lease_grant(CALLER, pb::LeaseGrantRequest { id: LEASE, ttl }).block_on(cluster).unwrap();
 }
 
 /// Renews the lease at `tag`, and returns how long that took.
 fn renew(cluster: &Cluster, tag: Tag) -> Result<Duration, Error> {
     let (started, request) = (cluster.executor.now(), pb::LeaseKeepAliveRequest { id: LEASE });
-    let renewed = cluster.nodes[&tag].lease_keep_alive(CALLER, request).on(cluster)?;
+    let renewed = cluster.nodes[&tag].lease_keep_alive(CALLER, request).block_on(cluster)?;
     assert!(renewed.ttl > 0, "the lease has expired");
     Ok(cluster.executor.now() - started)
 }
 
 /// Sends `count` puts to `tag`, each after the previous one has committed. Returns how many were
 /// rejected.
-fn put_one_by_one(cluster: &Cluster, tag: Tag, count: usize) -> usize {
+fn put_sequentially(cluster: &Cluster, tag: Tag, count: usize) -> usize {
     let is_rejected = |_: &usize| {
         let node = cluster.nodes[&tag].clone();
         let put = pb::PutRequest { key: "k".into(), ..Default::default() };
@@ -70,8 +70,8 @@ fn put_one_by_one(cluster: &Cluster, tag: Tag, count: usize) -> usize {
 }
 
 #[test]
-fn lease_08_a_new_leader_starts_the_clock_when_it_has_applied_earlier_terms() {
-    let mut cluster = Cluster::with(3, slow_deletions);
+fn lease_08_lease_clock_starts_after_earlier_terms_are_applied() {
+    let mut cluster = Cluster::with_config(3, slow_deletions);
     grant(&cluster, TTL);
     stall_apply(&cluster, &[1, 2, 3], seconds(11));
     cluster.kill(cluster.leader());
@@ -83,23 +83,23 @@ fn lease_08_a_new_leader_starts_the_clock_when_it_has_applied_earlier_terms() {
 }
 
 #[test]
-fn lim_02_renewals_continue_when_the_apply_backlog_exceeds_the_gap() {
-    let cluster = Cluster::with(1, slow_deletions);
+fn lim_02_renewals_continue_when_the_apply_backlog_is_full() {
+    let cluster = Cluster::with_config(1, slow_deletions);
     grant(&cluster, 60);
     stall_apply(&cluster, &[1], seconds(8));
-    assert_eq!(put_one_by_one(&cluster, 1, 5_010), 10);
+    assert_eq!(put_sequentially(&cluster, 1, 5_010), 10);
     assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO));
 }
 
 #[test]
-fn lim_02_forwarded_writes_are_rejected_past_the_gap_and_do_not_saturate_the_connection() {
-    let cluster = Cluster::with(3, |config| {
+fn lim_02_forwarded_writes_are_rejected_when_the_apply_backlog_is_full() {
+    let cluster = Cluster::with_config(3, |config| {
         slow_deletions(config);
-        (config.limits.commit_apply_gap, config.limits.forwarded_messages) = (400, 300);
+        (config.limits.commit_apply_gap, config.limits.max_forwarded_messages) = (400, 300);
     });
     let leader = cluster.leader();
     stall_apply(&cluster, &[leader], seconds(8));
-    assert!(put_one_by_one(&cluster, cluster.others(leader)[0], 410) > 0);
+    assert!(put_sequentially(&cluster, cluster.others(leader)[0], 410) > 0);
     let progress = cluster.nodes[&leader].progress();
     assert_eq!(progress.committed - progress.applied, 401);
     assert_eq!(cluster.leader(), leader);
@@ -107,56 +107,57 @@ fn lim_02_forwarded_writes_are_rejected_past_the_gap_and_do_not_saturate_the_con
 
 #[test]
 fn a_follower_limits_its_forwarded_messages_in_flight() {
-    let cluster = Cluster::with(3, |config| config.limits.forwarded_messages = 5);
+    let cluster = Cluster::with_config(3, |config| config.limits.max_forwarded_messages = 5);
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = sent.clone();
     cluster.run(seconds(1));
-    cluster.route(move |sent, _| {
+    cluster.set_routing_hook(move |sent, _| {
         let is_write = matches!(sent.request, Request::Propose(_)) && !sent.is_response;
         counted.fetch_add(is_write.into(), Ordering::Relaxed);
         Some(if is_write { seconds(1) } else { Duration::ZERO })
     });
     let follower = cluster.others(cluster.leader())[0];
     let before = cluster.nodes[&follower].progress().revision;
-    put_one_by_one(&cluster, follower, 20);
+    put_sequentially(&cluster, follower, 20);
     assert_eq!(sent.load(Ordering::Relaxed), 5);
-    cluster.until("all are applied", |nodes| nodes[&follower].progress().revision == before + 20);
+    cluster
+        .run_until("all are applied", |nodes| nodes[&follower].progress().revision == before + 20);
 }
 
 #[test]
 fn a_lagging_follower_bounds_its_backlog_and_still_confirms_renewals() {
-    let cluster = Cluster::with(3, |config| {
+    let cluster = Cluster::with_config(3, |config| {
         slow_deletions(config);
         config.limits.apply_backlog = 50;
     });
     grant(&cluster, 60);
     let (leader, followers) = (cluster.leader(), cluster.others(cluster.leader()));
     stall_apply(&cluster, &followers, seconds(4));
-    put_one_by_one(&cluster, leader, 100);
+    put_sequentially(&cluster, leader, 100);
     for follower in &followers {
         let progress = cluster.nodes[follower].progress();
         assert!((50..55).contains(&(progress.last_log_index - progress.applied)));
         assert!(renew(&cluster, *follower).unwrap() < seconds(1) / 10);
     }
     cluster.run(seconds(10));
-    assert!(cluster.leader() == leader && followers.iter().all(|tag| cluster.serves(*tag)));
+    assert!(cluster.leader() == leader && followers.iter().all(|tag| cluster.is_available(*tag)));
 }
 
 #[test]
 fn a_leader_keeps_leadership_while_it_applies_a_large_batch() {
-    let cluster = Cluster::with(3, |config| config.limits.step_keys = 1);
+    let cluster = Cluster::with_config(3, |config| config.limits.step_keys = 1);
     let (leader, term) = (cluster.leader(), cluster.nodes[&1].handles.leader_state.term());
     cluster.slow_down(leader, "backend", Duration::from_millis(50));
     let node = &cluster.nodes[&leader];
     let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
     let deletions = (0..40).map(|_| node.delete_range(CALLER, delete.clone()));
-    futures_util::future::try_join_all(deletions).on(&cluster).unwrap();
+    futures_util::future::try_join_all(deletions).block_on(&cluster).unwrap();
     assert_eq!(node.handles.leader_state.term(), term);
 }
 
 #[test]
-fn lease_05_a_checkpointed_lease_is_renewed_behind_a_full_backlog_with_one_entry() {
-    let cluster = Cluster::with(1, |config| {
+fn lease_05_checkpointed_lease_renews_with_one_entry_despite_full_backlog() {
+    let cluster = Cluster::with_config(1, |config| {
         slow_deletions(config);
         config.limits.commit_apply_gap = 5;
     });
@@ -164,13 +165,13 @@ fn lease_05_a_checkpointed_lease_is_renewed_behind_a_full_backlog_with_one_entry
     grant(&cluster, 600);
     let checkpoints = vec![pb::LeaseCheckpoint { id: LEASE, remaining_ttl: 300 }];
     let checkpoint = CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints });
-    node.path
+    node.request_path
         .proposer
         .propose_as_leader(node.handles.leader_state.term(), checkpoint)
-        .on(&cluster)
+        .block_on(&cluster)
         .unwrap();
     stall_apply(&cluster, &[1], seconds(8));
-    assert!(put_one_by_one(&cluster, 1, 10) > 0);
+    assert!(put_sequentially(&cluster, 1, 10) > 0);
     let last = node.progress().last_log_index;
     (0..3).for_each(|_| assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO)));
     assert_eq!(node.progress().last_log_index, last + 1);
@@ -179,8 +180,8 @@ fn lease_05_a_checkpointed_lease_is_renewed_behind_a_full_backlog_with_one_entry
 }
 
 #[test]
-fn lease_09_renewals_that_time_out_behind_a_backlog_keep_the_lease() {
-    let cluster = Cluster::with(1, |config| {
+fn lease_09_renewals_that_time_out_in_a_backlog_keep_the_lease_alive() {
+    let cluster = Cluster::with_config(1, |config| {
         slow_deletions(config);
         config.fast_lease_keep_alive = false;
     });
@@ -195,9 +196,9 @@ fn lease_09_renewals_that_time_out_behind_a_backlog_keep_the_lease() {
 }
 
 #[test]
-fn lease_09_an_unknown_lease_behind_a_backlog_does_not_close_a_shared_stream() {
+fn lease_09_unknown_lease_keeps_keep_alive_stream_open_during_a_backlog() {
     for at_leader in [true, false] {
-        let cluster = Cluster::with(3, slow_deletions);
+        let cluster = Cluster::with_config(3, slow_deletions);
         let leader = cluster.leader();
         grant(&cluster, 60);
         stall_apply(&cluster, &[leader], seconds(4));
@@ -207,7 +208,7 @@ fn lease_09_an_unknown_lease_behind_a_backlog_does_not_close_a_shared_stream() {
             [LEASE, 8, 8, LEASE].map(|id| Ok(pb::LeaseKeepAliveRequest { id })).into_iter();
         let (started, mut responses) = (cluster.executor.now(), Vec::new());
         loop {
-            match stream.next(async { requests.next() }).on(&cluster).unwrap() {
+            match stream.next(async { requests.next() }).block_on(&cluster).unwrap() {
                 KeepAliveStep::RequestRead => {}
                 KeepAliveStep::Respond(it) => {
                     responses.push((it.ttl, cluster.executor.now() - started < seconds(2)))
@@ -220,24 +221,24 @@ fn lease_09_an_unknown_lease_behind_a_backlog_does_not_close_a_shared_stream() {
 }
 
 #[test]
-fn lease_05_a_forwarded_renewal_of_an_expired_lease_does_not_wait_for_a_whole_backlog() {
-    let cluster = Cluster::with(1, slow_deletions);
+fn lease_05_forwarded_renewal_of_expired_lease_times_out_in_a_backlog() {
+    let cluster = Cluster::with_config(1, slow_deletions);
     let node = cluster.nodes[&1].clone();
     grant(&cluster, TTL);
     cluster.slow_down(1, "backend", seconds(1) / 20);
     for _ in 0..1_000 {
         let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
         let node = node.clone();
-        drop(cluster.spawn_on(CLIENT, async move { node.delete_range(CALLER, delete).await }));
+        drop(cluster.spawn_on(CLIENT_TAG, async move { node.delete_range(CALLER, delete).await }));
     }
     cluster.run(seconds(TTL as u64 + 1));
-    let renewal = node.lease.handle_lease_keep_alive(&Identity::Internal, LEASE).on(&cluster);
+    let renewal = node.lease.handle_lease_keep_alive(&Identity::Internal, LEASE).block_on(&cluster);
     assert_eq!(renewal, Err(Error::Timeout));
 }
 
 #[test]
 fn lease_06_ttl_requests_do_not_saturate_the_connection() {
-    let cluster = Cluster::with(3, slow_deletions);
+    let cluster = Cluster::with_config(3, slow_deletions);
     let leader = cluster.leader();
     grant(&cluster, 60);
     stall_apply(&cluster, &[leader], seconds(2));
@@ -249,7 +250,7 @@ fn lease_06_ttl_requests_do_not_saturate_the_connection() {
         false
     });
     let node = cluster.nodes[&cluster.others(leader)[0]].clone();
-    let responses = cluster.spawn_on(CLIENT, async move {
+    let responses = cluster.spawn_on(CLIENT_TAG, async move {
         let query = |_| {
             node.lease_time_to_live(CALLER, pb::LeaseTimeToLiveRequest { id: LEASE, keys: false })
         };
@@ -261,9 +262,9 @@ fn lease_06_ttl_requests_do_not_saturate_the_connection() {
 }
 
 #[test]
-fn lease_03_expiry_outruns_a_storm_of_grants_at_all_members() {
-    let cluster = Cluster::with(3, |config| config.limits.revoke_batch = 1);
-    cluster.delay(Duration::from_millis(20));
+fn lease_03_expiry_keeps_up_with_a_burst_of_grants_on_all_members() {
+    let cluster = Cluster::with_config(3, |config| config.limits.revoke_batch = 1);
+    cluster.set_delay(Duration::from_millis(20));
     for tag in (1..=3).cycle().take(18) {
         let node = cluster.nodes[&tag].clone();
         drop(cluster.spawn_on(tag, async move {
@@ -299,9 +300,9 @@ fn cluster_with_watcher(adjust: fn(&mut NodeConfig)) -> (Cluster, NodeWatch) {
 fn watch_from(cluster: &Cluster, start_revision: i64) -> NodeWatch {
     let create =
         pb::WatchCreateRequest { key: "k".into(), start_revision, prev_kv: true, ..<_>::default() };
-    let mut watch = cluster.nodes[&1].watch(Caller::Internal).on(cluster);
+    let mut watch = cluster.nodes[&1].watch(Caller::Internal).block_on(cluster);
     watch.request(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
-    assert!(watch.next().on(cluster).unwrap().created);
+    assert!(watch.next().block_on(cluster).unwrap().created);
     watch
 }
 
@@ -309,11 +310,11 @@ fn put_and_compact(cluster: &Cluster, puts: usize, bytes: usize) {
     (0..puts).for_each(|_| cluster.put(1, "k", vec![1; bytes]));
     let node = &cluster.nodes[&1];
     let request = pb::CompactionRequest { revision: node.progress().revision, physical: false };
-    node.compact(CALLER, request).on(cluster).unwrap();
+    node.compact(CALLER, request).block_on(cluster).unwrap();
 }
 
 #[test]
-fn watch_09_compaction_and_defragmentation_wait_for_a_watcher_that_keeps_reading() {
+fn watch_09_compaction_and_defragmentation_wait_for_an_active_watcher() {
     let (cluster, mut watch) = cluster_with_watcher(|_| ());
     let node = cluster.nodes[&1].clone();
     put_and_compact(&cluster, 5, 100_000);
@@ -322,13 +323,16 @@ fn watch_09_compaction_and_defragmentation_wait_for_a_watcher_that_keeps_reading
     let mut defragmented = cluster.spawn_on(1, defragment);
     for _ in 0..5 {
         cluster.run(seconds(15));
-        assert!(watch_from(&cluster, 3).next().on(&cluster).unwrap().canceled, "a new watcher");
+        assert!(
+            watch_from(&cluster, 3).next().block_on(&cluster).unwrap().canceled,
+            "a new watcher"
+        );
         assert!(defragmented.try_recv().unwrap().is_none());
         assert!(
             !node.handles.space.local_space().defragments,
             "other members may take their turns"
         );
-        let events = watch.next().on(&cluster).unwrap().events;
+        let events = watch.next().block_on(&cluster).unwrap().events;
         assert!(events.len() == 1 && events[0].prev_kv.is_some());
     }
     cluster.wait(defragmented).unwrap();
@@ -342,20 +346,20 @@ fn watch_09_a_stalled_watcher_pins_no_history() {
         cluster.run(seconds(stopped_before));
         put_and_compact(&cluster, 5, 10);
         let started = cluster.executor.now();
-        cluster.nodes[&1].compactor.finish_compaction().on(&cluster).unwrap();
+        cluster.nodes[&1].compactor.finish_compaction().block_on(&cluster).unwrap();
         assert!(wait.contains(&(cluster.executor.now() - started).as_secs()));
-        assert!(watch.next().on(&cluster).unwrap().canceled);
+        assert!(watch.next().block_on(&cluster).unwrap().canceled);
     }
 }
 
 #[test]
 fn watch_09_an_idle_watcher_is_not_treated_as_stalled() {
     let (cluster, mut watch) = cluster_with_watcher(|_| ());
-    assert!(cluster.executor.enter(CLIENT, || watch.next().now_or_never()).is_none());
+    assert!(cluster.executor.enter(CLIENT_TAG, || watch.next().now_or_never()).is_none());
     cluster.run(seconds(30));
     put_and_compact(&cluster, 5, 10);
     cluster.run(seconds(5));
-    assert_eq!(watch.next().on(&cluster).unwrap().events.len(), 1);
+    assert_eq!(watch.next().block_on(&cluster).unwrap().events.len(), 1);
 }
 
 #[test]
@@ -367,11 +371,11 @@ fn mnt_02_a_slow_watcher_is_cancelled_before_its_history_exceeds_the_quota() {
         cluster.run(seconds(1) / 4);
     }
     assert!(!cluster.nodes[&1].reporter().has_alarms());
-    assert!(watch.next().on(&cluster).unwrap().canceled);
+    assert!(watch.next().block_on(&cluster).unwrap().canceled);
 }
 
 #[test]
-fn mnt_02_a_slow_watcher_causes_no_alarm_on_a_nearly_full_member_with_fast_writes() {
+fn mnt_02_slow_watcher_causes_no_alarm_under_fast_writes_near_the_quota() {
     let (cluster, _watch) = cluster_with_watcher(|config| config.quota_backend_bytes = 8_000_000);
     (0..600).for_each(|number| cluster.put(1, format!("other{number}"), vec![1; 10_000]));
     for _ in 0..40 {
@@ -388,9 +392,9 @@ fn mnt_02_a_watcher_delays_the_recovery_from_nospace_only_briefly() {
     (0..5).for_each(|_| cluster.put(1, "k", "v"));
     let (action, alarm) = (pb::alarm_request::AlarmAction::Activate, pb::AlarmType::Nospace);
     let raise = pb::AlarmRequest { action: action.into(), member_id: 1, alarm: alarm.into() };
-    node.alarm(CALLER, raise).on(&cluster).unwrap();
+    node.alarm(CALLER, raise).block_on(&cluster).unwrap();
     put_and_compact(&cluster, 0, 0);
     let defragment =
         async { StepRuntime::timeout(seconds(3), node.defragment(CALLER, <_>::default())).await };
-    assert!(matches!(defragment.on(&cluster), Ok(Ok(_))));
+    assert!(matches!(defragment.block_on(&cluster), Ok(Ok(_))));
 }

@@ -33,8 +33,8 @@ const LATENCY: Duration = Duration::from_millis(1);
 pub(crate) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Virtual time after which a test gives up waiting.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The tag of tasks that belong to no node, and so survive a node's crash.
-pub(crate) const CLIENT: Tag = 0;
+/// The tag of tasks that belong to no node, and so survive any node's crash.
+pub(crate) const CLIENT_TAG: Tag = 0;
 
 pub(crate) type TestNode = Node;
 
@@ -96,11 +96,11 @@ pub(crate) struct Cluster {
     pub disks: BTreeMap<Tag, Arc<MemoryDisk>>,
     size: Tag,
     /// Changes the configuration of nodes that start from now on.
-    pub adjust: fn(&mut NodeConfig),
+    pub config_hook: fn(&mut NodeConfig),
     /// Receives the events of nodes that start from now on.
     pub trace: Trace,
     /// Members that were added to the running cluster.
-    added: BTreeSet<Tag>,
+    added_members: BTreeSet<Tag>,
 }
 
 pub(crate) fn url(tag: Tag) -> String {
@@ -157,7 +157,7 @@ impl Transport for TestTransport {
         let to = (1..10).find(|tag| target.urls.contains(&url(*tag)));
         Box::pin(async move {
             let to = to.ok_or_else(|| TransportError::Unreachable("no such node".to_owned()))?;
-            // A request that was sent arrives even if its caller gives up.
+            // A request that was sent is delivered even if its caller is cancelled.
             let (sender, reply) = oneshot::channel();
             let delivery = deliver(executor.clone(), env, from, to, request);
             executor.spawn(from, async move {
@@ -198,7 +198,7 @@ async fn deliver(
     let node = node.ok_or_else(|| TransportError::Unreachable("no process".to_owned()))?;
     let (sender, reply) = oneshot::channel();
     executor.spawn(to, async move {
-        // Fails if the caller has given up.
+        // The send fails if the caller was cancelled.
         let _ = sender.send(node.handle_peer(sender_id, request).await);
     });
     let mut reply = reply.await.map_err(|_| TransportError::Broken("it crashed".to_owned()))?;
@@ -216,18 +216,18 @@ async fn deliver(
 impl Cluster {
     /// A new cluster of `size` members with a leader. Its timers are a tenth of etcd's.
     pub(crate) fn new(size: Tag) -> Cluster {
-        Cluster::with(size, |_| ())
+        Cluster::with_config(size, |_| ())
     }
 
     /// Like `new`, but `adjust` changes every member's configuration.
-    pub(crate) fn with(size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
+    pub(crate) fn with_config(size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
         Cluster::seeded(1, size, adjust)
     }
 
-    /// Like `with`, but with the given random seed.
-    pub(crate) fn seeded(seed: u64, size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
+    /// Like `with_config`, but with the given random seed.
+    pub(crate) fn seeded(seed: u64, size: Tag, config_hook: fn(&mut NodeConfig)) -> Cluster {
         let mut cluster =
-            Cluster { executor: Executor::new(seed), adjust, ..Cluster::unstarted(size) };
+            Cluster { executor: Executor::new(seed), config_hook, ..Cluster::unstarted(size) };
         cluster.start_all();
         cluster
     }
@@ -240,9 +240,9 @@ impl Cluster {
             env: Arc::default(),
             disks: BTreeMap::new(),
             size,
-            adjust: |_| (),
+            config_hook: |_| (),
             trace: Trace::default(),
-            added: BTreeSet::new(),
+            added_members: BTreeSet::new(),
         }
     }
 
@@ -251,7 +251,7 @@ impl Cluster {
         for tag in 1..=self.size {
             self.start(tag);
         }
-        self.until("every member knows one leader", |nodes| {
+        self.run_until("every member knows one leader", |nodes| {
             let leaders: Vec<_> =
                 nodes.values().map(|node| node.handles.leader_state.role().leader).collect();
             leaders[0].is_some() && leaders.iter().all(|leader| *leader == leaders[0])
@@ -265,7 +265,7 @@ impl Cluster {
 
     /// Like `start`, but returns the error if startup fails.
     pub(crate) fn try_start(&mut self, tag: Tag) -> Result<(), StartError> {
-        self.start_with(tag, self.adjust)
+        self.start_with(tag, self.config_hook)
     }
 
     /// Like `try_start`, but `adjust` replaces the cluster's configuration hook for this start.
@@ -274,11 +274,11 @@ impl Cluster {
         tag: Tag,
         adjust: impl FnOnce(&mut NodeConfig),
     ) -> Result<(), StartError> {
-        let (config, platform) = self.prepare(tag, adjust);
+        let (config, platform) = self.config_and_platform(tag, adjust);
         let node = self.run_on(tag, Node::start::<StepRuntime>(config, platform))?;
         node.corruption_checker()
             .check_before_serving()
-            .on(self)
+            .block_on(self)
             .inspect_err(|_| self.executor.crash(tag))?;
         self.env.nodes.lock().insert(tag, Arc::downgrade(&node));
         self.nodes.insert(tag, node);
@@ -288,13 +288,13 @@ impl Cluster {
     /// Starts the repair of member `tag`, whose startup must fail. `None` if no repair is possible.
     pub(crate) fn begin_repair(&mut self, tag: Tag) -> Option<oneshot::Receiver<bool>> {
         let error = self.try_start(tag).expect_err("the start finds damage");
-        let (config, platform) = self.prepare(tag, self.adjust);
+        let (config, platform) = self.config_and_platform(tag, self.config_hook);
         let repair = Arc::new(Repair::for_error::<StepRuntime>(&error, config, platform)?);
         self.env.repairs.lock().insert(tag, Arc::downgrade(&repair));
         Some(self.spawn_on(tag, async move { repair.run().await }))
     }
 
-    fn prepare(
+    fn config_and_platform(
         &mut self,
         tag: Tag,
         adjust: impl FnOnce(&mut NodeConfig),
@@ -314,7 +314,7 @@ impl Cluster {
             streams_catch_up: true,
             ..NodeConfig::single(&format!("n{tag}"), &url(tag))
         };
-        if self.added.contains(&tag) {
+        if self.added_members.contains(&tag) {
             config.initial_cluster_state = InitialClusterState::Existing;
         }
         adjust(&mut config);
@@ -330,7 +330,7 @@ impl Cluster {
 
     /// Stops member `tag` cleanly.
     pub(crate) fn stop(&mut self, tag: Tag) {
-        self.nodes[&tag].shutdown().on(self);
+        self.nodes[&tag].shutdown().block_on(self);
         self.kill(tag);
     }
 
@@ -343,12 +343,12 @@ impl Cluster {
 
     /// Removes member `id`, whose node `tag` is down, and adds that node as a new member with an
     /// empty disk.
-    pub(crate) fn add_again(&mut self, tag: Tag, id: u64, leader: Tag) {
+    pub(crate) fn replace_and_join(&mut self, tag: Tag, id: u64, leader: Tag) {
         self.replace_member(tag, id, leader);
         self.start(tag);
     }
 
-    /// Like `add_again`, but does not start the new member.
+    /// Like `replace_and_join`, but does not start the new member.
     pub(crate) fn replace_member(&mut self, tag: Tag, id: u64, leader: Tag) {
         let node = self.nodes[&leader].clone();
         let changed = self.run_on(leader, async move {
@@ -357,7 +357,7 @@ impl Cluster {
             node.member_add(&Caller::Internal, add).await
         });
         changed.expect("the others are healthy");
-        self.added.insert(tag);
+        self.added_members.insert(tag);
         self.disks.remove(&tag);
     }
 
@@ -373,7 +373,7 @@ impl Cluster {
 
     /// Starts node `tag` as a member that was added to the running cluster.
     pub(crate) fn join(&mut self, tag: Tag) {
-        self.added.insert(tag);
+        self.added_members.insert(tag);
         self.start(tag);
     }
 
@@ -393,9 +393,9 @@ impl Cluster {
         self.env.job_durations.lock().insert((tag, worker.to_owned()), duration);
     }
 
-    /// How many random numbers openraft has drawn on member `tag`. It draws from the same sequence
-    /// as the node, which `seed` determines.
-    pub(crate) fn drawn_by_openraft(&self, tag: Tag, seed: u64) -> usize {
+    /// How many random numbers openraft has drawn on member `tag`. openraft and the node share one
+    /// random sequence, which `seed` determines.
+    pub(crate) fn openraft_random_draws(&self, tag: Tag, seed: u64) -> usize {
         let next = self.executor.enter(tag, || self.executor.random());
         let again = Executor::new(seed);
         let mut sequence = (0..10_000).map(|_| again.enter(tag, || again.random()));
@@ -408,11 +408,11 @@ impl Cluster {
         &self,
         should_drop: impl Fn(SentMessage<'_>) -> bool + Send + Sync + 'static,
     ) {
-        self.route(move |sent, _| (!should_drop(sent)).then_some(Duration::ZERO));
+        self.set_routing_hook(move |sent, _| (!should_drop(sent)).then_some(Duration::ZERO));
     }
 
     /// Replaces the [`RoutingHook`].
-    pub(crate) fn route<F>(&self, routing: F)
+    pub(crate) fn set_routing_hook<F>(&self, routing: F)
     where
         F: Fn(SentMessage<'_>, Option<&Response>) -> Option<Duration> + Send + Sync + 'static,
     {
@@ -442,7 +442,7 @@ impl Cluster {
     }
 
     /// From now on, adds `delay` to every message.
-    pub(crate) fn delay(&self, delay: Duration) {
+    pub(crate) fn set_delay(&self, delay: Duration) {
         *self.env.delay.lock() = delay;
     }
 
@@ -483,7 +483,7 @@ impl Cluster {
     /// Advances virtual time until `find` returns a value.
     pub(crate) fn eventually<T>(&self, what: &str, mut find: impl FnMut() -> Option<T>) -> T {
         let mut found = None;
-        self.until(what, |_| {
+        self.run_until(what, |_| {
             found = find();
             found.is_some()
         });
@@ -491,7 +491,7 @@ impl Cluster {
     }
 
     /// Advances virtual time until `condition` holds.
-    pub(crate) fn until(
+    pub(crate) fn run_until(
         &self,
         what: &str,
         mut condition: impl FnMut(&BTreeMap<Tag, Arc<TestNode>>) -> bool,
@@ -528,7 +528,7 @@ impl Cluster {
 
     /// Advances virtual time until exactly one member considers itself leader, and returns it.
     pub(crate) fn wait_for_leader(&self) -> Tag {
-        self.until("one leader", |nodes| {
+        self.run_until("one leader", |nodes| {
             nodes.values().filter(|node| node.handles.leader_state.role().is_leader).count() == 1
         });
         self.leader()
@@ -540,12 +540,12 @@ impl Cluster {
     }
 
     /// Whether node `tag` completes a write and a linearizable read within a second.
-    pub(crate) fn serves(&self, tag: Tag) -> bool {
+    pub(crate) fn is_available(&self, tag: Tag) -> bool {
         let node = self.nodes[&tag].clone();
         let calls = async move {
             let put = pb::PutRequest { key: "served".into(), ..Default::default() };
             node.put(&Caller::Internal, put).await.is_ok()
-                && node.path.read_index.linearize().await.is_ok()
+                && node.request_path.read_index.linearize().await.is_ok()
         };
         let limit = Duration::from_secs(1) + *self.env.delay.lock() * 16;
         self.run_on(tag, async move { StepRuntime::timeout(limit, calls).await.unwrap_or(false) })
@@ -563,13 +563,13 @@ impl Cluster {
 /// Replaces `.await` in synchronous test code.
 pub(crate) trait RunOnCluster: Future + Sized {
     /// Advances the virtual time of `cluster` until this future completes.
-    fn on(self, cluster: &Cluster) -> Self::Output {
+    fn block_on(self, cluster: &Cluster) -> Self::Output {
         let (mut future, woken) = (pin!(self), Arc::new(WakeFlag(true.into())));
         let waker = Waker::from(woken.clone());
         let mut poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
         cluster.eventually("a call ends", || {
             while woken.0.swap(false, Ordering::Relaxed) {
-                if let Poll::Ready(output) = cluster.executor.enter(CLIENT, &mut poll) {
+                if let Poll::Ready(output) = cluster.executor.enter(CLIENT_TAG, &mut poll) {
                     return Some(output);
                 }
                 cluster.executor.run_until_idle();

@@ -45,13 +45,13 @@ fn put(cluster: &Cluster, tag: Tag, bytes: usize) -> impl Future<Output = bool> 
 }
 
 /// Whether a put and a linearizable read succeed within the request timeout.
-fn serves(cluster: &Cluster, tag: Tag, bytes: usize) -> bool {
+fn is_available(cluster: &Cluster, tag: Tag, bytes: usize) -> bool {
     cluster.run_on(tag, put(cluster, tag, bytes))
-        && cluster.nodes[&tag].path.read_index.linearize().on(cluster).is_ok()
+        && cluster.nodes[&tag].request_path.read_index.linearize().block_on(cluster).is_ok()
 }
 
 /// Starts a put at each of `tags` four times per second. Returns how many have failed.
-fn failed_puts(cluster: &Cluster, tags: &[Tag], bytes: usize, seconds: u32) -> usize {
+fn count_failed_puts(cluster: &Cluster, tags: &[Tag], bytes: usize, seconds: u32) -> usize {
     let mut puts = Vec::new();
     for _ in 0..seconds * 4 {
         puts.extend(tags.iter().map(|tag| cluster.spawn_on(*tag, put(cluster, *tag, bytes))));
@@ -78,7 +78,7 @@ fn equally_slow_members_keep_their_leader_and_serve() {
         let first_term = term(&cluster);
         slow_down_all(&cluster, millis);
         for tag in (1..=size).cycle().take(6) {
-            assert!(serves(&cluster, tag, 1), "{size} members, {millis} ms");
+            assert!(is_available(&cluster, tag, 1), "{size} members, {millis} ms");
             // The slowest fsync may not have completed yet.
             cluster.run(SECOND);
         }
@@ -93,8 +93,8 @@ fn equally_slow_members_serve_overlapping_writes() {
         let first_term = term(&cluster);
         slow_down_all(&cluster, millis);
         // Warm-up: the leader's replication timeout must grow first.
-        failed_puts(&cluster, &[1, 2, 3], 1, 10);
-        assert_eq!(failed_puts(&cluster, &[1, 2, 3], 1, 20), 0, "{millis} ms");
+        count_failed_puts(&cluster, &[1, 2, 3], 1, 10);
+        assert_eq!(count_failed_puts(&cluster, &[1, 2, 3], 1, 20), 0, "{millis} ms");
         assert_eq!(term(&cluster), first_term, "{millis} ms");
     }
 }
@@ -104,15 +104,17 @@ fn a_follower_behind_a_slow_link_serves_within_about_a_round_trip() {
     let (cluster, leader) = stable_cluster(1, 3);
     let far = cluster.others(leader)[0];
     // Two round trips would exceed the request timeout.
-    cluster.route(move |sent, _| Some(SECOND * 2 * u32::from(sent.from == far || sent.to == far)));
-    failed_puts(&cluster, &[far], 1, 30);
-    assert_eq!(failed_puts(&cluster, &[far], 1, 20), 0);
-    assert!((0..3).all(|_| serves(&cluster, far, 1)));
+    cluster.set_routing_hook(move |sent, _| {
+        Some(SECOND * 2 * u32::from(sent.from == far || sent.to == far))
+    });
+    count_failed_puts(&cluster, &[far], 1, 30);
+    assert_eq!(count_failed_puts(&cluster, &[far], 1, 20), 0);
+    assert!((0..3).all(|_| is_available(&cluster, far, 1)));
 }
 
 #[test]
 fn entries_are_sent_once_over_a_reliable_transport() {
-    let cluster = Cluster::with(3, |config| config.earliest_resend = SECOND * 10);
+    let cluster = Cluster::with_config(3, |config| config.min_resend_delay = SECOND * 10);
     cluster.run(SECOND * 3);
     let (leader, sent) = (cluster.leader(), Arc::new(AtomicUsize::new(0)));
     let count = sent.clone();
@@ -123,7 +125,7 @@ fn entries_are_sent_once_over_a_reliable_transport() {
         false
     });
     slow_down_all(&cluster, 2_300);
-    assert!(serves(&cluster, leader, 1));
+    assert!(is_available(&cluster, leader, 1));
     assert_eq!(sent.load(Ordering::Relaxed), 2);
 }
 
@@ -133,7 +135,7 @@ fn a_bare_majority_of_slow_members_keeps_its_leader() {
     let first_term = term(&cluster);
     cluster.kill(cluster.others(leader)[0]);
     slow_down_all(&cluster, 6_000);
-    assert!((0..3).all(|_| serves(&cluster, leader, 1)));
+    assert!((0..3).all(|_| is_available(&cluster, leader, 1)));
     assert_eq!(term(&cluster), first_term);
 }
 
@@ -150,7 +152,7 @@ fn slow_members_elect_a_leader() {
             }
             cluster.kill(leader);
             cluster.run(SECOND * 3 + Duration::from_millis(millis * 4));
-            let serves = serves(&cluster, others[0], 1);
+            let serves = is_available(&cluster, others[0], 1);
             assert!(serves, "seed {seed}: {slow_ones} of {size} members, {millis} ms");
         }
     }
@@ -161,21 +163,21 @@ fn slow_members_transfer_the_leadership_in_one_term() {
     let (cluster, leader) = stable_cluster(1, 3);
     let (first_term, successor) = (term(&cluster), cluster.others(leader)[0]);
     slow_down_all(&cluster, 1_500);
-    failed_puts(&cluster, &[leader], 1, 5);
+    count_failed_puts(&cluster, &[leader], 1, 5);
     let (node, target_id) = (cluster.nodes[&leader].clone(), cluster.nodes[&successor].member_id());
     drop(cluster.spawn_on(leader, async move {
         node.move_leader(&Caller::Internal, pb::MoveLeaderRequest { target_id }).await
     }));
-    failed_puts(&cluster, &[leader], 1, 15);
+    count_failed_puts(&cluster, &[leader], 1, 15);
     assert_eq!((cluster.leader(), term(&cluster)), (successor, first_term + 1));
 }
 
 #[test]
-fn an_earlier_outage_does_not_lengthen_the_pause_of_a_failed_transfer() {
+fn failed_leader_transfer_blocks_writes_no_longer_after_an_outage() {
     let (cluster, leader) = stable_cluster(1, 3);
     let away = cluster.others(leader)[0];
     cluster.drop_messages(move |sent| sent.from == away || sent.to == away);
-    assert!(serves(&cluster, leader, 1));
+    assert!(is_available(&cluster, leader, 1));
     cluster.run(SECOND * 15);
     cluster.drop_messages(|_| false);
     cluster.run(SECOND * 15);
@@ -197,13 +199,14 @@ fn one_slow_vote_does_not_block_the_only_member_that_can_win() {
         let (mut cluster, leader) = stable_cluster(seed, 3);
         let [longer, shorter] = cluster.others(leader)[..] else { panic!("two followers") };
         cluster.kill(shorter);
-        assert!(serves(&cluster, leader, 1));
+        assert!(is_available(&cluster, leader, 1));
         cluster.run(SECOND);
         cluster.slow_down(longer, "wal", SECOND * 8);
         cluster.kill(leader);
         cluster.start_with(shorter, etcd_default_timing).unwrap();
         let first_term = cluster.nodes[&longer].info().term;
-        // The member starts to persist its vote, and then finds no other voter.
+        // Member `longer` starts to persist its vote; by the time it has finished, no other voter
+        // is running.
         cluster.run(SECOND * 5);
         cluster.kill(shorter);
         cluster.run(SECOND * 7);
@@ -232,9 +235,9 @@ fn a_hung_leader_is_replaced_by_slow_members_and_by_older_releases() {
         assert_eq!(cluster.leader(), leader);
         slow_down_all(&cluster, millis);
         cluster.slow_down(leader, "wal", SECOND * 1_000_000);
-        failed_puts(&cluster, &others, 1, 25);
+        count_failed_puts(&cluster, &others, 1, 25);
         assert!(!cluster.nodes[&leader].info().is_leader, "{millis} ms");
-        assert!(others.iter().all(|tag| serves(&cluster, *tag, 1)), "{millis} ms");
+        assert!(others.iter().all(|tag| is_available(&cluster, *tag, 1)), "{millis} ms");
     }
 }
 
@@ -254,7 +257,11 @@ fn a_leader_that_receives_no_large_requests_is_replaced() {
             cluster.run(SECOND / 2);
         }
         assert_ne!(cluster.leader(), leader, "{size} members");
-        assert_eq!(failed_puts(&cluster, &others, LARGE_VALUE_BYTES, 10), 0, "{size} members");
+        assert_eq!(
+            count_failed_puts(&cluster, &others, LARGE_VALUE_BYTES, 10),
+            0,
+            "{size} members"
+        );
     }
 }
 
@@ -262,12 +269,12 @@ fn a_leader_that_receives_no_large_requests_is_replaced() {
 fn a_leader_that_sends_no_large_entries_is_replaced() {
     let (cluster, leader) = stable_cluster(1, 3);
     drop_large_requests(&cluster, move |from, _| from == leader);
-    failed_puts(&cluster, &[leader], LARGE_VALUE_BYTES, 15);
-    assert_eq!(failed_puts(&cluster, &cluster.others(leader), LARGE_VALUE_BYTES, 10), 0);
+    count_failed_puts(&cluster, &[leader], LARGE_VALUE_BYTES, 15);
+    assert_eq!(count_failed_puts(&cluster, &cluster.others(leader), LARGE_VALUE_BYTES, 10), 0);
 }
 
 #[test]
-fn the_leader_stays_if_another_one_would_lose_large_requests_too() {
+fn leader_is_kept_if_a_successor_would_also_lose_large_requests() {
     for is_everywhere in [false, true] {
         let (cluster, leader) = stable_cluster(1, 3);
         let (first_term, others) = (term(&cluster), cluster.others(leader));
@@ -276,8 +283,11 @@ fn the_leader_stays_if_another_one_would_lose_large_requests_too() {
             is_everywhere || from == faulty || to == faulty
         });
         let writers = if is_everywhere { &others[..] } else { &others[..1] };
-        assert_eq!(failed_puts(&cluster, writers, LARGE_VALUE_BYTES, 30), writers.len() * 120);
-        assert!(serves(&cluster, others[1], 1));
+        assert_eq!(
+            count_failed_puts(&cluster, writers, LARGE_VALUE_BYTES, 30),
+            writers.len() * 120
+        );
+        assert!(is_available(&cluster, others[1], 1));
         assert_eq!(term(&cluster), first_term);
     }
 }

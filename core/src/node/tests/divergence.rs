@@ -35,19 +35,19 @@ pub(super) fn with_snapshots(config: &mut NodeConfig) {
 
 /// A cluster of three, and its tags with the leader first.
 pub(super) fn three_members(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
-    let cluster = Cluster::with(3, adjust);
+    let cluster = Cluster::with_config(3, adjust);
     let leader = cluster.leader();
-    fill(&cluster, leader, "first", 3);
+    put_keys(&cluster, leader, "first", 3);
     let others = cluster.others(leader);
     (cluster, [leader, others[0], others[1]])
 }
 
-pub(super) fn fill(cluster: &Cluster, tag: Tag, prefix: &str, count: usize) {
+pub(super) fn put_keys(cluster: &Cluster, tag: Tag, prefix: &str, count: usize) {
     (0..count).for_each(|number| cluster.put(tag, format!("{prefix}/{number}"), "v"));
     cluster.run(SECOND / 2);
 }
 
-pub(super) fn count(
+pub(super) fn count_keys(
     cluster: &Cluster,
     tag: Tag,
     prefix: &str,
@@ -59,7 +59,7 @@ pub(super) fn count(
         serializable,
         ..Default::default()
     };
-    Ok(cluster.nodes[&tag].range(&Caller::anonymous(), request).on(cluster)?.count)
+    Ok(cluster.nodes[&tag].range(&Caller::anonymous(), request).block_on(cluster)?.count)
 }
 
 /// The number of keys in the member's store, whether or not it serves clients.
@@ -71,12 +71,15 @@ pub(super) fn stored_keys(cluster: &Cluster, tag: Tag) -> u64 {
 pub(super) fn assert_rejects_clients(cluster: &Cluster, tag: Tag, kind: Kind) {
     let node = &cluster.nodes[&tag];
     for serializable in [false, true] {
-        let rejected = count(cluster, tag, "first", serializable).unwrap_err();
+        let rejected = count_keys(cluster, tag, "first", serializable).unwrap_err();
         assert!(rejected.code() == Code::Unavailable && rejected.message().contains("differs"));
     }
     let put = pb::PutRequest { key: "refused".into(), ..Default::default() };
-    assert_eq!(node.put(&Caller::anonymous(), put).on(cluster).err(), node.client_rejection());
-    assert!(node.status(&Caller::anonymous(), Default::default()).on(cluster).is_ok());
+    assert_eq!(
+        node.put(&Caller::anonymous(), put).block_on(cluster).err(),
+        node.client_rejection()
+    );
+    assert!(node.status(&Caller::anonymous(), Default::default()).block_on(cluster).is_ok());
     assert_eq!(node.reporter().divergence_status().divergences[0].finding.kind(), kind);
     assert_eq!(node.info().alarms, []);
 }
@@ -86,7 +89,7 @@ fn assert_no_divergence(cluster: &Cluster) {
     cluster.run(SECOND);
     for (tag, node) in &cluster.nodes {
         assert_eq!(node.reporter().divergence_status().divergences, [], "{tag}");
-        assert!(cluster.serves(*tag), "{tag}");
+        assert!(cluster.is_available(*tag), "{tag}");
     }
 }
 
@@ -97,7 +100,7 @@ fn misapply(cluster: &Cluster, tag: Tag) {
     cluster.nodes[&tag].handles.state.hub.reset(txn.commit().revision);
 }
 
-fn copy_all(cluster: &Cluster, tags: &[Tag]) -> Vec<(Tag, Files)> {
+fn copy_disks(cluster: &Cluster, tags: &[Tag]) -> Vec<(Tag, Files)> {
     tags.iter().map(|tag| (*tag, files(cluster.disk(*tag)))).collect()
 }
 
@@ -125,18 +128,18 @@ fn truncate_files(cluster: &Cluster, tag: Tag, prefix: &str) {
 
 /// A cluster in which `c` is down, and has the only copy of 20 committed writes that the
 /// rolled-back `a` and `b` lack.
-pub(super) fn with_only_copy(
+pub(super) fn cluster_with_lost_commits(
     adjust: fn(&mut NodeConfig),
     later_writes: usize,
 ) -> (Cluster, [Tag; 3]) {
     let (mut cluster, [a, b, c]) = three_members(adjust);
-    let copies = copy_all(&cluster, &[a, b]);
-    fill(&cluster, a, "precious", 20);
+    let copies = copy_disks(&cluster, &[a, b]);
+    put_keys(&cluster, a, "precious", 20);
     cluster.kill(c);
     roll_back(&mut cluster, &copies);
     cluster.start(a);
     cluster.start(b);
-    fill(&cluster, a, "later", later_writes);
+    put_keys(&cluster, a, "later", later_writes);
     (cluster, [a, b, c])
 }
 
@@ -146,10 +149,10 @@ fn a_member_with_diverged_commits_rejects_clients_and_keeps_its_data() {
     for (adjust, writes) in
         [(with_self_healing as fn(&mut _), 2), (with_self_healing, 40), (with_snapshots, 60)]
     {
-        let (mut cluster, [a, b, c]) = with_only_copy(adjust, writes);
+        let (mut cluster, [a, b, c]) = cluster_with_lost_commits(adjust, writes);
         cluster.start(c);
         assert_rejects_clients(&cluster, c, Kind::Entries);
-        assert!(cluster.serves(a) && cluster.serves(b));
+        assert!(cluster.is_available(a) && cluster.is_available(b));
         cluster.run(SECOND);
         cluster.kill(c);
         // The member still rejects clients after a restart, even without any reachable peer.
@@ -163,14 +166,14 @@ fn a_member_with_diverged_commits_rejects_clients_and_keeps_its_data() {
 #[test]
 fn two_leaders_of_the_same_term_are_detected_as_divergence() {
     let (mut cluster, [a, b, c]) = three_members(with_snapshots);
-    let copies = copy_all(&cluster, &[a, b]);
+    let copies = copy_disks(&cluster, &[a, b]);
     let mut terms = Vec::new();
     for prefix in ["precious", "later"] {
         roll_back(&mut cluster, &copies);
         cluster.partition(&[c], if terms.is_empty() { &[] } else { &[1, 2, 3] });
         cluster.start(a);
         cluster.start(b);
-        fill(&cluster, a, prefix, 10 + 50 * terms.len());
+        put_keys(&cluster, a, prefix, 10 + 50 * terms.len());
         terms.push(cluster.nodes[&a].handles.state.lineage.state().last().term);
     }
     assert_eq!(terms[0], terms[1]);
@@ -188,7 +191,7 @@ fn separately_bootstrapped_clusters_are_detected_as_divergence() {
     roll_back(&mut cluster, &[(a, Files::new()), (b, Files::new())]);
     cluster.start(a);
     cluster.start(b);
-    fill(&cluster, a, "later", 30);
+    put_keys(&cluster, a, "later", 30);
     cluster.start(c);
     assert_rejects_clients(&cluster, c, Kind::Origin);
     assert_eq!((cluster.nodes[&a].cluster_id(), stored_keys(&cluster, c)), (id, 3));
@@ -199,17 +202,17 @@ fn a_misapplied_entry_is_detected_within_heartbeats_on_any_member() {
     for index in 0..2 {
         let (cluster, tags) = three_members(with_self_healing);
         let (wrong, right) = (tags[index], tags[2]);
-        let mut watch = cluster.nodes[&wrong].watch(Caller::anonymous()).on(&cluster);
+        let mut watch = cluster.nodes[&wrong].watch(Caller::anonymous()).block_on(&cluster);
         let create = pb::WatchCreateRequest { key: "none".into(), ..Default::default() };
         watch
             .request(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
-        assert!(watch.next().on(&cluster).unwrap().created);
+        assert!(watch.next().block_on(&cluster).unwrap().created);
         misapply(&cluster, wrong);
         cluster.put(right, "next", "");
         cluster.run(FEW_HEARTBEATS);
         assert!(cluster.nodes[&wrong].handles.divergence.is_rejecting());
-        assert_eq!(count(&cluster, right, "first", false), Ok(3));
-        assert_eq!(watch.next().on(&cluster), None);
+        assert_eq!(count_keys(&cluster, right, "first", false), Ok(3));
+        assert_eq!(watch.next().block_on(&cluster), None);
         assert_rejects_clients(&cluster, wrong, Kind::Changes);
         let found = cluster.nodes[&right].reporter().divergence_status();
         assert!(!found.is_rejecting && found.divergences[0].is_outvoted);
@@ -217,11 +220,11 @@ fn a_misapplied_entry_is_detected_within_heartbeats_on_any_member() {
 }
 
 #[test]
-fn without_a_majority_both_sides_reject_clients_until_a_third_member_agrees() {
+fn diverged_members_reject_clients_until_a_majority_agrees() {
     let (mut cluster, [a, b, c]) = three_members(with_self_healing);
     cluster.kill(c);
     let lease = pb::LeaseGrantRequest { id: 1, ttl: 1 };
-    cluster.nodes[&a].lease_grant(&Caller::Internal, lease).on(&cluster).unwrap();
+    cluster.nodes[&a].lease_grant(&Caller::Internal, lease).block_on(&cluster).unwrap();
     cluster.run(FEW_HEARTBEATS);
     misapply(&cluster, b);
     cluster.put(a, "next", "");
@@ -230,7 +233,7 @@ fn without_a_majority_both_sides_reject_clients_until_a_third_member_agrees() {
     assert_rejects_clients(&cluster, b, Kind::Changes);
     cluster.start(c);
     cluster.run(SECOND * 3);
-    assert_eq!(count(&cluster, a, "first", false), Ok(3));
+    assert_eq!(count_keys(&cluster, a, "first", false), Ok(3));
     assert_rejects_clients(&cluster, b, Kind::Changes);
 }
 
@@ -255,7 +258,7 @@ fn stored_data_is_compared_regularly() {
         backend.write_checksum.take();
         cluster.run(SECOND * 12);
         assert_rejects_clients(&cluster, a, Kind::Stored);
-        assert!(cluster.serves(b));
+        assert!(cluster.is_available(b));
     }
 }
 
@@ -303,15 +306,15 @@ fn upgraded_members_get_one_origin_and_a_common_digest() {
 #[test]
 fn the_replace_file_makes_a_member_quarantine_its_data() {
     for adjust in [with_self_healing as fn(&mut _), |_| ()] {
-        let (mut cluster, [.., c]) = with_only_copy(adjust, 2);
+        let (mut cluster, [.., c]) = cluster_with_lost_commits(adjust, 2);
         cluster.start(c);
         assert_rejects_clients(&cluster, c, Kind::Entries);
         cluster.disk(c).open(REPLACE_FILE, true).unwrap();
-        assert!(matches!(cluster.nodes[&c].stopped().on(&cluster), StopReason::Damaged(_)));
+        assert!(matches!(cluster.nodes[&c].stopped().block_on(&cluster), StopReason::Damaged(_)));
         cluster.stop(c);
         assert!(repair(&mut cluster, c));
         assert_no_divergence(&cluster);
-        assert_eq!(count(&cluster, c, "later", false), Ok(2));
+        assert_eq!(count_keys(&cluster, c, "later", false), Ok(2));
         let kept = files(cluster.disk(c));
         let has_key = |bytes: &[u8]| bytes.windows(11).any(|it| it == b"precious/19");
         assert!(has_key(&kept["damaged-db-0000000000000001"]));
@@ -323,7 +326,7 @@ fn the_replace_file_makes_a_member_quarantine_its_data() {
 fn a_repair_rejects_a_state_that_lacks_committed_writes() {
     for damaged in ["wal-", "db-"] {
         for writes in [2, 40] {
-            let (mut cluster, [.., c]) = with_only_copy(with_self_healing, writes);
+            let (mut cluster, [.., c]) = cluster_with_lost_commits(with_self_healing, writes);
             truncate_files(&cluster, c, damaged);
             let names = cluster.disk(c).list().unwrap();
             assert!(!repair(&mut cluster, c), "{damaged} {writes}");
@@ -334,7 +337,7 @@ fn a_repair_rejects_a_state_that_lacks_committed_writes() {
 
 #[test]
 fn a_diverged_member_is_not_repaired_when_its_files_are_corrupt_too() {
-    let (mut cluster, [.., c]) = with_only_copy(with_self_healing, 40);
+    let (mut cluster, [.., c]) = cluster_with_lost_commits(with_self_healing, 40);
     cluster.start(c);
     cluster.run(SECOND);
     cluster.kill(c);
@@ -344,7 +347,7 @@ fn a_diverged_member_is_not_repaired_when_its_files_are_corrupt_too() {
 }
 
 #[test]
-fn a_fetched_state_comes_with_all_terms_whatever_the_requester_reported() {
+fn fetch_state_response_has_the_full_lineage_summary() {
     let (cluster, [leader, requester, _]) = three_members(with_self_healing);
     let leader = &cluster.nodes[&leader];
     let requester = &cluster.nodes[&requester];
@@ -352,18 +355,18 @@ fn a_fetched_state_comes_with_all_terms_whatever_the_requester_reported() {
     let fetch =
         Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0), bytes: 0 });
     let request = PeerRequest { past, ..PeerRequest::new(fetch) };
-    let past = leader.handle_peer(requester.member_id(), request).on(&cluster).past.unwrap();
+    let past = leader.handle_peer(requester.member_id(), request).block_on(&cluster).past.unwrap();
     assert!(past.terms.len() > 1 && !past.omits_earlier_terms, "{past:?}");
 }
 
 #[test]
-fn a_member_with_an_unreadable_lineage_needs_confirmation_from_a_second_peer() {
+fn unreadable_lineage_needs_confirmation_from_a_second_peer() {
     let (mut cluster, [a, b, c]) = three_members(with_self_healing);
     cluster.kill(c);
     truncate_files(&cluster, c, "wal-");
     truncate_files(&cluster, c, "db-");
     cluster.partition(&[b], &[c]);
-    assert!(!repair(&mut cluster, c) && cluster.serves(a));
+    assert!(!repair(&mut cluster, c) && cluster.is_available(a));
     cluster.heal();
     assert!(repair(&mut cluster, c));
     assert_no_divergence(&cluster);
@@ -371,34 +374,34 @@ fn a_member_with_an_unreadable_lineage_needs_confirmation_from_a_second_peer() {
 
 /// Members 2 and 3 joined member 1. While they were down, member 1 was wiped or rolled back to
 /// before they joined, and then served alone.
-pub(super) fn grown_and_rolled_back(is_wiped: bool) -> Cluster {
-    let mut cluster = Cluster::with(1, with_self_healing);
-    fill(&cluster, 1, "first", 3);
-    let copy = if is_wiped { vec![(1, Files::new())] } else { copy_all(&cluster, &[1]) };
+pub(super) fn cluster_with_reset_first_member(is_wiped: bool) -> Cluster {
+    let mut cluster = Cluster::with_config(1, with_self_healing);
+    put_keys(&cluster, 1, "first", 3);
+    let copy = if is_wiped { vec![(1, Files::new())] } else { copy_disks(&cluster, &[1]) };
     for tag in [2, 3] {
         cluster.add_learner(tag, 1);
         cluster.run(HEALTH_INTERVAL * 2);
         let promote = pb::MemberPromoteRequest { id: cluster.nodes[&tag].member_id() };
-        cluster.nodes[&1].member_promote(&Caller::Internal, promote).on(&cluster).unwrap();
+        cluster.nodes[&1].member_promote(&Caller::Internal, promote).block_on(&cluster).unwrap();
     }
-    fill(&cluster, 1, "later", 5);
+    put_keys(&cluster, 1, "later", 5);
     cluster.kill(2);
     cluster.kill(3);
     roll_back(&mut cluster, &copy);
     cluster.start(1);
-    fill(&cluster, 1, "alone", 20);
+    put_keys(&cluster, 1, "alone", 20);
     cluster.start(2);
     cluster.start(3);
     cluster
 }
 
 #[test]
-fn a_member_whose_table_lists_only_itself_neither_serves_nor_blocks_its_peers() {
+fn member_reset_to_a_single_node_rejects_clients_and_blocks_no_peers() {
     for (is_wiped, kind) in [(true, Kind::Origin), (false, Kind::Entries)] {
-        let mut cluster = grown_and_rolled_back(is_wiped);
+        let mut cluster = cluster_with_reset_first_member(is_wiped);
         cluster.run(SECOND);
         assert_rejects_clients(&cluster, 1, kind);
-        assert_eq!(count(&cluster, 2, "later", false), Ok(5));
+        assert_eq!(count_keys(&cluster, 2, "later", false), Ok(5));
         // Member 1 knows its peers only from its divergence log.
         cluster.kill(1);
         cluster.disk(1).open(REPLACE_FILE, true).unwrap();
@@ -408,9 +411,9 @@ fn a_member_whose_table_lists_only_itself_neither_serves_nor_blocks_its_peers() 
 }
 
 #[test]
-fn an_idle_majority_that_lost_the_last_entries_of_its_term_is_detected() {
+fn idle_majority_that_lost_its_log_tail_is_detected_as_divergence() {
     let (mut cluster, [a, b, c]) = three_members(with_self_healing);
-    let copies = copy_all(&cluster, &[a, b]);
+    let copies = copy_disks(&cluster, &[a, b]);
     for tag in [a, b, c] {
         cluster.kill(tag);
     }
@@ -419,7 +422,7 @@ fn an_idle_majority_that_lost_the_last_entries_of_its_term_is_detected() {
     }
     cluster.run(SECOND * 2);
     cluster.start(c);
-    fill(&cluster, a, "precious", 5);
+    put_keys(&cluster, a, "precious", 5);
     cluster.kill(c);
     roll_back(&mut cluster, &copies);
     for tag in [a, b] {
@@ -433,15 +436,15 @@ fn an_idle_majority_that_lost_the_last_entries_of_its_term_is_detected() {
 
 #[test]
 fn removed_members_do_not_outvote_a_member_after_force_new_cluster() {
-    let (mut cluster, [a, b, c]) = with_only_copy(with_self_healing, 2);
+    let (mut cluster, [a, b, c]) = cluster_with_lost_commits(with_self_healing, 2);
     cluster.start(c);
     assert_rejects_clients(&cluster, c, Kind::Entries);
     cluster.kill(c);
     cluster.start_with(c, |config| config.force_new_cluster = true).unwrap();
     cluster.run(SECOND * 3);
-    assert_eq!(count(&cluster, c, "precious", false), Ok(20));
+    assert_eq!(count_keys(&cluster, c, "precious", false), Ok(20));
     for tag in [a, b] {
-        assert_eq!(cluster.nodes[&tag].stopped().on(&cluster), StopReason::Removed);
+        assert_eq!(cluster.nodes[&tag].stopped().block_on(&cluster), StopReason::Removed);
     }
 }
 
@@ -450,16 +453,19 @@ fn a_wiped_member_elects_no_leader_until_it_is_repaired() {
     for state in [InitialClusterState::Existing, InitialClusterState::New] {
         let (mut cluster, [a, b, c]) = three_members(with_self_healing);
         cluster.partition(&[a, b], &[c]);
-        fill(&cluster, a, "acknowledged", 5);
+        put_keys(&cluster, a, "acknowledged", 5);
         roll_back(&mut cluster, &[(b, Files::new())]);
         cluster.partition(&[a], &[c]);
         if state == InitialClusterState::New {
             // No peer responds to its bootstrap check at startup.
             cluster.start_with(b, |config| config.self_healing = true).unwrap();
-            assert!(matches!(cluster.nodes[&b].stopped().on(&cluster), StopReason::Damaged(_)));
+            assert!(matches!(
+                cluster.nodes[&b].stopped().block_on(&cluster),
+                StopReason::Damaged(_)
+            ));
             cluster.stop(b);
         }
-        cluster.adjust = |config| {
+        cluster.config_hook = |config| {
             with_self_healing(config);
             config.initial_cluster_state = InitialClusterState::Existing;
         };
@@ -467,19 +473,19 @@ fn a_wiped_member_elects_no_leader_until_it_is_repaired() {
         assert!(state == InitialClusterState::New || files(cluster.disk(b)).is_empty());
         cluster.heal();
         assert!(repair(&mut cluster, b));
-        assert_eq!(count(&cluster, b, "acknowledged", false), Ok(5));
+        assert_eq!(count_keys(&cluster, b, "acknowledged", false), Ok(5));
         assert_no_divergence(&cluster);
     }
 }
 
 #[test]
-fn a_rolled_back_member_acknowledges_no_leader_that_it_has_deposed() {
+fn rolled_back_member_does_not_acknowledge_a_deposed_leader() {
     let (mut cluster, [a, b, c]) = three_members(|config| config.election_timeout = SECOND);
-    let copy = copy_all(&cluster, &[b]);
+    let copy = copy_disks(&cluster, &[b]);
     cluster.partition(&[a], &[b, c]);
     cluster.run(SECOND + FEW_HEARTBEATS);
-    cluster.nodes[&c].campaign().on(&cluster);
-    cluster.until("a new leader", |_| cluster.leader() != a);
+    cluster.nodes[&c].campaign().block_on(&cluster);
+    cluster.run_until("a new leader", |_| cluster.leader() != a);
     cluster.put(c, "acknowledged/0", "");
     roll_back(&mut cluster, &copy);
     // The new leader sends no requests, but still responds.
@@ -504,7 +510,7 @@ fn a_failed_start_changes_no_identity_and_leaves_an_empty_directory_empty() {
     restore_files(cluster.disk(b), &files(cluster.disk(a)), "");
     assert!(cluster.try_start(b).unwrap_err().to_string().contains("not of the same member"));
     cluster.start_with(b, |config| config.force_new_cluster = true).unwrap();
-    assert_eq!(count(&cluster, b, "first", false), Ok(3));
+    assert_eq!(count_keys(&cluster, b, "first", false), Ok(3));
 
     restore_files(cluster.disk(a), &Files::new(), "");
     cluster.start_with(a, |config| config.initial_cluster.clear()).unwrap_err();

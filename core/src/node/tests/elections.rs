@@ -9,7 +9,7 @@ use crate::auth::Caller;
 
 /// Without pre-votes, each campaign of a member that cannot win raises the term.
 #[test]
-fn a_member_that_lacks_entries_does_not_prevent_the_election_of_another() {
+fn lagging_member_does_not_block_an_election() {
     let mut waits = Duration::ZERO;
     for seed in 1..=40 {
         let mut cluster = Cluster::seeded(seed, 3, |config| config.pre_vote = false);
@@ -24,7 +24,7 @@ fn a_member_that_lacks_entries_does_not_prevent_the_election_of_another() {
         }
         cluster.heal();
         let begin = cluster.executor.now();
-        cluster.until("a leader", |nodes| {
+        cluster.run_until("a leader", |nodes| {
             nodes.values().any(|node| node.handles.leader_state.role().is_leader)
         });
         waits += cluster.executor.now() - begin;
@@ -35,8 +35,8 @@ fn a_member_that_lacks_entries_does_not_prevent_the_election_of_another() {
 }
 
 #[test]
-fn a_member_campaigns_in_a_later_term_than_the_candidates_that_it_rejected() {
-    let cluster = Cluster::with(3, |config| config.pre_vote = false);
+fn member_campaigns_in_a_later_term_than_rejected_candidates() {
+    let cluster = Cluster::with_config(3, |config| config.pre_vote = false);
     let voter = cluster.others(cluster.leader())[0];
     cluster.run(Duration::from_secs(1));
     cluster.drop_messages(|_| true);
@@ -54,7 +54,7 @@ fn a_member_campaigns_in_a_later_term_than_the_candidates_that_it_rejected() {
 /// Until a restarted member has heard from a leader, it queries the others for their last log ids.
 /// A response that shows a longer log counts like a rejected vote.
 #[test]
-fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() {
+fn restarted_lagging_members_do_not_block_an_election() {
     let mut waits = Duration::ZERO;
     for seed in 1..=40 {
         let mut cluster = Cluster::seeded(seed, 3, |config| config.pre_vote = false);
@@ -75,7 +75,7 @@ fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() 
         for member in 1..=3 {
             cluster.start(member);
         }
-        cluster.until("a leader", |nodes| {
+        cluster.run_until("a leader", |nodes| {
             nodes.values().any(|node| node.handles.leader_state.role().is_leader)
         });
         waits += cluster.executor.now() - begin;
@@ -83,12 +83,12 @@ fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() 
     assert!(waits < Duration::from_secs(20), "{waits:?}");
 }
 
-/// Rule 1. Several leaders fail in turn, because a stale random timeout would only show after an
-/// election.
+/// Tests rule 1 of the `raft` module. Kills several leaders in a row, because a random election
+/// timeout that is not redrawn has an effect only after the first election.
 #[test]
-fn a_silent_leader_is_replaced_soon_after_the_election_timeout() {
+fn crashed_leader_is_replaced_soon_after_the_election_timeout() {
     let mut pauses = Vec::new();
-    let mut cluster = Cluster::with(3, |config| config.redraws_election_timeout = true);
+    let mut cluster = Cluster::with_config(3, |config| config.redraws_election_timeout = true);
     for _ in 0..25 {
         cluster.run(Duration::from_millis(500));
         let leader = cluster.wait_for_leader();
@@ -106,7 +106,7 @@ fn a_silent_leader_is_replaced_soon_after_the_election_timeout() {
 }
 
 #[test]
-fn a_leader_that_fails_right_after_its_election_is_replaced_just_as_quickly() {
+fn failover_is_fast_if_the_leader_fails_right_after_its_election() {
     for seed in 1..=10 {
         let mut cluster = Cluster::seeded(seed, 5, |config| config.redraws_election_timeout = true);
         cluster.run(Duration::from_millis(500));

@@ -19,12 +19,14 @@ fn w_06_no_member_reports_a_leader_without_a_quorum() {
     cluster.drop_messages(move |SentMessage { from, to, .. }| {
         inside.contains(&from) != inside.contains(&to)
     });
-    // They detect the quorum loss only after a delay. The follower hears the leader throughout.
-    cluster.until("neither of them names it", |_| reported_leaders(&cluster, &inside) == [0, 0]);
+    // The leader and its follower detect the quorum loss only after a delay, although they stay
+    // connected to each other.
+    cluster
+        .run_until("neither of them names it", |_| reported_leaders(&cluster, &inside) == [0, 0]);
     cluster.run(Duration::from_secs(2));
     assert_eq!(reported_leaders(&cluster, &[1, 2, 3, 4]), [0; 4]);
     cluster.heal();
-    cluster.until("all name one leader", |_| {
+    cluster.run_until("all name one leader", |_| {
         let named = reported_leaders(&cluster, &[1, 2, 3, 4]);
         named[0] != 0 && named.iter().all(|leader| *leader == named[0])
     });
@@ -40,11 +42,11 @@ fn openraft_draws_as_many_random_numbers_as_before() {
     let first = cluster.leader();
     let followers = cluster.others(first);
     cluster.kill(first);
-    cluster.until("another leader", |nodes| {
+    cluster.run_until("another leader", |nodes| {
         nodes.values().any(|node| node.handles.leader_state.role().is_leader)
     });
     let second = cluster.leader();
-    let drawn = |member: &Tag| (*member == second, cluster.drawn_by_openraft(*member, 1));
+    let drawn = |member: &Tag| (*member == second, cluster.openraft_random_draws(*member, 1));
     let mut drawn: Vec<_> = followers.iter().map(drawn).collect();
     drawn.sort_unstable();
     assert_eq!(drawn, [(false, 5), (true, 5)]);

@@ -32,15 +32,16 @@ fn remaining_ttl(cluster: &Cluster, node: &TestNode) -> i64 {
 }
 
 #[test]
-fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
+fn lease_10_deposed_leader_does_not_revoke_renewed_leases() {
     // With this timeout, the lease expires before the leader steps down.
-    let cluster = Cluster::with(3, |config| config.election_timeout = Duration::from_secs(2));
+    let cluster =
+        Cluster::with_config(3, |config| config.election_timeout = Duration::from_secs(2));
     let deposed = cluster.leader();
     grant(&cluster, deposed);
     cluster.run(Duration::from_secs(TTL as u64 - 1));
     // The lease expires while the leader is isolated.
     cluster.drop_messages(move |sent| sent.from == deposed || sent.to == deposed);
-    cluster.until("the others have a leader", |nodes| {
+    cluster.run_until("the others have a leader", |nodes| {
         nodes
             .iter()
             .any(|(tag, node)| *tag != deposed && node.handles.leader_state.role().is_leader)
@@ -49,9 +50,9 @@ fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
     assert_ne!(next, deposed);
     // The old leader finds the lease expired, and tries to confirm its leadership.
     cluster.run(Duration::from_secs(2));
-    assert_eq!(cluster.nodes[&deposed].meters().leases_expired.get(), 1);
+    assert_eq!(cluster.nodes[&deposed].metrics().leases_expired.get(), 1);
     cluster.heal();
-    cluster.until("the old leader follows", |nodes| {
+    cluster.run_until("the old leader follows", |nodes| {
         nodes[&deposed].handles.leader_state.role().leader
             == nodes[&next].handles.leader_state.role().leader
     });
@@ -64,7 +65,7 @@ fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
 }
 
 #[test]
-fn lease_06_a_lease_that_was_just_granted_shows_a_second_less() {
+fn lease_06_new_lease_reports_its_ttl_minus_one_second() {
     let cluster = Cluster::new(1);
     let leader = cluster.leader();
     grant(&cluster, leader);
@@ -76,7 +77,7 @@ fn lease_06_a_lease_that_was_just_granted_shows_a_second_less() {
 }
 
 #[test]
-fn lease_09_a_new_leader_renews_no_lease_that_its_log_revokes() {
+fn lease_09_new_leader_does_not_renew_a_lease_revoked_in_its_log() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     grant(&cluster, leader);
@@ -124,7 +125,7 @@ fn lease_10_a_leader_without_a_quorum_renews_nothing() {
     let renewed = cluster
         .run_on(leader, async move { isolated.lease_keep_alive(&Caller::Internal, request).await });
     assert_eq!(renewed, Err(Error::NoLeader), "a member without a quorum does not lead");
-    assert_eq!(node.meters().leases_renewed.get(), 0);
+    assert_eq!(node.metrics().leases_renewed.get(), 0);
 }
 
 #[test]
@@ -155,7 +156,7 @@ fn lease_08_a_leader_whose_term_changed_restarts_the_lease_clock() {
     let again = node.clone();
     cluster.run_on(1, async move { again.role_monitor.update_role(role) });
     assert!(!node.handles.state.lessor.is_primary(), "it has applied no entry of that term");
-    node.path.primary.start_lease_clock(role.term);
+    node.request_path.primary_lessor.start_lease_clock(role.term);
     assert_eq!(remaining_ttl(&cluster, &node), TTL);
     // A change of role within a term does not restart the clock.
     cluster.run(Duration::from_secs(5));
@@ -166,7 +167,7 @@ fn lease_08_a_leader_whose_term_changed_restarts_the_lease_clock() {
 }
 
 #[test]
-fn lease_10_a_follower_does_not_forward_commands_of_leaders() {
+fn lease_10_follower_does_not_forward_leader_only_commands() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     grant(&cluster, leader);
@@ -180,8 +181,9 @@ fn lease_10_a_follower_does_not_forward_commands_of_leaders() {
         let term = node.handles.leader_state.role().term - terms_ago;
         let revoke = pb::LeaseRevokeRequest { id: LEASE };
         let revoke = crate::api::coraclepb::command::Request::LeaseRevoke(revoke);
-        let result = cluster
-            .run_on(tag, async move { node.path.proposer.propose_as_leader(term, revoke).await });
+        let result = cluster.run_on(tag, async move {
+            node.request_path.proposer.propose_as_leader(term, revoke).await
+        });
         assert_eq!(result, Err(Error::NotLeader));
     }
     assert!(cluster.nodes[&leader].handles.state.lessor.exists(LEASE));
@@ -216,11 +218,11 @@ async fn renew_all(
 }
 
 #[test]
-fn lease_05_renewals_of_a_stream_run_concurrently_on_any_member_and_complete_in_order() {
-    let cluster = Cluster::with(3, |config| config.limits.overlapping_renewals = 100);
+fn lease_05_stream_renewals_run_concurrently_and_complete_in_order() {
+    let cluster = Cluster::with_config(3, |config| config.limits.max_in_flight_renewals = 100);
     let leader = cluster.leader();
     grant_many(&cluster, leader, 1..300, TTL);
-    cluster.delay(Duration::from_millis(10));
+    cluster.set_delay(Duration::from_millis(10));
     for (tag, last) in [(leader, None), (cluster.others(leader)[0], Some(Error::Canceled))] {
         let (node, started) = (cluster.nodes[&tag].clone(), cluster.executor.now());
         let ids = Vec::from_iter((1..=300).rev());
@@ -235,16 +237,17 @@ fn lease_05_renewals_of_a_stream_run_concurrently_on_any_member_and_complete_in_
 
 #[test]
 fn lease_09_a_renewal_that_waits_for_the_log_does_not_block_later_renewals() {
-    let cluster = Cluster::with(1, |config| config.limits.step_keys = 0);
+    let cluster = Cluster::with_config(1, |config| config.limits.step_keys = 0);
     grant(&cluster, 1);
     cluster.slow_down(1, "backend", Duration::from_millis(800));
     let node = cluster.nodes[&1].clone();
     let (writer, put) = (node.clone(), pb::PutRequest { key: "a".into(), ..Default::default() });
     let _write = cluster.spawn_on(1, async move { writer.put(&Caller::Internal, put).await });
-    cluster.until("an entry waits", |nodes| nodes[&1].info().committed > nodes[&1].info().applied);
+    cluster
+        .run_until("an entry waits", |nodes| nodes[&1].info().committed > nodes[&1].info().applied);
     let mut renewed = cluster.spawn_on(1, renew_all(node.clone(), vec![8, LEASE], None));
     cluster.run(Duration::from_millis(100));
-    assert_eq!(node.meters().leases_renewed.get(), 1);
+    assert_eq!(node.metrics().leases_renewed.get(), 1);
     assert!(renewed.try_recv().unwrap().is_none());
 }
 
@@ -253,15 +256,15 @@ fn lease_03_thousands_of_expired_leases_are_revoked_at_once() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     grant_many(&cluster, leader, 100..4_100, 2);
-    cluster.delay(Duration::from_millis(10));
+    cluster.set_delay(Duration::from_millis(10));
     cluster.run(Duration::from_millis(3_500));
     assert_eq!(cluster.nodes[&leader].handles.state.lessor.count(), 0);
-    assert_eq!(cluster.nodes[&leader].meters().leases_expired.get(), 4_000);
+    assert_eq!(cluster.nodes[&leader].metrics().leases_expired.get(), 4_000);
 }
 
 #[test]
 fn keep_alive_streams_opened_in_sequence_stay_within_the_renewal_limit() {
-    let cluster = Cluster::with(3, |config| config.limits.overlapping_renewals = 100);
+    let cluster = Cluster::with_config(3, |config| config.limits.max_in_flight_renewals = 100);
     let leader = cluster.leader();
     grant(&cluster, leader);
     let sent = Arc::new(AtomicUsize::new(0));

@@ -26,7 +26,7 @@ type TestWatch = NodeWatch;
 const CALLER: &Caller = &Caller::Internal;
 
 /// Puts `count` keys with `prefix`, 100 in each revision; `length` gives the size of each value.
-fn fill(cluster: &Cluster, tag: Tag, prefix: &str, count: usize, length: fn(usize) -> usize) {
+fn put_keys(cluster: &Cluster, tag: Tag, prefix: &str, count: usize, length: fn(usize) -> usize) {
     for first in (0..count).step_by(100) {
         let put = |n: usize| pb::PutRequest {
             key: format!("{prefix}{n:05}").into(),
@@ -49,19 +49,17 @@ fn all_keys() -> pb::RangeRequest {
     pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse {
+fn start_long_range(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse {
     let node = cluster.nodes[&1].clone();
-    match cluster
-        .run_on(1, async move { node.kv().range_in_pieces(CALLER, request).await })
-        .unwrap()
+    match cluster.run_on(1, async move { node.kv().range_chunked(CALLER, request).await }).unwrap()
     {
         Response::Long(response) => *response,
         Response::Whole(_) => panic!("the response is short"),
     }
 }
 
-/// Reads all pieces of `response`, checks their sizes, and decodes the message.
-fn decode_pieces<T: Message + Default>(mut response: LongResponse) -> Result<T, Error> {
+/// Reads all chunks of `response`, checks their sizes, and decodes the message.
+fn decode_chunks<T: Message + Default>(mut response: LongResponse) -> Result<T, Error> {
     let mut bytes = Vec::new();
     while let Some(piece) = response.next_piece()? {
         assert!(piece.len() < 3 * RANGE_STEP_BYTES);
@@ -71,21 +69,21 @@ fn decode_pieces<T: Message + Default>(mut response: LongResponse) -> Result<T, 
     Ok(T::decode(Bytes::from(bytes)).unwrap())
 }
 
-fn whole<T: Message + Default>(response: Response<T>) -> T {
+fn collect_response<T: Message + Default>(response: Response<T>) -> T {
     match response {
         Response::Whole(whole) => whole,
-        Response::Long(long) => decode_pieces(*long).unwrap(),
+        Response::Long(long) => decode_chunks(*long).unwrap(),
     }
 }
 
 #[test]
-fn kv_01_a_response_in_pieces_equals_the_whole_one() {
+fn kv_01_chunked_response_equals_the_unchunked_one() {
     let cluster = Cluster::new(1);
     let mixed = |n| [0, 40, 9_000, 1_400, 3_000][n % 5];
-    fill(&cluster, 1, "k", 1_200, mixed);
+    put_keys(&cluster, 1, "k", 1_200, mixed);
     flush(&cluster);
     // These values are not flushed, so they stay in memory.
-    fill(&cluster, 1, "k", 300, |n| n * 9);
+    put_keys(&cluster, 1, "k", 300, |n| n * 9);
     let mut requests = Vec::new();
     for limit in [0, 1, 128, 129, 130, 257, 700, 1_199, 1_200, 1_201] {
         for revision in [0, 10] {
@@ -99,7 +97,8 @@ fn kv_01_a_response_in_pieces_equals_the_whole_one() {
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         for request in &requests {
-            let found = whole(node.kv().range_in_pieces(CALLER, request.clone()).await.unwrap());
+            let found =
+                collect_response(node.kv().range_chunked(CALLER, request.clone()).await.unwrap());
             assert!(found == node.range(CALLER, request.clone()).await.unwrap(), "{request:?}");
         }
         let op = |request: &pb::RangeRequest| pb::RequestOp {
@@ -109,13 +108,13 @@ fn kv_01_a_response_in_pieces_equals_the_whole_one() {
             success: requests[..20].iter().map(op).collect(),
             ..Default::default()
         };
-        let found = whole(node.kv().txn_in_pieces(CALLER, txn.clone()).await.unwrap());
+        let found = collect_response(node.kv().txn_chunked(CALLER, txn.clone()).await.unwrap());
         assert!(found.succeeded && found == node.txn(CALLER, txn).await.unwrap());
     });
 }
 
 #[test]
-fn del_02_long_responses_to_writes_come_in_pieces() {
+fn del_02_long_write_responses_are_chunked() {
     let cluster = Cluster::new(1);
     let node = cluster.nodes[&1].clone();
     let deletion = pb::DeleteRangeRequest { prev_kv: true, ..delete("k") };
@@ -127,22 +126,25 @@ fn del_02_long_responses_to_writes_come_in_pieces() {
     let put = pb::PutRequest { key: "other".into(), ..Default::default() };
     let success = [Op::RequestRange(all_keys()), Op::RequestPut(put), Op::RequestTxn(nested)];
     let txn = pb::TxnRequest { success: success.map(op).into(), ..Default::default() };
-    // A twin cluster with the same history provides the expected response.
+    // A second cluster with the same history provides the expected response.
     let twin = Cluster::new(1);
     let other = twin.nodes[&1].clone();
     for cluster in [&cluster, &twin] {
-        fill(cluster, 1, "k", 100, |_| 9_000);
+        put_keys(cluster, 1, "k", 100, |_| 9_000);
     }
     let (request, receiver) = (txn.clone(), node.clone());
-    let found = cluster
-        .run_on(1, async move { receiver.kv().txn_in_pieces(CALLER, request).await })
-        .unwrap();
+    let found =
+        cluster.run_on(1, async move { receiver.kv().txn_chunked(CALLER, request).await }).unwrap();
     assert!(matches!(found, Response::Long(_)));
-    assert!(whole(found) == twin.run_on(1, async move { other.txn(CALLER, txn).await }).unwrap());
-    fill(&cluster, 1, "k", 100, |_| 9_000);
+    assert!(
+        collect_response(found)
+            == twin.run_on(1, async move { other.txn(CALLER, txn).await }).unwrap()
+    );
+    put_keys(&cluster, 1, "k", 100, |_| 9_000);
     cluster.run_on(1, async move {
         let before = node.range(CALLER, all_keys()).await.unwrap().kvs;
-        let found = whole(node.kv().delete_range_in_pieces(CALLER, deletion).await.unwrap());
+        let found =
+            collect_response(node.kv().delete_range_chunked(CALLER, deletion).await.unwrap());
         assert!(found.deleted == 100 && found.prev_kvs == before);
     });
 }
@@ -150,7 +152,7 @@ fn del_02_long_responses_to_writes_come_in_pieces() {
 #[test]
 fn other_tasks_run_between_the_steps_of_a_long_range() {
     let cluster = Cluster::new(1);
-    fill(&cluster, 1, "k", 500, |_| 10_000);
+    put_keys(&cluster, 1, "k", 500, |_| 10_000);
     let (node, turns) = (cluster.nodes[&1].clone(), Arc::new(AtomicUsize::new(0)));
     let counted = turns.clone();
     drop(cluster.spawn_on(1, async move {
@@ -167,14 +169,15 @@ fn other_tasks_run_between_the_steps_of_a_long_range() {
 }
 
 #[test]
-fn cmp_03_a_response_that_has_begun_outlives_a_compaction() {
+fn cmp_03_response_in_progress_survives_a_compaction() {
     let cluster = Cluster::new(1);
-    fill(&cluster, 1, "k", 300, |_| 10_000);
+    put_keys(&cluster, 1, "k", 300, |_| 10_000);
     flush(&cluster);
-    let (slow, quick) = (begin_list(&cluster, all_keys()), begin_list(&cluster, all_keys()));
-    let expected: pb::RangeResponse = decode_pieces(quick).unwrap();
+    let (slow, quick) =
+        (start_long_range(&cluster, all_keys()), start_long_range(&cluster, all_keys()));
+    let expected: pb::RangeResponse = decode_chunks(quick).unwrap();
     for _ in 0..3 {
-        fill(&cluster, 1, "k", 300, |_| 9_000);
+        put_keys(&cluster, 1, "k", 300, |_| 9_000);
         let node = cluster.nodes[&1].clone();
         let compact = pb::CompactionRequest {
             revision: node.handles.state.store.current_revision(),
@@ -183,28 +186,28 @@ fn cmp_03_a_response_that_has_begun_outlives_a_compaction() {
         cluster.run_on(1, async move { node.compact(CALLER, compact).await }).unwrap();
         flush(&cluster);
     }
-    assert!(decode_pieces(slow) == Ok(expected));
+    assert!(decode_chunks(slow) == Ok(expected));
 }
 
 #[test]
-fn a_long_response_waits_for_the_budget_and_evicts_a_stalled_one() {
-    let cluster = Cluster::with(1, |config| config.limits.response_budget_bytes = 2 << 20);
-    fill(&cluster, 1, "k", 3_000, |_| 1_000);
+fn long_response_waits_for_memory_budget_and_evicts_a_stalled_one() {
+    let cluster = Cluster::with_config(1, |config| config.limits.response_budget_bytes = 2 << 20);
+    put_keys(&cluster, 1, "k", 3_000, |_| 1_000);
     flush(&cluster);
     // A range that is sorted by value is held in memory.
     let sorted = || pb::RangeRequest { sort_order: 2, sort_target: 4, ..all_keys() };
-    let stalled = begin_list(&cluster, sorted());
+    let stalled = start_long_range(&cluster, sorted());
     let begin = cluster.executor.now();
-    let page = begin_list(&cluster, pb::RangeRequest { limit: 300, ..sorted() });
-    let plain = begin_list(&cluster, all_keys());
-    let descending = begin_list(&cluster, pb::RangeRequest { sort_order: 2, ..all_keys() });
-    let descending = decode_pieces::<pb::RangeResponse>(descending).unwrap().kvs;
+    let page = start_long_range(&cluster, pb::RangeRequest { limit: 300, ..sorted() });
+    let plain = start_long_range(&cluster, all_keys());
+    let descending = start_long_range(&cluster, pb::RangeRequest { sort_order: 2, ..all_keys() });
+    let descending = decode_chunks::<pb::RangeResponse>(descending).unwrap().kvs;
     assert!(cluster.executor.now() - begin < Duration::from_secs(1), "these do not wait");
-    let waiting = begin_list(&cluster, sorted());
+    let waiting = start_long_range(&cluster, sorted());
     assert!(cluster.executor.now() - begin >= crate::limits::RESPONSE_STALL_TIMEOUT);
-    assert_eq!(decode_pieces::<pb::RangeResponse>(stalled).err(), Some(Error::read_too_slowly()));
+    assert_eq!(decode_chunks::<pb::RangeResponse>(stalled).err(), Some(Error::read_too_slowly()));
     let [mut waiting, page, plain] =
-        [waiting, page, plain].map(|long| decode_pieces::<pb::RangeResponse>(long).unwrap().kvs);
+        [waiting, page, plain].map(|long| decode_chunks::<pb::RangeResponse>(long).unwrap().kvs);
     assert!(waiting.len() == 3_000 && page == waiting[..300]);
     waiting.sort_by(|one, other| one.key.cmp(&other.key));
     assert!(plain == waiting && descending.iter().rev().eq(&plain));
@@ -212,8 +215,8 @@ fn a_long_response_waits_for_the_budget_and_evicts_a_stalled_one() {
 
 #[test]
 fn only_reads_that_need_too_much_memory_are_rejected() {
-    let cluster = Cluster::with(1, |config| config.limits.largest_response_bytes = 2 << 20);
-    fill(&cluster, 1, "k", 500, |_| 10_000);
+    let cluster = Cluster::with_config(1, |config| config.limits.max_response_bytes = 2 << 20);
+    put_keys(&cluster, 1, "k", 500, |_| 10_000);
     flush(&cluster);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
@@ -221,7 +224,7 @@ fn only_reads_that_need_too_much_memory_are_rejected() {
             let range = pb::RangeRequest { sort_order: 2, sort_target, ..all_keys() };
             let success = vec![pb::RequestOp { request: Some(Op::RequestRange(range)) }; 3];
             let txn = pb::TxnRequest { success, ..Default::default() };
-            let error = node.kv().txn_in_pieces(CALLER, txn).await.err();
+            let error = node.kv().txn_chunked(CALLER, txn).await.err();
             let is_rejected = error.is_some_and(|error| error.message().contains("in pages"));
             assert_eq!(is_rejected, sort_target == 4, "{sort_target}");
         }
@@ -229,12 +232,12 @@ fn only_reads_that_need_too_much_memory_are_rejected() {
 }
 
 #[test]
-fn a_list_of_keys_a_quiet_watcher_and_a_compaction_read_no_large_values() {
+fn keys_only_range_unrelated_watch_and_compaction_skip_large_values() {
     let cluster = Cluster::new(1);
-    fill(&cluster, 1, "k", 2_000, |_| 12_000);
+    put_keys(&cluster, 1, "k", 2_000, |_| 12_000);
     cluster.put(1, "quiet", "v");
     flush(&cluster);
-    // Reading any of these values would stop the member.
+    // Truncate the value file, so that reading any of these values would stop the member.
     let values = Disk::open(cluster.disk(1), "values-0000000000000001", false);
     values.unwrap().set_len(0).unwrap();
     let node = cluster.nodes[&1].clone();
@@ -267,10 +270,10 @@ fn delete(prefix: &'static str) -> pb::DeleteRangeRequest {
 
 #[test]
 fn del_01_a_large_deletion_is_applied_by_the_worker() {
-    let cluster = Cluster::with(3, |config| config.limits.step_keys = 200);
+    let cluster = Cluster::with_config(3, |config| config.limits.step_keys = 200);
     let leader = cluster.leader();
-    fill(&cluster, leader, "k", 300, |_| 1);
-    fill(&cluster, leader, "few", 10, |_| 1);
+    put_keys(&cluster, leader, "k", 300, |_| 1);
+    put_keys(&cluster, leader, "few", 10, |_| 1);
     flush(&cluster);
     let slow = Duration::from_millis(150);
     cluster.slow_down(leader, "backend", slow);
@@ -281,19 +284,19 @@ fn del_01_a_large_deletion_is_applied_by_the_worker() {
         (deleted.unwrap().deleted, cluster.executor.now() - begin >= slow)
     };
     assert_eq!([took(delete("few")), took(delete("k"))], [(10, false), (300, true)]);
-    assert!(cluster.leader() == leader && cluster.serves(leader));
+    assert!(cluster.leader() == leader && cluster.is_available(leader));
 }
 
 #[test]
-fn del_02_only_the_member_with_the_client_reads_the_previous_values_of_a_long_entry() {
-    let cluster = Cluster::with(3, |config| {
+fn del_02_only_the_responding_member_reads_prev_kvs_of_a_large_delete() {
+    let cluster = Cluster::with_config(3, |config| {
         (config.limits.step_keys, config.backend_cache_bytes) = (200, 90_000)
     });
     let leader = cluster.leader();
     let [receiver, other] = cluster.others(leader)[..] else { panic!("not three members") };
-    fill(&cluster, leader, "k", 300, |n| if n < 3 { 100_000 } else { 1 });
+    put_keys(&cluster, leader, "k", 300, |n| if n < 3 { 100_000 } else { 1 });
     flush(&cluster);
-    // Reading one of the large values would stop this member.
+    // Truncate the value file, so that reading a large value would stop this member.
     cluster.disk(other).open("values-0000000000000001", false).unwrap().set_len(0).unwrap();
     let (node, request) =
         (cluster.nodes[&receiver].clone(), pb::DeleteRangeRequest { prev_kv: true, ..delete("k") });
@@ -307,7 +310,7 @@ fn del_02_only_the_member_with_the_client_reads_the_previous_values_of_a_long_en
 #[test]
 fn watch_06_previous_values_of_a_large_revision_are_read_in_steps() {
     let cluster = Cluster::new(1);
-    fill(&cluster, 1, "k", 1_500, |_| 10_000);
+    put_keys(&cluster, 1, "k", 1_500, |_| 10_000);
     flush(&cluster);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
@@ -334,11 +337,11 @@ fn watch_06_previous_values_of_a_large_revision_are_read_in_steps() {
 }
 
 #[test]
-fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
+fn watch_08_oversized_revision_reaches_only_matching_watchers_in_full() {
     const KEYS: usize = STEP_KEYS + 100;
     let cluster = Cluster::new(1);
-    fill(&cluster, 1, "watched", KEYS, |_| 0);
-    fill(&cluster, 1, "unwatched", KEYS, |_| 0);
+    put_keys(&cluster, 1, "watched", KEYS, |_| 0);
+    put_keys(&cluster, 1, "unwatched", KEYS, |_| 0);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         let first = node.handles.state.store.current_revision() + 1;
@@ -371,26 +374,26 @@ fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
 }
 
 /// Creates a watcher of the keys `k…` with `prev_kv`, and consumes its `created` response.
-async fn watch_with_previous(node: &Arc<TestNode>, start: i64, fragment: bool) -> TestWatch {
+async fn watch_with_prev_kv(node: &Arc<TestNode>, start: i64, fragment: bool) -> TestWatch {
     let mut request = watch_from("k", "l", start);
     if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
         (create.prev_kv, create.fragment) = (true, fragment);
     }
     let mut watch = node.watch(Caller::Internal).await;
-    watch.respond_in_pieces();
+    watch.respond_in_chunks();
     watch.request(request);
     assert!(watch.next().await.unwrap().created);
     watch
 }
 
-/// Reads the next response, reassembled from pieces of a bounded size.
-async fn next_joined_response(watch: &mut TestWatch) -> Result<pb::WatchResponse, Error> {
+/// Reads the next response, reassembled from chunks of a bounded size.
+async fn next_reassembled_response(watch: &mut TestWatch) -> Result<pb::WatchResponse, Error> {
     let first = watch.next().await.unwrap();
     assert!(first.events.len() <= WATCH_RESPONSE_EVENTS);
     let mut bytes = first.encode_to_vec();
     let length = bytes.len() + watch.unsent_bytes();
     while watch.unsent_bytes() > 0 {
-        let piece = watch.next_piece()?;
+        let piece = watch.next_chunk()?;
         assert!(piece.len() < 2 * RANGE_STEP_BYTES);
         bytes.extend(piece);
     }
@@ -399,25 +402,25 @@ async fn next_joined_response(watch: &mut TestWatch) -> Result<pb::WatchResponse
 }
 
 #[test]
-fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragments() {
+fn watch_08_large_revision_is_sent_in_chunks_or_fragments() {
     // The hub holds the events of the smaller revision in memory, but not those of the larger.
     for keys in [WATCH_RESPONSE_EVENTS + 500, 3 * WATCH_RESPONSE_EVENTS] {
-        let cluster = Cluster::with(1, |config| config.limits.watch_ring_revisions = 2);
-        fill(&cluster, 1, "k", keys, |n| n % 300);
+        let cluster = Cluster::with_config(1, |config| config.limits.watch_ring_revisions = 2);
+        put_keys(&cluster, 1, "k", keys, |n| n % 300);
         let node = cluster.nodes[&1].clone();
         cluster.run_on(1, async move {
             let before = node.range(CALLER, all_keys()).await.unwrap().kvs;
             let deleted = node.handles.state.store.current_revision() + 1;
             let mut watches = Vec::new();
             for fragment in [false, true] {
-                watches.push(watch_with_previous(&node, 0, fragment).await);
+                watches.push(watch_with_prev_kv(&node, 0, fragment).await);
             }
             node.delete_range(CALLER, delete("k")).await.unwrap();
             for round in 0..2 {
                 for mut watch in watches.drain(..) {
-                    let mut responses = vec![next_joined_response(&mut watch).await.unwrap()];
+                    let mut responses = vec![next_reassembled_response(&mut watch).await.unwrap()];
                     while responses.last().unwrap().fragment {
-                        responses.push(next_joined_response(&mut watch).await.unwrap());
+                        responses.push(next_reassembled_response(&mut watch).await.unwrap());
                     }
                     let events = responses.into_iter().flat_map(|response| response.events);
                     let events =
@@ -430,7 +433,7 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
                 }
                 node.handles.state.backend.flush().unwrap();
                 for fragment in [false, true] {
-                    watches.push(watch_with_previous(&node, deleted, fragment).await);
+                    watches.push(watch_with_prev_kv(&node, deleted, fragment).await);
                 }
             }
         });
@@ -440,11 +443,11 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
 #[test]
 fn watch_08_a_compaction_retains_a_large_revision_for_watchers_that_keep_up() {
     let cluster = Cluster::new(1);
-    fill(&cluster, 1, "k", STEP_KEYS + 100, |_| 1);
+    put_keys(&cluster, 1, "k", STEP_KEYS + 100, |_| 1);
     let node = cluster.nodes[&1].clone();
     let writer = node.clone();
     let mut watch = cluster.run_on(1, async move {
-        let watch = watch_with_previous(&writer, 0, false).await;
+        let watch = watch_with_prev_kv(&writer, 0, false).await;
         writer.delete_range(CALLER, delete("k")).await.unwrap();
         let put = pb::PutRequest { key: "other".into(), ..Default::default() };
         let revision = writer.put(CALLER, put).await.unwrap().header.unwrap().revision;
@@ -452,38 +455,40 @@ fn watch_08_a_compaction_retains_a_large_revision_for_watchers_that_keep_up() {
         watch
     });
     flush(&cluster);
-    let events =
-        cluster.run_on(1, async move { next_joined_response(&mut watch).await }).unwrap().events;
+    let events = cluster
+        .run_on(1, async move { next_reassembled_response(&mut watch).await })
+        .unwrap()
+        .events;
     assert_eq!(events.iter().filter(|event| event.prev_kv.is_some()).count(), STEP_KEYS + 100);
     flush(&cluster);
     assert!(!node.handles.state.store.compaction_pending());
 }
 
 #[test]
-fn watch_08_a_compaction_during_a_long_response_fails_the_stream_instead_of_truncating() {
+fn watch_08_compaction_mid_response_fails_the_stream() {
     let cluster = Cluster::new(1);
-    fill(&cluster, 1, "k", 3 * WATCH_RESPONSE_EVENTS, |n| n % 300);
+    put_keys(&cluster, 1, "k", 3 * WATCH_RESPONSE_EVENTS, |n| n % 300);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
-        let mut sending = watch_with_previous(&node, 0, false).await;
-        let mut measuring = watch_with_previous(&node, 0, false).await;
+        let mut sending = watch_with_prev_kv(&node, 0, false).await;
+        let mut measuring = watch_with_prev_kv(&node, 0, false).await;
         let revision =
             node.delete_range(CALLER, delete("k")).await.unwrap().header.unwrap().revision;
         sending.next().await.unwrap();
         (0..3).for_each(|_| assert!(measuring.next().now_or_never().is_none()));
         node.compact(CALLER, pb::CompactionRequest { revision, physical: true }).await.unwrap();
-        let lost = std::iter::repeat_with(|| sending.next_piece()).take(100).find_map(Result::err);
+        let lost = std::iter::repeat_with(|| sending.next_chunk()).take(100).find_map(Result::err);
         assert_eq!(lost.unwrap().code(), Code::Unavailable);
-        let events = next_joined_response(&mut measuring).await.unwrap().events;
+        let events = next_reassembled_response(&mut measuring).await.unwrap().events;
         assert_eq!(events.len(), 3 * WATCH_RESPONSE_EVENTS);
         assert!(events.iter().all(|event| event.prev_kv.is_none()));
     });
 }
 
 #[test]
-fn watch_08_an_unlisted_revision_keeps_its_order_and_progress_follows_it() {
-    let cluster = Cluster::with(1, |config| config.limits.step_keys = 4);
-    ["a", "b", "c"].into_iter().for_each(|prefix| fill(&cluster, 1, prefix, 9, |_| 1));
+fn watch_08_oversized_revision_is_delivered_in_order_before_progress() {
+    let cluster = Cluster::with_config(1, |config| config.limits.step_keys = 4);
+    ["a", "b", "c"].into_iter().for_each(|prefix| put_keys(&cluster, 1, prefix, 9, |_| 1));
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         let mut watch = node.watch(Caller::Internal).await;
@@ -505,7 +510,7 @@ fn watch_08_an_unlisted_revision_keeps_its_order_and_progress_follows_it() {
 
 #[test]
 fn lease_07_lease_and_key_lists_are_complete_when_read_in_small_steps() {
-    let cluster = Cluster::with(1, |config| config.limits.step_keys = 4);
+    let cluster = Cluster::with_config(1, |config| config.limits.step_keys = 4);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         let keys = Vec::from_iter((1..10).map(|n| Bytes::from(format!("k{n}"))));

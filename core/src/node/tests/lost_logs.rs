@@ -41,7 +41,7 @@ pub(super) fn restore_files(disk: &MemoryDisk, copy: &Files, prefix: &str) {
 
 /// Returns a cluster of three, a crashed follower, a copy of that follower's files from before the
 /// last write that it acknowledged, and the tags of the leader and the other member.
-fn with_old_copy(seed: u64) -> (Cluster, Tag, Files, [Tag; 2]) {
+fn cluster_with_stale_copy(seed: u64) -> (Cluster, Tag, Files, [Tag; 2]) {
     let mut cluster = Cluster::seeded(seed, 3, |_| ());
     let leader = cluster.leader();
     let [follower, other] = cluster.others(leader)[..] else { panic!("three members") };
@@ -49,14 +49,14 @@ fn with_old_copy(seed: u64) -> (Cluster, Tag, Files, [Tag; 2]) {
     cluster.run(Duration::from_millis(500));
     let copy = files(cluster.disk(follower));
     // Only the leader and the follower must get the next write.
-    cut_link(&cluster, [leader, other]);
+    partition_pair(&cluster, [leader, other]);
     cluster.put(leader, "a", "acknowledged");
     cluster.kill(follower);
     (cluster, follower, copy, [leader, other])
 }
 
 /// Drops all messages between two members.
-fn cut_link(cluster: &Cluster, [one, other]: [Tag; 2]) {
+fn partition_pair(cluster: &Cluster, [one, other]: [Tag; 2]) {
     cluster.drop_messages(move |sent| {
         [sent.from, sent.to] == [one, other] || [sent.to, sent.from] == [one, other]
     });
@@ -66,7 +66,7 @@ fn stop_reason(cluster: &Cluster, tag: Tag) -> Option<StopReason> {
     cluster.nodes[&tag].handles.stop.reason()
 }
 
-fn value(cluster: &Cluster, through: Tag) -> String {
+fn read_value(cluster: &Cluster, through: Tag) -> String {
     let node = cluster.nodes[&through].clone();
     let get = pb::RangeRequest { key: "a".into(), ..Default::default() };
     let read = cluster.run_on(through, async move { node.range(&Caller::Internal, get).await });
@@ -74,12 +74,12 @@ fn value(cluster: &Cluster, through: Tag) -> String {
 }
 
 #[test]
-fn a_member_that_lost_acknowledged_entries_stops_and_does_not_start_again() {
-    let (mut cluster, follower, copy, [leader, _]) = with_old_copy(1);
+fn member_that_lost_acknowledged_entries_stops_and_cannot_restart() {
+    let (mut cluster, follower, copy, [leader, _]) = cluster_with_stale_copy(1);
     cluster.heal();
     restore_files(cluster.disk(follower), &copy, "");
     cluster.start(follower);
-    cluster.until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
+    cluster.run_until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
     let Some(StopReason::Fatal(reason)) = stop_reason(&cluster, follower) else {
         panic!("not a failure")
     };
@@ -92,13 +92,13 @@ fn a_member_that_lost_acknowledged_entries_stops_and_does_not_start_again() {
 }
 
 #[test]
-fn a_member_with_an_old_log_does_not_elect_a_leader_without_acknowledged_writes() {
+fn rolled_back_member_elects_no_leader_missing_acknowledged_writes() {
     for seed in 1..=5 {
-        let (mut cluster, follower, copy, [leader, other]) = with_old_copy(seed);
-        // The other member considers the leader dead, and needs one more vote.
+        let (mut cluster, follower, copy, [leader, other]) = cluster_with_stale_copy(seed);
+        // The third member considers the leader dead, and needs one more vote to win.
         cluster.run(Duration::from_secs(1));
         restore_files(cluster.disk(follower), &copy, "");
-        // The leader takes longer to reach the follower again than the other member does.
+        // The third member reaches the restarted follower before the leader does.
         let (executor, back) = (cluster.executor.clone(), cluster.executor.now());
         cluster.drop_messages(move |SentMessage { from, to, is_response, .. }| {
             let apart = [from, to] == [leader, other] || [to, from] == [leader, other];
@@ -111,18 +111,18 @@ fn a_member_with_an_old_log_does_not_elect_a_leader_without_acknowledged_writes(
             cluster.kill(follower);
         }
         cluster.heal();
-        assert_eq!(value(&cluster, other), "acknowledged", "seed {seed}");
+        assert_eq!(read_value(&cluster, other), "acknowledged", "seed {seed}");
     }
 }
 
-/// The other member needs the rolled-back member for a majority. The leader is paused briefly, and
-/// a round trip takes 60 % of an election timeout.
+/// The third member needs the rolled-back member's vote for a majority. The leader is paused
+/// briefly, and a round trip takes 60 % of an election timeout.
 #[test]
-fn a_member_with_an_old_log_waits_for_responses_on_a_slow_network() {
+fn rolled_back_member_waits_for_peer_responses_on_a_slow_network() {
     for seed in 1..=20 {
-        let (mut cluster, follower, copy, [leader, other]) = with_old_copy(seed);
+        let (mut cluster, follower, copy, [leader, other]) = cluster_with_stale_copy(seed);
         restore_files(cluster.disk(follower), &copy, "");
-        cluster.delay(Duration::from_millis(30));
+        cluster.set_delay(Duration::from_millis(30));
         // The leader sends no requests, but still responds.
         cluster.drop_messages(move |SentMessage { from, is_response, .. }| {
             from == leader && !is_response
@@ -132,9 +132,9 @@ fn a_member_with_an_old_log_waits_for_responses_on_a_slow_network() {
         if stop_reason(&cluster, follower).is_some() {
             cluster.kill(follower);
         }
-        cluster.delay(Duration::ZERO);
+        cluster.set_delay(Duration::ZERO);
         cluster.heal();
-        assert_eq!(value(&cluster, other), "acknowledged", "seed {seed}");
+        assert_eq!(read_value(&cluster, other), "acknowledged", "seed {seed}");
     }
 }
 
@@ -148,14 +148,14 @@ fn a_member_that_lost_only_unacknowledged_entries_continues() {
     let copy = files(cluster.disk(follower));
     cluster.drop_messages(move |sent| sent.is_response && sent.from == follower);
     cluster.put(leader, "a", "new");
-    cluster.until("it has the entry", |nodes| {
+    cluster.run_until("it has the entry", |nodes| {
         nodes[&follower].progress().last_log_index == nodes[&leader].progress().last_log_index
     });
     cluster.kill(follower);
     restore_files(cluster.disk(follower), &copy, "");
     cluster.heal();
     cluster.start(follower);
-    cluster.until("it has caught up", |nodes| {
+    cluster.run_until("it has caught up", |nodes| {
         nodes[&follower].progress().applied == nodes[&leader].progress().applied
     });
     cluster.run(Duration::from_secs(1));
@@ -164,7 +164,7 @@ fn a_member_that_lost_only_unacknowledged_entries_continues() {
 
 #[test]
 fn a_log_that_does_not_match_the_database_is_rejected() {
-    let (mut cluster, follower, old, [leader, other]) = with_old_copy(1);
+    let (mut cluster, follower, old, [leader, other]) = cluster_with_stale_copy(1);
     cluster.heal();
     cluster.start(follower);
     cluster.run(Duration::from_secs(1));
@@ -188,7 +188,8 @@ fn a_log_that_does_not_match_the_database_is_rejected() {
         (WAL_PREFIX, &old, "the log in the member's directory ends at entry"),
         (WAL_PREFIX, &others, "are not of the same member"),
         (WAL_PREFIX, &whole, ""),
-        // The log has everything that an older or missing database lacks.
+        // An older or missing database is accepted, because the WAL has all the entries that it
+        // lacks.
         (DATABASE_PREFIX, &old, ""),
         (DATABASE_PREFIX, &nothing, ""),
     ] {
@@ -196,25 +197,25 @@ fn a_log_that_does_not_match_the_database_is_rejected() {
         assert!(start_error.contains(expected), "{start_error}");
         assert_eq!(start_error.is_empty(), expected.is_empty(), "{start_error}");
     }
-    assert_eq!(value(&cluster, leader), "acknowledged");
+    assert_eq!(read_value(&cluster, leader), "acknowledged");
 }
 
 /// The operator's procedure for a member that stopped because it lost its log.
 #[test]
-fn a_lost_member_is_removed_and_added_again() {
-    let (mut cluster, follower, copy, [leader, _]) = with_old_copy(1);
+fn member_that_lost_its_log_can_be_removed_and_re_added() {
+    let (mut cluster, follower, copy, [leader, _]) = cluster_with_stale_copy(1);
     cluster.heal();
     restore_files(cluster.disk(follower), &copy, "");
     cluster.start(follower);
-    cluster.until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
+    cluster.run_until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
     let id = cluster.nodes[&follower].member_id();
     cluster.kill(follower);
-    cluster.add_again(follower, id, leader);
-    cluster.until("it has caught up", |nodes| {
+    cluster.replace_and_join(follower, id, leader);
+    cluster.run_until("it has caught up", |nodes| {
         nodes[&follower].progress().applied == nodes[&leader].progress().applied
     });
     assert_ne!(cluster.nodes[&follower].member_id(), id);
-    assert_eq!(value(&cluster, follower), "acknowledged");
+    assert_eq!(read_value(&cluster, follower), "acknowledged");
 }
 
 /// The leader stops after it has applied a promotion, before the voters have the new membership.
@@ -226,7 +227,7 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
     let voters = cluster.others(leader);
     cluster.run(2 * HEALTH_INTERVAL);
     cluster.add_learner(LEARNER, leader);
-    cluster.until("it has caught up", |nodes| {
+    cluster.run_until("it has caught up", |nodes| {
         nodes[&LEARNER].progress().applied == nodes[&leader].progress().applied
     });
     cluster.run(HEALTH_INTERVAL);
@@ -243,7 +244,7 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
         node.member_promote(&Caller::Internal, pb::MemberPromoteRequest { id }).await
     });
     promoted.expect("it has caught up");
-    cluster.until("only the learner has the new membership", |nodes| {
+    cluster.run_until("only the learner has the new membership", |nodes| {
         let last = |tag: &Tag| nodes[tag].progress().last_log_index;
         let knows = |tag: &Tag| {
             nodes[tag].handles.state.members.get(id).is_some_and(|known| !known.is_learner)
@@ -257,14 +258,14 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
         cluster.kill(*voter);
         cluster.start(*voter);
     }
-    cluster.until("one of them leads", |nodes| {
+    cluster.run_until("one of them leads", |nodes| {
         voters.iter().any(|voter| nodes[voter].handles.leader_state.role().is_leader)
     });
 }
 
 #[test]
-fn a_snapshot_with_the_lost_entries_arrives_before_the_member_stops() {
-    let mut cluster = Cluster::with(3, |config| {
+fn member_keeps_running_if_a_snapshot_restores_its_lost_entries() {
+    let mut cluster = Cluster::with_config(3, |config| {
         config.snapshot_count = 5;
         config.snapshot_catchup_entries = 1;
     });

@@ -16,7 +16,7 @@ use crate::node::StopReason;
 use crate::platform::step::Tag;
 
 #[test]
-fn cl_01_cl_03_members_change_only_after_the_others_were_connected_for_some_time() {
+fn cl_01_cl_03_membership_changes_are_rejected_until_peers_are_healthy() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     let node = cluster.nodes[&leader].clone();
@@ -39,7 +39,7 @@ fn cl_01_cl_03_members_change_only_after_the_others_were_connected_for_some_time
 }
 
 #[test]
-fn a_first_leader_whose_proposals_time_out_still_records_all_initial_members() {
+fn first_leader_records_all_initial_members_despite_timeouts() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     let unrecorded = || {
@@ -53,7 +53,7 @@ fn a_first_leader_whose_proposals_time_out_still_records_all_initial_members() {
     cluster.run(Duration::from_secs(10));
     assert_ne!(unrecorded(), Some(0));
     cluster.heal();
-    cluster.until("the log has all members", |_| unrecorded() == Some(0));
+    cluster.run_until("the log has all members", |_| unrecorded() == Some(0));
     assert_eq!(cluster.leader(), leader);
 }
 
@@ -65,9 +65,10 @@ fn a_new_member_is_added_only_after_all_initial_members_are_in_the_log() {
     assert!(node.handles.state.members.unrecorded_seeds().len() > 2);
     let member = pb::Member { id: 7, peer_ur_ls: vec![url(7)], is_learner: true, ..<_>::default() };
     let add = CommandRequest::MemberAdd(MemberAdd { member: Some(member), max_learners: None });
-    let added = cluster
-        .run_on(leader, async move { node.path.proposer.propose(&Identity::Internal, add).await });
-    // The response lists the members that the log had at this entry.
+    let added = cluster.run_on(leader, async move {
+        node.request_path.proposer.propose(&Identity::Internal, add).await
+    });
+    // The response lists the members as of this log entry.
     assert!(matches!(&added, Ok(Reply::Members(members)) if members.len() == 6), "{added:?}");
 }
 
@@ -85,7 +86,7 @@ fn cl_03_after_a_confirmed_removal_the_remaining_members_form_the_quorum() {
             node.member_remove(&Caller::Internal, pb::MemberRemoveRequest { id }).await.map(drop)
         });
         assert_eq!(removed, Ok(()));
-        // Both stop before they do anything else, and the removed one never returns.
+        // Kill both members right after the removal, and restart only the remaining one.
         cluster.kill(gone);
         cluster.kill(stays);
         cluster.start(stays);
@@ -104,10 +105,14 @@ fn cl_03_a_member_whose_removal_fails_votes_again() {
     let _removal = cluster.spawn_on(leader, async move {
         node.member_remove(&Caller::Internal, pb::MemberRemoveRequest { id }).await
     });
-    cluster.until("its vote ends", |nodes| !nodes[&leaving].reporter().raft_voters().contains(&id));
+    cluster.run_until("its vote ends", |nodes| {
+        !nodes[&leaving].reporter().raft_voters().contains(&id)
+    });
     cluster.kill(leader);
-    cluster.until("it votes again", |nodes| nodes[&leaving].reporter().raft_voters().contains(&id));
-    assert!(cluster.serves(leaving));
+    cluster.run_until("it votes again", |nodes| {
+        nodes[&leaving].reporter().raft_voters().contains(&id)
+    });
+    assert!(cluster.is_available(leaving));
 }
 
 /// Requests that `leader` add node `tag` as a voter, or remove it if it is a member.
@@ -128,37 +133,40 @@ fn change_membership(
 }
 
 #[test]
-fn no_lease_is_revoked_between_the_two_entries_of_a_change() {
+fn lease_revocation_waits_for_a_membership_change_in_progress() {
     let cluster = Cluster::new(4);
     cluster.run(HEALTH_INTERVAL);
     let leader = cluster.leader();
     let node = cluster.nodes[&leader].clone();
     let _removal = change_membership(&cluster, leader, cluster.others(leader)[0]);
-    cluster.until("Raft has three voters", |_| node.reporter().raft_voters().len() == 3);
+    cluster.run_until("Raft has three voters", |_| node.reporter().raft_voters().len() == 3);
     let (revoked, listed) = cluster.run_on(leader, async move {
         let revoke = CommandRequest::LeaseRevoke(pb::LeaseRevokeRequest { id: 7 });
-        let revoked =
-            node.path.proposer.propose_as_leader(node.handles.leader_state.term(), revoke).await;
+        let revoked = node
+            .request_path
+            .proposer
+            .propose_as_leader(node.handles.leader_state.term(), revoke)
+            .await;
         (revoked.map(drop), node.handles.state.members.list().len())
     });
     assert_eq!((revoked, listed), (Err(Error::LeaseNotFound), 3));
 }
 
 #[test]
-fn cl_01_a_second_voter_counts_before_it_has_started() {
+fn cl_01_added_voter_counts_towards_quorum_before_it_starts() {
     let mut cluster = Cluster::new(1);
     cluster.run(HEALTH_INTERVAL);
     assert_eq!(cluster.wait(change_membership(&cluster, 1, 2)), Ok(()));
-    assert!(!cluster.serves(1));
+    assert!(!cluster.is_available(1));
     cluster.kill(1);
     cluster.start(1);
-    assert!(!cluster.serves(1));
+    assert!(!cluster.is_available(1));
     cluster.join(2);
-    assert!(cluster.serves(1) && cluster.serves(2));
+    assert!(cluster.is_available(1) && cluster.is_available(2));
 }
 
 #[test]
-fn cl_01_an_added_voter_helps_to_replace_a_leader_that_failed_before_its_start() {
+fn cl_01_added_voter_can_vote_if_the_leader_failed_before_it_started() {
     for size in 2..=4 {
         let mut cluster = Cluster::new(size);
         cluster.run(HEALTH_INTERVAL);
@@ -166,12 +174,12 @@ fn cl_01_an_added_voter_helps_to_replace_a_leader_that_failed_before_its_start()
         assert_eq!(cluster.wait(change_membership(&cluster, leader, size + 1)), Ok(()));
         cluster.kill(leader);
         cluster.join(size + 1);
-        assert!((0..3).any(|_| cluster.serves(size + 1)), "{size} voters and a new one");
+        assert!((0..3).any(|_| cluster.is_available(size + 1)), "{size} voters and a new one");
     }
 }
 
 #[test]
-fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_change() {
+fn majority_stays_available_if_leader_fails_during_membership_change() {
     for (size, adds) in [(2, true), (3, true), (4, true), (3, false), (4, false), (5, false)] {
         for millis in 0..12 {
             let mut cluster = Cluster::new(size);
@@ -189,7 +197,7 @@ fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_cha
             }
             // All listed voters are running, except the former leader.
             let is_majority = listed > 2;
-            let serves = (0..3).any(|_| cluster.serves(stays));
+            let serves = (0..3).any(|_| cluster.is_available(stays));
             assert_eq!(serves, is_majority, "{size} voters, {listed} after {millis} ms");
         }
     }
@@ -209,7 +217,7 @@ fn cl_03_a_member_can_remove_itself() {
         });
         let left: Vec<u64> = removed.expect("it is removed").members.iter().map(|m| m.id).collect();
         assert!(left.len() == 2 && !left.contains(&id), "{left:?}");
-        cluster.until("it stops", |nodes| {
+        cluster.run_until("it stops", |nodes| {
             nodes[&tag].handles.stop.reason() == Some(StopReason::Removed)
         });
     }

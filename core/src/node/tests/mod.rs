@@ -1,7 +1,7 @@
 //! Tests of timing-dependent node behaviour, run in virtual time.
 
-mod abandoned;
 mod backlog;
+mod cancellation;
 mod catch_up;
 mod clocks;
 pub(crate) mod cluster;

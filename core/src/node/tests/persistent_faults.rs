@@ -25,12 +25,12 @@ fn clusters() -> impl Iterator<Item = (Cluster, Tag)> {
 
 /// Asserts that all members except `faulty` serve within three attempts, and then keep serving.
 #[track_caller]
-fn expect_others_serve(cluster: &Cluster, faulty: Tag) {
+fn assert_majority_available(cluster: &Cluster, faulty: Tag) {
     let others = cluster.others(faulty);
-    assert!((0..3).any(|_| cluster.serves(others[0])), "the majority does not serve");
+    assert!((0..3).any(|_| cluster.is_available(others[0])), "the majority does not serve");
     for _ in 0..3 {
         cluster.run(SECOND);
-        assert!(others.iter().all(|tag| cluster.serves(*tag)), "the majority stops serving");
+        assert!(others.iter().all(|tag| cluster.is_available(*tag)), "the majority stops serving");
     }
     assert!(!cluster.nodes[&faulty].info().is_leader, "the faulty member leads");
 }
@@ -43,9 +43,9 @@ fn a_leader_that_receives_nothing_is_replaced() {
         // campaigns.
         cluster.run(Duration::from_millis(450));
         assert_ne!(cluster.leader(), leader);
-        expect_others_serve(&cluster, leader);
+        assert_majority_available(&cluster, leader);
         cluster.heal();
-        assert!((0..3).any(|_| cluster.serves(leader)));
+        assert!((0..3).any(|_| cluster.is_available(leader)));
     }
 }
 
@@ -53,18 +53,18 @@ fn a_leader_that_receives_nothing_is_replaced() {
 fn a_leader_that_receives_no_requests_transfers_leadership() {
     for (cluster, leader) in clusters() {
         cluster.drop_messages(move |sent| sent.to == leader && !sent.is_response);
-        expect_others_serve(&cluster, leader);
+        assert_majority_available(&cluster, leader);
     }
 }
 
 #[test]
-fn a_leader_that_receives_no_requests_and_reaches_one_follower_transfers_leadership() {
+fn unreachable_leader_transfers_leadership_to_its_one_reachable_follower() {
     for (cluster, leader) in clusters() {
         let apart = cluster.others(leader)[1];
         cluster.drop_messages(move |sent| {
             sent.to == leader && !sent.is_response || (sent.from, sent.to) == (leader, apart)
         });
-        expect_others_serve(&cluster, leader);
+        assert_majority_available(&cluster, leader);
     }
 }
 
@@ -73,8 +73,8 @@ fn a_follower_whose_requests_are_dropped_does_not_depose_the_leader() {
     for (cluster, leader) in clusters() {
         let (follower, term) = (cluster.others(leader)[0], cluster.nodes[&leader].info().term);
         cluster.drop_messages(move |sent| sent.from == follower && !sent.is_response);
-        assert!(!(0..3).any(|_| cluster.serves(follower)));
-        expect_others_serve(&cluster, follower);
+        assert!(!(0..3).any(|_| cluster.is_available(follower)));
+        assert_majority_available(&cluster, follower);
         assert_eq!(cluster.nodes[&leader].info().term, term);
     }
 }
@@ -83,7 +83,7 @@ fn a_follower_whose_requests_are_dropped_does_not_depose_the_leader() {
 fn a_leader_whose_disk_hangs_transfers_leadership() {
     for (cluster, leader) in clusters() {
         cluster.slow_down(leader, "wal", FOREVER);
-        expect_others_serve(&cluster, leader);
+        assert_majority_available(&cluster, leader);
     }
 }
 
@@ -93,24 +93,24 @@ fn a_leader_that_stepped_down_keeps_its_term_and_can_be_reelected() {
         let (others, term) = (cluster.others(leader), cluster.nodes[&leader].info().term);
         others.iter().for_each(|tag| cluster.kill(*tag));
         // This uncommitted write makes the leader's log the longest.
-        assert!(!cluster.serves(leader));
+        assert!(!cluster.is_available(leader));
         let info = cluster.nodes[&leader].info();
         assert_eq!((info.is_leader, info.term, info.proposals_pending), (false, term, 0));
         cluster.start(others[0]);
-        assert!((0..3).any(|_| cluster.serves(others[0])));
+        assert!((0..3).any(|_| cluster.is_available(others[0])));
         assert_eq!(cluster.leader(), leader);
     }
 }
 
 #[test]
-fn a_longer_log_that_cannot_win_delays_an_election_for_a_limited_time() {
+fn unelectable_member_with_a_longer_log_delays_elections_only_briefly() {
     for (mut cluster, leader) in clusters() {
         let others = cluster.others(leader);
         others.iter().for_each(|tag| cluster.kill(*tag));
-        assert!(!cluster.serves(leader));
+        assert!(!cluster.is_available(leader));
         cluster.drop_messages(move |sent| sent.from == leader && !sent.is_response);
         others.iter().for_each(|tag| cluster.start(*tag));
-        expect_others_serve(&cluster, leader);
+        assert_majority_available(&cluster, leader);
     }
 }
 
@@ -118,18 +118,18 @@ fn a_longer_log_that_cannot_win_delays_an_election_for_a_limited_time() {
 fn a_leader_serves_over_round_trips_of_several_election_timeouts() {
     for (cluster, leader) in clusters() {
         for millis in (10..=150).step_by(10) {
-            cluster.delay(Duration::from_millis(millis));
+            cluster.set_delay(Duration::from_millis(millis));
             cluster.run(SECOND / 2);
         }
-        assert!((1..=3).all(|tag| cluster.serves(tag)));
+        assert!((1..=3).all(|tag| cluster.is_available(tag)));
         assert_eq!(cluster.leader(), leader);
     }
 }
 
 /// Restarts a lagging member under steady writes of `value`, while a snapshot transfer takes longer
 /// than several snapshot intervals. Returns how many snapshots the member was sent.
-fn snapshots_for_a_returning_member(value: &'static str) -> u64 {
-    let mut cluster = Cluster::with(3, |config| {
+fn count_catch_up_snapshots(value: &'static str) -> u64 {
+    let mut cluster = Cluster::with_config(3, |config| {
         (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
         // One small chunk per round trip makes the transfer slow.
         (config.limits.snapshot_chunk_bytes, config.streams_catch_up) = (100, false);
@@ -149,20 +149,20 @@ fn snapshots_for_a_returning_member(value: &'static str) -> u64 {
         let delete = async move { node.delete_range(&Caller::Internal, request).await };
         cluster.run_on(leader, delete).expect("the majority serves");
     }
-    assert!((0..5).any(|_| cluster.serves(away)));
-    cluster.nodes[&leader].meters().peer(id).snapshots_sent.get()
+    assert!((0..5).any(|_| cluster.is_available(away)));
+    cluster.nodes[&leader].metrics().peer(id).snapshots_sent.get()
 }
 
 #[test]
-fn the_log_is_kept_for_a_member_that_receives_a_snapshot_up_to_a_limit() {
-    assert_eq!(snapshots_for_a_returning_member("small"), 1);
-    assert!(snapshots_for_a_returning_member("large".repeat(10_000).leak()) > 1);
+fn log_is_retained_up_to_a_limit_during_a_snapshot_transfer() {
+    assert_eq!(count_catch_up_snapshots("small"), 1);
+    assert!(count_catch_up_snapshots("large".repeat(10_000).leak()) > 1);
 }
 
 #[test]
 fn a_lost_snapshot_chunk_is_retransmitted_within_seconds() {
     for drops_responses in [false, true] {
-        let mut cluster = Cluster::with(3, |config| {
+        let mut cluster = Cluster::with_config(3, |config| {
             (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
         });
         cluster.run(SECOND);
@@ -176,9 +176,9 @@ fn a_lost_snapshot_chunk_is_retransmitted_within_seconds() {
         });
         cluster.start(away);
         cluster.run(SECOND);
-        assert!(!cluster.serves(away));
+        assert!(!cluster.is_available(away));
         cluster.heal();
         cluster.run(SECOND * 4);
-        assert!(cluster.serves(away));
+        assert!(cluster.is_available(away));
     }
 }

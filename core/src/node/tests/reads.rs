@@ -15,8 +15,9 @@ use crate::error::Error;
 fn change_auth(cluster: &Cluster, request: Auth) {
     let node = cluster.nodes[&1].clone();
     let command = Request::Auth(AuthCommand { request: Some(request) });
-    let changed = cluster
-        .run_on(1, async move { node.path.proposer.propose(&Identity::Internal, command).await });
+    let changed = cluster.run_on(1, async move {
+        node.request_path.proposer.propose(&Identity::Internal, command).await
+    });
     assert_eq!(changed, Ok(Reply::AuthChanged));
 }
 

@@ -21,26 +21,26 @@ fn catch_up_by_snapshot(cluster: &Cluster, tag: Tag) {
     // The leader does not purge entries that are still in flight to the member.
     cluster.run(Duration::from_secs(1));
     cluster.heal();
-    cluster.until("it has caught up", |nodes| {
+    cluster.run_until("it has caught up", |nodes| {
         nodes[&tag].handles.state.store.current_revision()
             == nodes[&leader].handles.state.store.current_revision()
     });
-    let meters = cluster.nodes[&tag].meters();
+    let meters = cluster.nodes[&tag].metrics();
     let from = |leader: &Tag| meters.peer(cluster.nodes[leader].member_id());
     let others = cluster.others(tag);
     let received = others.iter().map(|tag| from(tag).snapshots_received.get()).max();
     assert_ne!(received, Some(0), "it needed no snapshot");
 }
 
-fn with_snapshots() -> Cluster {
-    Cluster::with(3, |config| {
+fn cluster_with_short_log() -> Cluster {
+    Cluster::with_config(3, |config| {
         config.snapshot_count = 10;
         config.snapshot_catchup_entries = 5;
     })
 }
 
 fn wait_for_common_leader(cluster: &Cluster) {
-    cluster.until("all name one leader", |nodes| {
+    cluster.run_until("all name one leader", |nodes| {
         let leaders: Vec<u64> = nodes.values().map(|node| node.info().leader).collect();
         leaders[0] != 0 && leaders.iter().all(|leader| *leader == leaders[0])
     });
@@ -48,7 +48,7 @@ fn wait_for_common_leader(cluster: &Cluster) {
 
 #[test]
 fn cl_02_a_member_that_installed_a_snapshot_keeps_its_identity() {
-    let mut cluster = with_snapshots();
+    let mut cluster = cluster_with_short_log();
     let ids: Vec<u64> = cluster.nodes.values().map(|node| node.member_id()).collect();
     let follower = cluster.others(cluster.leader())[0];
     catch_up_by_snapshot(&cluster, follower);
@@ -66,11 +66,12 @@ fn cl_02_a_member_that_installed_a_snapshot_keeps_its_identity() {
 
 #[test]
 fn cl_02_data_with_the_wrong_identity_is_repaired() {
-    let mut cluster = with_snapshots();
+    let mut cluster = cluster_with_short_log();
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
-    cluster
-        .until("it knows the members", |nodes| !nodes[&follower].handles.state.members.is_empty());
+    cluster.run_until("it knows the members", |nodes| {
+        !nodes[&follower].handles.state.members.is_empty()
+    });
     cluster.run(Duration::from_secs(1));
     let id = cluster.nodes[&follower].member_id();
     // Stores the leader's identity, as the first release did after installing a snapshot.
@@ -88,16 +89,16 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
 }
 
 #[test]
-fn a_replaced_member_restarts_before_another_one_has_reached_it() {
+fn replacement_keeps_its_id_if_restarted_before_peers_reach_it() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     let replaced = cluster.others(leader)[0];
     cluster.run(Duration::from_secs(1));
     let former = cluster.nodes[&replaced].member_id();
     cluster.kill(replaced);
-    // The member reaches the others, but they cannot connect to it.
+    // The new member can send requests to its peers, but receives no requests from them.
     cluster.drop_messages(move |sent| sent.to == replaced && !sent.is_response);
-    cluster.add_again(replaced, former, leader);
+    cluster.replace_and_join(replaced, former, leader);
     cluster.run(Duration::from_secs(1));
     let id = cluster.nodes[&replaced].member_id();
     assert_ne!(id, former);
@@ -110,9 +111,9 @@ fn a_replaced_member_restarts_before_another_one_has_reached_it() {
 }
 
 #[test]
-fn a_replacement_does_not_take_the_removed_id_from_a_member_that_lags() {
+fn replacement_does_not_adopt_the_removed_id_from_a_lagging_peer() {
     for has_run in [true, false] {
-        let mut cluster = Cluster::with(5, |config| config.strict_reconfig_check = false);
+        let mut cluster = Cluster::with_config(5, |config| config.strict_reconfig_check = false);
         let leader = cluster.leader();
         let [replaced, lagging, ..] = cluster.others(leader)[..] else { panic!("five members") };
         cluster.run(Duration::from_secs(1));
@@ -150,7 +151,7 @@ fn kv_07_a_voter_honours_the_leader_lease_across_a_restart() {
         let leader = cluster.leader();
         let [restarted, isolated] = cluster.others(leader)[..] else { panic!("three members") };
         cluster.put(leader, "key", "old");
-        // After this, no member lacks an entry.
+        // Let all members catch up.
         cluster.run(Duration::from_secs(2));
         // One follower is isolated from the leader; the other one keeps the leader's quorum.
         cluster.drop_messages(move |sent| {
@@ -159,8 +160,8 @@ fn kv_07_a_voter_honours_the_leader_lease_across_a_restart() {
         cluster.run(Duration::from_secs(2));
         assert_eq!(cluster.leader(), leader);
         assert!(reads_locally(&mut cluster, leader), "the leader has a lease");
-        // The other follower restarts. From now on it hears only the first follower, and the
-        // leader's response to its check whether its log is complete.
+        // Restart the connected follower. From now on it receives only the isolated follower's
+        // messages, and the leader's response to its startup check for lost entries.
         cluster.kill(restarted);
         cluster.drop_messages(move |sent| {
             let is_query = sent.from == restarted && matches!(sent.request, Request::PreVote(_));
@@ -172,7 +173,8 @@ fn kv_07_a_voter_honours_the_leader_lease_across_a_restart() {
         let leads = |nodes: &BTreeMap<Tag, Arc<TestNode>>, tag: Tag| {
             nodes[&tag].handles.leader_state.role().is_leader
         };
-        cluster.until("another leader", |nodes| others.iter().any(|other| leads(nodes, *other)));
+        cluster
+            .run_until("another leader", |nodes| others.iter().any(|other| leads(nodes, *other)));
         let next = others.into_iter().find(|other| leads(&cluster.nodes, *other));
         cluster.put(next.expect("one of them leads"), "key", "new");
         assert!(!reads_locally(&mut cluster, leader), "the former leader read an old value");
@@ -199,14 +201,14 @@ fn a_restarted_single_voter_is_ready_for_clients_when_it_leads() {
     cluster.start(1);
     let node = cluster.nodes[&1].clone();
     assert!(cluster.run_on(1, async move {
-        node.published().await;
+        node.wait_until_published().await;
         node.has_leader()
     }));
 }
 
 #[test]
 fn a_node_releases_its_disk_after_shutdown() {
-    let mut cluster = Cluster::with(3, |config| config.self_healing = true);
+    let mut cluster = Cluster::with_config(3, |config| config.self_healing = true);
     for tag in 1..=3 {
         cluster.put(tag, "k", "v");
     }

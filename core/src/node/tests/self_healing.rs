@@ -23,8 +23,8 @@ fn with_self_healing(config: &mut NodeConfig) {
 
 /// Three members with the large values `value-1` to `value-3`, and their tags with the leader
 /// first.
-fn filled_cluster(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
-    let cluster = Cluster::with(3, adjust);
+fn cluster_with_large_values(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
+    let cluster = Cluster::with_config(3, adjust);
     let leader = cluster.leader();
     for number in 1..=3 {
         cluster.put(leader, format!("key-{number}"), format!("value-{number}").repeat(400));
@@ -57,12 +57,13 @@ pub(super) fn journal_count(cluster: &Cluster, tag: Tag, action: Action) -> u64 
     cluster.nodes[&tag].platform().journal().count(action)
 }
 
-fn assert_equal_and_serving(cluster: &Cluster) {
+fn assert_consistent_and_available(cluster: &Cluster) {
     cluster.run(SECOND);
-    assert!(cluster.nodes.keys().all(|tag| cluster.serves(*tag)));
+    assert!(cluster.nodes.keys().all(|tag| cluster.is_available(*tag)));
     cluster.run(SECOND / 10);
-    let hash =
-        |tag| cluster.nodes[tag].hash_kv(&Internal, Default::default()).on(cluster).unwrap().hash;
+    let hash = |tag| {
+        cluster.nodes[tag].hash_kv(&Internal, Default::default()).block_on(cluster).unwrap().hash
+    };
     let hashes: Vec<u32> = cluster.nodes.keys().map(hash).collect();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
 }
@@ -79,7 +80,7 @@ fn a_member_repairs_any_truncated_or_deleted_file_without_an_election() {
         ("values-", Action::RepairValues),
     ] {
         for length in [Some(0), Some(5_000), None] {
-            let (mut cluster, [a, b, _]) = filled_cluster(with_self_healing);
+            let (mut cluster, [a, b, _]) = cluster_with_large_values(with_self_healing);
             let (id, term) = (cluster.nodes[&b].member_id(), cluster.nodes[&a].info().term);
             cluster.kill(b);
             let (disk, name) = (cluster.disk(b), format!("{prefix}{:016x}", 1));
@@ -88,7 +89,7 @@ fn a_member_repairs_any_truncated_or_deleted_file_without_an_election() {
                 None => disk.remove(&name).unwrap(),
             }
             repair(&mut cluster, b);
-            assert_equal_and_serving(&cluster);
+            assert_consistent_and_available(&cluster);
             assert_eq!((cluster.nodes[&b].member_id(), cluster.nodes[&a].info().term), (id, term));
             assert!(
                 length.is_none() || journal_count(&cluster, b, action) == 1,
@@ -100,7 +101,7 @@ fn a_member_repairs_any_truncated_or_deleted_file_without_an_election() {
 
 #[test]
 fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
-    let (mut cluster, [a, ..]) = filled_cluster(with_self_healing);
+    let (mut cluster, [a, ..]) = cluster_with_large_values(with_self_healing);
     cluster.add_learner(4, a);
     cluster.kill(4);
     cluster.partition(&[1, 2, 3], &[4]);
@@ -123,7 +124,7 @@ fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
 
 #[test]
 fn the_first_member_repairs_its_database_right_after_the_second_has_joined() {
-    let mut cluster = Cluster::with(1, |config| {
+    let mut cluster = Cluster::with_config(1, |config| {
         with_self_healing(config);
         // A long timeout, because the member also writes its member file once per election timeout.
         config.election_timeout = SECOND * 30;
@@ -138,12 +139,12 @@ fn the_first_member_repairs_its_database_right_after_the_second_has_joined() {
     cluster.disk(1).remove(&format!("db-{:016x}", 1)).unwrap();
     repair(&mut cluster, 1);
     cluster.run(SECOND * 3);
-    assert_eq!(cluster.nodes[&1].range(&Internal, get("key")).on(&cluster).unwrap().count, 1);
+    assert_eq!(cluster.nodes[&1].range(&Internal, get("key")).block_on(&cluster).unwrap().count, 1);
 }
 
 #[test]
-fn a_member_without_its_log_elects_no_leader_that_lacks_a_write() {
-    let (mut cluster, [a, b, c]) = filled_cluster(with_self_healing);
+fn member_that_lost_its_log_elects_no_leader_missing_a_write() {
+    let (mut cluster, [a, b, c]) = cluster_with_large_values(with_self_healing);
     cluster.partition(&[a, b], &[c]);
     cluster.put(a, "acknowledged", "by two");
     cluster.kill(a);
@@ -156,20 +157,20 @@ fn a_member_without_its_log_elects_no_leader_that_lacks_a_write() {
     cluster.start(a);
     assert!(cluster.wait(repaired));
     cluster.start(b);
-    assert_equal_and_serving(&cluster);
+    assert_consistent_and_available(&cluster);
     assert_eq!(
-        cluster.nodes[&b].range(&Internal, get("acknowledged")).on(&cluster).unwrap().count,
+        cluster.nodes[&b].range(&Internal, get("acknowledged")).block_on(&cluster).unwrap().count,
         1
     );
 }
 
 #[test]
-fn a_lost_vote_is_detected_and_the_deposed_leader_is_not_used_for_the_repair() {
-    let (mut cluster, [a, b, c]) = filled_cluster(with_self_healing);
+fn lost_vote_is_detected_and_not_repaired_from_a_deposed_leader() {
+    let (mut cluster, [a, b, c]) = cluster_with_large_values(with_self_healing);
     let before_vote = files(cluster.disk(b));
     cluster.partition(&[a], &[b, c]);
-    cluster.nodes[&c].campaign().on(&cluster);
-    cluster.until("another leader", |_| cluster.leader() != a);
+    cluster.nodes[&c].campaign().block_on(&cluster);
+    cluster.run_until("another leader", |_| cluster.leader() != a);
     let term = cluster.nodes[&b].info().term;
     cluster.kill(b);
     for prefix in ["wal-", "db-"] {
@@ -184,39 +185,39 @@ fn a_lost_vote_is_detected_and_the_deposed_leader_is_not_used_for_the_repair() {
     let vote = Some(peer::Vote { term, node_id: cluster.nodes[&a].member_id(), committed: false });
     let second =
         peer::VoteRequest { vote, last_log_id, leadership_transfer: true, leader_ended: false };
-    assert!(!cluster.raft(b).vote(second).on(&cluster).unwrap().granted);
-    assert_equal_and_serving(&cluster);
+    assert!(!cluster.raft(b).vote(second).block_on(&cluster).unwrap().granted);
+    assert_consistent_and_available(&cluster);
 }
 
 #[test]
-fn an_old_copy_of_all_files_is_replaced_once_the_leader_notices_it() {
-    let (mut cluster, [a, b, _]) = filled_cluster(with_self_healing);
+fn rolled_back_data_directory_is_detected_and_repaired() {
+    let (mut cluster, [a, b, _]) = cluster_with_large_values(with_self_healing);
     let copy = files(cluster.disk(b));
     cluster.put(b, "newer", "");
     cluster.run(SECOND / 10);
     cluster.kill(b);
     restore_files(cluster.disk(b), &copy, "");
     cluster.start(b);
-    assert!(matches!(cluster.nodes[&b].stopped().on(&cluster), StopReason::Damaged(_)));
+    assert!(matches!(cluster.nodes[&b].stopped().block_on(&cluster), StopReason::Damaged(_)));
     cluster.stop(b);
     repair(&mut cluster, b);
-    assert_equal_and_serving(&cluster);
+    assert_consistent_and_available(&cluster);
     assert_eq!(cluster.leader(), a);
 }
 
 #[test]
-fn a_database_repair_needs_one_peer_and_keeps_the_log_lease_promise_and_format() {
-    let (mut cluster, [a, b, _]) = filled_cluster(|config| {
+fn database_repair_from_one_peer_keeps_log_leader_lease_and_format() {
+    let (mut cluster, [a, b, _]) = cluster_with_large_values(|config| {
         (config.self_healing, config.lease_reads, config.limits.large_value_bytes) =
             (true, true, usize::MAX);
     });
-    cluster.adjust = with_self_healing;
+    cluster.config_hook = with_self_healing;
     cluster.kill(a);
     for number in 1..=2 {
         cluster.kill(b);
         flip_bits(&cluster, b, "db-", "small-value");
         repair(&mut cluster, b);
-        assert_equal_and_serving(&cluster);
+        assert_consistent_and_available(&cluster);
         let mut names = cluster.disk(b).list().unwrap();
         names.retain(|name| name.starts_with("damaged-db") || name.starts_with("values-"));
         assert_eq!(
@@ -237,7 +238,7 @@ fn a_database_repair_needs_one_peer_and_keeps_the_log_lease_promise_and_format()
 
 #[test]
 fn a_majority_without_logs_stops_and_keeps_its_files() {
-    let (mut cluster, [_, b, c]) = filled_cluster(with_self_healing);
+    let (mut cluster, [_, b, c]) = cluster_with_large_values(with_self_healing);
     for tag in [b, c] {
         cluster.kill(tag);
         flip_bits(&cluster, tag, "wal-", "value-2");
@@ -251,7 +252,7 @@ fn a_majority_without_logs_stops_and_keeps_its_files() {
 
 #[test]
 fn two_of_five_members_repair_their_logs_concurrently() {
-    let mut cluster = Cluster::with(5, with_self_healing);
+    let mut cluster = Cluster::with_config(5, with_self_healing);
     cluster.put(1, "key", "logged");
     cluster.run(SECOND / 2);
     for tag in [1, 2] {
@@ -262,12 +263,12 @@ fn two_of_five_members_repair_their_logs_concurrently() {
         assert!(cluster.wait(repaired));
         cluster.start(tag);
     }
-    assert_equal_and_serving(&cluster);
+    assert_consistent_and_available(&cluster);
 }
 
 #[test]
-fn members_that_cannot_start_give_each_other_their_intact_values() {
-    let (mut cluster, tags) = filled_cluster(with_self_healing);
+fn corrupt_members_repair_each_other_from_their_intact_values() {
+    let (mut cluster, tags) = cluster_with_large_values(with_self_healing);
     for tag in tags {
         cluster.kill(tag);
         flip_bits(&cluster, tag, "values-", &format!("value-{tag}"));
@@ -277,30 +278,31 @@ fn members_that_cannot_start_give_each_other_their_intact_values() {
         cluster.start(tag);
         assert_eq!(journal_count(&cluster, tag, Action::RepairValues), 1);
     }
-    assert_equal_and_serving(&cluster);
+    assert_consistent_and_available(&cluster);
 }
 
 #[test]
 fn a_read_of_a_corrupt_value_fails_and_the_value_is_repaired_online() {
-    let (mut cluster, [_, b, _]) = filled_cluster(with_self_healing);
+    let (mut cluster, [_, b, _]) = cluster_with_large_values(with_self_healing);
     // The restart evicts the value from memory.
     cluster.stop(b);
     cluster.start(b);
     flip_bits(&cluster, b, "values-", "value-2");
-    let read = || cluster.nodes[&b].range(&Internal, get("key-2")).on(&cluster);
+    let read = || cluster.nodes[&b].range(&Internal, get("key-2")).block_on(&cluster);
     assert_eq!(read().unwrap_err().code(), Code::Unavailable);
-    cluster.until("the repair", |_| journal_count(&cluster, b, Action::RepairValues) == 1);
+    cluster.run_until("the repair", |_| journal_count(&cluster, b, Action::RepairValues) == 1);
     assert_eq!(read().unwrap().kvs[0].value, "value-2".repeat(400));
 }
 
 #[test]
-fn a_scrub_finds_latent_corruption_and_the_leader_transfers_leadership_first() {
+fn scrub_finds_latent_corruption_and_leader_steps_down_before_repair() {
     for prefix in ["wal-", "db-"] {
-        let (mut cluster, [a, ..]) =
-            filled_cluster(|config| (config.self_healing, config.scrub_interval) = (true, SECOND));
-        cluster.until("a scrub", |_| journal_count(&cluster, a, Action::Scrub) > 0);
+        let (mut cluster, [a, ..]) = cluster_with_large_values(|config| {
+            (config.self_healing, config.scrub_interval) = (true, SECOND)
+        });
+        cluster.run_until("a scrub", |_| journal_count(&cluster, a, Action::Scrub) > 0);
         flip_bits(&cluster, a, prefix, "small-value");
-        cluster.until("a repair", |_| {
+        cluster.run_until("a repair", |_| {
             journal_count(&cluster, a, Action::RepairLog)
                 + journal_count(&cluster, a, Action::RepairDatabase)
                 == 1
@@ -308,38 +310,39 @@ fn a_scrub_finds_latent_corruption_and_the_leader_transfers_leadership_first() {
         assert_ne!(cluster.leader(), a);
         cluster.kill(a);
         cluster.start(a);
-        assert_equal_and_serving(&cluster);
+        assert_consistent_and_available(&cluster);
     }
 }
 
 #[test]
-fn a_running_member_without_a_cached_copy_of_the_page_stops_for_its_repair() {
-    let (mut cluster, [_, b, _]) = filled_cluster(|config| {
+fn member_stops_for_repair_if_a_corrupt_page_is_not_cached() {
+    let (mut cluster, [_, b, _]) = cluster_with_large_values(|config| {
         (config.self_healing, config.scrub_interval, config.backend_cache_bytes) = (true, SECOND, 0)
     });
     cluster.disk(b).open("db-0000000000000001", false).unwrap().set_len(4_096).unwrap();
-    assert!(matches!(cluster.nodes[&b].stopped().on(&cluster), StopReason::Damaged(_)));
+    assert!(matches!(cluster.nodes[&b].stopped().block_on(&cluster), StopReason::Damaged(_)));
     cluster.stop(b);
     repair(&mut cluster, b);
-    assert_equal_and_serving(&cluster);
+    assert_consistent_and_available(&cluster);
 }
 
 #[test]
 fn a_single_member_rewrites_its_deleted_files() {
-    let mut cluster =
-        Cluster::with(1, |config| (config.self_healing, config.scrub_interval) = (true, SECOND));
+    let mut cluster = Cluster::with_config(1, |config| {
+        (config.self_healing, config.scrub_interval) = (true, SECOND)
+    });
     cluster.put(1, "key", vec![1; 5_000]);
     cluster.run(SECOND / 4);
     restore_files(cluster.disk(1), &Default::default(), "");
-    cluster.until("a scrub without damage", |_| journal_count(&cluster, 1, Action::Scrub) > 0);
+    cluster.run_until("a scrub without damage", |_| journal_count(&cluster, 1, Action::Scrub) > 0);
     cluster.kill(1);
     cluster.start(1);
-    assert_eq!(cluster.nodes[&1].range(&Internal, get("key")).on(&cluster).unwrap().count, 1);
+    assert_eq!(cluster.nodes[&1].range(&Internal, get("key")).block_on(&cluster).unwrap().count, 1);
 }
 
 #[test]
 fn repairs_stop_after_too_many_attempts() {
-    let (mut cluster, [_, b, _]) = filled_cluster(with_self_healing);
+    let (mut cluster, [_, b, _]) = cluster_with_large_values(with_self_healing);
     for round in 0..=MAX_REPAIR_ATTEMPTS {
         cluster.kill(b);
         flip_bits(&cluster, b, "values-", "value-2");
@@ -352,29 +355,30 @@ fn repairs_stop_after_too_many_attempts() {
 
 #[test]
 fn without_self_healing_a_leader_that_cannot_read_its_snapshot_stops() {
-    let (mut cluster, [a, b, _]) =
-        filled_cluster(|config| (config.snapshot_count, config.snapshot_catchup_entries) = (5, 1));
+    let (mut cluster, [a, b, _]) = cluster_with_large_values(|config| {
+        (config.snapshot_count, config.snapshot_catchup_entries) = (5, 1)
+    });
     cluster.kill(b);
     (0..30).for_each(|_| cluster.put(a, "more", ""));
     cluster.run(SECOND);
     flip_bits(&cluster, a, "values-", "value-2");
     cluster.start(b);
-    assert!(matches!(cluster.nodes[&a].stopped().on(&cluster), StopReason::Fatal(_)));
+    assert!(matches!(cluster.nodes[&a].stopped().block_on(&cluster), StopReason::Fatal(_)));
     cluster.kill(a);
-    assert_equal_and_serving(&cluster);
+    assert_consistent_and_available(&cluster);
     assert!(cluster.begin_repair(a).is_none());
 }
 
 #[test]
 fn a_failed_start_deletes_no_database() {
-    let (mut cluster, [a, b, _]) = filled_cluster(|_| ());
-    cluster.nodes[&a].defragment(&Internal, Default::default()).on(&cluster).unwrap();
+    let (mut cluster, [a, b, _]) = cluster_with_large_values(|_| ());
+    cluster.nodes[&a].defragment(&Internal, Default::default()).block_on(&cluster).unwrap();
     cluster.stop(b);
     let (own, marker) = (files(cluster.disk(b)), "db-0000000000000001.complete");
     cluster.disk(b).remove(marker).unwrap();
     assert!(cluster.try_start(b).unwrap_err().to_string().contains(marker));
     restore_files(cluster.disk(b), &own, marker);
-    // Copies in another member's database, without its values.
+    // Add another member's database file, without its value files.
     restore_files(cluster.disk(b), &files(cluster.disk(a)), "db-0000000000000002");
     assert!(cluster.try_start(b).is_err());
     restore_files(cluster.disk(b), &own, "db-0000000000000002");

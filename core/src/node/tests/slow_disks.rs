@@ -1,5 +1,4 @@
-//! Tests members with slow disks: what a leader sends must arrive, without repeated
-//! retransmissions.
+//! Tests that entries and snapshots reach a member with a slow disk, with few retransmissions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -68,7 +67,7 @@ fn a_member_whose_disk_is_slow_gets_its_snapshot_in_one_transfer() {
 }
 
 #[test]
-fn a_member_gets_its_snapshot_soon_after_its_host_is_back() {
+fn member_gets_its_snapshot_soon_after_its_host_recovers() {
     let (mut cluster, away, leader) = with_member_needing_snapshot(1);
     // While the host is down, the leader's messages time out instead of being refused.
     cluster.drop_messages(move |sent| sent.from == away || sent.to == away);

@@ -21,13 +21,13 @@ fn small_quota(config: &mut NodeConfig) {
 fn put(cluster: &Cluster, tag: Tag) -> Result<i64, Error> {
     let request =
         pb::PutRequest { key: "key".into(), value: vec![1; 10_000].into(), ..Default::default() };
-    Ok(cluster.nodes[&tag].put(&Internal, request).on(cluster)?.header.unwrap().revision)
+    Ok(cluster.nodes[&tag].put(&Internal, request).block_on(cluster)?.header.unwrap().revision)
 }
 
 fn compact(cluster: &Cluster, tag: Tag) {
     let request =
         pb::CompactionRequest { revision: cluster.nodes[&tag].info().revision, physical: false };
-    cluster.nodes[&tag].compact(&Internal, request).on(cluster).unwrap();
+    cluster.nodes[&tag].compact(&Internal, request).block_on(cluster).unwrap();
 }
 
 fn fill_to_quota(cluster: &Cluster) {
@@ -39,17 +39,18 @@ fn fill_to_quota(cluster: &Cluster) {
 }
 
 #[test]
-fn after_a_compaction_members_defragment_one_by_one_keep_their_format_and_accept_writes() {
-    let mut cluster = Cluster::with(3, |config| config.limits.large_value_bytes = usize::MAX);
+fn compaction_triggers_rolling_defragmentation_and_writes_resume() {
+    let mut cluster =
+        Cluster::with_config(3, |config| config.limits.large_value_bytes = usize::MAX);
     (1..=3).for_each(|tag| cluster.stop(tag));
-    cluster.adjust = small_quota;
+    cluster.config_hook = small_quota;
     cluster.start_all();
     fill_to_quota(&cluster);
     (1..=3).for_each(|tag| cluster.slow_down(tag, "backend", SECOND / 50));
     let before = [1, 2, 3].map(|tag| (tag, journal_count(&cluster, tag, Action::Defragment)));
     compact(&cluster, 1);
-    cluster.until("no alarm", |nodes| {
-        assert!(nodes.values().map(|node| node.meters().defrag_inflight.get()).sum::<u64>() <= 1);
+    cluster.run_until("no alarm", |nodes| {
+        assert!(nodes.values().map(|node| node.metrics().defrag_inflight.get()).sum::<u64>() <= 1);
         nodes.values().all(|node| node.info().alarms.is_empty())
     });
     for (tag, before) in before {
@@ -60,12 +61,12 @@ fn after_a_compaction_members_defragment_one_by_one_keep_their_format_and_accept
 }
 
 #[test]
-fn a_majority_disarms_the_alarm_and_a_member_that_returns_full_raises_it() {
-    let mut cluster = Cluster::with(3, small_quota);
+fn majority_disarms_nospace_and_a_rejoining_full_member_raises_it() {
+    let mut cluster = Cluster::with_config(3, small_quota);
     fill_to_quota(&cluster);
     cluster.stop(3);
     compact(&cluster, 1);
-    cluster.until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
+    cluster.run_until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
     cluster.start_with(3, |config| config.quota_backend_bytes = 500_000).unwrap();
     put(&cluster, 1).unwrap();
     cluster.run(SECOND * 2);
@@ -74,19 +75,19 @@ fn a_majority_disarms_the_alarm_and_a_member_that_returns_full_raises_it() {
 
 #[test]
 fn an_alarm_raised_by_a_client_is_not_disarmed() {
-    let cluster = Cluster::with(1, small_quota);
+    let cluster = Cluster::with_config(1, small_quota);
     let raise = pb::AlarmRequest { action: 1, member_id: 1, alarm: pb::AlarmType::Nospace as i32 };
     cluster.nodes[&1]
         .alarm(&crate::auth::Caller::Client(Default::default()), raise)
-        .on(&cluster)
+        .block_on(&cluster)
         .unwrap();
     cluster.run(SECOND);
     assert_eq!(put(&cluster, 1), Err(Error::NoSpace));
 }
 
 #[test]
-fn compaction_for_space_keeps_what_fits_and_at_least_the_retention() {
-    let cluster = Cluster::with(3, |config| {
+fn space_compaction_keeps_history_within_quota_and_retention() {
+    let cluster = Cluster::with_config(3, |config| {
         small_quota(config);
         config.auto_compaction = Some(AutoCompaction::Space(SECOND));
     });
@@ -94,7 +95,8 @@ fn compaction_for_space_keeps_what_fits_and_at_least_the_retention() {
     for number in 0..400 {
         let started = cluster.executor.now();
         written.push((put(&cluster, 1 + number % 3).unwrap(), started));
-        // The second half writes more per second than the quota holds, and is throttled.
+        // The last 200 puts are sent without pauses, at more than a quota's worth per second, and
+        // so are throttled.
         if number < 200 {
             cluster.run(SECOND / 10);
         }
@@ -107,11 +109,11 @@ fn compaction_for_space_keeps_what_fits_and_at_least_the_retention() {
 
 #[test]
 fn retained_history_above_the_quota_raises_the_alarm_until_it_ages_out() {
-    let cluster = Cluster::with(2, |config| {
+    let cluster = Cluster::with_config(2, |config| {
         small_quota(config);
         config.auto_compaction = Some(AutoCompaction::Space(SECOND * 15));
     });
     fill_to_quota(&cluster);
-    cluster.until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
+    cluster.run_until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
     put(&cluster, 1).unwrap();
 }

@@ -1,5 +1,4 @@
-//! Tests the cluster version, which is that of the oldest member, and the rejection of members that
-//! are too old (CL-07, FS-01). Also tests protocol negotiation, which works the same way.
+//! Tests the cluster version, protocol negotiation and version checks (CL-07, FS-01).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,11 +34,13 @@ fn cl_07_the_cluster_version_is_that_of_its_oldest_member() {
     let early = cluster.nodes[&1].reporter().cluster_version();
     assert_ne!(early, Some(version(7)), "the third has not said what it speaks");
     // The third node must not become the leader, because it would use its own real version.
-    cluster.adjust = |config| config.election_timeout = Duration::from_secs(30);
+    cluster.config_hook = |config| config.election_timeout = Duration::from_secs(30);
     cluster.try_start(3).expect("a node starts");
     wait_for_version(&cluster, 6);
-    let status =
-        cluster.nodes[&1].status(&INTERNAL, pb::StatusRequest {}).on(&cluster).expect("status");
+    let status = cluster.nodes[&1]
+        .status(&INTERNAL, pb::StatusRequest {})
+        .block_on(&cluster)
+        .expect("status");
     assert_eq!(status.storage_version, "3.6.0");
     // The third node now reports the same release as the others.
     cluster.fake_release(3, None);
@@ -59,7 +60,7 @@ fn cl_07_the_cluster_has_the_oldest_version_until_all_members_respond() {
 
 #[test]
 fn mnt_09_a_downgrade_lowers_the_cluster_version_until_it_is_cancelled() {
-    let cluster = Cluster::with(3, |config| {
+    let cluster = Cluster::with_config(3, |config| {
         config.downgrade_check_time = Duration::ZERO;
     });
     wait_for_version(&cluster, 7);
@@ -67,11 +68,11 @@ fn mnt_09_a_downgrade_lowers_the_cluster_version_until_it_is_cancelled() {
     let node = &cluster.nodes[&leader];
     let enable =
         pb::DowngradeRequest { action: DowngradeAction::Enable as i32, version: "3.6".to_owned() };
-    node.downgrade(&INTERNAL, enable).on(&cluster).expect("a downgrade");
+    node.downgrade(&INTERNAL, enable).block_on(&cluster).expect("a downgrade");
     wait_for_version(&cluster, 6);
     assert!(node.reporter().downgrade_info().enabled, "this release still runs");
     let cancel = pb::DowngradeRequest { action: DowngradeAction::Cancel as i32, ..<_>::default() };
-    node.downgrade(&INTERNAL, cancel).on(&cluster).expect("it is called off");
+    node.downgrade(&INTERNAL, cancel).block_on(&cluster).expect("it is called off");
     wait_for_version(&cluster, 7);
 }
 
@@ -100,11 +101,11 @@ fn wait_for_protocol(cluster: &Cluster, protocol: u32) {
 #[test]
 fn a_cluster_upgrades_its_protocol_once_all_members_support_it() {
     let mut cluster = Cluster::unstarted(3);
-    // The node with the older protocol must not become the leader, because it would not look for a
-    // newer one.
-    cluster.adjust = |config| config.election_timeout = Duration::from_secs(30);
+    // The node with the older protocol must not become the leader, because it would never propose a
+    // protocol upgrade.
+    cluster.config_hook = |config| config.election_timeout = Duration::from_secs(30);
     cluster.try_start(1).expect("a node of this release");
-    cluster.adjust = |config| config.newest_protocol = 2;
+    cluster.config_hook = |config| config.newest_protocol = 2;
     for number in 2..=3 {
         cluster.try_start(number).expect("a node of the next release");
     }

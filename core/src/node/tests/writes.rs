@@ -32,7 +32,8 @@ fn rev_07_a_forwarded_write_is_applied_once_if_the_leader_stops_meanwhile() {
     let leader = cluster.leader();
     let through = cluster.others(leader)[0];
     cluster.put(through, "a", "before");
-    // Lets the bootstrap entries settle, so that they are not mistaken for the next write.
+    // Wait for the bootstrap entries to be applied, so that they are not mistaken for the next
+    // write.
     cluster.run(Duration::from_secs(1));
     // From now on the leader's entries reach the others, but their acknowledgements do not reach
     // the leader, which cannot transfer leadership either.
@@ -46,7 +47,7 @@ fn rev_07_a_forwarded_write_is_applied_once_if_the_leader_stops_meanwhile() {
     let request = pb::PutRequest { key: "a".into(), value: "once".into(), ..Default::default() };
     let written =
         cluster.spawn_on(through, async move { node.put(&Caller::Internal, request).await });
-    cluster.until("the entry is on every member", |nodes| {
+    cluster.run_until("the entry is on every member", |nodes| {
         nodes.values().all(|node| node.progress().last_log_index > before)
     });
     let stopping = cluster.nodes[&leader].clone();

@@ -25,9 +25,11 @@ fn follower_and_candidate() -> (Cluster, u32, Vote, Option<LogId>) {
 fn only_a_transfer_gets_a_vote_during_the_lease() {
     let (cluster, follower, vote, last) = follower_and_candidate();
     let voter = cluster.raft(follower);
-    assert!(!voter.raft.vote(VoteRequest::new(vote, last)).on(&cluster).unwrap().vote_granted);
-    assert!(!voter.vote_ignoring_lease(vote, None).on(&cluster).unwrap().vote_granted);
-    assert!(voter.vote_ignoring_lease(vote, last).on(&cluster).unwrap().vote_granted);
+    assert!(
+        !voter.raft.vote(VoteRequest::new(vote, last)).block_on(&cluster).unwrap().vote_granted
+    );
+    assert!(!voter.vote_ignoring_lease(vote, None).block_on(&cluster).unwrap().vote_granted);
+    assert!(voter.vote_ignoring_lease(vote, last).block_on(&cluster).unwrap().vote_granted);
 }
 
 #[test]
@@ -36,9 +38,9 @@ fn no_request_gets_a_pre_vote_during_the_lease() {
     let voter = cluster.raft(follower);
     let leadership_transfer_from = voter.context.log.hard_state().0;
     let transfer = VoteRequest { vote, last_log_id: last, leadership_transfer_from };
-    assert!(!voter.raft.pre_vote(transfer).on(&cluster).unwrap().vote_granted);
-    assert!(!voter.pre_vote_ignoring_lease(vote, None).on(&cluster).unwrap().vote_granted);
-    assert!(voter.pre_vote_ignoring_lease(vote, last).on(&cluster).unwrap().vote_granted);
+    assert!(!voter.raft.pre_vote(transfer).block_on(&cluster).unwrap().vote_granted);
+    assert!(!voter.pre_vote_ignoring_lease(vote, None).block_on(&cluster).unwrap().vote_granted);
+    assert!(voter.pre_vote_ignoring_lease(vote, last).block_on(&cluster).unwrap().vote_granted);
 }
 
 #[test]
@@ -47,12 +49,12 @@ fn a_member_requests_pre_votes_only_after_its_lease() {
     let candidate = cluster.raft(follower);
     cluster.drop_messages(|_| true);
     let sends_pre_vote = || {
-        candidate.raft.trigger().elect(true).on(&cluster).unwrap();
+        candidate.raft.trigger().elect(true).block_on(&cluster).unwrap();
         cluster.run(Duration::from_millis(5));
         candidate.context.state().ballot.is_pre_vote()
     };
     assert!(!sends_pre_vote());
-    candidate.end_lease().on(&cluster).unwrap();
+    candidate.end_lease().block_on(&cluster).unwrap();
     assert!(sends_pre_vote());
 }
 
@@ -60,9 +62,9 @@ fn a_member_requests_pre_votes_only_after_its_lease() {
 fn a_member_enters_a_term_only_by_a_vote() {
     let (cluster, _, vote, _) = follower_and_candidate();
     let (leader, term) = (cluster.raft(cluster.leader()), vote.leader_id.term);
-    leader.vote_ignoring_lease(vote, None).on(&cluster).unwrap();
+    leader.vote_ignoring_lease(vote, None).block_on(&cluster).unwrap();
     assert_eq!((leader.term(), leader.leads()), (term - 1, true));
-    leader.enter_term_without_voting(term).on(&cluster);
+    leader.enter_term_without_voting(term).block_on(&cluster);
     assert_eq!((leader.term(), leader.leads()), (term, false));
     assert_eq!(leader.current_vote().node_id, NO_MEMBER);
 }
@@ -80,10 +82,10 @@ fn a_member_enters_a_term_although_a_new_leader_is_ahead_in_the_queue() {
         member.raft.append_entries(request)
     };
     let once = member.vote_ignoring_lease(Vote::new(term + 1, 8), last);
-    let (_, response) = join(heartbeat_of(term), once).on(&cluster);
+    let (_, response) = join(heartbeat_of(term), once).block_on(&cluster);
     assert!(!response.unwrap().vote_granted);
     let entered = member.enter_term_without_voting(term + 2);
-    let (heartbeat, ()) = join(heartbeat_of(term + 1), entered).on(&cluster);
+    let (heartbeat, ()) = join(heartbeat_of(term + 1), entered).block_on(&cluster);
     assert_eq!(heartbeat.unwrap(), Ok(last));
     assert_eq!(member.context.log.term(), term + 2);
 }
@@ -93,16 +95,16 @@ fn the_read_index_needs_no_new_responses() {
     let (cluster, follower, _, last) = follower_and_candidate();
     let leader = cluster.raft(cluster.leader());
     cluster.drop_messages(|_| true);
-    assert_eq!(leader.unconfirmed_read_index().on(&cluster).ok(), last);
-    let rejected = cluster.raft(follower).unconfirmed_read_index().on(&cluster);
+    assert_eq!(leader.unconfirmed_read_index().block_on(&cluster).ok(), last);
+    let rejected = cluster.raft(follower).unconfirmed_read_index().block_on(&cluster);
     assert_eq!(rejected, Err(ProposeError::NotAccepted));
     let fresh_only = LinearizerOption::new(Some(Duration::ZERO), true);
-    assert!(leader.raft.get_read_log_id(fresh_only).on(&cluster).is_err());
+    assert!(leader.raft.get_read_log_id(fresh_only).block_on(&cluster).is_err());
 }
 
 #[test]
 fn a_new_leader_searches_the_log_only_for_a_member_that_rejects_its_tail() {
-    let mut cluster = Cluster::with(5, |config| config.limits.payload_entries = 4);
+    let mut cluster = Cluster::with_config(5, |config| config.limits.max_payload_entries = 4);
     let former = cluster.leader();
     let lagging = cluster.others(former)[0];
     (0..200).for_each(|_| cluster.put(former, "a", "1"));

@@ -44,7 +44,7 @@ pub struct MetricSources<'a> {
 /// Writes the metrics that all hosts have.
 pub fn write(page: &mut MetricsPage, sources: &MetricSources<'_>) {
     let node = sources.node;
-    let (info, meters) = (node.info(), node.meters());
+    let (info, meters) = (node.info(), node.metrics());
     server::write(page, &info, meters);
     server::cluster_version(page, node.reporter().cluster_version());
     storage::write(page, &info, meters);

@@ -34,7 +34,7 @@ pub(super) fn write(page: &mut MetricsPage, node: &Node, counts: &dyn Fn(u64) ->
     let peers = node.peer_ids().into_iter().map(|id| Peer {
         id: format!("{id:x}"),
         counts: counts(id),
-        meters: node.meters().peer(id),
+        meters: node.metrics().peer(id),
     });
     let peers: Vec<_> = peers.collect();
     let local = format!("{:x}", node.member_id());

@@ -29,7 +29,7 @@ pub(super) fn render(node: &LabNode, sync_time: Duration) -> String {
     let seconds = sync_time.as_secs_f64();
     text += &format!("etcd_disk_wal_fsync_duration_seconds_sum {seconds:.3}\n");
     for id in node.peer_ids() {
-        let failures = node.meters().peer(id).send_failures.get();
+        let failures = node.metrics().peer(id).send_failures.get();
         text += &format!("etcd_network_peer_sent_failures_total{{To=\"{id:x}\"}} {failures}\n");
     }
     text

@@ -72,8 +72,8 @@ pub(crate) const LIMITS: Limits = Limits { large_value_bytes: usize::MAX, ..Limi
 const LOW_LIMITS: Limits = Limits {
     watch_ring_revisions: 8,
     snapshot_chunk_bytes: 512,
-    payload_entries: 3,
-    separates_terms: true,
+    max_payload_entries: 3,
+    splits_appends_by_term: true,
     ..LIMITS
 };
 /// The low limits of the simulator, whose nodes also lose unsynced writes.
@@ -578,7 +578,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         advertise_client_urls: vec![format!("http://{name}:2379")],
         heartbeat_interval: Duration::from_millis(setup.heartbeat_ms.into()),
         election_timeout: Duration::from_millis(setup.election_ms.into()),
-        election_spread: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
+        election_jitter: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
         redraws_election_timeout: tuning.server_timing,
         tolerates_slowness: tuning.tolerates_slowness,
         awaits_vote_sync: tuning.awaits_vote_sync,

@@ -192,7 +192,7 @@ pub(super) fn wait_until_published(
 ) -> impl Future<Output = ()> + use<> {
     let marker = node.force_new_cluster.then(|| marker_content(node));
     async move {
-        member.published().await;
+        member.wait_until_published().await;
         let Some(marker) = marker.filter(|_| member.client_rejection().is_none()) else { return };
         let written =
             tokio::task::spawn_blocking(move || directory.replace(MARKER_FILE, &marker)).await;

@@ -47,7 +47,7 @@ fn run_script(text: &str) -> String {
             script.run(&line.split(' ').collect::<Vec<_>>());
             script.cluster.run(Duration::ZERO);
         }
-        match script.transcript.lock().take() {
+        match script.transcript.lock().take_output() {
             output if output.is_empty() => format!("{commands}\n"),
             output => format!("{commands}\n---\n{output}"),
         }
@@ -61,41 +61,52 @@ struct ScriptRunner {
     flags: Vec<String>,
 }
 
-fn tag(name: &str) -> Tag {
+fn parse_tag(name: &str) -> Tag {
     name.strip_prefix('n').and_then(|number| number.parse().ok()).expect("a name such as n1")
 }
 
-fn millis(text: &str) -> Duration {
+fn parse_millis(text: &str) -> Duration {
     Duration::from_millis(text.parse().expect("a number of milliseconds"))
 }
 
-fn owned(words: &[&str]) -> Vec<String> {
+fn to_strings(words: &[&str]) -> Vec<String> {
     words.iter().map(ToString::to_string).collect()
 }
 
 impl ScriptRunner {
     fn run(&mut self, words: &[&str]) {
         let link = |from, to, kinds, delay| {
-            self.transcript.lock().links.push(LinkFault::new(from, to, owned(kinds), delay));
+            self.transcript.lock().link_faults.push(LinkFault::new(
+                from,
+                to,
+                to_strings(kinds),
+                delay,
+            ));
         };
         match *words {
             ["cluster", size, ref flags @ ..] => self.bootstrap(size.parse().unwrap(), flags),
-            ["run", time] => self.cluster.run(millis(time)),
-            ["show", ref kinds @ ..] => self.transcript.lock().shown = owned(kinds),
+            ["run", time] => self.cluster.run(parse_millis(time)),
+            ["show", ref kinds @ ..] => self.transcript.lock().printed_kinds = to_strings(kinds),
             ["drop", from, to, ref kinds @ ..] => link(from, to, kinds, None),
-            ["delay", from, to, time, ref kinds @ ..] => link(from, to, kinds, Some(millis(time))),
+            ["delay", from, to, time, ref kinds @ ..] => {
+                link(from, to, kinds, Some(parse_millis(time)))
+            }
             ["cut", one, other] => {
                 link(one, other, &[], None);
                 link(other, one, &[], None);
             }
-            ["heal"] => self.transcript.lock().links.clear(),
-            ["disk", node, time] => self.cluster.slow_down(tag(node), "wal", millis(time)),
-            ["backend", node, time] => self.cluster.slow_down(tag(node), "backend", millis(time)),
-            ["crash", node] => self.cluster.kill(tag(node)),
-            ["stop", node] => self.cluster.stop(tag(node)),
-            ["start", node, ref flags @ ..] => self.start(tag(node), flags),
+            ["heal"] => self.transcript.lock().link_faults.clear(),
+            ["disk", node, time] => {
+                self.cluster.slow_down(parse_tag(node), "wal", parse_millis(time))
+            }
+            ["backend", node, time] => {
+                self.cluster.slow_down(parse_tag(node), "backend", parse_millis(time))
+            }
+            ["crash", node] => self.cluster.kill(parse_tag(node)),
+            ["stop", node] => self.cluster.stop(parse_tag(node)),
+            ["start", node, ref flags @ ..] => self.start(parse_tag(node), flags),
             ["closed", peer, "at", node] => self.node(node).peer_exited(self.id(peer)),
-            ["status"] => self.status(),
+            ["status"] => self.print_status(),
             [_, node, ..] => self.request(node, words),
             _ => panic!("no command: {words:?}"),
         }
@@ -103,9 +114,10 @@ impl ScriptRunner {
 
     /// Starts a client request, whose result is printed when it completes.
     fn request(&self, name: &str, words: &[&str]) {
-        let (node, transcript, words) = (self.node(name), self.transcript.clone(), owned(words));
+        let (node, transcript, words) =
+            (self.node(name), self.transcript.clone(), to_strings(words));
         let id = words.get(2).filter(|word| word.starts_with('n')).map_or(0, |name| self.id(name));
-        drop(self.cluster.spawn_on(tag(name), async move {
+        drop(self.cluster.spawn_on(parse_tag(name), async move {
             let result = call(&node, &words, id).await.unwrap_or_else(|error| error.to_string());
             transcript.lock().print(&format!("{} ⇒ {result}", words.join(" ")));
         }));
@@ -113,31 +125,35 @@ impl ScriptRunner {
 
     /// Starts a cluster that n1 leads, and sets the time to 0.
     fn bootstrap(&mut self, size: Tag, flags: &[&str]) {
-        (self.cluster, self.flags) = (Cluster::unstarted(size), owned(flags));
+        (self.cluster, self.flags) = (Cluster::unstarted(size), to_strings(flags));
         *self.transcript.lock() = Transcript::new(self.cluster.executor.clone());
         let transcript = self.transcript.clone();
-        self.cluster.route(move |sent, response| transcript.lock().route(sent, response));
+        self.cluster
+            .set_routing_hook(move |sent, response| transcript.lock().route(sent, response));
         (1..=size).for_each(|tag| self.start(tag, &[]));
         let leader = self.cluster.nodes[&self.cluster.wait_for_leader()].clone();
         self.cluster.run(Duration::from_secs(6));
         let request = pb::MoveLeaderRequest { target_id: self.id("n1") };
-        leader.move_leader(&Caller::Internal, request).on(&self.cluster).unwrap();
+        leader.move_leader(&Caller::Internal, request).block_on(&self.cluster).unwrap();
         self.cluster.run(Duration::from_millis(2_020));
-        self.transcript.lock().begin();
+        self.transcript.lock().reset();
     }
 
     fn start(&mut self, tag: Tag, flags: &[&str]) {
         self.cluster.trace =
             Trace::with_listener(Arc::new(TranscriptListener(tag, self.transcript.clone())));
         let started = self.cluster.start_with(tag, |config| {
-            (config.heartbeat_interval, config.election_timeout) = (millis("100"), millis("1000"));
+            (config.heartbeat_interval, config.election_timeout) =
+                (parse_millis("100"), parse_millis("1000"));
             config.strict_reconfig_check = false;
             for flag in self.flags.iter().map(String::as_str).chain(flags.iter().copied()) {
                 match flag.split_once('=') {
                     Some(("pre-vote", value)) => config.pre_vote = value.parse().unwrap(),
                     Some(("lease-reads", value)) => config.lease_reads = value.parse().unwrap(),
-                    Some(("election-timeout", time)) => config.election_timeout = millis(time),
-                    Some(("notice-delay", time)) => config.commit_notice_delay = millis(time),
+                    Some(("election-timeout", time)) => {
+                        config.election_timeout = parse_millis(time)
+                    }
+                    Some(("notice-delay", time)) => config.commit_notice_delay = parse_millis(time),
                     Some(("apply-backlog", entries)) => {
                         config.limits.apply_backlog = entries.parse().unwrap();
                         config.limits.step_keys = 0;
@@ -150,7 +166,7 @@ impl ScriptRunner {
         self.transcript.lock().ids.insert(tag, self.cluster.nodes[&tag].member_id());
     }
 
-    fn status(&self) {
+    fn print_status(&self) {
         for (tag, node) in &self.cluster.nodes {
             let (it, voters) = (node.progress(), node.reporter().raft_voters().len());
             let role =
@@ -163,11 +179,11 @@ impl ScriptRunner {
     }
 
     fn node(&self, name: &str) -> Arc<TestNode> {
-        self.cluster.nodes[&tag(name)].clone()
+        self.cluster.nodes[&parse_tag(name)].clone()
     }
 
     fn id(&self, name: &str) -> u64 {
-        self.transcript.lock().ids[&tag(name)]
+        self.transcript.lock().ids[&parse_tag(name)]
     }
 }
 

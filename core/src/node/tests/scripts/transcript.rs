@@ -17,8 +17,8 @@ const EXTRA_LATENCY: Duration = Duration::from_millis(9);
 
 /// A network fault that delays or drops the matching messages.
 pub(super) struct LinkFault {
-    ends: [Option<Tag>; 2],
-    kinds: Vec<String>,
+    endpoints: [Option<Tag>; 2],
+    message_kinds: Vec<String>,
     /// The extra delay; `None` drops the messages.
     delay: Option<Duration>,
 }
@@ -27,53 +27,64 @@ impl LinkFault {
     pub(super) fn new(
         from: &str,
         to: &str,
-        kinds: Vec<String>,
+        message_kinds: Vec<String>,
         delay: Option<Duration>,
     ) -> LinkFault {
         LinkFault {
-            ends: [from, to].map(|name| (name != "*").then(|| super::tag(name))),
-            kinds,
+            endpoints: [from, to].map(|name| (name != "*").then(|| super::parse_tag(name))),
+            message_kinds,
             delay,
         }
     }
 
     fn affects(&self, sent: SentMessage<'_>, kind: &str) -> bool {
         let is_named = |name: &String| name == kind || (name == "requests" && !sent.is_response);
-        self.ends[0].is_none_or(|from| from == sent.from)
-            && self.ends[1].is_none_or(|to| to == sent.to)
-            && (self.kinds.is_empty() || self.kinds.iter().any(is_named))
+        self.endpoints[0].is_none_or(|from| from == sent.from)
+            && self.endpoints[1].is_none_or(|to| to == sent.to)
+            && (self.message_kinds.is_empty() || self.message_kinds.iter().any(is_named))
     }
 }
 
 pub(super) struct Transcript {
-    pub shown: Vec<String>,
-    pub links: Vec<LinkFault>,
+    pub printed_kinds: Vec<String>,
+    pub link_faults: Vec<LinkFault>,
     pub ids: BTreeMap<Tag, u64>,
     executor: Executor,
-    started: Duration,
+    start_time: Duration,
     roles: BTreeMap<Tag, Role>,
     /// Why each member rejected the vote request that it is about to respond to.
     rejections: BTreeMap<(Tag, u64), VoteRejection>,
-    text: String,
+    output: String,
 }
 
 impl Transcript {
     pub(super) fn new(executor: Executor) -> Transcript {
-        let (shown, links, ids, started, roles, rejections, text) = Default::default();
-        Transcript { shown, links, ids, executor, started, roles, rejections, text }
+        let (printed_kinds, link_faults, ids, start_time, roles, rejections, text) =
+            Default::default();
+        Transcript {
+            printed_kinds,
+            link_faults,
+            ids,
+            executor,
+            start_time,
+            roles,
+            rejections,
+            output: text,
+        }
     }
 
-    pub(super) fn begin(&mut self) {
-        (self.started, self.text) = (self.executor.now(), String::new());
+    pub(super) fn reset(&mut self) {
+        (self.start_time, self.output) = (self.executor.now(), String::new());
         self.rejections.clear();
     }
 
     pub(super) fn print(&mut self, line: &str) {
-        self.text += &format!("{:5} {line}\n", (self.executor.now() - self.started).as_millis());
+        self.output +=
+            &format!("{:5} {line}\n", (self.executor.now() - self.start_time).as_millis());
     }
 
-    pub(super) fn take(&mut self) -> String {
-        std::mem::take(&mut self.text)
+    pub(super) fn take_output(&mut self) -> String {
+        std::mem::take(&mut self.output)
     }
 
     pub(super) fn route(
@@ -82,9 +93,9 @@ impl Transcript {
         response: Option<&Response>,
     ) -> Option<Duration> {
         let (kind, fields) = describe(sent.request);
-        let link = self.links.iter().rfind(|link| link.affects(sent, kind));
+        let link = self.link_faults.iter().rfind(|link| link.affects(sent, kind));
         let delay = link.map_or(Some(Duration::ZERO), |link| link.delay);
-        if self.shown.iter().any(|shown| shown == kind) {
+        if self.printed_kinds.iter().any(|shown| shown == kind) {
             let text = match response {
                 Some(response) => format!(": {}", self.describe_response(sent, response)),
                 None => fields,
@@ -104,7 +115,7 @@ impl Transcript {
             Response::Vote(it) | Response::PreVote(it) if it.granted => "granted".to_owned(),
             Response::Vote(it) | Response::PreVote(it) => {
                 let why = match self.rejections.remove(&(sent.from, self.ids[&sent.to])) {
-                    None => return format!("last={}", entry(it.last_log_id)),
+                    None => return format!("last={}", format_log_id(it.last_log_id)),
                     Some(VoteRejection::OlderLog { .. }) => "has a longer log",
                     Some(VoteRejection::HasVoted { .. }) => "has voted",
                     Some(VoteRejection::OlderTerm { .. }) => "is in a later term",
@@ -131,26 +142,30 @@ impl Transcript {
     }
 }
 
-fn entry(id: Option<pb::LogId>) -> String {
+fn format_log_id(id: Option<pb::LogId>) -> String {
     id.map_or("none".to_owned(), |id| format!("{}@{}", id.index, id.term))
 }
 
 /// The kind of a request, and its fields.
 fn describe(request: &Request) -> (&'static str, String) {
     let term = |vote: Option<pb::Vote>| vote.unwrap_or_default().term;
-    let vote =
-        |it: &pb::VoteRequest| format!(" term={} last={}", term(it.vote), entry(it.last_log_id));
+    let vote = |it: &pb::VoteRequest| {
+        format!(" term={} last={}", term(it.vote), format_log_id(it.last_log_id))
+    };
     match request {
         Request::AppendEntries(it) => {
-            let entries = it.entries.iter().map(|it| format!(" {}", entry(it.log_id)));
-            let (previous, commit) = (entry(it.prev_log_id), entry(it.leader_commit));
+            let entries = it.entries.iter().map(|it| format!(" {}", format_log_id(it.log_id)));
+            let (previous, commit) =
+                (format_log_id(it.prev_log_id), format_log_id(it.leader_commit));
             let kind = if it.entries.is_empty() { "Heartbeat" } else { "Append" };
             (kind, format!("{} prev={previous} commit={commit}", entries.collect::<String>()))
         }
         Request::PreVote(it) if term(it.vote) == 0 => ("LogEnd", String::new()),
         Request::PreVote(it) => ("PreVote", vote(it)),
         Request::Vote(it) => ("Vote", vote(it)),
-        Request::TransferLeader(it) => ("TakeOver", format!(" last={}", entry(it.last_log_id))),
+        Request::TransferLeader(it) => {
+            ("TakeOver", format!(" last={}", format_log_id(it.last_log_id)))
+        }
         Request::ReadIndex(it) => ("ReadIndex", format!(" term={}", it.term)),
         Request::Propose(_) => ("Propose", String::new()),
         Request::MeasureLinks(_) => ("MeasureLinks", String::new()),
@@ -165,7 +180,7 @@ impl trace::Listener for TranscriptListener {
     fn event(&self, event: Event) {
         let (tag, mut transcript) = (self.0, self.1.lock());
         match event {
-            // A member has this role briefly during startup.
+            // Ignored, because every member is briefly a learner during startup.
             Event::Role { role: Role::Learner, .. } => {}
             Event::Role { role, term, .. } if transcript.roles.get(&tag) != Some(&role) => {
                 transcript.roles.insert(tag, role);

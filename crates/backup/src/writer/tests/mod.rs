@@ -348,7 +348,7 @@ fn three_members_make_four_requests_for_each_log_and_few_while_idle() {
 
 /// Applies the backup mark that `coracle ctl backup end` replicates.
 fn end_backup(cluster: &Cluster) {
-    let ended = cluster.shared().applied.mark.unwrap_or_default().ended(1);
+    let ended = cluster.shared().applied.mark.unwrap_or_default().end_generation(1);
     cluster.shared().applied.mark = Some(ended);
 }
 

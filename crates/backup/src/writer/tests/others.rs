@@ -117,7 +117,7 @@ fn a_copy_that_continues_an_earlier_generation_or_starts_the_next_is_reported() 
         let mut shared = original.shared().clone();
         shared.command_id_offset = 1 << 40;
         if is_copy_ended {
-            shared.applied.mark = Some(original.mark().ended(1));
+            shared.applied.mark = Some(original.mark().end_generation(1));
         } else {
             end_backup(&original);
             original.write_for(30);

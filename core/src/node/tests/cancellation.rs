@@ -14,25 +14,27 @@ use crate::platform::step::{StepRuntime, Tag};
 use crate::raft::types::AsyncRuntime;
 
 /// The ID of the member that sends snapshots.
-const SENDER: u64 = 7;
+const SENDER_ID: u64 = 7;
 
 /// Sends the first chunk of a snapshot to member `tag`, and waits up to `max_wait` for the
 /// response.
 fn begin_transfer(cluster: &Cluster, tag: Tag, max_wait: Duration) {
     let node = cluster.nodes[&tag].clone();
-    let vote = Vote { term: node.handles.leader_state.term(), node_id: SENDER, committed: true };
+    let vote = Vote { term: node.handles.leader_state.term(), node_id: SENDER_ID, committed: true };
     let chunk = SnapshotChunk { vote: Some(vote), ..SnapshotChunk::default() };
     cluster.run_on(tag, async move {
-        let _ =
-            StepRuntime::timeout(max_wait, node.snapshot_receiver.receive_snapshot(SENDER, chunk))
-                .await;
+        let _ = StepRuntime::timeout(
+            max_wait,
+            node.snapshot_receiver.receive_snapshot(SENDER_ID, chunk),
+        )
+        .await;
     });
 }
 
 /// Whether member `tag` has a partial snapshot file, and how many transfers its metrics count.
-fn transfers(cluster: &Cluster, tag: Tag) -> (bool, u64) {
+fn snapshot_transfer_state(cluster: &Cluster, tag: Tag) -> (bool, u64) {
     let has_file = cluster.disk(tag).open("db-0000000000000002", false).is_ok();
-    (has_file, cluster.nodes[&tag].meters().peer(SENDER).snapshots_receiving.get())
+    (has_file, cluster.nodes[&tag].metrics().peer(SENDER_ID).snapshots_receiving.get())
 }
 
 #[test]
@@ -42,47 +44,49 @@ fn the_unfinished_snapshot_of_a_former_leader_is_removed() {
     let follower = cluster.others(leader)[0];
     begin_transfer(&cluster, follower, Duration::from_secs(1));
     cluster.run(Duration::from_secs(2));
-    assert_eq!(transfers(&cluster, follower), (true, 1));
+    assert_eq!(snapshot_transfer_state(&cluster, follower), (true, 1));
     cluster.kill(leader);
-    cluster.until("the transfer ends", |_| transfers(&cluster, follower) == (false, 0));
+    cluster.run_until("the transfer ends", |_| {
+        snapshot_transfer_state(&cluster, follower) == (false, 0)
+    });
 }
 
 #[test]
 fn a_stalled_snapshot_transfer_is_removed() {
-    let cluster = Cluster::with(1, |config| {
+    let cluster = Cluster::with_config(1, |config| {
         config.heartbeat_interval = Duration::from_millis(500);
         config.election_timeout = Duration::from_secs(5);
     });
     begin_transfer(&cluster, 1, Duration::from_secs(1));
     cluster.run(Duration::from_secs(290));
-    assert_eq!(transfers(&cluster, 1), (true, 1));
-    cluster.until("the transfer ends", |_| transfers(&cluster, 1) == (false, 0));
+    assert_eq!(snapshot_transfer_state(&cluster, 1), (true, 1));
+    cluster.run_until("the transfer ends", |_| snapshot_transfer_state(&cluster, 1) == (false, 0));
 }
 
 #[test]
 fn a_transfer_is_aborted_if_its_connection_breaks_during_a_chunk_write() {
-    let cluster = Cluster::with(1, |config| config.streams_catch_up = false);
+    let cluster = Cluster::with_config(1, |config| config.streams_catch_up = false);
     cluster.slow_down(1, "backend", Duration::from_millis(100));
     begin_transfer(&cluster, 1, Duration::from_millis(10));
     cluster.run(Duration::from_secs(1));
-    assert_eq!(transfers(&cluster, 1), (false, 0));
+    assert_eq!(snapshot_transfer_state(&cluster, 1), (false, 0));
 }
 
 #[test]
 fn a_streamed_transfer_outlives_a_broken_connection_until_it_times_out() {
-    let cluster = Cluster::with(1, |config| {
+    let cluster = Cluster::with_config(1, |config| {
         config.heartbeat_interval = Duration::from_millis(500);
         config.election_timeout = Duration::from_secs(5);
     });
     cluster.slow_down(1, "backend", Duration::from_millis(100));
     begin_transfer(&cluster, 1, Duration::from_millis(10));
     cluster.run(Duration::from_secs(290));
-    assert_eq!(transfers(&cluster, 1), (true, 1));
-    cluster.until("the transfer ends", |_| transfers(&cluster, 1) == (false, 0));
+    assert_eq!(snapshot_transfer_state(&cluster, 1), (true, 1));
+    cluster.run_until("the transfer ends", |_| snapshot_transfer_state(&cluster, 1) == (false, 0));
 }
 
 #[test]
-fn reads_leave_no_tasks_on_a_member_that_applies_nothing() {
+fn reads_leak_no_tasks_while_apply_is_stalled() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     let behind = cluster.others(leader)[0];
@@ -93,18 +97,18 @@ fn reads_leave_no_tasks_on_a_member_that_applies_nothing() {
     });
     cluster.put(leader, "key", "value");
     // Each task holds a reference to the `ReadIndexBatcher`.
-    let holders = || Arc::strong_count(&cluster.nodes[&behind].path.read_index);
+    let holders = || Arc::strong_count(&cluster.nodes[&behind].request_path.read_index);
     let before = holders();
     for _ in 0..20 {
         let node = cluster.nodes[&behind].clone();
         let max_wait = Duration::from_millis(20);
         let read = async move {
-            StepRuntime::timeout(max_wait, node.path.read_index.linearize()).await.is_ok()
+            StepRuntime::timeout(max_wait, node.request_path.read_index.linearize()).await.is_ok()
         };
         assert!(!cluster.run_on(behind, read));
     }
     assert!(holders() >= before + 20);
-    cluster.until("the tasks end", |_| holders() <= before);
+    cluster.run_until("the tasks end", |_| holders() <= before);
 }
 
 #[test]
